@@ -5,13 +5,13 @@ import { serviceDefaults } from '../core/options/service.js';
 import type { StanSubscriptionOptions } from '../core/options/subscription.js';
 import { clientContractToken, contractKey } from '../nest/event-contract.js';
 import type { ClientContract, EventContract } from '../nest/event-contract.js';
-import { declarationsIn, nestPatternsOf } from '../nest/internals/handler-metadata.js';
+import { getDeclarations, getNestPatterns } from '../nest/internals/handler-metadata.js';
 import { restoreReplacedMethods } from '../nest/internals/replaced-methods.js';
 import { namedServiceToken } from '../nest/named-service.js';
 import type { NamedService } from '../nest/named-service.js';
 
 /** One handler of an app, as a document describes it. */
-export interface HandlerFact {
+export interface HandlerInfo {
   readonly subject: string;
   /** `Class.method`. */
   readonly handler: string;
@@ -20,35 +20,35 @@ export interface HandlerFact {
 }
 
 /** What one client of an app publishes. */
-export interface ClientFact {
+export interface ClientInfo {
   readonly name: string;
   readonly contract: ContractRules;
 }
 
 /** What an app's decorators and modules say; nothing of the app has to run for it. */
-export interface AppFacts {
-  readonly handlers: readonly HandlerFact[];
-  readonly clients: readonly ClientFact[];
+export interface AppMetadata {
+  readonly handlers: readonly HandlerInfo[];
+  readonly clients: readonly ClientInfo[];
 }
 
 /** Reads the handlers and the clients' contracts of an app, also of one that was made with `preview: true`. */
-export function readAppFacts(app: INestApplicationContext, defaults: StanSubscriptionOptions): AppFacts {
-  const handlers: HandlerFact[] = [];
-  const clients: ClientFact[] = [];
-  const modules = [...modulesOf(app).values()];
-  const server = handlerDefaultsIn(modules, defaults);
+export function readAppMetadata(app: INestApplicationContext, defaults: StanSubscriptionOptions): AppMetadata {
+  const handlers: HandlerInfo[] = [];
+  const clients: ClientInfo[] = [];
+  const modules = [...getModules(app).values()];
+  const server = getHandlerDefaults(modules, defaults);
   for (const module of modules) {
     for (const { metatype } of module.controllers.values())
-      if (typeof metatype === 'function') handlers.push(...handlersOf(metatype as ControllerClass, server));
+      if (typeof metatype === 'function') handlers.push(...findHandlers(metatype as ControllerClass, server));
     const provided: unknown = module.providers.get(clientContractToken)?.instance;
-    const client = clientOf(provided as ClientContract | undefined);
+    const client = toClientInfo(provided as ClientContract | undefined);
     if (client !== undefined) clients.push(client);
   }
   return { handlers, clients };
 }
 
 /** In a document of several services it is not known to which of them a handler belongs. */
-function handlerDefaultsIn(modules: readonly NestModule[], defaults: StanSubscriptionOptions): HandlerDefaults {
+function getHandlerDefaults(modules: readonly NestModule[], defaults: StanSubscriptionOptions): HandlerDefaults {
   const services = modules.flatMap(
     ({ providers }) => (providers.get(namedServiceToken)?.instance as NamedService | undefined) ?? [],
   );
@@ -57,7 +57,7 @@ function handlerDefaultsIn(modules: readonly NestModule[], defaults: StanSubscri
 }
 
 /** Nest's token is a class, which an app on another copy of Nest does not know; its container has the modules too. */
-function modulesOf(app: INestApplicationContext): ModulesContainer {
+function getModules(app: INestApplicationContext): ModulesContainer {
   const { container } = app as { readonly container?: { readonly getModules?: () => ModulesContainer } };
   return container?.getModules?.() ?? app.get(ModulesContainer);
 }
@@ -69,54 +69,54 @@ type HandlerDefaults = Parameters<typeof serviceDefaults>[0];
 type ControllerClass = abstract new (...values: never[]) => object;
 
 /** Not by `instanceof`: another copy of this package, such as that of a bundled app, may have made the contract. */
-function clientOf(provided: ClientContract | undefined): ClientFact | undefined {
+function toClientInfo(provided: ClientContract | undefined): ClientInfo | undefined {
   const { definition } = (provided?.contract ?? {}) as Partial<EventContract<never, never>>;
   return definition === undefined ? undefined : { name: provided?.name ?? 'default', contract: definition };
 }
 
-function handlersOf(controller: ControllerClass, server: HandlerDefaults): HandlerFact[] {
+function findHandlers(controller: ControllerClass, server: HandlerDefaults): HandlerInfo[] {
   restoreReplacedMethods(controller.prototype as object);
   const seen = new Set<string>();
-  const found: HandlerFact[] = [];
-  for (let prototype = controller.prototype as object | null; prototype !== null; prototype = parentOf(prototype)) {
+  const found: HandlerInfo[] = [];
+  for (let prototype = controller.prototype as object | null; prototype !== null; prototype = getParent(prototype)) {
     for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(prototype))) {
       if (typeof value !== 'function' || seen.has(name)) continue;
       seen.add(name);
-      found.push(...factsOf(value as object, `${controller.name}.${name}`, server));
+      found.push(...describeMethod(value as object, `${controller.name}.${name}`, server));
     }
   }
   return found;
 }
 
-function parentOf(prototype: object): object | null {
+function getParent(prototype: object): object | null {
   return Object.getPrototypeOf(prototype) as object | null;
 }
 
-function factsOf(method: object, handler: string, server: HandlerDefaults): HandlerFact[] {
-  const nest = nestPatternsOf(method);
+function describeMethod(method: object, handler: string, server: HandlerDefaults): HandlerInfo[] {
+  const nest = getNestPatterns(method);
   if (nest === undefined || nest.isMessageHandler) return [];
-  const declared = declarationsIn(nest.extras)?.patterns ?? [];
+  const declared = getDeclarations(nest.extras)?.patterns ?? [];
   const rest = nest.patterns
     .filter((pattern) => !declared.some((one) => one.pattern === pattern))
     .map((pattern) => ({ pattern, options: nest.extras, transport: nest.transport }));
   return [...declared, ...rest].flatMap(({ pattern, options, transport }) =>
-    typeof pattern === 'string' && !isOfNest(transport) ? [factOf(pattern, handler, options, server)] : [],
+    typeof pattern === 'string' && !isBuiltInTransport(transport) ? [describeHandler(pattern, handler, options, server)] : [],
   );
 }
 
 /** Nest's own transports are numbers, such as `Transport.KAFKA`; those of this package are symbols. */
-function isOfNest(transport: unknown): boolean {
+function isBuiltInTransport(transport: unknown): boolean {
   return typeof transport === 'number';
 }
 
-function factOf(
+function describeHandler(
   subject: string,
   handler: string,
   options: StanSubscriptionOptions,
   server: HandlerDefaults,
-): HandlerFact {
-  const ofServer = server.subscription.queueGroup ?? serviceDefaults(server, subject, options).queueGroup;
-  const { queueGroup = ofServer } = options;
+): HandlerInfo {
+  const serverQueueGroup = server.subscription.queueGroup ?? serviceDefaults(server, subject, options).queueGroup;
+  const { queueGroup = serverQueueGroup } = options;
   return {
     subject,
     handler,

@@ -18,7 +18,7 @@ export async function loadClassSchemas(): Promise<ClassSchemas> {
   const named = new Map<string, JsonSchema>();
 
   /** The name under which a class is described; a second class that is called the same gets a number. */
-  const nameOf = (type: PayloadClass): string => {
+  const registerClass = (type: PayloadClass): string => {
     const known = names.get(type);
     if (known !== undefined) return known;
     let name = type.name;
@@ -26,7 +26,7 @@ export async function loadClassSchemas(): Promise<ClassSchemas> {
     names.set(type, name);
     // Before its schema is made: it may refer to itself.
     named.set(name, true);
-    named.set(name, schemaOf(type));
+    named.set(name, toSchema(type));
     return name;
   };
   const nestedValidation = ({ target, propertyName }: PropertyMetadata): JsonSchema => {
@@ -34,7 +34,7 @@ export async function loadClassSchemas(): Promise<ClassSchemas> {
       transformer?.findTypeMetadata(target, propertyName)?.typeFunction() ??
       (Reflect.getMetadata('design:type', target.prototype as object, propertyName) as unknown);
     if (typeof type !== 'function' || builtIns.includes(type)) return {};
-    return { $ref: pointerTo(nameOf(type as PayloadClass)) };
+    return { $ref: pointerTo(registerClass(type as PayloadClass)) };
   };
   const options = {
     refPointerPrefix: pointerTo(''),
@@ -43,11 +43,11 @@ export async function loadClassSchemas(): Promise<ClassSchemas> {
     // The converter's own refers to classes by their names, of which there may be several.
     additionalConverters: { nestedValidation },
   };
-  const schemaOf = (type: PayloadClass): JsonSchema =>
-    withNull(converter.targetConstructorToSchema(type, options) as JsonSchema, optionalPropertiesOf(storage, type));
+  const toSchema = (type: PayloadClass): JsonSchema =>
+    withNull(converter.targetConstructorToSchema(type, options) as JsonSchema, getOptionalProperties(storage, type));
 
   return {
-    schemaOf,
+    toSchema,
     // A decorator `@JSONSchema()` may refer to any class by its name.
     named: (name) =>
       named.get(name) ?? (converter.validationMetadatasToSchemas(options)[name] as JsonSchema | undefined),
@@ -94,7 +94,7 @@ async function loadTransformerStorage(): Promise<TransformerStorage | undefined>
 }
 
 /** The properties of a class with `@IsOptional()`, inherited ones included. */
-function optionalPropertiesOf(storage: MetadataStorage, type: PayloadClass): ReadonlySet<string> {
+function getOptionalProperties(storage: MetadataStorage, type: PayloadClass): ReadonlySet<string> {
   const optional = storage
     .getTargetValidationMetadatas(type, '', false, false)
     .filter(({ name }) => name === 'isOptional');

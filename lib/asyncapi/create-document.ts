@@ -5,8 +5,8 @@ import type { PayloadVersion } from '../core/payload/schemas.js';
 import { AsyncApiError } from '../core/errors/stores-and-tools.js';
 import { isPattern } from '../core/options/subject-patterns.js';
 import type { StanSubscriptionOptions } from '../core/options/subscription.js';
-import { readAppFacts } from './app-facts.js';
-import type { AppFacts } from './app-facts.js';
+import { readAppMetadata } from './app-facts.js';
+import type { AppMetadata } from './app-facts.js';
 import { loadClassSchemas } from './class-schemas.js';
 import { embed, pointerTo, toJsonSchema, withVersion } from './json-schema.js';
 import type { ClassSchemas, Definitions, JsonSchema } from './json-schema.js';
@@ -92,25 +92,25 @@ export async function describeApp(
   app: INestApplicationContext,
   options: AsyncApiOptions,
 ): Promise<{ readonly document: AsyncApiDocument; readonly open: readonly OpenPayload[] }> {
-  const facts = withClients(readAppFacts(app, options.defaults ?? {}), options.clients ?? {});
-  const writer = new DocumentWriter(hasClasses(facts) ? await loadClassSchemas() : undefined);
-  for (const handler of facts.handlers) writer.addHandler(handler);
-  for (const client of facts.clients) writer.addClient(client);
+  const metadata = withClients(readAppMetadata(app, options.defaults ?? {}), options.clients ?? {});
+  const writer = new DocumentWriter(hasClasses(metadata) ? await loadClassSchemas() : undefined);
+  for (const handler of metadata.handlers) writer.addHandler(handler);
+  for (const client of metadata.clients) writer.addClient(client);
   return { document: writer.write(options), open: writer.open };
 }
 
-function withClients(facts: AppFacts, clients: NonNullable<AsyncApiOptions['clients']>): AppFacts {
+function withClients(metadata: AppMetadata, clients: NonNullable<AsyncApiOptions['clients']>): AppMetadata {
   const more = Object.entries(clients).map(([name, { definition }]) => ({
     name,
     contract: definition as ContractRules,
   }));
-  return { ...facts, clients: [...facts.clients, ...more] };
+  return { ...metadata, clients: [...metadata.clients, ...more] };
 }
 
-function hasClasses({ handlers, clients }: AppFacts): boolean {
+function hasClasses({ handlers, clients }: AppMetadata): boolean {
   return [...handlers, ...clients]
     .flatMap(({ contract }) => contract ?? [])
-    .flatMap((contract) => contract.subjects.flatMap((subject) => contract.versionsOf(subject)))
+    .flatMap((contract) => contract.subjects.flatMap((subject) => contract.getVersions(subject)))
     .some(({ schema }) => isClass(schema) && !isStandardSchema(schema));
 }
 
@@ -125,14 +125,14 @@ class DocumentWriter {
 
   constructor(private readonly classes: ClassSchemas | undefined) {}
 
-  addHandler(facts: AppFacts['handlers'][number]): void {
-    const { subject, handler, queueGroup, contract } = facts;
+  addHandler(metadata: AppMetadata['handlers'][number]): void {
+    const { subject, handler, queueGroup, contract } = metadata;
     if (isPattern(subject) && contract !== undefined) {
-      for (const fitting of contract.subjects) this.addHandler({ ...facts, subject: fitting });
+      for (const fitting of contract.subjects) this.addHandler({ ...metadata, subject: fitting });
       return;
     }
     if (contract === undefined) this.open.push({ subject, reason: `${handler} has no contract` });
-    const count = contract?.versionsOf(subject).length ?? 1;
+    const count = contract?.getVersions(subject).length ?? 1;
     const refs = Array.from({ length: count }, (_, index) => this.addMessage(subject, contract, index + 1));
     this.addOperation(`receive.${handler}.${toId(subject)}`, {
       action: 'receive',
@@ -143,9 +143,9 @@ class DocumentWriter {
     });
   }
 
-  addClient({ name, contract }: AppFacts['clients'][number]): void {
+  addClient({ name, contract }: AppMetadata['clients'][number]): void {
     for (const subject of contract.subjects) {
-      const newest = this.addMessage(subject, contract, contract.versionsOf(subject).length);
+      const newest = this.addMessage(subject, contract, contract.getVersions(subject).length);
       this.addOperation(`send.${name}.${toId(subject)}`, {
         action: 'send',
         channel: this.channelRef(subject),
@@ -170,10 +170,10 @@ class DocumentWriter {
   }
 
   private addMessage(subject: string, contract: ContractRules | undefined, number: number): { $ref: string } {
-    const id = this.channelIdOf(subject);
-    const version = contract?.versionsOf(subject)[number - 1];
+    const id = this.getChannelId(subject);
+    const version = contract?.getVersions(subject)[number - 1];
     const finish = (schema: JsonSchema): JsonSchema =>
-      contract === undefined || contract.versionsOf(subject).length === 1
+      contract === undefined || contract.getVersions(subject).length === 1
         ? schema
         : withVersion(schema, contract.versionField, number);
     const name = this.addSchema(subject, `${id}.v${number}`, version, finish);
@@ -216,7 +216,7 @@ class DocumentWriter {
 
   /** Classes refer to the classes of their properties. */
   private addClassSchemas(schema: JsonSchema): void {
-    for (const name of refsIn(schema)) {
+    for (const name of findRefs(schema)) {
       const found = this.classes?.named(name);
       if (found === undefined || this.schemas.has(name)) continue;
       this.schemas.set(name, found);
@@ -231,14 +231,14 @@ class DocumentWriter {
   }
 
   private channelRef(subject: string): { $ref: string } {
-    return { $ref: `#/channels/${this.channelIdOf(subject)}` };
+    return { $ref: `#/channels/${this.getChannelId(subject)}` };
   }
 
-  private channelIdOf(subject: string): string {
+  private getChannelId(subject: string): string {
     const known = this.channelIds.get(subject);
     if (known !== undefined) return known;
     if (/[{}]/.test(subject)) throw new AsyncApiError(`"${subject}" has a brace, which AsyncAPI reads as a parameter`);
-    const address = addressOf(subject);
+    const address = toAddress(subject);
     const wanted = toId(address.address.replaceAll(/[{}]/g, ''));
     let id = wanted;
     for (let next = 2; this.channels.has(id); next += 1) id = `${wanted}.${next}`;
@@ -254,7 +254,7 @@ interface Address {
 }
 
 /** A wildcard is a parameter: `orders.{token2}.created`. */
-function addressOf(subject: string): Address {
+function toAddress(subject: string): Address {
   if (!isPattern(subject)) return { address: subject };
   const tokens = subject
     .split('.')
@@ -270,7 +270,7 @@ function toId(text: string): string {
   return text.replaceAll(/[^A-Za-z0-9_-]+/g, '.');
 }
 
-function refsIn(schema: JsonSchema): string[] {
+function findRefs(schema: JsonSchema): string[] {
   return [...JSON.stringify(schema).matchAll(/"\$ref":"#\/components\/schemas\/([^"]+)"/g)].map(
     ([, name = '']) => name,
   );

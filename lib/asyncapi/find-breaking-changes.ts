@@ -1,8 +1,8 @@
 import { AsyncApiError } from '../core/errors/stores-and-tools.js';
 import type { AsyncApiDocument, AsyncApiOperation } from './create-document.js';
-import { fitsInto } from './schema-inclusion.js';
+import { checkInclusion } from './schema-inclusion.js';
 import type { SchemaInDocument } from './schema-inclusion.js';
-import { pointedAt } from './json-schema.js';
+import { resolvePointer } from './json-schema.js';
 import type { JsonSchema } from './json-schema.js';
 
 /**
@@ -36,18 +36,18 @@ export interface BreakingChange {
 function compareReceived(older: AsyncApiDocument, newer: AsyncApiDocument): BreakingChange[] {
   const now = messagesBySubject(newer, 'receive');
   return [...messagesBySubject(older, 'receive')].flatMap(([subject, messages]): BreakingChange[] => {
-    const taken = now.get(subject);
-    const about = { subject, action: 'receive', path: '' } as const;
-    if (taken === undefined) return [{ ...about, reason: 'is no longer received', isNotice: true }];
+    const accepted = now.get(subject);
+    const base = { subject, action: 'receive', path: '' } as const;
+    if (accepted === undefined) return [{ ...base, reason: 'is no longer received', isNotice: true }];
     return messages.flatMap(({ name, schema, version }) => {
-      const problems = taken.map((one) =>
-        fitsInto({ schema, document: older }, { schema: one.schema, document: newer }).filter(
+      const problems = accepted.map((one) =>
+        checkInclusion({ schema, document: older }, { schema: one.schema, document: newer }).filter(
           ({ path }) => !isVersionField(path, version, { schema: one.schema, document: newer }),
         ),
       );
       const [first] = problems;
       if (first === undefined || problems.some(({ length }) => length === 0)) return [];
-      return first.map((problem) => ({ ...about, ...problem, message: name, isNotice: false }));
+      return first.map((problem) => ({ ...base, ...problem, message: name, isNotice: false }));
     });
   });
 }
@@ -55,19 +55,19 @@ function compareReceived(older: AsyncApiDocument, newer: AsyncApiDocument): Brea
 function compareSent(older: AsyncApiDocument, newer: AsyncApiDocument): BreakingChange[] {
   const now = messagesBySubject(newer, 'send');
   return [...messagesBySubject(older, 'send')].flatMap(([subject, known]): BreakingChange[] => {
-    const about = { subject, action: 'send', path: '' } as const;
+    const base = { subject, action: 'send', path: '' } as const;
     const sent = now.get(subject);
-    if (sent === undefined) return [{ ...about, reason: 'is no longer sent', isNotice: false }];
+    if (sent === undefined) return [{ ...base, reason: 'is no longer sent', isNotice: false }];
     return sent.flatMap(({ name, schema }) => {
       const problems = known.map((one) =>
         // The event carries its version, so readers can tell a next version from the others.
-        fitsInto({ schema, document: newer }, { schema: one.schema, document: older }).filter(
+        checkInclusion({ schema, document: newer }, { schema: one.schema, document: older }).filter(
           ({ path }) => !isVersionField(path, one.version, { schema: one.schema, document: older }),
         ),
       );
       const [first] = problems;
       if (first === undefined || problems.some(({ length }) => length === 0)) return [];
-      return first.map((problem) => ({ ...about, ...problem, message: name, isNotice: false }));
+      return first.map((problem) => ({ ...base, ...problem, message: name, isNotice: false }));
     });
   });
 }
@@ -77,8 +77,8 @@ function compareSent(older: AsyncApiDocument, newer: AsyncApiDocument): Breaking
  * all the same.
  */
 function isVersionField(path: string, version: unknown, { schema, document }: SchemaInDocument): boolean {
-  const ref = refOf(schema);
-  const described = JSON.stringify(ref === undefined ? schema : pointedAt(document, ref));
+  const ref = getRef(schema);
+  const described = JSON.stringify(ref === undefined ? schema : resolvePointer(document, ref));
   return version !== undefined && described.includes(`${JSON.stringify(path)}:${JSON.stringify({ const: version })}`);
 }
 
@@ -95,11 +95,11 @@ function messagesBySubject(
   action: AsyncApiOperation['action'],
 ): Map<string, NamedSchema[]> {
   const found = new Map<string, NamedSchema[]>();
-  for (const [name, operation] of partsOf(document, document, 'operations', 'the document')) {
+  for (const [name, operation] of getParts(document, document, 'operations', 'the document')) {
     if (operation['action'] !== action) continue;
     const at = `operations.${name}`;
     const reference = operation['channel'];
-    const channel = referredTo(document, reference, `${at}.channel`);
+    const channel = resolveRef(document, reference, `${at}.channel`);
     const { address } = channel;
     if (address !== undefined && address !== null && typeof address !== 'string')
       throw wrongPart(`the channel of ${at}`, 'an address', address);
@@ -107,7 +107,7 @@ function messagesBySubject(
     const subject = address ?? refName(reference) ?? name;
     const messages = found.get(subject) ?? [];
     found.set(subject, messages);
-    for (const [own, message] of messagesOf(document, operation, channel, at))
+    for (const [own, message] of getMessages(document, operation, channel, at))
       messages.push({
         name: own,
         schema: (message['payload'] ?? {}) as JsonSchema,
@@ -118,47 +118,47 @@ function messagesBySubject(
 }
 
 /** An operation without `messages` is about all messages of its channel. */
-function messagesOf(document: AsyncApiDocument, operation: Part, channel: Part, at: string): [string, Part][] {
+function getMessages(document: AsyncApiDocument, operation: Part, channel: Part, at: string): [string, Part][] {
   const { messages } = operation;
-  const ofChannel = `a message of the channel of ${at}`;
+  const channelPath = `a message of the channel of ${at}`;
   if (messages === undefined)
-    return partsOf(document, channel, 'messages', `the channel of ${at}`).map(([name, message]) => [
+    return getParts(document, channel, 'messages', `the channel of ${at}`).map(([name, message]) => [
       refName(asPart(channel['messages'])[name]) ?? name,
       message,
     ]);
-  return listOf(messages, `${at}.messages`).map((reference) => {
-    const ref = refOf(reference);
+  return expectArray(messages, `${at}.messages`).map((reference) => {
+    const ref = getRef(reference);
     if (ref === undefined) throw wrongPart(`${at}.messages`, 'a $ref', reference);
-    const own = pointedAt(document, ref);
+    const own = resolvePointer(document, ref);
     if (own === undefined) throw missing(document, ref, `${at}.messages`);
-    return [refName(own) ?? refName(reference) ?? ref, resolved(document, own, ofChannel)];
+    return [refName(own) ?? refName(reference) ?? ref, dereference(document, own, channelPath)];
   });
 }
 
 type Part = Readonly<Record<string, unknown>>;
 
 /** The named parts of a part, such as the operations of a document; none if it has no such list. */
-function partsOf(document: AsyncApiDocument, of: object, name: string, at: string): [string, Part][] {
+function getParts(document: AsyncApiDocument, of: object, name: string, at: string): [string, Part][] {
   const parts: unknown = Object.hasOwn(of, name) ? (of as Part)[name] : undefined;
   if (parts === undefined) return [];
   if (!isPart(parts)) throw wrongPart(`${at}, ${JSON.stringify(name)}`, 'an object', parts);
   return Object.entries(parts).map(([key, part]) => {
     if (!isPart(part)) throw wrongPart(`${name}, ${JSON.stringify(key)}`, 'an object', part);
-    return [key, resolved(document, part, `${name}.${key}`)];
+    return [key, dereference(document, part, `${name}.${key}`)];
   });
 }
 
-function referredTo(document: AsyncApiDocument, reference: unknown, at: string): Part {
-  if (refOf(reference) === undefined) throw wrongPart(at, 'a $ref', reference);
-  return resolved(document, reference, at);
+function resolveRef(document: AsyncApiDocument, reference: unknown, at: string): Part {
+  if (getRef(reference) === undefined) throw wrongPart(at, 'a $ref', reference);
+  return dereference(document, reference, at);
 }
 
 /** What stands at the end of a chain of references. */
-function resolved(document: AsyncApiDocument, value: unknown, at: string): Part {
+function dereference(document: AsyncApiDocument, value: unknown, at: string): Part {
   const seen = new Set<string>();
   let part = value;
-  for (let ref = refOf(part); ref !== undefined; ref = refOf(part)) {
-    part = seen.has(ref) ? undefined : pointedAt(document, ref);
+  for (let ref = getRef(part); ref !== undefined; ref = getRef(part)) {
+    part = seen.has(ref) ? undefined : resolvePointer(document, ref);
     if (part === undefined) throw missing(document, ref, at);
     seen.add(ref);
   }
@@ -176,14 +176,14 @@ function missing(document: AsyncApiDocument, ref: string, at: string): AsyncApiE
   return new AsyncApiError(`${at} refers to ${JSON.stringify(ref)}, which the document does not have`);
 }
 
-function refOf(value: unknown): string | undefined {
+function getRef(value: unknown): string | undefined {
   const ref = isPart(value) ? value['$ref'] : undefined;
   return typeof ref === 'string' ? ref : undefined;
 }
 
 /** The name of what a reference points at. */
 function refName(value: unknown): string | undefined {
-  const ref = refOf(value);
+  const ref = getRef(value);
   return ref?.slice(ref.lastIndexOf('/') + 1);
 }
 
@@ -191,7 +191,7 @@ function asPart(value: unknown): Part {
   return isPart(value) ? value : {};
 }
 
-function listOf(value: unknown, at: string): readonly unknown[] {
+function expectArray(value: unknown, at: string): readonly unknown[] {
   if (!Array.isArray(value)) throw wrongPart(at, 'a list', value);
   return value;
 }

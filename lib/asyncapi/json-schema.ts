@@ -13,7 +13,7 @@ const target = 'draft-07';
 
 /** What is known of classes, loaded once if a document has one. */
 export interface ClassSchemas {
-  schemaOf(type: PayloadClass): JsonSchema;
+  toSchema(type: PayloadClass): JsonSchema;
   /** The schema of a class that another schema refers to. */
   named(name: string): JsonSchema | undefined;
 }
@@ -29,7 +29,7 @@ export function toJsonSchema(
 ): JsonSchema | undefined {
   if (isStandardSchema(schema)) return standardJsonSchema(schema, name);
   if (!isClass(schema)) return undefined;
-  const found = classes?.schemaOf(schema);
+  const found = classes?.toSchema(schema);
   if (found === undefined) throw new AsyncApiError(`${name}: class ${schema.name} has no JSON Schema`);
   return found;
 }
@@ -63,14 +63,14 @@ export function embed(schema: JsonSchema, name: string, definitions: Definitions
   if (typeof schema === 'boolean') return schema;
   const { $defs, definitions: older, ...rest } = omitDialect(schema);
   const local = { ...asRecord(older), ...asRecord($defs) };
-  const nameOf = (key: string): string => `${name}.${key.replaceAll(/[^A-Za-z0-9._-]/g, '.')}`;
+  const qualify = (key: string): string => `${name}.${key.replaceAll(/[^A-Za-z0-9._-]/g, '.')}`;
   const rename = (ref: string): string => {
     if (ref === '#') return pointerTo(name);
     const key = /^#\/(?:\$defs|definitions)\/(.+)$/.exec(ref)?.[1];
-    return key === undefined ? ref : pointerTo(nameOf(decodePointer(key)));
+    return key === undefined ? ref : pointerTo(qualify(decodePointer(key)));
   };
   for (const [key, value] of Object.entries(local))
-    definitions.set(nameOf(key), rewriteRefs(value, rename) as JsonSchema);
+    definitions.set(qualify(key), rewriteRefs(value, rename) as JsonSchema);
   return rewriteRefs(rest, rename) as JsonSchema;
 }
 
@@ -86,7 +86,7 @@ export function withVersion(schema: JsonSchema, field: string, version: number):
     if (Array.isArray(parts)) changed[key] = parts.map((part) => withVersion(part as JsonSchema, field, version));
   }
   const { $ref, properties, required } = schema;
-  const definition = typeof $ref === 'string' ? pointedAt(schema, $ref) : undefined;
+  const definition = typeof $ref === 'string' ? resolvePointer(schema, $ref) : undefined;
   if (definition !== undefined && $ref !== '#') {
     delete changed['$ref'];
     return { ...changed, ...(withVersion(definition as JsonSchema, field, version) as object) };
@@ -98,22 +98,22 @@ export function withVersion(schema: JsonSchema, field: string, version: number):
 }
 
 /** References on the way to another one; more of them are a circle. */
-const maxRefsOnTheWay = 20;
+const maxRefDepth = 20;
 
 /** What a reference such as `#/components/schemas/ticket` points at in a document; `undefined` if there is nothing. */
-export function pointedAt(document: unknown, ref: string, refsOnTheWay = 0): unknown {
-  if (!ref.startsWith('#') || refsOnTheWay > maxRefsOnTheWay) return undefined;
+export function resolvePointer(document: unknown, ref: string, depth = 0): unknown {
+  if (!ref.startsWith('#') || depth > maxRefDepth) return undefined;
   return ref
     .slice(1)
     .split('/')
     .slice(1)
-    .reduce<unknown>((place, part) => {
+    .reduce<unknown>((node, part) => {
       const name = decodePointer(part);
-      if (typeof place !== 'object' || place === null) return undefined;
+      if (typeof node !== 'object' || node === null) return undefined;
       // The names are the document's own, so nothing inherited counts.
-      if (Object.hasOwn(place, name)) return (place as Record<string, unknown>)[name];
-      const next = '$ref' in place && typeof place.$ref === 'string' ? place.$ref : undefined;
-      return next === undefined ? undefined : pointedAt(document, `${next}/${part}`, refsOnTheWay + 1);
+      if (Object.hasOwn(node, name)) return (node as Record<string, unknown>)[name];
+      const next = '$ref' in node && typeof node.$ref === 'string' ? node.$ref : undefined;
+      return next === undefined ? undefined : resolvePointer(document, `${next}/${part}`, depth + 1);
     }, document);
 }
 

@@ -1,8 +1,8 @@
-import { pointedAt } from './json-schema.js';
+import { resolvePointer } from './json-schema.js';
 import type { JsonSchema } from './json-schema.js';
 
 /** Keywords that are understood. */
-const judged = new Set([
+const supportedKeywords = new Set([
   ...['type', 'enum', 'const', 'anyOf', 'oneOf', 'allOf', '$ref'],
   ...[
     'properties',
@@ -21,7 +21,7 @@ const judged = new Set([
  * Keywords that limit values and are not understood: they must stay as they are. Any other keyword is an annotation, such as
  * `description`, `example` or `x-owner`, and promises nothing.
  */
-const unjudged = new Set([
+const opaqueKeywords = new Set([
   ...['not', 'if', 'then', 'else', 'contains', 'minContains', 'maxContains', 'prefixItems', 'unevaluatedItems'],
   ...['propertyNames', 'patternProperties', 'unevaluatedProperties'],
   ...['dependencies', 'dependentRequired', 'dependentSchemas', '$dynamicRef', '$recursiveRef'],
@@ -36,7 +36,7 @@ const allTypes = ['null', 'boolean', 'object', 'array', 'number', 'string'];
  * Whether everything that `narrow` describes is allowed by `wide`; what is not, with its place. A property that `narrow`
  * does not describe counts as absent.
  */
-export function fitsInto(narrow: SchemaInDocument, wide: SchemaInDocument): InclusionProblem[] {
+export function checkInclusion(narrow: SchemaInDocument, wide: SchemaInDocument): InclusionProblem[] {
   return new Inclusion(narrow.document, wide.document).check(narrow.schema, wide.schema, '');
 }
 
@@ -80,7 +80,7 @@ class Inclusion {
 
   private compare(narrow: Keywords, wide: Keywords, path: string): InclusionProblem[] {
     for (const key of ['anyOf', 'oneOf'])
-      if (Array.isArray(narrow[key])) return this.eachOf(narrow, key, (branch) => this.check(branch, wide, path));
+      if (Array.isArray(narrow[key])) return this.checkEveryBranch(narrow, key, (branch) => this.check(branch, wide, path));
     if (Array.isArray(narrow['allOf'])) return this.compare(this.merged(narrow), wide, path);
     if (Array.isArray(wide['allOf']))
       return [...(wide['allOf'] as JsonSchema[]), without(wide, 'allOf')].flatMap((part) =>
@@ -96,7 +96,7 @@ class Inclusion {
     return this.compareKeywords(narrow, wide, path);
   }
 
-  private eachOf(schema: Keywords, key: string, check: (branch: JsonSchema) => InclusionProblem[]): InclusionProblem[] {
+  private checkEveryBranch(schema: Keywords, key: string, check: (branch: JsonSchema) => InclusionProblem[]): InclusionProblem[] {
     const rest = without(schema, key);
     const branches = schema[key] as JsonSchema[];
     return branches.flatMap((branch) => {
@@ -115,17 +115,17 @@ class Inclusion {
 
   private compareKeywords(narrow: Keywords, wide: Keywords, path: string): InclusionProblem[] {
     const problem = (reason: string): InclusionProblem[] => [{ path, reason }];
-    const values = constantOf(narrow);
+    const values = getConstant(narrow);
     if (values !== undefined) return this.compareValue(values.value, wide, path);
     if ('const' in wide || 'enum' in wide) return problem('used to be any value, and is now one of a list');
-    const wideTypes = typesOf(wide);
-    const types = typesOf(narrow).filter(
+    const wideTypes = getTypes(wide);
+    const types = getTypes(narrow).filter(
       (type) => !wideTypes.includes(type) && !(type === 'integer' && wideTypes.includes('number')),
     );
     if (types.length > 0) return problem(`type ${types.join(', ')} is no longer allowed`);
     return [
       ...Object.keys(wide).flatMap((key) =>
-        !unjudged.has(key) || sameSchema({ [key]: narrow[key] }, { [key]: wide[key] })
+        !opaqueKeywords.has(key) || sameSchema({ [key]: narrow[key] }, { [key]: wide[key] })
           ? []
           : problem(`keyword "${key}" cannot be compared`),
       ),
@@ -144,9 +144,9 @@ class Inclusion {
   }
 
   private compareObjects(narrow: Keywords, wide: Keywords, path: string): InclusionProblem[] {
-    if (!typesOf(narrow).includes('object')) return [];
-    const [own, other] = [propertiesOf(narrow), propertiesOf(wide)];
-    const required = stringsOf(wide['required']).filter((name) => !stringsOf(narrow['required']).includes(name));
+    if (!getTypes(narrow).includes('object')) return [];
+    const [own, other] = [getProperties(narrow), getProperties(wide)];
+    const required = asStrings(wide['required']).filter((name) => !asStrings(narrow['required']).includes(name));
     const missing = required.map((name) => ({ path: join(path, name), reason: 'is now required' }));
     const properties = Object.entries(own).flatMap(([name, schema]) => {
       const counterpart = Object.hasOwn(other, name)
@@ -167,7 +167,7 @@ class Inclusion {
   }
 
   private compareArrays(narrow: Keywords, wide: Keywords, path: string): InclusionProblem[] {
-    if (!typesOf(narrow).includes('array')) return [];
+    if (!getTypes(narrow).includes('array')) return [];
     const [items, other] = [narrow['items'], wide['items']];
     const unique =
       wide['uniqueItems'] === true && narrow['uniqueItems'] !== true
@@ -196,7 +196,7 @@ class Inclusion {
     while (typeof found === 'object' && found !== null && '$ref' in found && typeof found.$ref === 'string') {
       if (seen.has(found.$ref)) return undefined;
       seen.add(found.$ref);
-      found = pointedAt(document, found.$ref);
+      found = resolvePointer(document, found.$ref);
     }
     if (typeof found === 'boolean') return {};
     return typeof found === 'object' && found !== null ? stripped(found as Keywords) : undefined;
@@ -223,7 +223,7 @@ function compareBounds(narrow: Keywords, wide: Keywords, path: string): Inclusio
   ];
 }
 
-const typeOfKeyword: Readonly<Record<string, readonly string[]>> = {
+const typesByKeyword: Readonly<Record<string, readonly string[]>> = {
   minLength: ['string'],
   maxLength: ['string'],
   pattern: ['string'],
@@ -236,18 +236,18 @@ const typeOfKeyword: Readonly<Record<string, readonly string[]>> = {
 
 /** A bound of strings says nothing about numbers. */
 function concerns(key: string, narrow: Keywords): boolean {
-  const types = typeOfKeyword[key] ?? ['number', 'integer'];
-  return typesOf(narrow).some((type) => types.includes(type));
+  const types = typesByKeyword[key] ?? ['number', 'integer'];
+  return getTypes(narrow).some((type) => types.includes(type));
 }
 
 function mergeTwo(a: Keywords, b: Keywords): Keywords {
   // By a map: a property may be called `__proto__`.
-  const properties = new Map(Object.entries(propertiesOf(a)));
-  for (const [name, schema] of Object.entries(propertiesOf(b))) {
+  const properties = new Map(Object.entries(getProperties(a)));
+  for (const [name, schema] of Object.entries(getProperties(b))) {
     const known = properties.get(name);
     properties.set(name, known === undefined ? schema : { allOf: [known, schema] });
   }
-  const required = [...new Set([...stringsOf(a['required']), ...stringsOf(b['required'])])];
+  const required = [...new Set([...asStrings(a['required']), ...asStrings(b['required'])])];
   return {
     ...a,
     ...b,
@@ -272,27 +272,27 @@ function describeValue(value: unknown): Keywords {
   return { type: typeof value === 'boolean' ? 'boolean' : Array.isArray(value) ? 'array' : 'object' };
 }
 
-function constantOf(schema: Keywords): { readonly value: unknown } | undefined {
+function getConstant(schema: Keywords): { readonly value: unknown } | undefined {
   if ('const' in schema) return { value: schema['const'] };
   const values = schema['enum'];
   return Array.isArray(values) && values.length === 1 ? { value: values[0] as unknown } : undefined;
 }
 
-function typesOf({ type }: Keywords): readonly string[] {
+function getTypes({ type }: Keywords): readonly string[] {
   if (type === undefined) return allTypes;
   return Array.isArray(type) ? (type as string[]) : [type as string];
 }
 
-function propertiesOf(schema: Keywords): Record<string, JsonSchema> {
+function getProperties(schema: Keywords): Record<string, JsonSchema> {
   return (schema['properties'] as Record<string, JsonSchema> | undefined) ?? {};
 }
 
-function stringsOf(value: unknown): readonly string[] {
+function asStrings(value: unknown): readonly string[] {
   return Array.isArray(value) ? (value as string[]) : [];
 }
 
 function stripped(schema: Keywords): Keywords {
-  return Object.fromEntries(Object.entries(schema).filter(([key]) => judged.has(key) || unjudged.has(key)));
+  return Object.fromEntries(Object.entries(schema).filter(([key]) => supportedKeywords.has(key) || opaqueKeywords.has(key)));
 }
 
 function without(schema: Keywords, key: string): Record<string, unknown> {

@@ -46,7 +46,7 @@ export class StanBroker {
   private frozen = false;
   private isClosed = false;
   /** Starts, stops and restarts wait for each other. */
-  private turn: Promise<void> = Promise.resolve();
+  private lastOperation: Promise<void> = Promise.resolve();
 
   private constructor(private readonly options: ResolvedBrokerOptions) {
     const onFailure = (thrown: unknown): void => options.logger.error(asError(thrown).stack ?? 'something failed');
@@ -73,7 +73,7 @@ export class StanBroker {
   static async start(options: StanBrokerOptions = {}): Promise<StanBroker> {
     const broker = new StanBroker(resolveBrokerOptions(options));
     try {
-      await broker.inTurn(() => broker.open());
+      await broker.serialize(() => broker.open());
       await broker.openMonitoring();
     } catch (error) {
       await broker.close();
@@ -133,14 +133,14 @@ export class StanBroker {
     await settle({
       activity: () => this.running?.nats.activity ?? 0,
       isBusy: () => !this.frozen && (this.running?.streaming?.isBusy ?? false),
-      awaitsAnswer: () =>
-        !this.frozen && ((this.running?.streaming?.awaitsAnswer ?? false) || (this.running?.nats.awaitsPong ?? false)),
+      awaitsReply: () =>
+        !this.frozen && ((this.running?.streaming?.awaitsReply ?? false) || (this.running?.nats.awaitsPong ?? false)),
     });
   }
 
   /** Goes down as if killed: connections end, what was not stored is lost, the port refuses. `restart()` brings it back. */
   async stop(): Promise<void> {
-    await this.inTurn(() => this.shut());
+    await this.serialize(() => this.shut());
   }
 
   /**
@@ -148,7 +148,7 @@ export class StanBroker {
    * @throws BrokerStartError (STAN_BROKER_START_FAILED) after `close()`, or if the port was taken meanwhile.
    */
   async restart(how: { readonly state: 'keep' | 'lose' } = { state: 'keep' }): Promise<void> {
-    await this.inTurn(async () => {
+    await this.serialize(async () => {
       if (this.isClosed) throw new BrokerStartError('the broker was closed; start a new one');
       await this.shut();
       if (how.state === 'lose') {
@@ -163,7 +163,7 @@ export class StanBroker {
 
   /** Ends everything for good: connections, ports, store. Idempotent. */
   async close(): Promise<void> {
-    await this.inTurn(async () => {
+    await this.serialize(async () => {
       this.isClosed = true;
       await this.shut();
       await this.monitoring?.close();
@@ -199,7 +199,7 @@ export class StanBroker {
     // A client that tries to reconnect to a port of the ephemeral range can be given that very port for its own end.
     const attempts = this.listeningPort === undefined ? 1 : restartAttempts;
     try {
-      await this.listenPatiently(nats, port, attempts);
+      await this.listenWithRetry(nats, port, attempts);
     } catch (error) {
       const reason = asError(error).message;
       throw new BrokerStartError(`cannot listen on ${this.options.host}:${port}: ${reason}`, { cause: error });
@@ -207,13 +207,13 @@ export class StanBroker {
     this.listeningPort = nats.port;
   }
 
-  private async listenPatiently(nats: NatsServer, port: number, attempts: number): Promise<void> {
+  private async listenWithRetry(nats: NatsServer, port: number, attempts: number): Promise<void> {
     try {
       await nats.listen(port);
     } catch (error) {
       if (attempts <= 1 || (error as NodeJS.ErrnoException).code !== 'EADDRINUSE') throw error;
       await pause(restartPauseMs);
-      await this.listenPatiently(nats, port, attempts - 1);
+      await this.listenWithRetry(nats, port, attempts - 1);
     }
   }
 
@@ -266,9 +266,9 @@ export class StanBroker {
     this.clock.resume();
   }
 
-  private async inTurn(task: () => Promise<void>): Promise<void> {
-    const result = this.turn.then(task);
-    this.turn = result.catch(() => undefined); // the caller gets the failure; the next turn only waits
+  private async serialize(task: () => Promise<void>): Promise<void> {
+    const result = this.lastOperation.then(task);
+    this.lastOperation = result.catch(() => undefined); // the caller gets the failure; the next turn only waits
     await result;
   }
 }

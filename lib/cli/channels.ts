@@ -1,19 +1,19 @@
-import { serviceOf } from '../core/channel-facts.js';
-import type { ChannelFacts } from '../core/channel-facts.js';
+import { getServiceName } from '../core/channel-facts.js';
+import type { ChannelInfo } from '../core/channel-facts.js';
 import type { CliIo } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
-import { addConnectionFlags, readChannels, tellAway, withChannels } from './shared/connection.js';
+import { addConnectionFlags, readChannels, createUnavailableReporter, withChannels } from './shared/connection.js';
 import { formatBytes, printJson, printTable } from './shared/output.js';
-import { makeProgram, onRun, runProgram } from './shared/program.js';
+import { createProgram, onRun, runProgram } from './shared/program.js';
 
 /** Runs `nestjs-stan channels`: what the server keeps, and for how many readers. */
 export function runChannels(argv: readonly string[], io: CliIo): Promise<number> {
-  const program = addConnectionFlags(makeProgram('channels', 'Lists the channels of the server.', io), io).option(
+  const program = addConnectionFlags(createProgram('channels', 'Lists the channels of the server.', io), io).option(
     '--json',
     'print JSON',
   );
   onRun(program, async (options: ConnectionFlags & { readonly json?: boolean }) => {
-    const channels = await withChannels(options, io, (source) => readChannels(source, tellAway(io)));
+    const channels = await withChannels(options, io, (source) => readChannels(source, createUnavailableReporter(io)));
     const rows = channels.map(toRow);
     if (options.json === true) printJson(io, rows);
     else if (rows.length > 0)
@@ -38,7 +38,7 @@ const columns = [
   { title: 'SERVICES' },
 ];
 
-function toRow({ subject, events, bytes, firstSequence, lastSequence, subscriptions }: ChannelFacts) {
-  const services = [...new Set(subscriptions.map(serviceOf))].sort();
+function toRow({ subject, events, bytes, firstSequence, lastSequence, subscriptions }: ChannelInfo) {
+  const services = [...new Set(subscriptions.map(getServiceName))].sort();
   return { subject, events, first: firstSequence, last: lastSequence, bytes, services };
 }

@@ -1,31 +1,31 @@
-import type { ChannelFacts, ChannelSource, SubscriptionFacts } from '../core/channel-facts.js';
+import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-facts.js';
 import type { Driver } from '../core/driver/driver.js';
 import { JetStreamApi } from '../drivers/jetstream/jetstream-api.js';
-import { dueTimeOf } from '../drivers/jetstream/publishing/jetstream-later.js';
+import { findDueTime } from '../drivers/jetstream/publishing/jetstream-later.js';
 import type { NatsConnection } from '../drivers/jetstream/connection/vendor-internals.js';
 import { inParallel } from '../core/in-parallel.js';
-import { serviceOf } from '../core/channel-facts.js';
+import { getServiceName } from '../core/channel-facts.js';
 import { isFromSubscription, parseDeadLetter, parseDoneMarker } from '../core/delivery/dead-letter.js';
 import type { DeadLetter } from '../core/delivery/dead-letter.js';
-import { deliveryIdOf } from '../core/inbox/counted-handler.js';
-import { typedText } from '../core/options/typed-texts.js';
+import { getDeliveryId } from '../core/inbox/counted-handler.js';
+import { parseText } from '../core/options/typed-texts.js';
 import type { RecordedEvent } from '../core/event-records.js';
 import type { EventRecord } from './shared/event-store.js';
 import { readEventStore } from './shared/event-store.js';
 import type { DeadLetterEntry } from './dead-letters/dead-letter-entry.js';
 import { toEntries } from './dead-letters/dead-letter-entry.js';
-import { findLetterChannels } from './dead-letters/letter-channels.js';
+import { findDeadLetterChannels } from './dead-letters/letter-channels.js';
 import type { StoredMessage } from './shared/channel-reader.js';
-import { readChannel, readMessages, readsAtATime } from './shared/channel-reader.js';
+import { readChannel, readMessages, readConcurrency } from './shared/channel-reader.js';
 import type { CliIo } from './shared/cli-io.js';
 import { CommandError, printLine, printMessage, UsageError } from './shared/cli-io.js';
 import type { Connect, ConnectionFlags } from './shared/connection.js';
-import { addConnectionFlags, isJetStream, readChannels, tellAway, withChannels } from './shared/connection.js';
+import { addConnectionFlags, isJetStream, readChannels, createUnavailableReporter, withChannels } from './shared/connection.js';
 import type { EventJson } from './shared/events.js';
-import { channelNamed, payloadText, toEventJson } from './shared/events.js';
+import { requireChannel, payloadText, toEventJson } from './shared/events.js';
 import { stringifyExactly } from './shared/exact-json.js';
 import { formatAge, printJson } from './shared/output.js';
-import { exitCodes, makeProgram, onRun, runProgram, toDuration, toSequence, toSubject } from './shared/program.js';
+import { exitCodes, createProgram, onRun, runProgram, toDuration, toSequence, toSubject } from './shared/program.js';
 
 interface FindOptions extends ConnectionFlags {
   readonly id?: string;
@@ -41,57 +41,57 @@ interface FindOptions extends ConnectionFlags {
 
 /** Runs `nestjs-stan find`: an event, and what became of it at each service. */
 export function runFind(argv: readonly string[], io: CliIo): Promise<number> {
-  const program = addConnectionFlags(makeProgram('find', 'Finds events, and says what became of them.', io), io)
+  const program = addConnectionFlags(createProgram('find', 'Finds events, and says what became of them.', io), io)
     .argument('<channel>', 'where it was published', toSubject)
     .option('--id <id>', 'its id: the header, or the field "id" of the payload')
     .option('--sequence <number>', 'its sequence', toSequence)
     .option('--where <field=value>', 'a field of the payload, such as ticketId=42 or user.name=Ann')
     .option('--since <duration>', 'look only at the last 1h, 30m …', toDuration)
     .option('--dead-letters <subject>', 'where its dead letters are; without it, wherever a service keeps some')
-    .option('--database <url>', 'a Postgres or MongoDB with an event store, to say what that has recorded', typedText)
-    .option('--schema <name>', 'the schema of its tables, or the prefix of its collections', typedText, 'nestjs_stan')
+    .option('--database <url>', 'a Postgres or MongoDB with an event store, to say what that has recorded', parseText)
+    .option('--schema <name>', 'the schema of its tables, or the prefix of its collections', parseText, 'nestjs_stan')
     .option('--entity <key,version>', 'the fields with the key and the version of what it is about', 'id,version')
     .option('--json', 'print JSON');
   onRun(program, async (subject: string, options: FindOptions) => {
-    const isMeant = toPredicate(options);
+    const matches = toPredicate(options);
     return withChannels(options, io, async (channels, connect) => {
-      const onAway = tellAway(io);
-      const existing = await channels.channel(subject, onAway);
+      const onUnavailable = createUnavailableReporter(io);
+      const existing = await channels.channel(subject, onUnavailable);
       const hasEvents = existing !== undefined && existing.events > 0;
-      const events = hasEvents ? await search((await connect()).driver, existing, options, isMeant) : [];
-      if (events.length === 0) await refuseWaiting(connect, subject, options);
-      const channel = existing ?? (await channelNamed(channels, subject));
+      const events = hasEvents ? await search((await connect()).driver, existing, options, matches) : [];
+      if (events.length === 0) await assertNotDelayed(connect, subject, options);
+      const channel = existing ?? (await requireChannel(channels, subject));
       if (events.length === 0)
         throw new CommandError(`"${subject}" has no such event: it was never stored, or is gone`);
       const { driver } = await connect();
-      const dead = await readLetters(driver, await letterChannels(channels, options, onAway), subject);
-      const fates = events.map((event) => fateOf(event, channel, dead));
+      const dead = await readDeadLetters(driver, await resolveDeadLetterChannels(channels, options, onUnavailable), subject);
+      const traces = events.map((event) => traceEvent(event, channel, dead));
       const records = await readRecords(events, channel, options);
-      const found = fates.map((fate, index): Fate =>
-        records === undefined ? fate : { ...fate, eventStore: records[index] ?? [] },
+      const found = traces.map((trace, index): EventTrace =>
+        records === undefined ? trace : { ...trace, eventStore: records[index] ?? [] },
       );
       if (options.json === true) printJson(io, found);
-      else for (const [index, fate] of found.entries()) print(fate, events[index] as StoredMessage);
+      else for (const [index, trace] of found.entries()) print(trace, events[index] as StoredMessage);
       return exitCodes.fine;
     });
   });
   return runProgram(program, argv, io);
 
-  function print(fate: Fate, event: StoredMessage): void {
+  function print(trace: EventTrace, event: StoredMessage): void {
     const age = formatAge(io.now().getTime() - event.storedAt.getTime());
-    printMessage(io.stdout, `${fate.subject} #${event.sequence}, stored ${fate.storedAt} (${age} ago)`);
+    printMessage(io.stdout, `${trace.subject} #${event.sequence}, stored ${trace.storedAt} (${age} ago)`);
     printMessage(io.stdout, `  ${payloadText(event)}`);
-    for (const { service, pattern, state } of fate.services)
+    for (const { service, pattern, state } of trace.services)
       printMessage(io.stdout, `  ${service}: ${state}${pattern === undefined ? '' : ` (by ${pattern})`}`);
-    for (const one of fate.deadLetters)
+    for (const one of trace.deadLetters)
       printMessage(
         io.stdout,
         `  dead letter ${one.sequence} of ${one.channel}: ${one.service}, ${one.state}: ${one.cause}`,
       );
-    for (const { service, state } of fate.eventStore ?? [])
+    for (const { service, state } of trace.eventStore ?? [])
       printMessage(io.stdout, `  event store: ${service}: ${state}`);
-    if (fate.eventStore?.length === 0) printLine(io.stdout, '  event store: nothing about this event');
-    if (fate.services.length === 0) printLine(io.stdout, '  no service reads this channel');
+    if (trace.eventStore?.length === 0) printLine(io.stdout, '  event store: nothing about this event');
+    if (trace.services.length === 0) printLine(io.stdout, '  no service reads this channel');
   }
 }
 
@@ -104,18 +104,18 @@ function toPredicate({ id, sequence, where }: FindOptions): (event: StoredMessag
   return (event) => {
     const { headers, data } = toEventJson(event);
     if (id !== undefined && headers['id'] === id) return true;
-    const found = fieldOf(data, path);
+    const found = getField(data, path);
     return found !== undefined && (typeof found === 'string' ? found : stringifyExactly(found)) === value;
   };
 }
 
-function fieldOf(data: unknown, path: string): unknown {
+function getField(data: unknown, path: string): unknown {
   return path.split('.').reduce((at, name) => (at as Record<string, unknown> | null | undefined)?.[name], data);
 }
 
 function search(
   driver: Driver,
-  { subject, firstSequence, lastSequence }: ChannelFacts,
+  { subject, firstSequence, lastSequence }: ChannelInfo,
   { sequence, since }: FindOptions,
   isWanted: (event: StoredMessage) => boolean,
 ): Promise<StoredMessage[]> {
@@ -129,33 +129,33 @@ function search(
  * On JetStream an event may wait until it is due, before its subject has any other.
  * @throws CommandError if the one of this id does
  */
-async function refuseWaiting(connect: Connect, subject: string, { id, ...flags }: FindOptions): Promise<void> {
+async function assertNotDelayed(connect: Connect, subject: string, { id, ...flags }: FindOptions): Promise<void> {
   if (id === undefined || !isJetStream(flags)) return;
   const connection = (await connect()).driver.native() as NatsConnection;
-  const dueAt = await dueTimeOf(new JetStreamApi(() => connection, flags.timeout, undefined), subject, id);
+  const dueAt = await findDueTime(new JetStreamApi(() => connection, flags.timeout, undefined), subject, id);
   if (dueAt !== undefined)
     throw new CommandError(`"${subject}" has no such event yet: it waits, and goes out at ${dueAt}`);
 }
 
-interface FoundLetter {
+interface FoundDeadLetter {
   readonly channel: string;
   readonly entry: DeadLetterEntry;
 }
 
-async function letterChannels(
+async function resolveDeadLetterChannels(
   channels: ChannelSource,
   { deadLetters }: FindOptions,
-  onAway: (what: string) => void,
-): Promise<ChannelFacts[]> {
-  if (deadLetters === undefined) return findLetterChannels(await readChannels(channels, onAway), /dead/i);
-  return [await channelNamed(channels, deadLetters, () => undefined)];
+  onUnavailable: (what: string) => void,
+): Promise<ChannelInfo[]> {
+  if (deadLetters === undefined) return findDeadLetterChannels(await readChannels(channels, onUnavailable), /dead/i);
+  return [await requireChannel(channels, deadLetters, () => undefined)];
 }
 
-async function readLetters(driver: Driver, channels: readonly ChannelFacts[], subject: string): Promise<FoundLetter[]> {
+async function readDeadLetters(driver: Driver, channels: readonly ChannelInfo[], subject: string): Promise<FoundDeadLetter[]> {
   const withEvents = channels.filter(({ events }) => events > 0);
   const isWanted = ({ data }: StoredMessage): boolean =>
     parseDeadLetter(data)?.subject === subject || parseDoneMarker(data) !== undefined;
-  const found = await inParallel(withEvents, readsAtATime, async (channel) => {
+  const found = await inParallel(withEvents, readConcurrency, async (channel) => {
     const entries = toEntries(await readChannel(driver, channel.subject, { isWanted }));
     return entries.map((entry) => ({ channel: channel.subject, entry }));
   });
@@ -165,17 +165,17 @@ async function readLetters(driver: Driver, channels: readonly ChannelFacts[], su
 /** For each event what the event store has of it, or nothing if none is named. */
 async function readRecords(
   events: readonly StoredMessage[],
-  { subject, subscriptions }: ChannelFacts,
+  { subject, subscriptions }: ChannelInfo,
   { database, schema, entity }: FindOptions,
 ): Promise<EventRecord[][] | undefined> {
   if (database === undefined) return undefined;
   const [keyPath = '', versionPath = ''] = entity.split(',');
-  const services = [...new Set(subscriptions.map(serviceOf))];
+  const services = [...new Set(subscriptions.map(getServiceName))];
   const wanted = events.map((event): RecordedEvent => {
     const { headers, data } = toEventJson(event);
-    const key = textOf(fieldOf(data, keyPath));
-    const version = fieldOf(data, versionPath);
-    const ids = [headers['id'], textOf(fieldOf(data, 'id')), deliveryIdOf({ ...event, subject })];
+    const key = toText(getField(data, keyPath));
+    const version = getField(data, versionPath);
+    const ids = [headers['id'], toText(getField(data, 'id')), getDeliveryId({ ...event, subject })];
     return {
       subject,
       sequence: event.sequence,
@@ -187,11 +187,11 @@ async function readRecords(
   return readEventStore({ url: database, schema }, wanted);
 }
 
-function textOf(value: unknown): string | undefined {
+function toText(value: unknown): string | undefined {
   return ['string', 'number', 'bigint'].includes(typeof value) ? String(value) : undefined;
 }
 
-interface Fate extends EventJson {
+interface EventTrace extends EventJson {
   readonly subject: string;
   readonly services: readonly { readonly service: string; readonly pattern?: string; readonly state: string }[];
   readonly deadLetters: readonly {
@@ -205,8 +205,8 @@ interface Fate extends EventJson {
   readonly eventStore?: readonly EventRecord[];
 }
 
-function fateOf(event: StoredMessage, channel: ChannelFacts, dead: readonly FoundLetter[]): Fate {
-  const letters = dead.flatMap(({ channel: name, entry: { sequence, letter, done } }) =>
+function traceEvent(event: StoredMessage, channel: ChannelInfo, dead: readonly FoundDeadLetter[]): EventTrace {
+  const deadLetters = dead.flatMap(({ channel: name, entry: { sequence, letter, done } }) =>
     letter?.sequence !== event.sequence
       ? []
       : [
@@ -222,14 +222,14 @@ function fateOf(event: StoredMessage, channel: ChannelFacts, dead: readonly Foun
   const services = channel.subscriptions.map((one) => {
     const hasGivenUp = dead.some(({ entry: { letter } }) => letter?.sequence === event.sequence && isFrom(letter, one));
     const state = hasGivenUp ? 'gave up on it' : stateAt(one, event.sequence);
-    return { service: serviceOf(one), ...(one.pattern !== undefined && { pattern: one.pattern }), state };
+    return { service: getServiceName(one), ...(one.pattern !== undefined && { pattern: one.pattern }), state };
   });
-  return { subject: channel.subject, ...toEventJson(event), services, deadLetters: letters };
+  return { subject: channel.subject, ...toEventJson(event), services, deadLetters };
 }
 
 /** A service may have several handlers of the subject; letters of earlier releases name only the service. */
 function isFrom(letter: DeadLetter, one: SubscriptionFacts): boolean {
-  if (letter.service !== serviceOf(one)) return false;
+  if (letter.service !== getServiceName(one)) return false;
   const { subscription } = letter;
   return subscription === undefined || (isFromSubscription(letter, one) && subscription.pattern === one.pattern);
 }

@@ -1,7 +1,7 @@
 import { listed } from '../core/errors/describe.js';
 import { resumeCommand } from '../core/errors/typed-command.js';
-import { ownSubscriptions, patternOf } from '../core/channel-facts.js';
-import type { ChannelFacts, ChannelSource, SubscriptionFacts } from '../core/channel-facts.js';
+import { ownSubscriptions, findServicePattern } from '../core/channel-facts.js';
+import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-facts.js';
 import { activePauses } from '../core/delivery/pauses.js';
 import { removeDurable } from '../drivers/stan/remove-durable.js';
 import { readPauses } from './pause.js';
@@ -11,14 +11,14 @@ import type { Connect, ConnectionFlags } from './shared/connection.js';
 import {
   addConnectionFlags,
   readChannels,
-  tellAway,
+  createUnavailableReporter,
   typedFlags,
   withBrokerConnection,
   withChannels,
 } from './shared/connection.js';
-import { channelNamed } from './shared/events.js';
+import { requireChannel } from './shared/events.js';
 import { printTable } from './shared/output.js';
-import { makeProgram, onRun, runProgram, toHandledSubject } from './shared/program.js';
+import { createProgram, onRun, runProgram, toHandledSubject } from './shared/program.js';
 
 interface ForgetOptions extends ConnectionFlags {
   readonly channel?: string;
@@ -28,20 +28,20 @@ interface ForgetOptions extends ConnectionFlags {
 /** Runs `nestjs-stan forget`: removes the durables of a service that is gone. */
 export function runForget(argv: readonly string[], io: CliIo): Promise<number> {
   const program = addConnectionFlags(
-    makeProgram('forget', 'Removes the durables of a service that is gone for good, with their positions.', io),
+    createProgram('forget', 'Removes the durables of a service that is gone for good, with their positions.', io),
     io,
   )
     .argument('<service>', 'its queue group, or the durable of a service without one')
     .option('--channel <name>', 'only on this channel, if the service handles its events no longer', toHandledSubject)
     .option('--yes', 'do not ask first');
   onRun(program, async (service: string, options: ForgetOptions, command: typeof program) => {
-    const wanted = { service, channel: options.channel, flags: typedFlags(command), onAway: tellAway(io) };
-    const found = await withChannels(options, io, (channels, connect) => findGone(channels, connect, wanted));
+    const wanted = { service, channel: options.channel, flags: typedFlags(command), onUnavailable: createUnavailableReporter(io) };
+    const found = await withChannels(options, io, (channels, connect) => findOfflineDurables(channels, connect, wanted));
     printTable(io, columns, found.map(toCells));
     if (options.yes !== true) await confirm(io, service, found);
     // Somebody may have started the service while the question was open.
     const removed = await withChannels(options, io, async (channels, connect) => {
-      const gone = await findGone(channels, connect, wanted);
+      const gone = await findOfflineDurables(channels, connect, wanted);
       if (channels.removeService === undefined) return removeFromStan(options, io, gone);
       for (const { subject } of gone) await channels.removeService(subject, service);
       return gone;
@@ -64,24 +64,24 @@ interface Wanted {
   /** What leads to the server, as it is typed. */
   readonly flags: readonly string[];
   /** Called with what is left out, since its servers are away. */
-  readonly onAway: (what: string) => void;
+  readonly onUnavailable: (what: string) => void;
 }
 
 /**
  * The durables of a service that have no subscriber.
  * @throws CommandError if there are none, or somebody is connected, or may come back
  */
-async function findGone(
+async function findOfflineDurables(
   source: ChannelSource,
   connect: Connect,
-  { service, channel, flags, onAway }: Wanted,
+  { service, channel, flags, onUnavailable }: Wanted,
 ): Promise<SubscriptionFacts[]> {
-  const channels = channel === undefined ? await readChannels(source, onAway) : [await channelNamed(source, channel)];
+  const channels = channel === undefined ? await readChannels(source, onUnavailable) : [await requireChannel(source, channel)];
   const own = channels.flatMap((one) => ownSubscriptions(one, service));
   const durables = own.filter(({ isDurable }) => isDurable);
   if (durables.length === 0) {
     const where = channel === undefined ? '' : ` on "${channel}"`;
-    const pattern = channel === undefined ? undefined : channels.map((one) => patternOf(one, service))[0];
+    const pattern = channel === undefined ? undefined : channels.map((one) => findServicePattern(one, service))[0];
     if (pattern !== undefined)
       throw new CommandError(
         `"${service}" reads "${channel}" by the pattern "${pattern}", and has one position for all of it: ` +
@@ -89,12 +89,12 @@ async function findGone(
       );
     throw new CommandError(`"${service}" has no durable${where}; "nestjs-stan lag" lists the services that have one`);
   }
-  refuseConnected(service, own);
-  await refusePaused(await source.channel(`${service}:control`), connect, { service, flags }, durables);
+  assertOffline(service, own);
+  await assertNotPaused(await source.channel(`${service}:control`), connect, { service, flags }, durables);
   return durables;
 }
 
-function refuseConnected(service: string, subscriptions: readonly SubscriptionFacts[]): void {
+function assertOffline(service: string, subscriptions: readonly SubscriptionFacts[]): void {
   const online = subscriptions.filter(({ isOffline }) => !isOffline);
   if (online.length === 0) return;
   const readers = online.flatMap((one) => one.readers.filter(({ isOffline }) => !isOffline));
@@ -108,8 +108,8 @@ function refuseConnected(service: string, subscriptions: readonly SubscriptionFa
 }
 
 /** A running service leaves a paused subject alone, and needs its position for the resume. */
-async function refusePaused(
-  control: ChannelFacts | undefined,
+async function assertNotPaused(
+  control: ChannelInfo | undefined,
   connect: Connect,
   { service, flags }: Pick<Wanted, 'service' | 'flags'>,
   durables: readonly SubscriptionFacts[],
@@ -129,9 +129,9 @@ async function refusePaused(
 async function confirm(io: CliIo, service: string, durables: readonly SubscriptionFacts[]): Promise<void> {
   const total = durables.reduce((sum, one) => sum + one.total, 0);
   const loss = total === 0 ? '' : `, and never handle ${total} events`;
-  const answer = await io.ask(`Forget "${service}" on these channels${loss}? [y/N] `);
-  if (answer === undefined) throw new CommandError('nobody is there to be asked: add --yes; nothing was changed');
-  if (!/^y(es)?$/i.test(answer.trim())) throw new CommandError('nothing was changed');
+  const reply = await io.ask(`Forget "${service}" on these channels${loss}? [y/N] `);
+  if (reply === undefined) throw new CommandError('nobody is there to be asked: add --yes; nothing was changed');
+  if (!/^y(es)?$/i.test(reply.trim())) throw new CommandError('nothing was changed');
 }
 
 /** A durable without a queue group belongs to its client id, under which alone it can be removed. */
@@ -140,12 +140,12 @@ async function removeFromStan(
   io: CliIo,
   durables: readonly SubscriptionFacts[],
 ): Promise<readonly SubscriptionFacts[]> {
-  const ownerOf = ({ queueGroup, clientId }: SubscriptionFacts): string | undefined =>
+  const getOwner = ({ queueGroup, clientId }: SubscriptionFacts): string | undefined =>
     queueGroup === undefined ? clientId : undefined;
-  for (const owner of new Set(durables.map(ownerOf))) {
+  for (const owner of new Set(durables.map(getOwner))) {
     const flags = owner === undefined ? options : { ...options, clientId: owner };
     await withBrokerConnection(flags, io, async ({ driver }) => {
-      for (const durable of durables) if (ownerOf(durable) === owner) await removeDurable(driver.native(), durable);
+      for (const durable of durables) if (getOwner(durable) === owner) await removeDurable(driver.native(), durable);
     });
   }
   return durables;

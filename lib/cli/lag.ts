@@ -1,10 +1,10 @@
-import { serviceOf } from '../core/channel-facts.js';
-import type { ChannelFacts, ChannelSource, SubscriptionLag } from '../core/channel-facts.js';
+import { getServiceName } from '../core/channel-facts.js';
+import type { ChannelInfo, ChannelSource, SubscriptionLag } from '../core/channel-facts.js';
 import type { CliIo } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
-import { addConnectionFlags, readChannels, tellAway, withChannels } from './shared/connection.js';
+import { addConnectionFlags, readChannels, createUnavailableReporter, withChannels } from './shared/connection.js';
 import { printJson, printJsonLine, printTable } from './shared/output.js';
-import { exitCodes, makeProgram, onRun, runProgram, toCount } from './shared/program.js';
+import { exitCodes, createProgram, onRun, runProgram, toCount } from './shared/program.js';
 import { watch } from './shared/watch.js';
 
 interface LagOptions extends ConnectionFlags {
@@ -17,7 +17,7 @@ interface LagOptions extends ConnectionFlags {
 
 /** Runs `nestjs-stan lag`: how far each service is behind on each subject. */
 export function runLag(argv: readonly string[], io: CliIo): Promise<number> {
-  const program = addConnectionFlags(makeProgram('lag', 'Shows how far each service is behind.', io), io)
+  const program = addConnectionFlags(createProgram('lag', 'Shows how far each service is behind.', io), io)
     .option('--service <name>', 'only this service: a queue group, a durable, or the client id of a plain subscription')
     .option('--subject <subject>', 'only this subject')
     .option(
@@ -30,16 +30,16 @@ export function runLag(argv: readonly string[], io: CliIo): Promise<number> {
   onRun(program, (options: LagOptions) =>
     withChannels({ ...options, staysOn: options.watch === true }, io, (channels) =>
       watch(io, options.watch === true ? 2_000 : undefined, async () => {
-        const away: string[] = [];
-        const found = await findChannels(channels, options.subject, (what) => away.push(what));
+        const unavailable: string[] = [];
+        const found = await findChannels(channels, options.subject, (what) => unavailable.push(what));
         const code = show(
           found.flatMap(({ subscriptions }) => subscriptions),
           options,
           io,
         );
-        away.forEach(tellAway(io));
+        unavailable.forEach(createUnavailableReporter(io));
         // What is not known may be behind.
-        return options.above === undefined || away.length === 0 ? code : exitCodes.failed;
+        return options.above === undefined || unavailable.length === 0 ? code : exitCodes.failed;
       }),
     ),
   );
@@ -49,11 +49,11 @@ export function runLag(argv: readonly string[], io: CliIo): Promise<number> {
 async function findChannels(
   channels: ChannelSource,
   subject: string | undefined,
-  onAway: (what: string) => void,
-): Promise<ChannelFacts[]> {
-  const named = subject === undefined ? undefined : await channels.channel(subject, onAway);
+  onUnavailable: (what: string) => void,
+): Promise<ChannelInfo[]> {
+  const named = subject === undefined ? undefined : await channels.channel(subject, onUnavailable);
   if (named !== undefined) return [named];
-  const all = await readChannels(channels, onAway);
+  const all = await readChannels(channels, onUnavailable);
   // Readers of a mirror are listed, and have no channel of their own.
   return subject === undefined ? all : all.filter((channel) => channel.subject === subject);
 }
@@ -67,11 +67,11 @@ const columns = [
 function show(lags: readonly SubscriptionLag[], options: LagOptions, io: CliIo): number {
   const { service, subject, above = Infinity, json, watch: isWatched = false } = options;
   const shown = lags
-    .filter((lag) => service === undefined || serviceOf(lag) === service)
-    .sort((one, other) => compare(one.subject, other.subject) || compare(serviceOf(one), serviceOf(other)));
+    .filter((lag) => service === undefined || getServiceName(lag) === service)
+    .sort((one, other) => compare(one.subject, other.subject) || compare(getServiceName(one), getServiceName(other)));
   const rows = shown.map((lag) => ({
     subject: lag.subject,
-    service: serviceOf(lag),
+    service: getServiceName(lag),
     behind: lag.behind,
     unacked: lag.unacked,
     members: lag.members,
@@ -89,10 +89,10 @@ function show(lags: readonly SubscriptionLag[], options: LagOptions, io: CliIo):
       ]),
     );
   // An alarm with a misspelt name would never ring.
-  const cannotTell =
+  const isUnknownName =
     rows.length === 0 && options.above !== undefined && (service !== undefined || subject !== undefined);
-  if (cannotTell || (rows.length === 0 && json !== true)) io.stderr.write('no subscription of this kind\n');
-  if (cannotTell) return exitCodes.failed;
+  if (isUnknownName || (rows.length === 0 && json !== true)) io.stderr.write('no subscription of this kind\n');
+  if (isUnknownName) return exitCodes.failed;
   return shown.some(({ total }) => total > above) ? exitCodes.found : exitCodes.fine;
 }
 

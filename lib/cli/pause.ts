@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ownSubscriptions, patternOf } from '../core/channel-facts.js';
-import type { ChannelFacts, ChannelSource, SubscriptionFacts } from '../core/channel-facts.js';
+import { ownSubscriptions, findServicePattern } from '../core/channel-facts.js';
+import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-facts.js';
 import {
   activePauses,
   newerPausesVersion,
@@ -17,15 +17,15 @@ import { CommandError, printLine, printMessage } from './shared/cli-io.js';
 import type { BrokerConnection, Connect, ConnectionFlags } from './shared/connection.js';
 import {
   addConnectionFlags,
-  currentPerson,
+  currentUser,
   isJetStream,
-  tellAway,
+  createUnavailableReporter,
   typedFlags,
   withChannels,
 } from './shared/connection.js';
-import { channelNamed } from './shared/events.js';
+import { requireChannel } from './shared/events.js';
 import { formatTime } from './shared/output.js';
-import { makeProgram, onRun, runProgram, toDuration, toHandledSubject, toSubject } from './shared/program.js';
+import { createProgram, onRun, runProgram, toDuration, toHandledSubject, toSubject } from './shared/program.js';
 import { storePauses } from './store-pauses.js';
 
 interface ServiceOptions extends ConnectionFlags {
@@ -36,7 +36,7 @@ interface ServiceOptions extends ConnectionFlags {
 /** Runs `nestjs-stan pause`: a service handles no more events of a subject for a while. */
 export function runPause(argv: readonly string[], io: CliIo): Promise<number> {
   const program = addServiceFlags(
-    makeProgram('pause', 'Lets a service handle no more events of a subject; running handlers finish.', io),
+    createProgram('pause', 'Lets a service handle no more events of a subject; running handlers finish.', io),
     io,
   ).option('--for <time>', 'go on by itself after this time, such as 1h', toDuration);
   onRun(program, async (subject: string, options: ServiceOptions & { readonly for?: number }, command: Program) => {
@@ -44,7 +44,7 @@ export function runPause(argv: readonly string[], io: CliIo): Promise<number> {
     const until = options.for === undefined ? undefined : new Date(now + options.for);
     const times = { at: new Date(now).toISOString(), ...(until !== undefined && { until: until.toISOString() }) };
     await change(options, io, subject, {
-      inList: (paused) => withPause(paused, { subject, by: currentPerson(), ...times }),
+      inList: (paused) => withPause(paused, { subject, by: currentUser(), ...times }),
       onServer: until ?? new Date(now + foreverMs),
     });
     const end =
@@ -58,7 +58,7 @@ export function runPause(argv: readonly string[], io: CliIo): Promise<number> {
 
 /** Runs `nestjs-stan resume`: the service goes on where it stopped. */
 export function runResume(argv: readonly string[], io: CliIo): Promise<number> {
-  const program = addServiceFlags(makeProgram('resume', 'Lets a service go on with a subject that is paused.', io), io);
+  const program = addServiceFlags(createProgram('resume', 'Lets a service go on with a subject that is paused.', io), io);
   onRun(program, async (subject: string, options: ServiceOptions) => {
     await change(options, io, subject, { inList: (paused) => withoutPause(paused, subject), onServer: undefined });
     printLine(io.stdout, `"${options.service}" goes on with "${subject}"`);
@@ -69,7 +69,7 @@ export function runResume(argv: readonly string[], io: CliIo): Promise<number> {
 /** JetStream needs an end for each pause; this one stands for none. */
 export const foreverMs = 100 * 365 * 86_400_000;
 
-type Program = ReturnType<typeof makeProgram>;
+type Program = ReturnType<typeof createProgram>;
 
 function addServiceFlags(program: Program, io: CliIo): Program {
   return addConnectionFlags(
@@ -89,16 +89,16 @@ interface Change {
 async function change(options: ServiceOptions, io: CliIo, subject: string, wanted: Change): Promise<void> {
   const { service, control = `${service}:control` } = options;
   return withChannels(options, io, async (channels, connect) => {
-    const away = tellAway(io);
-    const list = await channels.channel(control, away);
+    const onUnavailable = createUnavailableReporter(io);
+    const list = await channels.channel(control, onUnavailable);
     if (list === undefined) return changeOnServer(channels, { subject, service, control }, wanted);
     const before = await readPauses(connect, list);
     if (before === undefined)
       throw new CommandError(`"${control}" holds something else than pauses; nothing was changed`);
     const isNew = wanted.onServer !== undefined && before.every((pause) => pause.subject !== subject);
-    const channel = isNew ? await channelNamed(channels, subject, away) : await channels.channel(subject, away);
+    const channel = isNew ? await requireChannel(channels, subject, onUnavailable) : await channels.channel(subject, onUnavailable);
     const readers = channel === undefined ? [] : ownSubscriptions(channel, service);
-    if (isNew) refusePartOfPattern(channel, service);
+    if (isNew) assertWholePattern(channel, service);
     // Also when the list stays as it is: a running service may still keep a pause that the channel has lost to its limits, or
     // may have been refused the subscription at the end of one.
     await storePauses(await connect(), control, wanted.inList(before), subject);
@@ -107,7 +107,7 @@ async function change(options: ServiceOptions, io: CliIo, subject: string, wante
     if (wanted.onServer !== undefined) {
       const others = isJetStream(options)
         ? await stillRead(channels, subject, service)
-        : membersBeside(list, readers).join(', ');
+        : findUncontrolledMembers(list, readers).join(', ');
       if (others !== '')
         printMessage(
           io.stderr,
@@ -130,7 +130,7 @@ async function change(options: ServiceOptions, io: CliIo, subject: string, wante
 }
 
 /** Running members of a service that do not read its control channel; STAN knows them by name. */
-function membersBeside(control: ChannelFacts, subscriptions: readonly SubscriptionFacts[]): string[] {
+function findUncontrolledMembers(control: ChannelInfo, subscriptions: readonly SubscriptionFacts[]): string[] {
   const followers = new Set(control.subscriptions.map(({ clientId }) => clientId));
   const members = subscriptions.flatMap(({ readers }) => readers).filter(({ isOffline }) => !isOffline);
   return [...new Set(members.map(({ clientId }) => clientId))].filter((clientId) => !followers.has(clientId));
@@ -160,7 +160,7 @@ async function wasEverPaused({ driver }: BrokerConnection, control: string, subj
 
 const whoReads = '"nestjs-stan lag" lists those that do';
 
-interface Place {
+interface PauseTarget {
   readonly subject: string;
   readonly service: string;
   readonly control: string;
@@ -168,7 +168,7 @@ interface Place {
 
 async function changeOnServer(
   channels: ChannelSource,
-  { subject, service, control }: Place,
+  { subject, service, control }: PauseTarget,
   { onServer }: Change,
 ): Promise<void> {
   if (channels.pauseService === undefined)
@@ -176,13 +176,13 @@ async function changeOnServer(
       `"${service}" has no control channel "${control}"; give its ServerStan the option control: '${control}', or name the channel with --control`,
     );
   if ((await channels.pauseService(subject, service, onServer)) > 0) return;
-  refusePartOfPattern(await channels.channel(subject), service);
+  assertWholePattern(await channels.channel(subject), service);
   throw new CommandError(`no service "${service}" reads "${subject}"; ${whoReads}`);
 }
 
 /** A pause concerns a handler, which has one subject or one pattern. */
-function refusePartOfPattern(channel: ChannelFacts | undefined, service: string): void {
-  const pattern = channel === undefined ? undefined : patternOf(channel, service);
+function assertWholePattern(channel: ChannelInfo | undefined, service: string): void {
+  const pattern = channel === undefined ? undefined : findServicePattern(channel, service);
   if (pattern === undefined) return;
   throw new CommandError(
     `"${service}" reads "${channel?.subject}" by the pattern "${pattern}", which can only be paused as a whole; ` +
@@ -196,7 +196,7 @@ function refusePartOfPattern(channel: ChannelFacts | undefined, service: string)
  */
 export async function readPauses(
   connect: Connect,
-  { subject, events }: ChannelFacts,
+  { subject, events }: ChannelInfo,
 ): Promise<readonly StanPause[] | undefined> {
   if (events === 0) return [];
   const { driver } = await connect();

@@ -1,15 +1,15 @@
-import { serviceOf } from '../core/channel-facts.js';
-import type { ChannelFacts, ChannelSource } from '../core/channel-facts.js';
+import { getServiceName } from '../core/channel-facts.js';
+import type { ChannelInfo, ChannelSource } from '../core/channel-facts.js';
 import { activePauses } from '../core/delivery/pauses.js';
 import { inParallel } from '../core/in-parallel.js';
 import { foreverMs, readPauses } from './pause.js';
-import { readsAtATime } from './shared/channel-reader.js';
+import { readConcurrency } from './shared/channel-reader.js';
 import type { CliIo } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
-import { addConnectionFlags, tellAway, withChannels } from './shared/connection.js';
-import { channelNamed } from './shared/events.js';
+import { addConnectionFlags, createUnavailableReporter, withChannels } from './shared/connection.js';
+import { requireChannel } from './shared/events.js';
 import { formatTime, printJson, printTable } from './shared/output.js';
-import { makeProgram, onRun, runProgram, toSubject } from './shared/program.js';
+import { createProgram, onRun, runProgram, toSubject } from './shared/program.js';
 
 interface PausedOptions extends ConnectionFlags {
   readonly service?: string;
@@ -19,15 +19,15 @@ interface PausedOptions extends ConnectionFlags {
 
 /** Runs `nestjs-stan paused`: which subjects of which services are paused, by whom, and until when. */
 export function runPaused(argv: readonly string[], io: CliIo): Promise<number> {
-  const program = addConnectionFlags(makeProgram('paused', 'Lists what is paused.', io), io)
+  const program = addConnectionFlags(createProgram('paused', 'Lists what is paused.', io), io)
     .option('--service <name>', 'only this service')
     .option('--control <channel>', 'a control channel that is not named after its service', toSubject)
     .option('--json', 'print JSON');
   onRun(program, async (options: PausedOptions) => {
     const rows = await withChannels(options, io, async (channels, connect) => {
-      if (options.control !== undefined) await channelNamed(channels, options.control);
+      if (options.control !== undefined) await requireChannel(channels, options.control);
       const { controls, rows: onServer } = await findPauses(channels, options, io);
-      const lists = await inParallel(controls, readsAtATime, async ({ channel, service }) =>
+      const lists = await inParallel(controls, readConcurrency, async ({ channel, service }) =>
         activePauses((await readPauses(connect, channel)) ?? []).map(({ subject, by, at, until }): PausedRow => ({
           subject,
           service,
@@ -62,7 +62,7 @@ function toCells({ subject, service, by = '', at = '', until = '' }: PausedRow):
 }
 
 interface Control {
-  readonly channel: ChannelFacts;
+  readonly channel: ChannelInfo;
   readonly service: string;
 }
 
@@ -75,19 +75,19 @@ async function findPauses(
 ): Promise<{ controls: Control[]; rows: PausedRow[] }> {
   const controls: Control[] = [];
   const rows: PausedRow[] = [];
-  for await (const channel of channels.channels(tellAway(io))) {
+  for await (const channel of channels.channels(createUnavailableReporter(io))) {
     const { subject, subscriptions } = channel;
     const named = subject.replace(controlName, '');
     if (subject === control) controls.push({ channel, service: service ?? named });
     else if (named !== subject) controls.push({ channel, service: named });
     for (const subscription of subscriptions)
       if (subscription.pausedUntil !== undefined)
-        rows.push({ subject, service: serviceOf(subscription), until: endOf(subscription.pausedUntil) });
+        rows.push({ subject, service: getServiceName(subscription), until: toPauseEnd(subscription.pausedUntil) });
   }
   return { controls, rows };
 }
 
 /** Without the end that stands for none. */
-function endOf(until: string): string | undefined {
+function toPauseEnd(until: string): string | undefined {
   return Date.parse(until) - Date.now() > foreverMs / 2 ? undefined : until;
 }

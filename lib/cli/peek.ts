@@ -1,4 +1,4 @@
-import type { ChannelFacts } from '../core/channel-facts.js';
+import type { ChannelInfo } from '../core/channel-facts.js';
 import type { Driver } from '../core/driver/driver.js';
 import { isPattern } from '../core/options/subject-patterns.js';
 import type { StoredMessage } from './shared/channel-reader.js';
@@ -6,9 +6,9 @@ import { readLast, readMessages } from './shared/channel-reader.js';
 import type { CliIo } from './shared/cli-io.js';
 import { printMessage } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
-import { addChannelFlags, payloadText, toEventOf, withExistingChannel } from './shared/events.js';
+import { addChannelFlags, payloadText, createEventFormatter, withExistingChannel } from './shared/events.js';
 import { formatAge, printJson, printTable } from './shared/output.js';
-import { makeProgram, onRun, runProgram, toSequence } from './shared/program.js';
+import { createProgram, onRun, runProgram, toSequence } from './shared/program.js';
 
 interface PeekOptions extends ConnectionFlags {
   readonly last: number;
@@ -17,14 +17,14 @@ interface PeekOptions extends ConnectionFlags {
 
 /** Runs `nestjs-stan peek`: shows the last events of a channel, and moves no durable. */
 export function runPeek(argv: readonly string[], io: CliIo): Promise<number> {
-  const program = addChannelFlags(makeProgram('peek', 'Shows the last events of a channel.', io), io)
+  const program = addChannelFlags(createProgram('peek', 'Shows the last events of a channel.', io), io)
     .option('--last <count>', 'how many', toSequence, 10)
     .option('--json', 'print JSON, payloads whole');
   onRun(program, (subject: string, options: PeekOptions) =>
     withExistingChannel(options, io, subject, async (channel, driver) => {
       const found = channel.events === 0 ? [] : await readEnd(driver, channel, options.last);
-      if (options.json === true) printJson(io, found.map(toEventOf(subject)));
-      else if (found.length > 0) printTable(io, columnsOf(subject), found.map(toRow(subject)));
+      if (options.json === true) printJson(io, found.map(createEventFormatter(subject)));
+      else if (found.length > 0) printTable(io, getColumns(subject), found.map(toRow(subject)));
       else printMessage(io.stderr, `"${subject}" is empty`);
     }),
   );
@@ -39,7 +39,7 @@ export function runPeek(argv: readonly string[], io: CliIo): Promise<number> {
 }
 
 /** The last events; in a stream of several subjects those of the others lie between them. */
-async function readEnd(driver: Driver, channel: ChannelFacts, count: number): Promise<StoredMessage[]> {
+async function readEnd(driver: Driver, channel: ChannelInfo, count: number): Promise<StoredMessage[]> {
   const { subject } = channel;
   const last = await readLast(driver, subject);
   if (last === undefined || count === 1) return last === undefined ? [] : [last];
@@ -52,7 +52,7 @@ async function readEnd(driver: Driver, channel: ChannelFacts, count: number): Pr
   }
 }
 
-const columnsOf = (read: string) => [
+const getColumns = (read: string) => [
   { title: 'SEQ', isNumber: true },
   { title: 'AGE' },
   ...(isPattern(read) ? [{ title: 'SUBJECT' }] : []),

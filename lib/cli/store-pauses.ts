@@ -1,4 +1,4 @@
-import { PauseHistory, changeOf, encodePauses, parsePauses } from '../core/delivery/pauses.js';
+import { PauseHistory, encodeChangeHeader, encodePauses, parsePauses } from '../core/delivery/pauses.js';
 import type { StanPause } from '../core/delivery/pauses.js';
 import { readChannel } from './shared/channel-reader.js';
 import type { StoredMessage } from './shared/channel-reader.js';
@@ -15,7 +15,7 @@ export async function storePauses(
   changed: string,
 ): Promise<void> {
   const store = (list: readonly StanPause[], subject: string): Promise<void> =>
-    connection.publish(control, encodePauses(list), changeOf(control, subject));
+    connection.publish(control, encodePauses(list), encodeChangeHeader(control, subject));
   await store(paused, changed);
   for (;;) {
     const missing = undone(await readChannel(connection.driver, control));

@@ -6,28 +6,28 @@ import { readRequest, toStored } from './shared/channel-reader.js';
 import type { CliIo } from './shared/cli-io.js';
 import { printMessage } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
-import { addChannelFlags, payloadText, toEventOf, withExistingChannel } from './shared/events.js';
+import { addChannelFlags, payloadText, createEventFormatter, withExistingChannel } from './shared/events.js';
 import { printJsonLine } from './shared/output.js';
-import { makeProgram, onRun, runProgram } from './shared/program.js';
+import { createProgram, onRun, runProgram } from './shared/program.js';
 import { untilStopped } from './shared/watch.js';
 
 /** Runs `nestjs-stan tail`: the events of a channel as they come, a line each, until it is asked to stop. */
 export function runTail(argv: readonly string[], io: CliIo): Promise<number> {
   const description = 'Shows the events of a channel as they come, until Ctrl+C.';
-  const program = addChannelFlags(makeProgram('tail', description, io), io).option(
+  const program = addChannelFlags(createProgram('tail', description, io), io).option(
     '--json',
     'print a line of JSON each',
   );
   onRun(program, (subject: string, options: ConnectionFlags & { readonly json?: boolean }) =>
     withExistingChannel({ ...options, staysOn: true }, io, subject, async ({ lastSequence }, driver) => {
-      const place = new TailPlace(lastSequence, io);
-      const resumeAt = (serverChanged: boolean): StartAt => place.resumeAt(serverChanged);
+      const position = new TailPosition(lastSequence, io);
+      const resumeAt = (serverChanged: boolean): StartAt => position.resumeAt(serverChanged);
       const request = { ...readRequest(subject, 'new', maxInFlight), resumeAt };
       await driver.subscribe(request, (message) => {
-        if (!place.take(message)) return;
+        if (!position.take(message)) return;
         const event = toStored(message);
         const where = isPattern(subject) ? `  ${event.subject}` : '';
-        if (options.json === true) printJsonLine(io, toEventOf(subject)(event));
+        if (options.json === true) printJsonLine(io, createEventFormatter(subject)(event));
         else
           printMessage(io.stdout, `${event.sequence}  ${event.storedAt.toISOString()}${where}  ${payloadText(event)}`);
       });
@@ -48,7 +48,7 @@ const knownEvents = 10_000;
 const repeatedMs = 60_000;
 
 /** Where a tail is, so that it goes on there in a later session. */
-class TailPlace {
+class TailPosition {
   private readonly taken = new HandledMemory(knownEvents);
   private last: DriverMessage | undefined;
   private lastAtMs: number;

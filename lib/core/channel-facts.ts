@@ -4,13 +4,13 @@ export interface ChannelSource {
    * One channel, or `undefined` if there is none of this name. `onAway` hears of subscriptions that are there, and not known
    * at the moment, since their servers are away. Without `onAway` it rejects then.
    */
-  channel(subject: string, onAway?: (what: string) => void): Promise<ChannelFacts | undefined>;
+  channel(subject: string, onUnavailable?: (what: string) => void): Promise<ChannelInfo | undefined>;
   /**
    * All channels with their subscriptions; one made or deleted meanwhile may be missing or come twice. `onAway` hears of
    * what is there, and not known at the moment, since its servers are away: `the stream "orders"`. Without `onAway` the
    * iteration ends with an error then.
    */
-  channels(onAway?: (what: string) => void): AsyncIterable<ChannelFacts>;
+  channels(onUnavailable?: (what: string) => void): AsyncIterable<ChannelInfo>;
   /**
    * Has the server send a service no events of a subject until then; without a time it goes on. Returns how many of its
    * subscriptions that concerns. Left out by a broker that cannot.
@@ -23,7 +23,7 @@ export interface ChannelSource {
 }
 
 /** One channel: of JetStream, a subject and the stream that holds it. */
-export interface ChannelFacts {
+export interface ChannelInfo {
   readonly subject: string;
   /** True if nothing can be read or published under this name: it stands for a mirror, or for a stream of many subjects. */
   readonly isView?: boolean;
@@ -38,12 +38,12 @@ export interface ChannelFacts {
   /** Everything that gets its events, also by a pattern. */
   readonly subscriptions: readonly SubscriptionFacts[];
   /** Known on JetStream, where each stream has its own; STAN tells them with the store. 0 for no limit. */
-  readonly limits?: ChannelLimitFacts;
+  readonly limits?: ChannelLimitInfo;
   /** How much it has grown in a day, so far; left out if it is too young, or the broker does not say. */
   readonly bytesPerDay?: number;
 }
 
-export interface ChannelLimitFacts {
+export interface ChannelLimitInfo {
   readonly maxEvents: number;
   readonly maxBytes: number;
   readonly maxAgeMs: number;
@@ -90,17 +90,17 @@ export interface SubscriptionFacts extends SubscriptionLag {
   /** The server sends nothing more until something is acked. */
   readonly isStalled: boolean;
   /** Each member that the server knows, offline ones too. */
-  readonly readers: readonly ReaderFacts[];
+  readonly readers: readonly SubscriberStats[];
   /** When it goes on, if it is paused on the server. */
   readonly pausedUntil?: string;
 }
 
 /** What `durableQueue('orders')` calls a service; without a group or a durable, the client is the service. */
-export function serviceOf({ queueGroup, durableName, clientId }: LagOf): string {
+export function getServiceName({ queueGroup, durableName, clientId }: LagOf): string {
   return queueGroup ?? durableName ?? clientId ?? '';
 }
 
-export interface ReaderFacts {
+export interface SubscriberStats {
   readonly clientId: string;
   readonly inbox: string;
   readonly isOffline: boolean;
@@ -125,24 +125,24 @@ export interface LagOf {
  * The subscription that is meant; if several clients have a durable of this name, the one with the largest lag. A service
  * may read the subject both by its name and by a pattern: then the name counts.
  */
-export function subscriptionOf(channel: ChannelFacts, who: LagOf): SubscriptionFacts | undefined {
-  const meant = channel.subscriptions.filter((one) => isMeant(one, who));
-  const named = meant.filter(({ pattern }) => pattern === undefined);
-  return (named.length > 0 ? named : meant).toSorted((one, other) => other.total - one.total)[0];
+export function findSubscription(channel: ChannelInfo, selector: LagOf): SubscriptionFacts | undefined {
+  const matching = channel.subscriptions.filter((one) => matchesSelector(one, selector));
+  const named = matching.filter(({ pattern }) => pattern === undefined);
+  return (named.length > 0 ? named : matching).toSorted((one, other) => other.total - one.total)[0];
 }
 
 /** What a service reads under exactly this name, which can be paused and forgotten by it. */
-export function ownSubscriptions(channel: ChannelFacts, service: string): SubscriptionFacts[] {
-  return channel.subscriptions.filter((one) => one.pattern === undefined && serviceOf(one) === service);
+export function ownSubscriptions(channel: ChannelInfo, service: string): SubscriptionFacts[] {
+  return channel.subscriptions.filter((one) => one.pattern === undefined && getServiceName(one) === service);
 }
 
 /** The pattern by which a service reads a subject that it does not read by name; `undefined` if it has none. */
-export function patternOf(channel: ChannelFacts, service: string): string | undefined {
+export function findServicePattern(channel: ChannelInfo, service: string): string | undefined {
   if (ownSubscriptions(channel, service).length > 0) return undefined;
-  return channel.subscriptions.find((one) => serviceOf(one) === service)?.pattern;
+  return channel.subscriptions.find((one) => getServiceName(one) === service)?.pattern;
 }
 
-function isMeant(one: SubscriptionLag, { queueGroup, durableName, clientId }: LagOf): boolean {
+function matchesSelector(one: SubscriptionLag, { queueGroup, durableName, clientId }: LagOf): boolean {
   if (one.queueGroup !== queueGroup || one.durableName !== durableName) return false;
   return queueGroup !== undefined || clientId === undefined || one.clientId === clientId;
 }

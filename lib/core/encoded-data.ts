@@ -5,12 +5,12 @@
 export type EncodedData = Uint8Array | string;
 
 /** Longer texts are copied once into a buffer: V8 would move them in its heap as long as they wait. */
-const longestText = 4_096;
+const maxTextLength = 4_096;
 
 /** A text as UTF-8. */
 export function encodeText(text: string): EncodedData {
   const isAscii = Buffer.byteLength(text) === text.length;
-  if (isAscii && text.length <= longestText) return text;
+  if (isAscii && text.length <= maxTextLength) return text;
   return Buffer.from(text, isAscii ? 'latin1' : 'utf8');
 }
 

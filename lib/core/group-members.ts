@@ -3,15 +3,15 @@ import { randomUUID } from 'node:crypto';
 import { systemClock } from './clock.js';
 import type { Driver } from './driver/driver.js';
 
-const answersAfterMs = 100;
+const replyDelayMs = 100;
 
 /**
  * Members of queue groups tell each other what they handle. Each event goes to one of them, so members with different
  * handlers take each other's events, and no broker shows it. Nothing of the talk is stored.
  */
-export class MembersTalk {
+export class MemberDiscovery {
   private readonly id = randomUUID();
-  private readonly say: (data: Buffer) => void;
+  private readonly send: (data: Buffer) => void;
 
   /**
    * @param cluster - the STAN cluster; empty for JetStream
@@ -19,36 +19,36 @@ export class MembersTalk {
    * @param onMember - called with what another member says, and whether it asks for an answer
    */
   constructor(
-    driver: Pick<Driver, 'talk' | 'maxDataBytes'>,
+    driver: Pick<Driver, 'openDiscovery' | 'maxDataBytes'>,
     private readonly cluster: string,
     private readonly own: GroupHandlers,
     onMember: (groups: GroupHandlers, isAsking: boolean) => void,
   ) {
-    const say = driver.talk(talkSubject, (data) => {
-      const heard = parse(data);
-      if (heard !== undefined && heard.id !== this.id && heard.cluster === cluster)
-        onMember(heard.groups, heard.isAsking);
+    const send = driver.openDiscovery(discoverySubject, (data) => {
+      const announcement = parse(data);
+      if (announcement !== undefined && announcement.id !== this.id && announcement.cluster === cluster)
+        onMember(announcement.groups, announcement.isAsking);
     });
-    this.say = (data) => {
+    this.send = (data) => {
       // The server ends the connection of a client that sends more.
-      if (data.length <= (driver.maxDataBytes(talkSubject, 0) ?? 0)) say(data);
+      if (data.length <= (driver.maxDataBytes(discoverySubject, 0) ?? 0)) send(data);
     };
   }
 
   /** Says what this process handles, and asks the others. */
   ask(): void {
-    this.tell(true);
+    this.announce(true);
   }
 
   /** A little later, so that the others have read the question by then. */
-  answer(): void {
-    systemClock.startTimer(answersAfterMs, () => this.tell(false)).unref();
+  reply(): void {
+    systemClock.startTimer(replyDelayMs, () => this.announce(false)).unref();
   }
 
-  private tell(isAsking: boolean): void {
+  private announce(isAsking: boolean): void {
     const { id, cluster, own } = this;
     const groups = Object.fromEntries([...own].map(([group, handlers]) => [group, [...handlers]]));
-    this.say(Buffer.from(JSON.stringify({ id, cluster, isAsking, groups })));
+    this.send(Buffer.from(JSON.stringify({ id, cluster, isAsking, groups })));
   }
 }
 
@@ -62,7 +62,7 @@ export type HandlerBySubject = ReadonlyMap<string, string>;
  * What each of two members handles and the other one does not; `undefined` if they may be releases of one program. Then one
  * of them has all that the other has.
  */
-export function differenceOf(
+export function diffHandlers(
   one: HandlerBySubject,
   other: HandlerBySubject,
 ): { readonly one: HandlerBySubject; readonly other: HandlerBySubject } | undefined {
@@ -79,33 +79,33 @@ export function haveCommonSubject(one: HandlerBySubject, other: HandlerBySubject
 
 /** The first few of them, for a message. */
 export function listHandlers(handlers: HandlerBySubject): string {
-  const texts = [...handlers].slice(0, mostListed).map(([subject, handler]) => `"${subject}" in ${handler}`);
+  const texts = [...handlers].slice(0, maxListed).map(([subject, handler]) => `"${subject}" in ${handler}`);
   const more = handlers.size - texts.length;
   return texts.join(', ') + (more > 0 ? ` and ${more} more` : '');
 }
 
-const mostListed = 5;
+const maxListed = 5;
 
 /** Every client may use subjects for answers, whatever its other permissions are. */
-export const talkSubject = '_INBOX.nestjs-stan.members';
+export const discoverySubject = '_INBOX.nestjs-stan.members';
 
-interface Said {
+interface Announcement {
   readonly id: string;
   readonly cluster: string;
   readonly isAsking: boolean;
   readonly groups: GroupHandlers;
 }
 
-const longestName = 500;
+const maxNameLength = 500;
 
 /** Anybody may publish there, so it must not write lines of its own into a log. */
 function toName(value: unknown): string {
   return String(value)
-    .slice(0, longestName)
+    .slice(0, maxNameLength)
     .replace(/\p{Cc}/gu, '?');
 }
 
-function parse(data: Uint8Array): Said | undefined {
+function parse(data: Uint8Array): Announcement | undefined {
   try {
     const { id, cluster, isAsking, groups } = JSON.parse(Buffer.from(data).toString('utf8')) as Record<string, unknown>;
     if (typeof id !== 'string' || typeof cluster !== 'string' || typeof groups !== 'object' || groups === null)

@@ -4,7 +4,7 @@
  */
 export async function inParallel<Item, Result>(
   items: readonly Item[],
-  atATime: number,
+  concurrency: number,
   work: (item: Item) => Promise<Result>,
 ): Promise<Result[]> {
   const results: Result[] = [];
@@ -20,7 +20,7 @@ export async function inParallel<Item, Result>(
       }
     }
   };
-  await Promise.all(Array.from({ length: atATime }, workOn));
+  await Promise.all(Array.from({ length: concurrency }, workOn));
   if (failures.length > 0) throw failures[0];
   return results;
 }
@@ -29,7 +29,7 @@ export async function inParallel<Item, Result>(
 export const subscribeConcurrency = 16;
 
 /** Lets so many works run at a time; the others wait in order. */
-export class Places {
+export class Semaphore {
   private readonly waiting: (() => void)[] = [];
 
   constructor(private free: number) {}

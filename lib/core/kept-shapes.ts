@@ -5,6 +5,6 @@ const kept: object[] = [];
  * has optimized for it, so that a service would begin its next burst after a rest in the interpreter. Give it an object whose
  * fields hold their usual types and take no room.
  */
-export function keepShapeOf(example: object): void {
+export function retainShape(example: object): void {
   kept.push(example);
 }

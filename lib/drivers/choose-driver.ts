@@ -1,6 +1,6 @@
 import type { Clock } from '../core/clock.js';
-import type { BrokerNames, Driver, DriverMaker } from '../core/driver/driver.js';
-import { driverMakerKey } from '../core/options/connection.js';
+import type { BrokerNames, Driver, DriverFactory } from '../core/driver/driver.js';
+import { driverFactoryKey } from '../core/options/connection.js';
 import type { ResolvedConnectionOptions, StanDriverChoice } from '../core/options/connection.js';
 import { stanBroker, StanDriver } from './stan/stan-driver.js';
 
@@ -12,7 +12,7 @@ export function driverFor(options: ResolvedConnectionOptions, clock?: Clock): Dr
   const { driver } = options;
   if (driver === undefined) return new StanDriver(options);
   // The rule of the option has checked that it is one of ours.
-  return (driver as StanDriverChoice & { readonly [driverMakerKey]: DriverMaker })[driverMakerKey](options, clock);
+  return (driver as StanDriverChoice & { readonly [driverFactoryKey]: DriverFactory })[driverFactoryKey](options, clock);
 }
 
 /** The names of the broker that the options choose. */

@@ -28,7 +28,7 @@ export const loginVariables = {
 
 const secretParts: readonly string[] = ['user', 'password', 'token'];
 
-export function loginOf(env: Environment): Login {
+export function readLoginVariables(env: Environment): Login {
   const read = (part: string) => (secretParts.includes(part) ? readSecret : readPath);
   return Object.fromEntries(Object.entries(loginVariables).map(([part, name]) => [part, read(part)(env, name)]));
 }

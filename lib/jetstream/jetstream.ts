@@ -1,11 +1,11 @@
 import { driverChoice } from '../core/driver/driver.js';
 import { InvalidOptionError } from '../core/errors/options.js';
-import { defaultsOf, namesOf, optionName, readOptionGroup } from '../core/options/rules.js';
-import type { OptionPlace } from '../core/options/rules.js';
+import { getDefaults, getOptionNames, optionName, readOptionGroup } from '../core/options/rules.js';
+import type { OptionLocation } from '../core/options/rules.js';
 import { covers } from '../core/options/subject-patterns.js';
 import type { StanDriverChoice } from '../core/options/connection.js';
 import { JetStreamDriver, jetStreamBroker } from '../drivers/jetstream/jetstream-driver.js';
-import { streamNameOf } from '../drivers/jetstream/jetstream-streams.js';
+import { toStreamName } from '../drivers/jetstream/jetstream-streams.js';
 import {
   JetStreamNamedStreamOptions,
   JetStreamOptions,
@@ -20,28 +20,28 @@ import type { DeclaredStream, StreamSettings } from '../drivers/jetstream/jetstr
  * @publicApi
  */
 export function jetstream(options: JetStreamOptions = {}): StanDriverChoice {
-  const place = { owner: 'jetstream()' };
-  const { stream, declare = [], ...given } = readOptionGroup(JetStreamOptions, options, place);
+  const location = { owner: 'jetstream()' };
+  const { stream, declare = [], ...given } = readOptionGroup(JetStreamOptions, options, location);
   const resolved = Object.freeze({
     streams: 'create' as const,
     existing: 'keep' as const,
     domain: undefined,
     extendAckWait: false,
-    streamName: streamNameOf,
+    streamName: toStreamName,
     consumers: 'create' as const,
     consumerName: undefined,
     ...given,
-    stream: toSettings(readOptionGroup(JetStreamStreamOptions, stream ?? {}, { ...place, path: 'stream' })),
-    declare: readDeclared(declare, place),
+    stream: toSettings(readOptionGroup(JetStreamStreamOptions, stream ?? {}, { ...location, path: 'stream' })),
+    declare: readDeclared(declare, location),
   });
   if (resolved.existing === 'update' && resolved.streams === 'require')
-    throw new InvalidOptionError('existing', "'keep' with streams: 'require', which changes none", 'update', place);
+    throw new InvalidOptionError('existing', "'keep' with streams: 'require', which changes none", 'update', location);
   return driverChoice(jetStreamBroker, (connection, clock) => new JetStreamDriver(connection, resolved, { clock }));
 }
 
-function readDeclared(declare: readonly unknown[], place: OptionPlace): DeclaredStream[] {
+function readDeclared(declare: readonly unknown[], location: OptionLocation): DeclaredStream[] {
   const streams = declare.map((one, index): DeclaredStream => {
-    const at = { ...place, path: `declare[${index}]` };
+    const at = { ...location, path: `declare[${index}]` };
     const { name, subjects, ...settings } = readOptionGroup(JetStreamNamedStreamOptions, one, at);
     if (name === undefined || subjects === undefined) {
       const missing = name === undefined ? 'name' : 'subjects';
@@ -49,12 +49,12 @@ function readDeclared(declare: readonly unknown[], place: OptionPlace): Declared
     }
     return { name, subjects, settings: toSettings(settings) };
   });
-  refuseOverlaps(streams, place);
+  assertNoOverlaps(streams, location);
   return streams;
 }
 
 /** The server would refuse the second of two streams with the same subject. */
-function refuseOverlaps(streams: readonly DeclaredStream[], { owner }: OptionPlace): void {
+function assertNoOverlaps(streams: readonly DeclaredStream[], { owner }: OptionLocation): void {
   for (const [index, { name, subjects }] of streams.entries())
     for (const other of streams.slice(index + 1)) {
       const shared = other.subjects.find((subject) =>
@@ -67,9 +67,9 @@ function refuseOverlaps(streams: readonly DeclaredStream[], { owner }: OptionPla
 }
 
 function toSettings(given: JetStreamStreamOptions): StreamSettings {
-  const names = namesOf(JetStreamStreamOptions) as (keyof JetStreamStreamOptions)[];
+  const names = getOptionNames(JetStreamStreamOptions) as (keyof JetStreamStreamOptions)[];
   return Object.freeze({
-    ...defaultsOf(JetStreamStreamOptions),
+    ...getDefaults(JetStreamStreamOptions),
     ...given,
     given: names.filter((name) => given[name] !== undefined),
   });

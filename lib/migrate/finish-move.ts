@@ -4,17 +4,17 @@ import { JetStreamApiError } from '../drivers/jetstream/jetstream-api.js';
 import type { ChannelLimits, Clientz } from '../monitoring/index.js';
 import type { ChannelState } from './sides/channel-state.js';
 import { readChannels } from './sides/channel-state.js';
-import { limitsOfChannel } from '../monitoring/channel-limits.js';
+import { getChannelLimits } from '../monitoring/channel-limits.js';
 import type { CopiedStream, StreamConfig } from './sides/copied-stream.js';
-import { duplicateWindowOf, hasLimitsOfCopy, metadataNames, updateCopiedStream } from './sides/copied-stream.js';
-import { refuseObstacles } from './needs/needs.js';
-import { behindError } from './sides/behind-error.js';
-import { findLiving } from './sides/live-clients.js';
+import { getDuplicateWindow, hasCopyLimits, metadataNames, updateCopiedStream } from './sides/copied-stream.js';
+import { assertPreflight } from './needs/needs.js';
+import { createLagError } from './sides/behind-error.js';
+import { findLiveClients } from './sides/live-clients.js';
 import { MigrationError } from './sides/migration.error.js';
-import { refuseOtherEvents, sampleOf } from './sides/same-events.js';
-import { refuseFollower } from './sides/same-system.js';
-import { mostBytesOf } from './sides/stream-size.js';
-import type { JetStreamSide, Sides } from './sides/sides.js';
+import { assertSameEvents, sampleChannels } from './sides/same-events.js';
+import { assertLeader } from './sides/same-system.js';
+import { estimateMaxBytes } from './sides/stream-size.js';
+import type { JetStreamEndpoint, Endpoints } from './sides/sides.js';
 import type { FoundConsumer } from './positions/moved-consumer.js';
 import { isOwnClient } from './sides/tool-names.js';
 
@@ -38,27 +38,27 @@ export interface FinishedMove {
  * @param leaving - client ids that may stay connected to STAN: they publish nothing
  * @throws MigrationError while clients are connected to STAN, or events still come from there
  */
-export async function finishMove(sides: Sides, leaving: readonly string[] = []): Promise<FinishedMove> {
-  await refuseFollower(sides.stan);
-  const before = await readChannels(sides);
-  refuseUnopened(before);
-  await refuseOtherEvents(sides, sampleOf(before));
-  await refuseConnected(sides, leaving);
+export async function finishMove(endpoints: Endpoints, leaving: readonly string[] = []): Promise<FinishedMove> {
+  await assertLeader(endpoints.stan);
+  const before = await readChannels(endpoints);
+  assertAllOpen(before);
+  await assertSameEvents(endpoints, sampleChannels(before));
+  await assertNoClients(endpoints, leaving);
   await pause(quietMs);
-  const states = await readChannels(sides);
-  await refuseTraffic(sides, before, states);
-  await refuseObstacles(sides.jetstream, 'finish', { channels: states });
-  const store = await sides.stan.monitoring.storez();
-  const limitsOf = ({ channel }: ChannelState): ChannelLimits => limitsOfChannel(store, channel.name);
+  const states = await readChannels(endpoints);
+  await assertNoTraffic(endpoints, before, states);
+  await assertPreflight(endpoints.jetstream, 'finish', { channels: states });
+  const store = await endpoints.stan.monitoring.storez();
+  const getLimits = ({ channel }: ChannelState): ChannelLimits => getChannelLimits(store, channel.name);
   const events = states.reduce((sum, { stream }) => sum + (stream?.messages ?? 0), 0);
   const finished = { channels: states.length, events };
   try {
-    return { ...finished, withoutLimits: await finishStreams(sides.jetstream, states, limitsOf), hasMaxBytes: true };
+    return { ...finished, withoutLimits: await finishStreams(endpoints.jetstream, states, getLimits), hasMaxBytes: true };
   } catch (error) {
     if (!(error instanceof JetStreamApiError) || !outOfStorage.includes(error.errorCode)) throw error;
     // Also those that have got theirs: what they reserve would be missing for everybody else.
-    const limitsWithoutBytes = (state: ChannelState): ChannelLimits => ({ ...limitsOf(state), max_bytes: 0 });
-    const withoutLimits = await finishStreams(sides.jetstream, states, limitsWithoutBytes);
+    const limitsWithoutBytes = (state: ChannelState): ChannelLimits => ({ ...getLimits(state), max_bytes: 0 });
+    const withoutLimits = await finishStreams(endpoints.jetstream, states, limitsWithoutBytes);
     return { ...finished, withoutLimits, hasMaxBytes: false };
   }
 }
@@ -68,20 +68,20 @@ const outOfStorage = [10_047, 10_002, 10_122];
 
 /** Returns the channels whose streams go without their limits for now. */
 async function finishStreams(
-  jetstream: JetStreamSide,
+  jetstream: JetStreamEndpoint,
   states: readonly ChannelState[],
-  limitsOf: (state: ChannelState) => ChannelLimits,
+  getLimits: (state: ChannelState) => ChannelLimits,
 ): Promise<string[]> {
   const withoutLimits: string[] = [];
   for (const state of states) {
     if (state.stream === undefined) continue;
-    const isDone = await finishStream(jetstream, state.stream, limitsOf(state));
+    const isDone = await finishStream(jetstream, state.stream, getLimits(state));
     if (!isDone) withoutLimits.push(state.channel.name);
   }
   return withoutLimits;
 }
 
-function refuseUnopened(states: readonly ChannelState[]): void {
+function assertAllOpen(states: readonly ChannelState[]): void {
   if (states.length === 0) throw new MigrationError('not-copied', 'STAN has no channels', { next: 'migrate plan' });
   const closed = states.find(({ stream }) => stream?.stage !== 'open' && stream?.stage !== 'finished');
   if (closed === undefined) return;
@@ -89,21 +89,21 @@ function refuseUnopened(states: readonly ChannelState[]): void {
   throw new MigrationError('too-early', message, { next: 'migrate open' });
 }
 
-async function refuseConnected({ stan }: Sides, leaving: readonly string[]): Promise<void> {
+async function assertNoClients({ stan }: Endpoints, leaving: readonly string[]): Promise<void> {
   const clients: Clientz[] = [];
   for await (const client of stan.monitoring.clients())
     if (!isOwnClient(client.id) && !leaving.includes(client.id)) clients.push(client);
-  const living = await findLiving(stan, clients);
-  if (living.length === 0) return;
-  const message = `these clients are still connected to STAN, and may publish there: ${listed(living)}`;
+  const liveClientIds = await findLiveClients(stan, clients);
+  if (liveClientIds.length === 0) return;
+  const message = `these clients are still connected to STAN, and may publish there: ${listed(liveClientIds)}`;
   throw new MigrationError(
     'still-used',
-    `${message}; restart them with driver: jetstream(), or stop them; one that only reads may stay: --leave ${living[0] ?? ''}`,
+    `${message}; restart them with driver: jetstream(), or stop them; one that only reads may stay: --leave ${liveClientIds[0] ?? ''}`,
   );
 }
 
-async function refuseTraffic(
-  { stan }: Sides,
+async function assertNoTraffic(
+  { stan }: Endpoints,
   before: readonly ChannelState[],
   states: readonly ChannelState[],
 ): Promise<void> {
@@ -112,25 +112,25 @@ async function refuseTraffic(
   if (busy !== undefined) throw new MigrationError('still-used', `STAN still gets events for "${busy.channel.name}"`);
   const behind = states.find((state) => state.behind > 0);
   if (behind === undefined) return;
-  throw await behindError(stan, `${behind.behind} events of "${behind.channel.name}" have yet to be forwarded`);
+  throw await createLagError(stan, `${behind.behind} events of "${behind.channel.name}" have yet to be forwarded`);
 }
 
 /** Returns false if the stream goes without the limits of its channel for now. */
-async function finishStream(jetstream: JetStreamSide, stream: CopiedStream, wanted: ChannelLimits): Promise<boolean> {
-  const limits = limitsOf(stream, wanted);
+async function finishStream(jetstream: JetStreamEndpoint, stream: CopiedStream, wanted: ChannelLimits): Promise<boolean> {
+  const limits = getLimits(stream, wanted);
   const isFinished = stream.stage === 'finished';
-  const isOfCopy = hasLimitsOfCopy(stream);
+  const isFromCopy = hasCopyLimits(stream);
   // An earlier run or an operator has set them.
-  if (isFinished && !isOfCopy && (isLimited(stream.config) || !isLimited(limits))) return true;
+  if (isFinished && !isFromCopy && (isLimited(stream.config) || !isLimited(limits))) return true;
   const isDue = await isReadBeyond(jetstream, stream, limits);
-  const hasOurWindow = stream.config['duplicate_window'] === duplicateWindowOf(stream.config, true);
+  const hasOurWindow = stream.config['duplicate_window'] === getDuplicateWindow(stream.config, true);
   if (isDue || !isFinished) {
     await updateCopiedStream(jetstream, stream, {
-      ...(isDue && { ...limits, ...(isOfCopy && { discard: 'old' }) }),
-      ...(hasOurWindow && { duplicate_window: duplicateWindowOf(stream.config, false) }),
+      ...(isDue && { ...limits, ...(isFromCopy && { discard: 'old' }) }),
+      ...(hasOurWindow && { duplicate_window: getDuplicateWindow(stream.config, false) }),
       metadata: {
         [metadataNames.stage]: 'finished',
-        ...(isDue && isOfCopy && { [metadataNames.limits]: 'channel' }),
+        ...(isDue && isFromCopy && { [metadataNames.limits]: 'channel' }),
       },
     });
   }
@@ -140,28 +140,28 @@ async function finishStream(jetstream: JetStreamSide, stream: CopiedStream, want
 const isLimited = ({ max_msgs: events, max_bytes: bytes }: Partial<StreamConfig>): boolean =>
   Number(events) > 0 || Number(bytes) > 0;
 
-function limitsOf(
+function getLimits(
   stream: CopiedStream,
   wanted: ChannelLimits,
 ): { readonly max_msgs: number; readonly max_bytes: number } {
-  const withoutLimit = hasLimitsOfCopy(stream) ? Number(stream.config['max_bytes']) : -1;
+  const withoutLimit = hasCopyLimits(stream) ? Number(stream.config['max_bytes']) : -1;
   return {
     max_msgs: wanted.max_msgs === 0 ? -1 : wanted.max_msgs,
-    max_bytes: wanted.max_bytes === 0 ? withoutLimit : mostBytesOf(stream.messages, wanted),
+    max_bytes: wanted.max_bytes === 0 ? withoutLimit : estimateMaxBytes(stream.messages, wanted),
   };
 }
 
 /** Events differ in size: what is left to read is taken to be so much larger than the average. */
-const marginOfSize = 2;
+const sizeMargin = 2;
 
 /** Whether every consumer has read beyond what the limits would drop. */
 async function isReadBeyond(
-  jetstream: JetStreamSide,
+  jetstream: JetStreamEndpoint,
   { name, messages, bytes, lastSequence }: CopiedStream,
-  { max_msgs: mostEvents, max_bytes: mostBytes }: ReturnType<typeof limitsOf>,
+  { max_msgs: maxEvents, max_bytes: maxBytes }: ReturnType<typeof getLimits>,
 ): Promise<boolean> {
   const fits = (events: number, size: number): boolean =>
-    (mostEvents < 0 || events <= mostEvents) && (mostBytes < 0 || size <= mostBytes);
+    (maxEvents < 0 || events <= maxEvents) && (maxBytes < 0 || size <= maxBytes);
   if (fits(messages, bytes)) return true;
   let readTo = lastSequence;
   for await (const { items, missing } of jetstream.api.listConsumers(name)) {
@@ -170,5 +170,5 @@ async function isReadBeyond(
     for (const consumer of items) readTo = Math.min(readTo, (consumer as FoundConsumer).ack_floor.stream_seq);
   }
   const left = lastSequence - readTo;
-  return fits(left, left * (bytes / messages) * marginOfSize);
+  return fits(left, left * (bytes / messages) * sizeMargin);
 }

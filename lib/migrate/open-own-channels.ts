@@ -1,10 +1,10 @@
-import { controlOf } from '../core/options/service.js';
+import { getControlSubject } from '../core/options/service.js';
 import { replaySubject } from '../core/delivery/dead-letter.js';
-import { openLevelStreams } from './open-streams.js';
+import { openCaughtUpStreams } from './open-streams.js';
 import type { MovedPosition } from './positions/service.js';
 import { readChannels } from './sides/channel-state.js';
 import { MigrationError } from './sides/migration.error.js';
-import type { Sides } from './sides/sides.js';
+import type { Endpoints } from './sides/sides.js';
 
 export interface OpenedChannel {
   readonly channel: string;
@@ -19,14 +19,14 @@ export interface OpenedChannel {
  * on stays unacked, and its handler runs again; and a service that cannot write to its control channel may not start. Dead
  * letters are known by where the service listens for replayed events, pauses by its name.
  */
-export async function openOwnChannels(sides: Sides, moved: readonly MovedPosition[]): Promise<OpenedChannel[]> {
+export async function openOwnChannels(endpoints: Endpoints, moved: readonly MovedPosition[]): Promise<OpenedChannel[]> {
   const listened = new Set(moved.map(({ channel }) => channel));
-  const controls = new Set(moved.map(({ queueGroup, durableName }) => controlOf(queueGroup ?? durableName)));
+  const controls = new Set(moved.map(({ queueGroup, durableName }) => getControlSubject(queueGroup ?? durableName)));
   const opened: OpenedChannel[] = [];
-  for (const { channel, stream } of await readChannels(sides)) {
+  for (const { channel, stream } of await readChannels(endpoints)) {
     const isControl = controls.has(channel.name);
     if (stream?.stage !== 'copying' || (!isControl && !listened.has(replaySubject(channel.name)))) continue;
-    const refusal = await openLevelStreams(sides, channel.name).then(
+    const refusal = await openCaughtUpStreams(endpoints, channel.name).then(
       () => undefined,
       (error: unknown) => {
         if (error instanceof MigrationError) return error;

@@ -2,27 +2,27 @@ import { listed } from '../core/errors/describe.js';
 import { setTimeout as pause } from 'node:timers/promises';
 import { JetStreamApiError } from '../drivers/jetstream/jetstream-api.js';
 import { nearestName } from '../core/errors/nearest-name.js';
-import { typedOption } from '../core/errors/typed-command.js';
-import { joinStream, ownedError, refuseForeign } from './copy/closed-stream.js';
-import { moveCommandOf } from './positions/service.js';
+import { formatShellOption } from '../core/errors/typed-command.js';
+import { joinStream, ownedError, assertOwnStream } from './copy/closed-stream.js';
+import { getMoveCommand } from './positions/service.js';
 import type { DurablePosition, Reader } from './positions/service.js';
 import { listServices } from './positions/list-services.js';
-import { refuseLivingMembers } from './positions/living-members.js';
-import { behindError } from './sides/behind-error.js';
-import { refuseObstacles } from './needs/needs.js';
+import { assertNoLiveMembers } from './positions/living-members.js';
+import { createLagError } from './sides/behind-error.js';
+import { assertPreflight } from './needs/needs.js';
 import type { ChannelState } from './sides/channel-state.js';
-import { forwarderOf, readChannels } from './sides/channel-state.js';
+import { findForwarder, readChannels } from './sides/channel-state.js';
 import type { CopiedStream } from './sides/copied-stream.js';
-import { lastSequenceBehind } from './sides/fence.js';
+import { readLastSequenceAfterFence } from './sides/fence.js';
 import { findCopiedStream, metadataNames, updateCopiedStream, widenWindow } from './sides/copied-stream.js';
-import { findLiving } from './sides/live-clients.js';
+import { findLiveClients } from './sides/live-clients.js';
 import { MigrationError } from './sides/migration.error.js';
-import { closedTo, privateSubjectsOf } from './sides/private-subjects.js';
-import { refuseOtherEvents, sampleOf } from './sides/same-events.js';
-import { refuseFollower } from './sides/same-system.js';
-import type { JetStreamSide, Sides, StanSide } from './sides/sides.js';
+import { getClosedStreamConfig, getPrivateSubjects } from './sides/private-subjects.js';
+import { assertSameEvents, sampleChannels } from './sides/same-events.js';
+import { assertLeader } from './sides/same-system.js';
+import type { JetStreamEndpoint, Endpoints, StanEndpoint } from './sides/sides.js';
 
-const levelWithinMs = 10_000;
+const catchUpTimeoutMs = 10_000;
 const forwardingWithinMs = 15_000;
 
 export interface OpenedChannels {
@@ -42,38 +42,38 @@ export interface OpenedChannels {
  * @throws MigrationError if a service has not moved, or a channel is not copied
  */
 export async function openStreams(
-  sides: Sides,
+  endpoints: Endpoints,
   only?: string,
   leaving: readonly string[] = [],
 ): Promise<OpenedChannels> {
-  const isMeant = ({ channel }: ChannelState): boolean => only === undefined || channel.name === only;
-  const states = await openLevelStreams(sides, only, leaving);
+  const isSelected = ({ channel }: ChannelState): boolean => only === undefined || channel.name === only;
+  const states = await openCaughtUpStreams(endpoints, only, leaving);
   const isFinished = states.every(({ stream }) => stream?.stage === 'finished');
-  return { channels: states.length, isFinished, isForwarding: !isFinished && (await isForwarded(sides, isMeant)) };
+  return { channels: states.length, isFinished, isForwarding: !isFinished && (await isForwarded(endpoints, isSelected)) };
 }
 
 /** The same, without a wait for the copier to forward. */
-export async function openLevelStreams(
-  sides: Sides,
+export async function openCaughtUpStreams(
+  endpoints: Endpoints,
   only?: string,
   leaving: readonly string[] = [],
 ): Promise<readonly ChannelState[]> {
-  await refuseFollower(sides.stan);
-  const found = await readChannels(sides);
-  await refuseOtherEvents(sides, sampleOf(found));
-  await refuseUnmoved(sides, found, only, leaving);
-  if (only !== undefined) await joinExisting(sides, only);
-  const states = await untilLevel(sides, ({ channel }) => only === undefined || channel.name === only);
+  await assertLeader(endpoints.stan);
+  const found = await readChannels(endpoints);
+  await assertSameEvents(endpoints, sampleChannels(found));
+  await assertServicesMoved(endpoints, found, only, leaving);
+  if (only !== undefined) await joinExisting(endpoints, only);
+  const states = await waitUntilCaughtUp(endpoints, ({ channel }) => only === undefined || channel.name === only);
   const left = states.filter(({ stream }) => stream?.stage === 'copying' || stream?.stage === 'closing');
   for (const { channel, owner } of left) if (owner !== undefined) throw ownedError(channel.name, owner);
-  await refuseObstacles(sides.jetstream, 'open', { channels: left });
-  for (const { stream } of left) if (stream !== undefined) await openStream(sides.jetstream, stream);
+  await assertPreflight(endpoints.jetstream, 'open', { channels: left });
+  for (const { stream } of left) if (stream !== undefined) await openStream(endpoints.jetstream, stream);
   return states;
 }
 
 /** Once its channel is open, a service cannot take its position along: it must neither stand on STAN nor read there. */
-async function refuseUnmoved(
-  sides: Sides,
+async function assertServicesMoved(
+  endpoints: Endpoints,
   found: readonly ChannelState[],
   only: string | undefined,
   leaving: readonly string[],
@@ -84,18 +84,18 @@ async function refuseUnmoved(
       .filter(({ stream, isTaken }) => !isTaken && (stream === undefined || stream.stage === 'copying'))
       .map(({ channel }) => channel.name),
   );
-  const isMeant = ({ channel }: DurablePosition): boolean =>
+  const isSelected = ({ channel }: DurablePosition): boolean =>
     closed.has(channel) && (only === undefined || channel === only);
-  const { services, readers } = await listServices(sides);
+  const { services, readers } = await listServices(endpoints);
   const left = services.filter(({ positions }) =>
-    positions.some((position) => position.place !== 'moved' && isMeant(position)),
+    positions.some((position) => position.location !== 'moved' && isSelected(position)),
   );
   const [first] = left;
   if (first === undefined) {
     const positions = services.flatMap((service) => service.positions);
-    await refuseLivingMembers(sides.stan, positions.filter(isMeant));
-    return refuseReaders(
-      sides.stan,
+    await assertNoLiveMembers(endpoints.stan, positions.filter(isSelected));
+    return assertNoLiveReaders(
+      endpoints.stan,
       readers.filter(
         ({ channel, clientId }) => closed.has(channel) && (only ?? channel) === channel && !leaving.includes(clientId),
       ),
@@ -103,21 +103,21 @@ async function refuseUnmoved(
   }
   const names = left.map(({ name, clientId }) => (clientId === undefined ? name : `${name} of ${clientId}`));
   throw new MigrationError('too-early', `these services have not moved yet: ${listed(names)}`, {
-    next: moveCommandOf(first),
+    next: getMoveCommand(first),
   });
 }
 
 /** A service without a durable keeps its position itself: it is worth nothing once events get numbers of their own. */
-async function refuseReaders(stan: StanSide, readers: readonly Reader[]): Promise<void> {
+async function assertNoLiveReaders(stan: StanEndpoint, readers: readonly Reader[]): Promise<void> {
   const ids = [...new Set(readers.map(({ clientId }) => clientId))];
   const clients = await Promise.all(ids.map((clientId) => stan.monitoring.clientz(clientId)));
-  const living = new Set(
-    await findLiving(
+  const liveClientIds = new Set(
+    await findLiveClients(
       stan,
       clients.filter((client) => client !== undefined),
     ),
   );
-  const left = readers.filter(({ clientId }) => living.has(clientId));
+  const left = readers.filter(({ clientId }) => liveClientIds.has(clientId));
   if (left.length === 0) return;
   const names = listed(left.map(({ clientId, channel }) => `${clientId} (${channel})`));
   throw new MigrationError(
@@ -125,12 +125,12 @@ async function refuseReaders(stan: StanSide, readers: readonly Reader[]): Promis
     `these still read from STAN, without a durable name: ${names}; stop them, and start them with driver: jetstream(). ` +
       'Until "migrate open" an event has the same sequence there. One that may stay, and will get what STAN gets alone, is ' +
       'named by --leave',
-    { next: ['migrate open', ...new Set(left.map(({ clientId }) => typedOption('leave', clientId)))].join(' ') },
+    { next: ['migrate open', ...new Set(left.map(({ clientId }) => formatShellOption('leave', clientId)))].join(' ') },
   );
 }
 
-async function joinExisting(sides: Sides, channel: string): Promise<void> {
-  const names = (await readChannels(sides)).map((state) => state.channel.name);
+async function joinExisting(endpoints: Endpoints, channel: string): Promise<void> {
+  const names = (await readChannels(endpoints)).map((state) => state.channel.name);
   if (!names.includes(channel)) {
     const nearest = nearestName(channel, names);
     const hint =
@@ -139,22 +139,22 @@ async function joinExisting(sides: Sides, channel: string): Promise<void> {
         : `did you mean "${nearest}"?`;
     throw new MigrationError('not-copied', `STAN has no channel "${channel}"; ${hint}`, { next: 'migrate status' });
   }
-  const stream = await findCopiedStream(sides.jetstream, channel);
+  const stream = await findCopiedStream(endpoints.jetstream, channel);
   if (stream === undefined || stream.stage !== undefined) return;
   if (stream.config.subjects?.includes(channel) !== true) {
     const message = `the stream "${stream.name}" does not take the events of "${channel}"; remove it, if nobody needs it`;
     throw new MigrationError('foreign-stream', message, { next: 'migrate status' });
   }
-  await joinStream(sides, stream);
+  await joinStream(endpoints, stream);
 }
 
-async function untilLevel(sides: Sides, isMeant: (state: ChannelState) => boolean): Promise<ChannelState[]> {
-  const deadline = Date.now() + levelWithinMs;
+async function waitUntilCaughtUp(endpoints: Endpoints, isSelected: (state: ChannelState) => boolean): Promise<ChannelState[]> {
+  const deadline = Date.now() + catchUpTimeoutMs;
   for (;;) {
-    const states = (await readChannels(sides)).filter(isMeant);
+    const states = (await readChannels(endpoints)).filter(isSelected);
     const taken = states.find(({ isTaken }) => isTaken);
-    const foreign = taken === undefined ? undefined : await findCopiedStream(sides.jetstream, taken.channel.name);
-    if (foreign !== undefined) refuseForeign(sides, foreign);
+    const foreign = taken === undefined ? undefined : await findCopiedStream(endpoints.jetstream, taken.channel.name);
+    if (foreign !== undefined) assertOwnStream(endpoints, foreign);
     // In a stream that a killed run has closed nothing can be copied. What is missing is forwarded once it is open.
     const behind = states.find(
       ({ stream, behind: count }) => stream === undefined || (stream.stage !== 'closing' && count > 0),
@@ -164,15 +164,15 @@ async function untilLevel(sides: Sides, isMeant: (state: ChannelState) => boolea
     if (Date.now() > deadline) {
       const { channel, stream, behind: count } = behind;
       const what = stream === undefined ? 'has not been copied' : `is ${count} events behind`;
-      throw await behindError(sides.stan, `"${channel.name}" ${what}`);
+      throw await createLagError(endpoints.stan, `"${channel.name}" ${what}`);
     }
     await pause(100);
   }
 }
 
 /** Killed anywhere in it, it goes on from the stage that the stream has. */
-async function openStream(jetstream: JetStreamSide, found: CopiedStream): Promise<void> {
-  const own = privateSubjectsOf(found.channel, found);
+async function openStream(jetstream: JetStreamEndpoint, found: CopiedStream): Promise<void> {
+  const own = getPrivateSubjects(found.channel, found);
   // No program can write now: the copier's subjects are gone, and those of the publishers do not exist yet. Events that still
   // wait in the server get the channel's name when they are stored, so the transform stays until they are.
   const widened = found.stage === 'closing' ? found : await widenWindow(jetstream, found);
@@ -180,7 +180,7 @@ async function openStream(jetstream: JetStreamSide, found: CopiedStream): Promis
     subjects: [own.fence],
     metadata: { [metadataNames.stage]: 'closing' },
   });
-  const copiedTo = found.numbering.toStan((await lastSequenceBehind(jetstream, closed, own.fence)) + 1) - 1;
+  const copiedTo = found.numbering.toStan((await readLastSequenceAfterFence(jetstream, closed, own.fence)) + 1) - 1;
   try {
     await jetstream.request(`STREAM.PURGE.${found.name}`, { filter: own.gaps });
     await updateCopiedStream(jetstream, closed, {
@@ -190,20 +190,20 @@ async function openStream(jetstream: JetStreamSide, found: CopiedStream): Promis
     });
   } catch (error) {
     // Refused for good: the copy goes on as before. Otherwise the next run finishes it.
-    if (error instanceof JetStreamApiError && !error.isPassing)
+    if (error instanceof JetStreamApiError && !error.isTransient)
       await updateCopiedStream(jetstream, closed, {
-        ...closedTo(found.channel, own),
+        ...getClosedStreamConfig(found.channel, own),
         metadata: { [metadataNames.stage]: 'copying' },
       }).catch(() => undefined);
     throw error;
   }
 }
 
-async function isForwarded(sides: Sides, isMeant: (state: ChannelState) => boolean): Promise<boolean> {
+async function isForwarded(endpoints: Endpoints, isSelected: (state: ChannelState) => boolean): Promise<boolean> {
   const deadline = Date.now() + forwardingWithinMs;
   for (;;) {
-    const states = (await readChannels(sides)).filter(isMeant);
-    const isOn = states.every(({ channel, behind }) => forwarderOf(channel)?.is_offline === false && behind === 0);
+    const states = (await readChannels(endpoints)).filter(isSelected);
+    const isOn = states.every(({ channel, behind }) => findForwarder(channel)?.is_offline === false && behind === 0);
     if (isOn || Date.now() > deadline) return isOn;
     await pause(200);
   }

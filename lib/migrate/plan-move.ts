@@ -5,18 +5,18 @@ import type { Reader, Service } from './positions/service.js';
 import { listServices, readSubscriptions } from './positions/list-services.js';
 import { ownedError } from './copy/closed-stream.js';
 import { inFlightWarnings } from './positions/in-flight-warnings.js';
-import { bytesBehind, completeNewStreams, findObstacles, unfitError } from './needs/needs.js';
+import { bytesBehind, completeNewStreams, runPreflight, createPreflightError } from './needs/needs.js';
 import type { NewStreams } from './needs/needs.js';
 import { permissionProblems } from './needs/permissions.js';
 import { allSteps } from './needs/step.js';
-import { placeOf } from './positions/moved-consumer.js';
+import { toConsumerRef } from './positions/moved-consumer.js';
 import type { ChannelState } from './sides/channel-state.js';
 import { readChannels } from './sides/channel-state.js';
-import { limitsOfChannel } from '../monitoring/channel-limits.js';
+import { getChannelLimits } from '../monitoring/channel-limits.js';
 import type { MigrationError } from './sides/migration.error.js';
-import { maxPayloadOf } from './sides/native-client.js';
-import { otherEventsWarnings } from './sides/same-events.js';
-import type { JetStreamSide, Sides, StanSide } from './sides/sides.js';
+import { getMaxPayload } from './sides/native-client.js';
+import { getEventMismatchWarnings } from './sides/same-events.js';
+import type { JetStreamEndpoint, Endpoints, StanEndpoint } from './sides/sides.js';
 import { isOwnClient } from './sides/tool-names.js';
 
 export interface MovePlan {
@@ -41,82 +41,82 @@ const nearLimit = 0.9;
  * Looks at both servers and says what a move would do, and what would make a step of it fail. Only reads.
  * @param streams - what the copy would be told of the streams that it makes
  */
-export async function planMove(sides: Sides, streams: NewStreams = {}): Promise<MovePlan> {
+export async function planMove(endpoints: Endpoints, streams: NewStreams = {}): Promise<MovePlan> {
   try {
-    return await lookAtBoth(sides, streams);
+    return await buildPlan(endpoints, streams);
   } catch (error) {
-    if (isForbidden(error)) throw (await forbiddenError(sides)) ?? error;
+    if (isForbidden(error)) throw (await forbiddenError(endpoints)) ?? error;
     throw error;
   }
 }
 
 /** Says all that the user must not do, if that is too little even for a plan. */
-async function forbiddenError({ stan, jetstream }: Sides): Promise<MigrationError | undefined> {
+async function forbiddenError({ stan, jetstream }: Endpoints): Promise<MigrationError | undefined> {
   const channels: { readonly name: string }[] = [];
   for await (const { name } of stan.monitoring.channels()) channels.push({ name });
   const { durables } = await readSubscriptions(stan.monitoring);
-  const consumers = durables.map(placeOf);
+  const consumers = durables.map(toConsumerRef);
   const problems = await permissionProblems(jetstream, allSteps, { channels, consumers });
-  return problems.length === 0 ? undefined : unfitError(problems);
+  return problems.length === 0 ? undefined : createPreflightError(problems);
 }
 
-async function lookAtBoth(sides: Sides, streams: NewStreams): Promise<MovePlan> {
-  const channels = await readChannels(sides);
-  const { replicas, maxBytes } = completeNewStreams(sides.jetstream, channels, streams);
-  const { services, readers } = await listServices(sides);
-  const store = await sides.stan.monitoring.storez();
+async function buildPlan(endpoints: Endpoints, streams: NewStreams): Promise<MovePlan> {
+  const channels = await readChannels(endpoints);
+  const { replicas, maxBytes } = completeNewStreams(endpoints.jetstream, channels, streams);
+  const { services, readers } = await listServices(endpoints);
+  const store = await endpoints.stan.monitoring.storez();
   const events = channels.reduce((sum, { behind }) => sum + behind, 0);
-  const consumers = services.flatMap(({ positions }) => positions.map(placeOf));
-  const maxPayload = await readMaxPayload(sides.stan);
-  const obstacles = await findObstacles(sides.jetstream, allSteps, { channels, consumers, replicas, maxBytes });
+  const consumers = services.flatMap(({ positions }) => positions.map(toConsumerRef));
+  const maxPayload = await readMaxPayload(endpoints.stan);
+  const failures = await runPreflight(endpoints.jetstream, allSteps, { channels, consumers, replicas, maxBytes });
   return {
     channels,
     services,
     readers,
     warnings: [
-      ...(await otherEventsWarnings(sides, channels)),
-      ...obstacles.map(({ step, text }) => `migrate ${step} would fail: ${text}`),
-      ...(await inFlightWarnings(sides.jetstream, { services, channels, replicas })),
-      ...payloadWarnings(maxPayload, sides.jetstream),
+      ...(await getEventMismatchWarnings(endpoints, channels)),
+      ...failures.map(({ step, text }) => `migrate ${step} would fail: ${text}`),
+      ...(await inFlightWarnings(endpoints.jetstream, { services, channels, replicas })),
+      ...payloadWarnings(maxPayload, endpoints.jetstream),
       ...(store.type === 'MEMORY' ? ['STAN keeps its events in memory: a restart loses what has not been copied'] : []),
-      ...channels.flatMap((state) => warningsOf(state, limitsOfChannel(store, state.channel.name))),
+      ...channels.flatMap((state) => getChannelWarnings(state, getChannelLimits(store, state.channel.name))),
     ],
-    canCopy: obstacles.every(({ step }) => step !== 'copy'),
+    canCopy: failures.every(({ step }) => step !== 'copy'),
     seconds: Math.ceil(Math.max(events / eventsPerSecond, bytesBehind(channels) / bytesPerSecond)),
   };
 }
 
-async function readMaxPayload(stan: StanSide): Promise<number> {
+async function readMaxPayload(stan: StanEndpoint): Promise<number> {
   const session = await stan.open(uniqueClientId('nestjs-stan-migrate-look')());
-  const maxPayload = maxPayloadOf(session);
+  const maxPayload = getMaxPayload(session);
   await session.close();
   return maxPayload;
 }
 
-function payloadWarnings(onStan: number, { connection }: JetStreamSide): string[] {
-  const most = connection.info?.max_payload ?? onStan;
-  if (most >= onStan) return [];
+function payloadWarnings(onStan: number, { connection }: JetStreamEndpoint): string[] {
+  const max = connection.info?.max_payload ?? onStan;
+  if (max >= onStan) return [];
   return [
-    `the nats-server takes events of ${most} bytes, and STAN of ${onStan}: set max_payload to that, or larger ones stop the copy of their channel`,
+    `the nats-server takes events of ${max} bytes, and STAN of ${onStan}: set max_payload to that, or larger ones stop the copy of their channel`,
   ];
 }
 
-function warningsOf({ channel, stream, isTaken, owner }: ChannelState, limits: ChannelLimits): string[] {
+function getChannelWarnings({ channel, stream, isTaken, owner }: ChannelState, limits: ChannelLimits): string[] {
   const { name, msgs, bytes } = channel;
   const share = Math.max(
     limits.max_msgs === 0 ? 0 : msgs / limits.max_msgs,
     limits.max_bytes === 0 ? 0 : bytes / limits.max_bytes,
   );
   const isFull = stream === undefined && share >= nearLimit;
-  const { max_subscriptions: mostReaders } = limits;
+  const { max_subscriptions: maxSubscriptions } = limits;
   const readers = (channel.subscriptions ?? []).filter(({ client_id: clientId }) => !isOwnClient(clientId)).length;
   return [
     ...(isFull
       ? [`${name} is at ${Math.round(share * 100)} % of its limit: older events may go before they are copied`]
       : []),
-    ...(mostReaders > 0 && readers >= mostReaders
+    ...(maxSubscriptions > 0 && readers >= maxSubscriptions
       ? [
-          `STAN allows ${mostReaders} subscriptions to ${name}, and there are as many: the copy needs one more (max_subs)`,
+          `STAN allows ${maxSubscriptions} subscriptions to ${name}, and there are as many: the copy needs one more (max_subs)`,
         ]
       : []),
     ...(isTaken ? [`JetStream has a stream for ${name} that "migrate copy" has not made, so it will not copy it`] : []),

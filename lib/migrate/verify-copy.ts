@@ -5,11 +5,11 @@ import type { ChannelState } from './sides/channel-state.js';
 import { readChannels } from './sides/channel-state.js';
 import type { CopiedStream } from './sides/copied-stream.js';
 import { findCopiedStream } from './sides/copied-stream.js';
-import { inFlightOf } from './sides/in-flight.js';
+import { computeMaxInFlight } from './sides/in-flight.js';
 import { MigrationError } from './sides/migration.error.js';
 import { forwardedSequence, readStream } from './sides/read-stream.js';
 import type { StreamEvent } from './sides/read-stream.js';
-import type { JetStreamSide, Sides } from './sides/sides.js';
+import type { JetStreamEndpoint, Endpoints } from './sides/sides.js';
 
 export interface VerifiedChannel {
   readonly channel: string;
@@ -27,28 +27,28 @@ export interface VerifiedChannel {
 
 const silenceMs = 30_000;
 /** Enough to see what is wrong. */
-const mostShown = 20;
+const maxShown = 20;
 
 /**
  * Compares every event that STAN still has with its copy, by sequence and content; those that were forwarded after
  * `migrate open` by their ids. What STAN has dropped meanwhile, JetStream may still have.
  */
-export async function verifyCopy(sides: Sides, onChannel: (channel: VerifiedChannel) => void): Promise<void> {
-  const driver = await sides.stan.open('nestjs-stan-migrate-verify');
+export async function verifyCopy(endpoints: Endpoints, onChannel: (channel: VerifiedChannel) => void): Promise<void> {
+  const driver = await endpoints.stan.open('nestjs-stan-migrate-verify');
   try {
-    for (const state of await readChannels(sides)) onChannel(await verifyChannel(sides, driver, state));
+    for (const state of await readChannels(endpoints)) onChannel(await verifyChannel(endpoints, driver, state));
   } finally {
     await driver.close();
   }
 }
 
 async function verifyChannel(
-  { jetstream }: Sides,
+  { jetstream }: Endpoints,
   driver: Driver,
   { channel, stream, behind }: ChannelState,
 ): Promise<VerifiedChannel> {
   const { name, msgs, first_seq: first, last_seq: last } = channel;
-  const [missing, different] = [new Findings(), new Findings()];
+  const [missing, different] = [new SequenceRanges(), new SequenceRanges()];
   const verified = (equal: number, droppedBefore = 0): VerifiedChannel => {
     const lost = missing.from(droppedBefore);
     return {
@@ -66,7 +66,7 @@ async function verifyChannel(
     throw new MigrationError('not-copied', `"${name}" has not been copied`, { next: 'migrate copy' });
   const copies = new CopyReader(jetstream, stream, first);
   let equal = 0;
-  await readStan(driver, { subject: name, first, last, maxInFlight: inFlightOf(channel, 1) }, async (event) => {
+  await readStan(driver, { subject: name, first, last, maxInFlight: computeMaxInFlight(channel, 1) }, async (event) => {
     const copy = await copies.find(event.sequence);
     if (copy === undefined) missing.add(event.sequence);
     else if (isEqual(event, copy)) equal += 1;
@@ -80,7 +80,7 @@ async function verifyChannel(
  * The first event of STAN that the limits of an open stream have not dropped.
  * @param firstForwarded - the first forwarded event that it has: what was forwarded before that one is gone
  */
-async function firstKept(jetstream: JetStreamSide, { channel }: CopiedStream, firstForwarded: number): Promise<number> {
+async function firstKept(jetstream: JetStreamEndpoint, { channel }: CopiedStream, firstForwarded: number): Promise<number> {
   const stream = await findCopiedStream(jetstream, channel);
   // While only the copier writes, nothing pushes events out.
   if (stream?.copiedTo === undefined) return 0;
@@ -90,7 +90,7 @@ async function firstKept(jetstream: JetStreamSide, { channel }: CopiedStream, fi
 }
 
 /** Sequences in their order. */
-class Findings {
+class SequenceRanges {
   private readonly ranges: { readonly from: number; to: number }[] = [];
 
   get count(): number {
@@ -108,13 +108,13 @@ class Findings {
   }
 
   /** Those that are not below `least`: how many, and enough of them to see what is wrong. */
-  from(least: number): { readonly first: readonly number[]; readonly count: number } {
+  from(min: number): { readonly first: readonly number[]; readonly count: number } {
     const first: number[] = [];
     let count = 0;
     for (const { from, to } of this.ranges) {
-      const start = Math.max(from, least);
+      const start = Math.max(from, min);
       count += Math.max(0, to - start + 1);
-      for (let sequence = start; sequence <= to && first.length < mostShown; sequence += 1) first.push(sequence);
+      for (let sequence = start; sequence <= to && first.length < maxShown; sequence += 1) first.push(sequence);
     }
     return { first, count };
   }
@@ -151,8 +151,8 @@ async function readStan(
     },
     patience: { emptyAfterMs: silenceMs, stalledAfterMs: silenceMs },
     take: async (event) => {
-      const isMeant = event.sequence <= last;
-      if (isMeant) taken = taken.then(() => take(event));
+      const isSelected = event.sequence <= last;
+      if (isSelected) taken = taken.then(() => take(event));
       await taken;
       event.ack();
       return event.sequence >= last;
@@ -178,7 +178,7 @@ class CopyReader {
   firstForwarded = Infinity;
 
   constructor(
-    jetstream: JetStreamSide,
+    jetstream: JetStreamEndpoint,
     private readonly stream: CopiedStream,
     first: number,
   ) {

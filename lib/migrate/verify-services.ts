@@ -1,8 +1,8 @@
 import { listServices } from './positions/list-services.js';
 import type { DurablePosition } from './positions/service.js';
-import { findMoved, placeOf } from './positions/moved-consumer.js';
-import { refuseFollower } from './sides/same-system.js';
-import type { Sides } from './sides/sides.js';
+import { findMoved, toConsumerRef } from './positions/moved-consumer.js';
+import { assertLeader } from './sides/same-system.js';
+import type { Endpoints } from './sides/sides.js';
 
 export interface VerifiedPosition {
   readonly channel: string;
@@ -22,9 +22,9 @@ export interface VerifiedPosition {
  * Compares the position of each service with the one that it had on STAN, by the last event sent and the number of unacked
  * ones. Changes nothing.
  */
-export async function verifyServices(sides: Sides): Promise<VerifiedPosition[]> {
-  await refuseFollower(sides.stan);
-  const { services } = await listServices(sides);
+export async function verifyServices(endpoints: Endpoints): Promise<VerifiedPosition[]> {
+  await assertLeader(endpoints.stan);
+  const { services } = await listServices(endpoints);
   const positions = services.flatMap((service) => service.positions.map((position) => ({ service, position })));
   const verified: VerifiedPosition[] = [];
   for (const { service, position } of positions)
@@ -32,17 +32,17 @@ export async function verifyServices(sides: Sides): Promise<VerifiedPosition[]> 
       channel: position.channel,
       service: service.name,
       clientId: service.clientId,
-      ...(await compare(sides, position)),
+      ...(await compare(endpoints, position)),
     });
   return verified;
 }
 
 async function compare(
-  { jetstream }: Sides,
+  { jetstream }: Endpoints,
   position: DurablePosition,
 ): Promise<Pick<VerifiedPosition, 'state' | 'unacked'>> {
-  const { place, pendingCount, lastSent } = position;
-  const moved = place === 'moved' ? await findMoved(jetstream, placeOf(position)) : undefined;
+  const { location, pendingCount, lastSent } = position;
+  const moved = location === 'moved' ? await findMoved(jetstream, toConsumerRef(position)) : undefined;
   if (moved === undefined) return { state: 'on-stan', unacked: pendingCount };
   const { found, memory } = moved;
   const { num_ack_pending: unacked, delivered } = found;

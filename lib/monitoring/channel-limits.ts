@@ -4,7 +4,7 @@ import type { ChannelLimits, Storez } from './streaming-facts.js';
  * The limits of one channel: those of the narrowest pattern that it matches, which hold what they inherit already.
  * Source: nats-streaming-server 0.25.6 stores/limits.go (applyInheritance), stores/common.go (getChannelLimits).
  */
-export function limitsOfChannel({ limits }: Pick<Storez, 'limits'>, channel: string): ChannelLimits {
+export function getChannelLimits({ limits }: Pick<Storez, 'limits'>, channel: string): ChannelLimits {
   const patterns = Object.keys(limits.channels ?? {}).filter((pattern) => covers(pattern, channel));
   const narrowest = patterns.reduce<string | undefined>(
     (found, pattern) => (found === undefined || isNarrower(pattern, found) ? pattern : found),

@@ -12,7 +12,7 @@ interface Range {
 }
 
 export function mergeChannels(pages: readonly Channelsz[], range: Range): Channelsz {
-  const first = firstOf(pages);
+  const first = getFirst(pages);
   const total = pages.reduce((sum, page) => sum + page.total, 0);
   const all = { ...first, ...range, total };
   if (first.channels === undefined) {
@@ -38,17 +38,17 @@ export function mergeClients(pages: readonly Clientsz[], range: Range): Clientsz
     range,
   );
   const total = Math.max(...pages.map((one) => one.total));
-  return { ...firstOf(pages), ...range, total, clients, count: clients.length };
+  return { ...getFirst(pages), ...range, total, clients, count: clients.length };
 }
 
 export function mergeClient(one: Clientz, other: Clientz): Clientz {
   const subscriptions = { ...one.subscriptions, ...other.subscriptions };
-  const isAskedFor = one.subscriptions !== undefined || other.subscriptions !== undefined;
-  return { ...one, subs_count: one.subs_count + other.subs_count, ...(isAskedFor && { subscriptions }) };
+  const isRequested = one.subscriptions !== undefined || other.subscriptions !== undefined;
+  return { ...one, subs_count: one.subs_count + other.subs_count, ...(isRequested && { subscriptions }) };
 }
 
 export function mergeStores(stores: readonly Storez[]): Storez {
-  const first = firstOf(stores);
+  const first = getFirst(stores);
   if (stores.length === 1) return first;
   const channels = Object.fromEntries(stores.flatMap(({ limits }) => Object.entries(limits.channels ?? {})));
   return {
@@ -61,9 +61,9 @@ export function mergeStores(stores: readonly Storez[]): Storez {
 
 const cut = <Row>(rows: readonly Row[], { offset, limit }: Range): Row[] => rows.slice(offset, offset + limit);
 
-function sortBy<Row>(rows: readonly Row[], keyOf: (row: Row) => string): Row[] {
-  return [...rows].sort((one, other) => (keyOf(one) < keyOf(other) ? -1 : 1));
+function sortBy<Row>(rows: readonly Row[], getKey: (row: Row) => string): Row[] {
+  return [...rows].sort((one, other) => (getKey(one) < getKey(other) ? -1 : 1));
 }
 
 /** Somebody has answered, or the question has failed. */
-const firstOf = <Facts>(answers: readonly Facts[]): Facts => answers[0] as Facts;
+const getFirst = <Body>(responses: readonly Body[]): Body => responses[0] as Body;

@@ -1,4 +1,4 @@
-import type { ChannelFacts, ChannelSource, SubscriptionFacts } from '../core/channel-facts.js';
+import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-facts.js';
 import type { StanMonitoring } from './stan-monitoring.js';
 import type { Channelz, Subscriptionz } from './streaming-facts.js';
 
@@ -6,17 +6,17 @@ import type { Channelz, Subscriptionz } from './streaming-facts.js';
 export class MonitoredChannels implements ChannelSource {
   constructor(private readonly monitoring: StanMonitoring) {}
 
-  async channel(subject: string): Promise<ChannelFacts | undefined> {
+  async channel(subject: string): Promise<ChannelInfo | undefined> {
     const channel = await this.monitoring.channelz(subject, { subscriptions: true });
-    return channel === undefined ? undefined : toFacts(channel);
+    return channel === undefined ? undefined : toChannelInfo(channel);
   }
 
-  async *channels(): AsyncGenerator<ChannelFacts, void, undefined> {
-    for await (const channel of this.monitoring.channels()) yield toFacts(channel);
+  async *channels(): AsyncGenerator<ChannelInfo, void, undefined> {
+    for await (const channel of this.monitoring.channels()) yield toChannelInfo(channel);
   }
 }
 
-function toFacts(channel: Channelz): ChannelFacts {
+function toChannelInfo(channel: Channelz): ChannelInfo {
   const { name, msgs, bytes, first_seq: firstSequence, last_seq: lastSequence, subscriptions = [] } = channel;
   const groups = [...groupRows(subscriptions).values()];
   return {
@@ -25,7 +25,7 @@ function toFacts(channel: Channelz): ChannelFacts {
     bytes,
     firstSequence,
     lastSequence,
-    subscriptions: groups.map((rows) => lagOfRows(channel, rows)),
+    subscriptions: groups.map((rows) => computeLag(channel, rows)),
   };
 }
 
@@ -47,7 +47,7 @@ export function groupRows(rows: readonly Subscriptionz[]): Map<string, Subscript
  * A group was sent events up to the highest sequence of any member. Events that the channel's limits have dropped can no
  * longer be sent.
  */
-function lagOfRows(channel: Channelz, rows: readonly Subscriptionz[]): SubscriptionFacts {
+function computeLag(channel: Channelz, rows: readonly Subscriptionz[]): SubscriptionFacts {
   const lastSent = Math.max(...rows.map((row) => row.last_sent));
   const dropped = Math.max(0, channel.first_seq - 1);
   const behind = Math.max(0, channel.last_seq - Math.max(lastSent, dropped));
@@ -55,7 +55,7 @@ function lagOfRows(channel: Channelz, rows: readonly Subscriptionz[]): Subscript
   const online = rows.filter((row) => !row.is_offline);
   return {
     subject: channel.name,
-    ...identityOf(rows),
+    ...getIdentity(rows),
     members: online.length,
     isOffline: online.length === 0,
     behind,
@@ -77,7 +77,7 @@ function lagOfRows(channel: Channelz, rows: readonly Subscriptionz[]): Subscript
   };
 }
 
-function identityOf([row]: readonly Subscriptionz[]): Pick<
+function getIdentity([row]: readonly Subscriptionz[]): Pick<
   SubscriptionFacts,
   'queueGroup' | 'durableName' | 'clientId'
 > {

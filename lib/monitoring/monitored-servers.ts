@@ -1,16 +1,16 @@
 import { systemClock } from '../core/clock.js';
 import { MonitoringError } from '../core/errors/stores-and-tools.js';
 import type { Endpoint } from './monitoring-request.js';
-import { askEndpoint } from './monitoring-request.js';
+import { requestEndpoint } from './monitoring-request.js';
 import type { Serverz } from './streaming-facts.js';
 
 /** An election takes about as long. */
-const lookAgainMs = 250;
+const pollIntervalMs = 250;
 
 /** How long the others may take to contradict the server that says it is in charge. */
-const othersWithinMs = 300;
+const leaderGraceMs = 300;
 
-interface Seen {
+interface ServerStatus {
   readonly endpoint: Endpoint;
   readonly serverz: Partial<Serverz>;
 }
@@ -26,17 +26,17 @@ export class MonitoredServers {
    * The servers to ask: one, or those that share the channels.
    * @throws MonitoringError (STAN_MONITORING_FAILED) if it is not clear which servers these are
    */
-  async inCharge(): Promise<readonly Endpoint[]> {
-    return this.endpoints.length === 1 ? this.endpoints : this.findInCharge();
+  async getActive(): Promise<readonly Endpoint[]> {
+    return this.endpoints.length === 1 ? this.endpoints : this.findActive();
   }
 
-  private async findInCharge(): Promise<readonly Endpoint[]> {
+  private async findActive(): Promise<readonly Endpoint[]> {
     const deadline = systemClock.nowMs() + Math.max(...this.endpoints.map(({ timeoutMs }) => timeoutMs));
     for (;;) {
-      const { seen, failure } = await this.lookAtAll();
+      const { seen, failure } = await this.pollAll();
       const clusters = new Set(seen.map(({ serverz }) => serverz.cluster_id));
       if (clusters.size > 1) throw this.disagreement(`they belong to the clusters ${[...clusters].join(' and ')}`);
-      const leaders = seen.filter(isInCharge);
+      const leaders = seen.filter(isLeader);
       if (leaders.length === 1) return leaders.map(({ endpoint }) => endpoint);
       const isGroup = seen.some(({ serverz: { role, state } }) => role !== undefined || state !== 'STANDALONE');
       if (!isGroup) {
@@ -48,13 +48,13 @@ export class MonitoredServers {
         throw this.disagreement(
           leaders.length === 0 ? 'none of them is in charge' : 'several say that they are in charge',
         );
-      await new Promise<void>((resolve) => void systemClock.after(lookAgainMs, resolve));
+      await new Promise<void>((resolve) => void systemClock.after(pollIntervalMs, resolve));
     }
   }
 
   /** What they say of themselves. A machine that is gone is silent for long: once one is in charge, the others get little time. */
-  private async lookAtAll(): Promise<{ readonly seen: readonly Seen[]; readonly failure: Error | undefined }> {
-    const seen: Seen[] = [];
+  private async pollAll(): Promise<{ readonly seen: readonly ServerStatus[]; readonly failure: Error | undefined }> {
+    const seen: ServerStatus[] = [];
     let failure: Error | undefined;
     await new Promise<void>((resolve) => {
       let left = this.endpoints.length;
@@ -62,16 +62,16 @@ export class MonitoredServers {
         left -= 1;
         if (left === 0) resolve();
       };
-      const onSeen = (one: Seen): void => {
+      const onSeen = (one: ServerStatus): void => {
         seen.push(one);
-        if (isInCharge(one)) systemClock.startTimer(othersWithinMs, resolve).unref();
+        if (isLeader(one)) systemClock.startTimer(leaderGraceMs, resolve).unref();
         settled();
       };
       const onFailure = (error: unknown): void => {
         failure ??= error as Error;
         settled();
       };
-      for (const endpoint of this.endpoints) look(endpoint).then(onSeen, onFailure);
+      for (const endpoint of this.endpoints) fetchStatus(endpoint).then(onSeen, onFailure);
     });
     return { seen: [...seen], failure };
   }
@@ -82,11 +82,11 @@ export class MonitoredServers {
   }
 }
 
-const isInCharge = ({ serverz: { role, state } }: Seen): boolean => role === 'Leader' || state === 'FT_ACTIVE';
+const isLeader = ({ serverz: { role, state } }: ServerStatus): boolean => role === 'Leader' || state === 'FT_ACTIVE';
 
-async function look(endpoint: Endpoint): Promise<Seen> {
-  const answer = await askEndpoint(endpoint, 'serverz', {});
-  const serverz = answer.body as Partial<Serverz> | undefined;
+async function fetchStatus(endpoint: Endpoint): Promise<ServerStatus> {
+  const response = await requestEndpoint(endpoint, 'serverz', {});
+  const serverz = response.body as Partial<Serverz> | undefined;
   if (serverz?.server_id !== undefined) return { endpoint, serverz };
-  throw new MonitoringError(answer.url, 'an answer without "server_id"', { status: answer.status });
+  throw new MonitoringError(response.url, 'an answer without "server_id"', { status: response.status });
 }

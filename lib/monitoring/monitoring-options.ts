@@ -1,4 +1,4 @@
-import { Expect, ExpectDurationMs, defaultsOf, readOptionGroup } from '../core/options/rules.js';
+import { Expect, ExpectDurationMs, getDefaults, readOptionGroup } from '../core/options/rules.js';
 
 /**
  * Where the server's monitoring port is, and how long to wait for it.
@@ -31,17 +31,17 @@ export class StanMonitoringOptions {
  */
 export function resolveMonitoringOptions(input: StanMonitoringOptions): Readonly<Required<StanMonitoringOptions>> {
   const given = readOptionGroup(StanMonitoringOptions, input, { owner: 'StanMonitoring' });
-  return Object.freeze({ ...defaultsOf(StanMonitoringOptions), ...given });
+  return Object.freeze({ ...getDefaults(StanMonitoringOptions), ...given });
 }
 
 /** The single URLs; a comma may be part of a path. */
-export function urlsOf(value: string | readonly string[]): readonly string[] {
+export function splitUrls(value: string | readonly string[]): readonly string[] {
   return typeof value === 'string' ? value.replace(/[\s,]+$/, '').split(/\s*,\s*(?=https?:\/\/)/) : value;
 }
 
 export function isHttpUrls(value: unknown): boolean {
   if (typeof value !== 'string' && !Array.isArray(value)) return false;
-  const urls: readonly unknown[] = urlsOf(value as string | readonly string[]);
+  const urls: readonly unknown[] = splitUrls(value as string | readonly string[]);
   return urls.length > 0 && urls.every(isHttpUrl);
 }
 

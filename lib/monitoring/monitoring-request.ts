@@ -7,22 +7,22 @@ const expectedStatuses: readonly number[] = [200, 204, 404];
  * Asks one endpoint; resolves for 200, 204 and 404.
  * @throws MonitoringError (STAN_MONITORING_FAILED) for any other status, no answer in time, or no connection
  */
-export async function askEndpoint({ url, timeoutMs }: Endpoint, path: string, query: Query): Promise<Answer> {
-  const { target, headers } = targetOf(url, path, query);
-  const asked = target.toString();
+export async function requestEndpoint({ url, timeoutMs }: Endpoint, path: string, query: Query): Promise<MonitoringResponse> {
+  const { target, headers } = buildRequest(url, path, query);
+  const requestUrl = target.toString();
   let response: Response;
   let text: string;
   try {
     response = await fetch(target, { headers, signal: AbortSignal.timeout(timeoutMs) });
     text = await response.text();
   } catch (error) {
-    throw new MonitoringError(asked, reasonOf(error, timeoutMs), { cause: error });
+    throw new MonitoringError(requestUrl, describeFailure(error, timeoutMs), { cause: error });
   }
   const { status } = response;
   if (!expectedStatuses.includes(status)) {
-    throw new MonitoringError(asked, `HTTP ${status} ${text.slice(0, 200).trim()}`.trim(), { status });
+    throw new MonitoringError(requestUrl, `HTTP ${status} ${text.slice(0, 200).trim()}`.trim(), { status });
   }
-  return { url: asked, status, text, body: toObject(text) };
+  return { url: requestUrl, status, text, body: toObject(text) };
 }
 
 export type Query = Readonly<Record<string, string | number | undefined>>;
@@ -32,7 +32,7 @@ export interface Endpoint {
   readonly timeoutMs: number;
 }
 
-export interface Answer {
+export interface MonitoringResponse {
   readonly url: string;
   readonly status: number;
   readonly text: string;
@@ -41,7 +41,7 @@ export interface Answer {
 }
 
 /** fetch refuses a URL with credentials in it, so they go into a header. */
-function targetOf(base: URL, path: string, query: Query): { target: URL; headers: Record<string, string> } {
+function buildRequest(base: URL, path: string, query: Query): { target: URL; headers: Record<string, string> } {
   const target = new URL(base);
   const { username, password } = base;
   target.username = '';
@@ -55,12 +55,12 @@ function targetOf(base: URL, path: string, query: Query): { target: URL; headers
   return { target, headers: { authorization: `Basic ${Buffer.from(credentials).toString('base64')}` } };
 }
 
-function reasonOf(error: unknown, timeoutMs: number): string {
+function describeFailure(error: unknown, timeoutMs: number): string {
   const isLate = isError(error) && error.name === 'TimeoutError';
   return isLate ? `no answer within ${timeoutMs} ms` : errorText(error);
 }
 
-function toObject(text: string): Answer['body'] {
+function toObject(text: string): MonitoringResponse['body'] {
   try {
     const value: unknown = JSON.parse(text);
     return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : undefined;

@@ -1,17 +1,17 @@
-import { subscriptionOf } from '../core/channel-facts.js';
+import { findSubscription } from '../core/channel-facts.js';
 import { systemClock } from '../core/clock.js';
-import type { ChannelFacts, ChannelSource, LagOf, SubscriptionFacts, SubscriptionLag } from '../core/channel-facts.js';
+import type { ChannelInfo, ChannelSource, LagOf, SubscriptionFacts, SubscriptionLag } from '../core/channel-facts.js';
 import type { Driver } from '../core/driver/driver.js';
 import { StanConnectionOptions, uniqueClientId } from '../core/options/connection.js';
 import { resolveConnectionOptions } from '../core/options/resolve-server.js';
 import {
-  defaultsOf,
+  getDefaults,
   Expect,
   ExpectWholeNumber,
   isObject,
-  namesOf,
+  getOptionNames,
   readKnownOptions,
-  refuseUnknownNames,
+  assertKnownOptions,
 } from '../core/options/rules.js';
 import { driverFor } from '../drivers/choose-driver.js';
 import { MonitoredChannels } from './monitored-channels.js';
@@ -57,16 +57,16 @@ export interface LagServer {
   channelSource(): unknown;
 }
 
-interface Answer {
-  readonly channel: ChannelFacts | undefined;
+interface ChannelResult {
+  readonly channel: ChannelInfo | undefined;
   /** Subscriptions that are not known, since their servers are away. */
-  readonly away: readonly string[];
+  readonly unavailable: readonly string[];
 }
 
-interface Asked {
+interface CacheEntry {
   readonly at: number;
-  readonly answer: Promise<Answer>;
-  isOver: boolean;
+  readonly result: Promise<ChannelResult>;
+  isSettled: boolean;
 }
 
 /**
@@ -79,17 +79,17 @@ interface Asked {
 export class StanLag {
   private readonly source: () => Promise<ChannelSource>;
   private readonly cacheMs: number;
-  private readonly asked = new Map<string, Asked>();
+  private readonly cache = new Map<string, CacheEntry>();
   private driver: Driver | undefined;
 
   constructor(options: StanLagOptions & Partial<StanConnectionOptions> = {}) {
-    refuseUnknownNames([StanLagOptions, StanConnectionOptions], options, { owner: 'StanLag' });
+    assertKnownOptions([StanLagOptions, StanConnectionOptions], options, { owner: 'StanLag' });
     const given = readKnownOptions(StanLagOptions, options, { owner: 'StanLag' });
-    const { monitoring: port, server, cacheMs } = { ...defaultsOf(StanLagOptions), ...given };
+    const { monitoring: port, server, cacheMs } = { ...getDefaults(StanLagOptions), ...given };
     const monitoring = port instanceof StanMonitoring ? port : new StanMonitoring({ url: port });
     this.cacheMs = cacheMs;
     if (options.driver !== undefined) this.source = this.connecting(options);
-    else if (server !== undefined) this.source = () => Promise.resolve(sourceOf(server, monitoring));
+    else if (server !== undefined) this.source = () => Promise.resolve(getChannelSource(server, monitoring));
     else {
       const channels = new MonitoredChannels(monitoring);
       this.source = () => Promise.resolve(channels);
@@ -102,10 +102,10 @@ export class StanLag {
    * @throws MonitoringError (STAN_MONITORING_FAILED)
    */
   async of(subject: string, who: LagOf): Promise<SubscriptionLag | undefined> {
-    const { channel, away } = await this.channel(subject);
-    const found = channel === undefined ? undefined : subscriptionOf(channel, who);
+    const { channel, unavailable } = await this.channel(subject);
+    const found = channel === undefined ? undefined : findSubscription(channel, who);
     // It may be the one that is away: this rejects then.
-    if (found === undefined && away.length > 0) await (await this.source()).channel(subject);
+    if (found === undefined && unavailable.length > 0) await (await this.source()).channel(subject);
     return found === undefined ? undefined : toLag(found);
   }
 
@@ -125,7 +125,7 @@ export class StanLag {
 
   /** Opens a connection when it is first asked. */
   private connecting(options: Partial<StanConnectionOptions>): () => Promise<ChannelSource> {
-    const given = Object.fromEntries(namesOf(StanConnectionOptions).map((name) => [name, options[name as never]]));
+    const given = Object.fromEntries(getOptionNames(StanConnectionOptions).map((name) => [name, options[name as never]]));
     const connection = resolveConnectionOptions(
       { ...given, clientId: options.clientId ?? uniqueClientId('nestjs-stan-lag') },
       { passedOn: [], setByDriver: [], otherNames: {} },
@@ -137,45 +137,45 @@ export class StanLag {
     };
   }
 
-  private channel(subject: string): Promise<Answer> {
-    const known = this.asked.get(subject);
-    if (known !== undefined && !this.isTooOld(known)) return known.answer;
-    this.forgetOld();
-    const answer = this.ask(subject);
-    const asked: Asked = { at: systemClock.nowMs(), answer, isOver: false };
-    this.asked.set(subject, asked);
-    answer.then(
-      () => (asked.isOver = true),
+  private channel(subject: string): Promise<ChannelResult> {
+    const known = this.cache.get(subject);
+    if (known !== undefined && !this.isExpired(known)) return known.result;
+    this.evictExpired();
+    const result = this.fetchChannel(subject);
+    const entry: CacheEntry = { at: systemClock.nowMs(), result, isSettled: false };
+    this.cache.set(subject, entry);
+    result.then(
+      () => (entry.isSettled = true),
       // The next to ask tries again.
-      () => this.asked.get(subject) === asked && this.asked.delete(subject),
+      () => this.cache.get(subject) === entry && this.cache.delete(subject),
     );
-    return answer;
+    return result;
   }
 
-  private async ask(subject: string): Promise<Answer> {
-    const away: string[] = [];
-    const channel = await (await this.source()).channel(subject, (what) => away.push(what));
-    return { channel, away };
+  private async fetchChannel(subject: string): Promise<ChannelResult> {
+    const unavailable: string[] = [];
+    const channel = await (await this.source()).channel(subject, (what) => unavailable.push(what));
+    return { channel, unavailable };
   }
 
-  private isTooOld({ at, isOver }: Asked): boolean {
-    return isOver && systemClock.nowMs() - at >= this.cacheMs;
+  private isExpired({ at, isSettled }: CacheEntry): boolean {
+    return isSettled && systemClock.nowMs() - at >= this.cacheMs;
   }
 
-  private forgetOld(): void {
-    for (const [subject, asked] of this.asked) if (this.isTooOld(asked)) this.asked.delete(subject);
+  private evictExpired(): void {
+    for (const [subject, entry] of this.cache) if (this.isExpired(entry)) this.cache.delete(subject);
   }
 }
 
-function sourceOf(server: LagServer, monitoring: StanMonitoring): ChannelSource {
+function getChannelSource(server: LagServer, monitoring: StanMonitoring): ChannelSource {
   // A STAN server does not answer clients about its channels.
   return (server.channelSource() as ChannelSource | undefined) ?? new MonitoredChannels(monitoring);
 }
 
 /** Without what only an operator asks for. */
-function toLag(facts: SubscriptionFacts): SubscriptionLag {
+function toLag(info: SubscriptionFacts): SubscriptionLag {
   const { subject, queueGroup, durableName, clientId, members, isOffline, behind, unacked, total, lost, lastSent } =
-    facts;
+    info;
   return {
     subject,
     ...(queueGroup !== undefined && { queueGroup }),

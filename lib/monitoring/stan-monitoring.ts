@@ -2,9 +2,9 @@ import { MonitoringError } from '../core/errors/stores-and-tools.js';
 import type { StanMonitoringOptions } from './monitoring-options.js';
 import { mergeChannels, mergeClient, mergeClients, mergeStores } from './merge-pages.js';
 import { MonitoredServers } from './monitored-servers.js';
-import { resolveMonitoringOptions, urlsOf } from './monitoring-options.js';
-import type { Answer, Query } from './monitoring-request.js';
-import { askEndpoint } from './monitoring-request.js';
+import { resolveMonitoringOptions, splitUrls } from './monitoring-options.js';
+import type { MonitoringResponse, Query } from './monitoring-request.js';
+import { requestEndpoint } from './monitoring-request.js';
 import type { Channelsz, Channelz, Clientsz, Clientz, Page, Serverz, Storez } from './streaming-facts.js';
 
 /** What the server itself takes if no limit is given (defaultMonitorListLimit). */
@@ -21,13 +21,13 @@ export class StanMonitoring {
 
   constructor(options: StanMonitoringOptions = {}) {
     const { url, timeoutMs } = resolveMonitoringOptions(options);
-    this.servers = new MonitoredServers(urlsOf(url).map((one) => ({ url: new URL(one), timeoutMs })));
+    this.servers = new MonitoredServers(splitUrls(url).map((one) => ({ url: new URL(one), timeoutMs })));
   }
 
   /** The server as a whole; the first one of those that share the channels. */
   async serverz(): Promise<Serverz> {
-    const [answer] = await this.ask('serverz');
-    return demand<Serverz>(answer, 'version');
+    const [response] = await this.request('serverz');
+    return expectBody<Serverz>(response, 'version');
   }
 
   /**
@@ -35,7 +35,7 @@ export class StanMonitoring {
    * @internal
    */
   async serverIds(): Promise<string[]> {
-    return (await this.ask('serverz')).map((answer) => demand<Serverz>(answer, 'server_id').server_id);
+    return (await this.request('serverz')).map((response) => expectBody<Serverz>(response, 'server_id').server_id);
   }
 
   /**
@@ -43,40 +43,40 @@ export class StanMonitoring {
    * no such group. Of a raft cluster `serverz()` tells, by `role`.
    */
   async isFTActive(): Promise<boolean> {
-    const [{ status, url }] = await this.ask('isFTActive');
+    const [{ status, url }] = await this.request('isFTActive');
     if (status === 404) throw new MonitoringError(url, 'HTTP 404', { status });
     return status === 200;
   }
 
   /** The store, its limits and what is in it. */
   async storez(): Promise<Storez> {
-    return mergeStores((await this.ask('storez')).map((answer) => demand<Storez>(answer, 'limits')));
+    return mergeStores((await this.request('storez')).map((response) => expectBody<Storez>(response, 'limits')));
   }
 
   /** One page of the clients, sorted by id. */
   async clientsz(query: PageQuery = {}): Promise<Clientsz> {
-    return this.askForPage<Clientsz>('clientsz', query, 'clients', mergeClients);
+    return this.requestPage<Clientsz>('clientsz', query, 'clients', mergeClients);
   }
 
   /** One client, or `undefined` if the server knows none of this id. */
   async clientz(clientId: string, query: RowQuery = {}): Promise<Clientz | undefined> {
-    const answers = await this.ask('clientsz', { client: clientId, ...pageOf(query) });
-    const known = answers
-      .filter((answer) => !isUnknown(answer, 'Client'))
-      .map((answer) => demand<Clientz>(answer, 'id'));
+    const responses = await this.request('clientsz', { client: clientId, ...toPageParams(query) });
+    const known = responses
+      .filter((response) => !isUnknown(response, 'Client'))
+      .map((response) => expectBody<Clientz>(response, 'id'));
     return known.length === 0 ? undefined : known.reduce(mergeClient);
   }
 
   /** One page of the channels, sorted by name: their names, or, with subscriptions asked for, the channels themselves. */
   async channelsz(query: PageQuery = {}): Promise<Channelsz> {
-    return this.askForPage<Channelsz>('channelsz', query, 'total', mergeChannels);
+    return this.requestPage<Channelsz>('channelsz', query, 'total', mergeChannels);
   }
 
   /** One channel, or `undefined` if the server has none of this name. */
   async channelz(name: string, query: RowQuery = {}): Promise<Channelz | undefined> {
-    const answers = await this.ask('channelsz', { channel: name, ...pageOf(query) });
-    const known = answers.find((answer) => !isUnknown(answer, 'Channel'));
-    return known === undefined ? undefined : demand<Channelz>(known, 'name');
+    const responses = await this.request('channelsz', { channel: name, ...toPageParams(query) });
+    const known = responses.find((response) => !isUnknown(response, 'Channel'));
+    return known === undefined ? undefined : expectBody<Channelz>(known, 'name');
   }
 
   /** All clients, page by page. A client that connects or leaves meanwhile may be missing or come twice. */
@@ -98,25 +98,25 @@ export class StanMonitoring {
   }
 
   /** One answer, or one from each of the servers that share the channels. */
-  private async ask(path: string, query: Query = {}): Promise<readonly [Answer, ...Answer[]]> {
-    const inCharge = await this.servers.inCharge();
-    const answers = await Promise.all(inCharge.map((endpoint) => askEndpoint(endpoint, path, query)));
-    return answers as [Answer, ...Answer[]];
+  private async request(path: string, query: Query = {}): Promise<readonly [MonitoringResponse, ...MonitoringResponse[]]> {
+    const active = await this.servers.getActive();
+    const responses = await Promise.all(active.map((endpoint) => requestEndpoint(endpoint, path, query)));
+    return responses as [MonitoringResponse, ...MonitoringResponse[]];
   }
 
-  private async askForPage<Facts extends Page>(
+  private async requestPage<Body extends Page>(
     path: string,
     query: PageQuery,
-    field: keyof Facts & string,
-    merge: (pages: readonly Facts[], range: { readonly offset: number; readonly limit: number }) => Facts,
-  ): Promise<Facts> {
-    const [only, ...others] = await this.ask(path, pageOf(query));
-    if (others.length === 0) return demand<Facts>(only, field);
+    field: keyof Body & string,
+    merge: (pages: readonly Body[], range: { readonly offset: number; readonly limit: number }) => Body,
+  ): Promise<Body> {
+    const [only, ...others] = await this.request(path, toPageParams(query));
+    if (others.length === 0) return expectBody<Body>(only, field);
     const { offset = 0, limit = pageSize } = query;
     // The rows of a page may all come from one server.
-    const answers = await this.ask(path, pageOf({ ...query, offset: 0, limit: offset + limit }));
+    const responses = await this.request(path, toPageParams({ ...query, offset: 0, limit: offset + limit }));
     return merge(
-      answers.map((answer) => demand<Facts>(answer, field)),
+      responses.map((response) => expectBody<Body>(response, field)),
       { offset, limit },
     );
   }
@@ -140,19 +140,19 @@ export interface PageQuery {
  */
 export type RowQuery = Pick<PageQuery, 'subscriptions'>;
 
-function pageOf({ limit, offset, subscriptions }: PageQuery): Query {
+function toPageParams({ limit, offset, subscriptions }: PageQuery): Query {
   return { limit, offset, subs: subscriptions === true ? 1 : undefined };
 }
 
 /** Another HTTP service answers too: the expected field shows that this is a monitoring port. */
-function demand<Facts>(answer: Answer, field: keyof Facts & string): Facts {
-  if (answer.status !== 200) throw new MonitoringError(answer.url, `HTTP ${answer.status}`, { status: answer.status });
-  if (answer.body?.[field] === undefined)
-    throw new MonitoringError(answer.url, `an answer without "${field}"`, { status: 200 });
-  return answer.body as unknown as Facts;
+function expectBody<Body>(response: MonitoringResponse, field: keyof Body & string): Body {
+  if (response.status !== 200) throw new MonitoringError(response.url, `HTTP ${response.status}`, { status: response.status });
+  if (response.body?.[field] === undefined)
+    throw new MonitoringError(response.url, `an answer without "${field}"`, { status: 200 });
+  return response.body as unknown as Body;
 }
 
 /** The server says which kind of row it does not know; any other 404 comes from a port that is not its own. */
-function isUnknown({ status, text }: Answer, kind: 'Client' | 'Channel'): boolean {
+function isUnknown({ status, text }: MonitoringResponse, kind: 'Client' | 'Channel'): boolean {
   return status === 404 && text.startsWith(`${kind} `);
 }

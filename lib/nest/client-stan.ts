@@ -11,15 +11,15 @@ import { describeError, isError } from '../core/errors/describe.js';
 import { DrainTimeoutError, NotConnectedError, StanClosedError } from '../core/errors/connection.js';
 import { MessagePatternUnsupportedError } from '../core/errors/options.js';
 import { StanError } from '../core/errors/base.js';
-import { GuardedTelemetry, publishConnectionEvent, serverAddressOf } from '../core/observe/telemetry.js';
+import { GuardedTelemetry, publishConnectionEvent, getServerAddress } from '../core/observe/telemetry.js';
 import { PublishObserver } from '../core/observe/publish-observer.js';
 import type { PublishSettledEvent } from '../core/observe/publish-observer.js';
 import { resolveClientOptions } from '../core/options/resolve-server.js';
 import type { ResolvedClientOptions, StanClientOptions } from '../core/options/server-and-client.js';
 import type { ResolvedConnectionOptions } from '../core/options/connection.js';
-import { encoderOf } from '../core/payload/codec.js';
+import { createEncoder } from '../core/payload/codec.js';
 import type { StanEmitOptions } from '../core/payload/headers.js';
-import { keepShapeOf } from '../core/kept-shapes.js';
+import { retainShape } from '../core/kept-shapes.js';
 import type { PublishReceipt } from '../core/options/publish.js';
 import type { StanRecord } from '../core/publishing/outgoing-event.js';
 import { assertCancelable } from '../core/publishing/publish-terms.js';
@@ -34,8 +34,8 @@ import type { CallbacksOf, EventNames, StanConnectionEvent } from './events.js';
 import { logConnectionEvent } from './log/log-events.js';
 import { SafeLogger, logLine } from './log/log.js';
 import { assertPattern } from './internals/handler-metadata.js';
-import { forgetIdleClient, noteIdleClient } from './publisher-id.js';
-import { shortGoodbyeMs, timeLeft } from './stop-time.js';
+import { unregisterIdleClient, registerIdleClient } from './publisher-id.js';
+import { forcedCloseTimeoutMs, timeLeft } from './stop-time.js';
 
 /**
  * The Nest client that publishes. An event counts as emitted only when the server has acknowledged that it is stored.
@@ -67,7 +67,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     this.options = resolveClientOptions(options, stanOptionNames);
     this.logger.wantFields(this.options.logFields);
     this.publisher = this.makePublisher();
-    noteIdleClient(this.options.connection);
+    registerIdleClient(this.options.connection);
   }
 
   /** The connection's states as they happen, the current one first. */
@@ -93,7 +93,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
    * rejects.
    */
   close(): Promise<void> {
-    forgetIdleClient(this.options.connection);
+    unregisterIdleClient(this.options.connection);
     this.closing ??= this.drainAndClose();
     return this.closing;
   }
@@ -235,16 +235,16 @@ export class ClientStan<TEvents extends Record<string, any> = any>
       options,
       observer,
       warn,
-      encoder: encoderOf(serializer, warn),
+      encoder: createEncoder(serializer, warn),
       connection: {
         clientId: connection.clientId,
         ...brokerNamesOf(connection),
-        ...serverAddressOf(connection.servers),
+        ...getServerAddress(connection.servers),
       },
-      subjectOf: assertPattern,
+      toSubject: assertPattern,
       dispatchHook: {
         isSet: () => this.onDispatchHook !== undefined,
-        metadataOf: (pattern, data) =>
+        getMetadata: (pattern, data) =>
           (this.createPacket(pattern, data) as ReadPacket & { readonly metadata?: unknown }).metadata,
       },
       isClosed: () => this.closing !== undefined,
@@ -258,7 +258,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   private openConnection(): ClientConnection {
     const { connection } = this;
     if (connection !== undefined) return connection;
-    forgetIdleClient(this.options.connection);
+    unregisterIdleClient(this.options.connection);
     const opened = new ClientConnection(this.makeDriver(this.options.connection), this.options, (event) =>
       this.emitConnectionEvent(event),
     );
@@ -280,7 +280,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     const { connection } = this;
     this.connection = undefined;
     if (connection === undefined) this._status$.next('closed');
-    else await connection.close(isDrained ? undefined : shortGoodbyeMs);
+    else await connection.close(isDrained ? undefined : forcedCloseTimeoutMs);
   }
 
   private async drain(): Promise<void> {
@@ -330,7 +330,7 @@ class PromisedOutcome implements EmitOutcome {
   }
 }
 
-keepShapeOf(new PromisedOutcome(() => undefined));
+retainShape(new PromisedOutcome(() => undefined));
 
 /**
  * One connection of a client with its ledger, from the first attempt to connect until it is closed or given up. A client
@@ -350,14 +350,14 @@ class ClientConnection {
     onEvent: (event: DriverEvent) => void,
   ) {
     // Update our state before user listeners run: one may emit an event at once.
-    const stopNoting = driver.on((event) => {
+    const stopTracking = driver.on((event) => {
       if (event.type === 'gaveUp') this.isOver = true;
     });
     this.ledger = new PublishLedger({ driver, options: options.publish, clock: systemClock });
-    const stopTelling = driver.on(onEvent);
+    const stopForwarding = driver.on(onEvent);
     this.stopListening = () => {
-      stopNoting();
-      stopTelling();
+      stopTracking();
+      stopForwarding();
     };
     this.connected = driver.connect();
   }
@@ -460,7 +460,7 @@ export class EmittedEvent extends AsyncSubject<PublishReceipt> {
 // With a subscriber, whose classes of rxjs are kept too.
 const exampleEvent = new EmittedEvent(() => undefined);
 exampleEvent.subscribe();
-keepShapeOf(exampleEvent);
+retainShape(exampleEvent);
 
 function toObserver(
   observerOrNext: PartialObserver | ((receipt: PublishReceipt) => void) | null | undefined,

@@ -5,12 +5,12 @@ import { replaySubject } from '../core/delivery/dead-letter.js';
 import type { DriverMessage } from '../core/driver/driver.js';
 import { HandlerConflictError, InvalidOptionError, MessagePatternUnsupportedError } from '../core/errors/options.js';
 import type { StanEventStore } from '../core/event-store.js';
-import { inboxConsumerOf } from '../core/inbox/inbox-gate.js';
+import { getInboxConsumer } from '../core/inbox/inbox-gate.js';
 import { assertSubscribable, resolveSubscriptionOptions } from '../core/options/resolve-subscription.js';
 import { covers, overlaps } from '../core/options/subject-patterns.js';
 import { isEventStore } from '../core/options/server-and-client.js';
 import type { ResolvedServerOptions } from '../core/options/server-and-client.js';
-import { placeOf } from '../core/options/resolve-server.js';
+import { createOptionLocation } from '../core/options/resolve-server.js';
 import { serviceDefaults } from '../core/options/service.js';
 import type { ResolvedSubscriptionOptions } from '../core/options/subscription.js';
 import type { ResolvedVersionOptions } from '../core/options/counting.js';
@@ -19,7 +19,7 @@ import type { Decoder } from '../core/payload/codec.js';
 import type { ContractRules } from '../core/payload/contract-rules.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
 import { contractKey } from './event-contract.js';
-import { emptiedClassesOf } from './internals/calls/emptied-classes.js';
+import { findEmptiedClasses } from './internals/calls/emptied-classes.js';
 import type { RegisteredHandler } from './internals/registration.js';
 import { assertPattern, patternText } from './internals/handler-metadata.js';
 
@@ -32,7 +32,7 @@ export function toSubscribableHandlers(
   options: ResolvedServerOptions,
 ): SubscribableHandler[] {
   const subscribable = handlers.map((handler, index) => toSubscribable(handler, index, options));
-  refuseConflicts(subscribable);
+  assertNoConflicts(subscribable);
   return subscribable;
 }
 
@@ -47,7 +47,7 @@ export interface SubscribableHandler {
   /** The service it belongs to, for dead letters: its queue group, else its durable name, else the client id. */
   readonly service: string;
   /** False if the name of the service is new at each start. */
-  readonly serviceLasts: boolean;
+  readonly hasStableService: boolean;
   readonly subject: string;
   readonly callback: MessageHandler;
   readonly options: ResolvedSubscriptionOptions;
@@ -57,31 +57,31 @@ export interface SubscribableHandler {
 
 function toSubscribable(handler: RegisteredHandler, index: number, server: ResolvedServerOptions): SubscribableHandler {
   const { pattern, callback, declaredName } = handler;
-  const placeName = `@EventPattern(${patternText(pattern)}) (handler ${index + 1})`;
-  const name = handler.name ?? placeName;
+  const positionalName = `@EventPattern(${patternText(pattern)}) (handler ${index + 1})`;
+  const name = handler.name ?? positionalName;
   const subject = assertPattern(pattern, name);
   if (!handler.isEventHandler) throw new MessagePatternUnsupportedError('@MessagePattern', subject);
   const defaults = { ...serviceDefaults(server, subject, handler.options), ...server.subscription };
-  const options = resolveSubscriptionOptions(handler.options, defaults, placeOf('handler', name, stanOptionNames));
+  const options = resolveSubscriptionOptions(handler.options, defaults, createOptionLocation('handler', name, stanOptionNames));
   const { hasPatterns } = server.connection.driver ?? {};
   assertSubscribable({ subject, subscription: options, connection: server.connection, where: name, hasPatterns });
-  refuseOwnReplays(subject, options, name);
+  assertNoReplayLoop(subject, options, name);
   const { clientId, clientIdIsGenerated } = server.connection;
   const given = options.queueGroup ?? options.durableName;
   const service = given ?? clientId;
-  const serviceLasts = given !== undefined || !clientIdIsGenerated;
-  const formerNames = [declaredName ?? placeName];
-  return { name, formerNames, service, serviceLasts, subject, callback, options, contract: contractOf(handler) };
+  const hasStableService = given !== undefined || !clientIdIsGenerated;
+  const formerNames = [declaredName ?? positionalName];
+  return { name, formerNames, service, hasStableService, subject, callback, options, contract: getContract(handler) };
 }
 
 /** A pattern may cover the subject of its own replays: each event would come back to it for ever. */
-function refuseOwnReplays(subject: string, { deadLetter }: ResolvedSubscriptionOptions, owner: string): void {
+function assertNoReplayLoop(subject: string, { deadLetter }: ResolvedSubscriptionOptions, owner: string): void {
   if (deadLetter === undefined || !covers(subject, replaySubject(deadLetter.subject))) return;
   const expected = `a subject whose replays, on "${replaySubject(deadLetter.subject)}", are not handled by ${subject}`;
   throw new InvalidOptionError('deadLetter.subject', expected, deadLetter.subject, { owner });
 }
 
-function contractOf({ options }: RegisteredHandler): ContractRules | undefined {
+function getContract({ options }: RegisteredHandler): ContractRules | undefined {
   // Only a contract's own decorator puts anything there.
   return options[contractKey] as ContractRules | undefined;
 }
@@ -90,7 +90,7 @@ function contractOf({ options }: RegisteredHandler): ContractRules | undefined {
  * Two members of one queue group in one process would share its events, and a durable takes only one subscriber.
  * Without either, each subscription gets every event, so such handlers do not conflict.
  */
-function refuseConflicts(handlers: readonly SubscribableHandler[]): void {
+function assertNoConflicts(handlers: readonly SubscribableHandler[]): void {
   const first = new Map<string, SubscribableHandler>();
   for (const handler of handlers) {
     const { queueGroup, durableName } = handler.options;
@@ -106,10 +106,10 @@ function refuseConflicts(handlers: readonly SubscribableHandler[]): void {
 }
 
 /** The handlers of a server whose events count once, checked together. */
-export function countedHandlersOf(handlers: readonly SubscribableHandler[]): SubscribableHandler[] {
+export function selectTransactionalHandlers(handlers: readonly SubscribableHandler[]): SubscribableHandler[] {
   const counted = handlers.filter(({ options }) => options.version !== undefined || options.inbox !== undefined);
-  for (const handler of counted) refuseService(handler);
-  refuseStreamConflicts(counted);
+  for (const handler of counted) assertStableService(handler);
+  assertNoStreamConflicts(counted);
   return counted;
 }
 
@@ -117,7 +117,7 @@ export function countedHandlersOf(handlers: readonly SubscribableHandler[]): Sub
  * The event store of a server; undefined if no handler needs one.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
-export function storeOf(
+export function resolveStore(
   { store }: Pick<ResolvedServerOptions, 'store'>,
   [needing]: readonly SubscribableHandler[],
 ): StanEventStore | undefined {
@@ -130,34 +130,34 @@ export function storeOf(
 }
 
 /** Under a new name at each start everything would count again. */
-function refuseService({ name, service, serviceLasts, options }: SubscribableHandler): void {
-  if (serviceLasts || options.inbox?.consumer !== undefined) return;
+function assertStableService({ name, service, hasStableService, options }: SubscribableHandler): void {
+  if (hasStableService || options.inbox?.consumer !== undefined) return;
   const option = options.version === undefined ? 'inbox' : 'version';
   const expected = `a queueGroup, a durableName or a clientId that stays the same beside ${option}`;
   throw new InvalidOptionError(option, expected, service, { owner: name });
 }
 
 /** One service counts a version, or an id, once: two handlers that share both would take each other's events. */
-function refuseStreamConflicts(handlers: readonly SubscribableHandler[]): void {
-  const places = new Map<string, SubscribableHandler[]>();
+function assertNoStreamConflicts(handlers: readonly SubscribableHandler[]): void {
+  const scopes = new Map<string, SubscribableHandler[]>();
   const streams = new Map<string, { readonly rules: string; readonly name: string }>();
   for (const handler of handlers) {
     const { name, service, subject, options } = handler;
     const { version, queueGroup, durableName } = options;
-    const place = JSON.stringify(countingPlaceOf(handler));
-    const others = places.get(place) ?? [];
+    const scope = JSON.stringify(getDeduplicationScope(handler));
+    const others = scopes.get(scope) ?? [];
     const other = others.find((one) => version === undefined || overlaps(one.subject, subject));
     if (other !== undefined) {
       const names = { firstHandler: other.name, secondHandler: name };
       throw new HandlerConflictError({ ...names, subject, queueGroup, durableName });
     }
     others.push(handler);
-    places.set(place, others);
-    if (version !== undefined) refuseOtherRules(streams, JSON.stringify([service, version.stream]), name, version);
+    scopes.set(scope, others);
+    if (version !== undefined) assertSameVersionRules(streams, JSON.stringify([service, version.stream]), name, version);
   }
 }
 
-function refuseOtherRules(
+function assertSameVersionRules(
   streams: Map<string, { readonly rules: string; readonly name: string }>,
   stream: string,
   name: string,
@@ -173,10 +173,10 @@ function refuseOtherRules(
 }
 
 /** The name under which its events are counted, with `version` those of its subject; undefined if they are not. */
-function countingPlaceOf(handler: SubscribableHandler): string | readonly string[] | undefined {
+function getDeduplicationScope(handler: SubscribableHandler): string | readonly string[] | undefined {
   const { version, inbox } = handler.options;
   if (version !== undefined) return [handler.service, version.stream];
-  return inbox === undefined ? undefined : inboxConsumerOf(handler, inbox);
+  return inbox === undefined ? undefined : getInboxConsumer(handler, inbox);
 }
 
 /**
@@ -191,7 +191,7 @@ export function logHandlerWarnings(
   if (handlers.length === 0 && !isIncomplete)
     logger.warn('no handler: no controller of this app has a method with @StanEventPattern or @EventPattern for it');
   for (const { name, options, callback } of handlers) {
-    for (const type of emptiedClassesOf(callback))
+    for (const type of findEmptiedClasses(callback))
       logger.warn(
         `${name} gets an empty object: ValidationPipe with "whitelist" removes each property that has no decorator of ` +
           `class-validator, and ${type} has none; add them, such as @IsString(), or leave out "whitelist"`,
@@ -208,7 +208,7 @@ export function logHandlerWarnings(
  * Returns the function that decodes a handler's events: by the deserializer, then checked and upcast if a contract has
  * decorated the handler. Its result is a {@link DecodedEvent} if the deserializer has returned headers too.
  */
-export function decodeFor(
+export function createDecode(
   { contract }: SubscribableHandler,
   decoder: Decoder,
 ): (message: Pick<DriverMessage, 'subject' | 'sequence' | 'data' | 'text'>) => unknown {

@@ -1,17 +1,17 @@
 import type { Driver } from '../core/driver/driver.js';
 import { assertPattern } from './internals/handler-metadata.js';
-import type { HandlerOfNats } from './internals/ignored-methods.js';
+import type { NatsHandler } from './internals/ignored-methods.js';
 
 /**
  * Warns of what goes wrong if Nest's own NATS transport listens on the server whose streams hold the events. Never rejects.
  * @param handlers - those of that transport; none if the app does not have it
  */
-export async function warnOfNatsBeside(
-  handlers: readonly HandlerOfNats[],
-  driver: Pick<Driver, 'answererOf'>,
+export async function checkNatsTransport(
+  handlers: readonly NatsHandler[],
+  driver: Pick<Driver, 'findRespondingStream'>,
   warn: (text: string) => void,
 ): Promise<void> {
-  if (driver.answererOf === undefined) return;
+  if (driver.findRespondingStream === undefined) return;
   for (const { name, patterns, isShared, isMessageHandler } of handlers) {
     if (!isMessageHandler) {
       if (isShared)
@@ -22,7 +22,7 @@ export async function warnOfNatsBeside(
       continue;
     }
     for (const pattern of patterns) {
-      const found = await findAnswerer(driver, pattern).catch(() => undefined);
+      const found = await findCapturingStream(driver, pattern).catch(() => undefined);
       if (found === undefined) continue;
       warn(
         `${name}: the stream "${found.stream}" stores requests to "${found.subject}", and its ack reaches the caller as ` +
@@ -33,11 +33,11 @@ export async function warnOfNatsBeside(
 }
 
 /** Rejects if the server does not tell, and for a pattern that is no subject. */
-async function findAnswerer(
-  driver: Pick<Driver, 'answererOf'>,
+async function findCapturingStream(
+  driver: Pick<Driver, 'findRespondingStream'>,
   pattern: unknown,
 ): Promise<{ readonly stream: string; readonly subject: string } | undefined> {
   const subject = assertPattern(pattern);
-  const stream = await driver.answererOf?.(subject);
+  const stream = await driver.findRespondingStream?.(subject);
   return stream === undefined ? undefined : { stream, subject };
 }

@@ -7,23 +7,23 @@ type Identity = Pick<ResolvedConnectionOptions, 'clusterId' | 'clientId' | 'driv
 const idle = new Set<string>();
 
 /** Notes a client that has not begun to connect. */
-export function noteIdleClient(identity: Identity): void {
-  idle.add(keyOf(identity));
+export function registerIdleClient(identity: Identity): void {
+  idle.add(toKey(identity));
 }
 
-export function forgetIdleClient(identity: Identity): void {
-  idle.delete(keyOf(identity));
+export function unregisterIdleClient(identity: Identity): void {
+  idle.delete(toKey(identity));
 }
 
 /**
  * What to say at the start of a listener whose id a waiting publisher has too, which STAN would refuse with its first event.
  * Other brokers do not mind.
  */
-export function warningOfSharedId(listener: Identity): string | undefined {
-  if (listener.driver !== undefined || !idle.has(keyOf(listener))) return undefined;
+export function checkSharedClientId(listener: Identity): string | undefined {
+  if (listener.driver !== undefined || !idle.has(toKey(listener))) return undefined;
   return `a ClientStan of this process has the client id "${listener.clientId}" too, and cannot connect: ${publisherIdAdvice}`;
 }
 
-function keyOf({ clusterId, clientId }: Identity): string {
+function toKey({ clusterId, clientId }: Identity): string {
   return JSON.stringify([clusterId, clientId]);
 }

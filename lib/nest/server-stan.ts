@@ -11,35 +11,35 @@ import type { EventsLostEvent } from '../core/delivery/lost-events.js';
 import type { Driver, DriverEvent, StanStatus } from '../core/driver/driver.js';
 import { NotConnectedError, StanClosedError } from '../core/errors/connection.js';
 import type { ParkedStream } from '../core/event-store.js';
-import { warningOfTransactionLimit } from '../core/inbox/transaction-limit.js';
+import { checkTransactionLimit } from '../core/inbox/transaction-limit.js';
 import type { CountingEvent } from '../core/inbox/counted-handler.js';
 import {
   GuardedTelemetry,
   publishConnectionEvent,
   publishDeliveryEvent,
-  serverAddressOf,
+  getServerAddress,
 } from '../core/observe/telemetry.js';
 import { resolveServerOptions } from '../core/options/resolve-server.js';
 import type { ResolvedConnectionOptions, StanDriverChoice } from '../core/options/connection.js';
 import type { ResolvedServerOptions, StanLagSource, StanServerOptions } from '../core/options/server-and-client.js';
-import { decoderOf } from '../core/payload/codec.js';
+import { createDecoder } from '../core/payload/codec.js';
 import { brokerNamesOf, driverFor } from '../drivers/choose-driver.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
-import { areEventsDoubled } from './doubled-events.js';
+import { receiveSameEvents } from './doubled-events.js';
 import { EventHub, checkListener, serverEventNames } from './events.js';
 import type { StanServerEvents } from './events.js';
 import type { CheckedHandlers } from './running/handler-pipelines.js';
 import type { HandlerLoad } from './subscriptions/handler-subscription.js';
-import { countedHandlersOf, logHandlerWarnings, storeOf, toSubscribableHandlers } from './handlers.js';
+import { selectTransactionalHandlers, logHandlerWarnings, resolveStore, toSubscribableHandlers } from './handlers.js';
 import type { SubscribableHandler } from './handlers.js';
-import { nestCopies } from './internals/nest-copies.js';
-import { passFailuresThrough } from './internals/pass-failures-through.js';
-import { HandlerRegistry, listenerKey, watchRegistration } from './internals/registration.js';
+import { findNestCopies } from './internals/nest-copies.js';
+import { patchBaseExceptionFilter } from './internals/pass-failures-through.js';
+import { HandlerRegistry, listenerKey, patchRegistration } from './internals/registration.js';
 import type { RegistrationListener } from './internals/registration.js';
 import { logConnectionEvent, logCountingEvent, logDeliveryEvent, logEventsLost } from './log/log-events.js';
 import { SafeLogger } from './log/log.js';
-import { warnOfNatsBeside } from './nats-beside.js';
-import { warningOfSharedId } from './publisher-id.js';
+import { checkNatsTransport } from './nats-beside.js';
+import { checkSharedClientId } from './publisher-id.js';
 import { HandlerRunner } from './running/run-handler.js';
 import type { ProcessingHooks } from './running/run-handler.js';
 import { STAN_TRANSPORT } from './stan-event-pattern.js';
@@ -86,9 +86,9 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     this.options = resolveServerOptions(options, stanOptionNames);
     this.lagSource = this.options.lag;
     this.setup = this.setupSubscriptions();
-    for (const { BaseRpcExceptionFilter, NestMicroservice } of nestCopies()) {
-      passFailuresThrough(BaseRpcExceptionFilter.prototype);
-      watchRegistration(NestMicroservice.prototype);
+    for (const { BaseRpcExceptionFilter, NestMicroservice } of findNestCopies()) {
+      patchBaseExceptionFilter(BaseRpcExceptionFilter.prototype);
+      patchRegistration(NestMicroservice.prototype);
     }
   }
 
@@ -206,7 +206,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
 
   /** Takes the lag of a subscription that was read elsewhere, and reports its lost events once. @internal */
   lagSeen(lag: SubscriptionLag): void {
-    this.lostEvents.see(lag);
+    this.lostEvents.observe(lag);
   }
 
   /**
@@ -277,7 +277,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     if (isOther) this.registry.registerAgain();
   }
 
-  /** Called by Nest's registration, see {@link watchRegistration}. @internal */
+  /** Called by Nest's registration, see {@link patchRegistration}. @internal */
   get [listenerKey](): RegistrationListener {
     this.wasRegistered = true;
     this.whyNotStarted = undefined;
@@ -291,7 +291,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
 
   /** Whether another server of its app gets each event for the same handlers, too. @internal */
   isDoubledBy(other: ServerStan): boolean {
-    return other !== this && other.transportId === this.transportId && areEventsDoubled(this.options, other.options);
+    return other !== this && other.transportId === this.transportId && receiveSameEvents(this.options, other.options);
   }
 
   /** Reports that its handlers were not started, until they are. @internal */
@@ -322,24 +322,24 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     await this.findLostEvents(checked.handlers);
     await subscriptions.start(checked);
     this.log.log(`listening as "${clientId}" with ${handlers}`);
-    const sharedId = warningOfSharedId(this.options.connection);
+    const sharedId = checkSharedClientId(this.options.connection);
     if (sharedId !== undefined) this.log.warn(sharedId);
-    void warnOfNatsBeside(this.registry.handlersOfNats(), subscriptions.driver, (text) => this.log.warn(text));
+    void checkNatsTransport(this.registry.handlersOfNats(), subscriptions.driver, (text) => this.log.warn(text));
   }
 
   /** Mistakes in the handlers' options end the start before anything is connected. */
   private checkHandlers(): CheckedHandlers {
     const handlers = toSubscribableHandlers(this.registry.handlers, this.options);
-    const counted = countedHandlersOf(handlers);
-    const store = storeOf(this.options, counted);
+    const counted = selectTransactionalHandlers(handlers);
+    const store = resolveStore(this.options, counted);
     const problems = this.findProblems();
     logHandlerWarnings(this.log, handlers, problems.length > 0);
-    return { handlers, counted, store };
+    return { handlers, transactional: counted, store };
   }
 
-  private async warnOfTransactionLimit({ store, counted }: CheckedHandlers): Promise<void> {
+  private async warnOfTransactionLimit({ store, transactional: counted }: CheckedHandlers): Promise<void> {
     if (store === undefined) return;
-    const warning = await warningOfTransactionLimit(store, counted);
+    const warning = await checkTransactionLimit(store, counted);
     if (warning !== undefined) this.log.warn(warning);
   }
 
@@ -399,7 +399,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
       connection: {
         clientId: connection.clientId,
         ...brokerNamesOf(connection),
-        ...serverAddressOf(connection.servers),
+        ...getServerAddress(connection.servers),
       },
       hooks: () => this.hooks(),
       onHookFailure: (what, error) => this.log.failed(what, error),
@@ -407,14 +407,14 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     return {
       options,
       runner,
-      decoder: decoderOf(deserializer),
+      decoder: createDecoder(deserializer),
       telemetry:
         telemetry === undefined
           ? undefined
           : new GuardedTelemetry(telemetry, (error) => this.log.failed('the telemetry', error)),
       hasListeners: () => this.hub.has('handled'),
       emit: (event) => this.emitEvent(event),
-      onLost: (loss) => this.lostEvents.see(loss),
+      onLost: (loss) => this.lostEvents.observe(loss),
       onStoreFailure: (error) => this.log.error('looking into the event store failed; it is tried again', error),
       warn: (text) => this.log.warn(text),
       onResumeFailure: (error) => this.log.failed('going on after a pause', error),

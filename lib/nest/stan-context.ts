@@ -3,11 +3,11 @@ import type { ExecutionContext } from '@nestjs/common';
 import { BaseRpcContext } from '@nestjs/microservices';
 import { inspect } from 'node:util';
 
-import { keepShapeOf } from '../core/kept-shapes.js';
+import { retainShape } from '../core/kept-shapes.js';
 import type { HandlerDelivery } from '../core/delivery/delivery.js';
 import { hasBrand, setBrand } from '../core/errors/base.js';
 import { NoTransactionError } from '../core/errors/delivery.js';
-import { headersOf } from '../core/payload/codec.js';
+import { mergeHeaders } from '../core/payload/codec.js';
 
 /**
  * What a handler can learn about its event, and how it acks one in the ack mode `'manual'`. Injected by `@Ctx()`.
@@ -56,7 +56,7 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
    */
   getHeaders(): ReadonlyMap<string, string> {
     const [{ message, headers }] = this.args;
-    this.headers ??= headersOf(message.headerText, headers);
+    this.headers ??= mergeHeaders(message.headerText, headers);
     return this.headers;
   }
 
@@ -156,4 +156,4 @@ export const StanTransaction: () => ParameterDecorator = createParamDecorator(
     execution.switchToRpc().getContext<StanContext>().getTransaction(),
 );
 
-keepShapeOf(new StanContext({} as HandlerDelivery));
+retainShape(new StanContext({} as HandlerDelivery));

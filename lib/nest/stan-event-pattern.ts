@@ -2,7 +2,7 @@ import { EventPattern } from '@nestjs/microservices';
 
 import { InvalidOptionError, MessagePatternUnsupportedError } from '../core/errors/options.js';
 import type { StanSubscriptionOptions } from '../core/options/subscription.js';
-import { clearExtras, declarationsIn, declarationsKey, nestPatternsOf } from './internals/handler-metadata.js';
+import { clearExtras, getDeclarations, declarationsKey, getNestPatterns } from './internals/handler-metadata.js';
 import type { DeclaredPattern, MethodDeclarations, NestPatterns } from './internals/handler-metadata.js';
 import { rememberDecorated } from './internals/replaced-methods.js';
 
@@ -25,12 +25,12 @@ export function StanEventPattern(
 ): MethodDecorator {
   return (target, propertyKey, descriptor) => {
     const handlerName = `${target.constructor.name}.${String(propertyKey)}`;
-    const method = methodIn(descriptor, handlerName);
+    const method = getMethod(descriptor, handlerName);
     rememberDecorated(target, propertyKey, method);
-    const below = nestPatternsOf(method);
-    if (below !== undefined) refuseMixed(below, transport, handlerName);
+    const below = getNestPatterns(method);
+    if (below !== undefined) assertCompatible(below, transport, handlerName);
     const declared = [subject].flat().map((pattern) => ({ pattern, options, transport }));
-    const patterns = [...(below === undefined ? [] : declarationsOf(below)), ...declared];
+    const patterns = [...(below === undefined ? [] : getExistingPatterns(below)), ...declared];
     clearExtras(method);
     const declarations: MethodDeclarations = { handlerName, patterns };
     // Nest keeps one transport for all patterns. A pattern of `@EventPattern` is for every server, and must stay so.
@@ -49,14 +49,14 @@ export function StanEventPattern(
  * The compiler refuses other members, but JavaScript does not, and a decorator below may have made the method an
  * accessor.
  */
-function methodIn(descriptor: PropertyDescriptor | undefined, owner: string): object {
+function getMethod(descriptor: PropertyDescriptor | undefined, owner: string): object {
   const method: unknown = descriptor?.value;
   if (typeof method === 'function') return method;
   const expected = 'a method, without a decorator below that binds it; Nest calls handlers on their controller anyway';
   throw new InvalidOptionError('method', expected, method, { owner });
 }
 
-function refuseMixed(below: NestPatterns, transport: symbol, owner: string): void {
+function assertCompatible(below: NestPatterns, transport: symbol, owner: string): void {
   if (below.isMessageHandler)
     throw new MessagePatternUnsupportedError('@MessagePattern', `${owner}: ${String(below.patterns[0])}`);
   if (below.transport === undefined || below.transport === transport) return;
@@ -69,8 +69,8 @@ function refuseMixed(below: NestPatterns, transport: symbol, owner: string): voi
 }
 
 /** The patterns that are on the method already. Those of an `@EventPattern` keep their own options. */
-function declarationsOf({ patterns, transport, extras }: NestPatterns): readonly DeclaredPattern[] {
-  const ours = declarationsIn(extras)?.patterns ?? [];
+function getExistingPatterns({ patterns, transport, extras }: NestPatterns): readonly DeclaredPattern[] {
+  const ours = getDeclarations(extras)?.patterns ?? [];
   if (patterns.every((pattern) => ours.some((declared) => declared.pattern === pattern))) return ours;
   // Only string keys: what is under our symbol is no option.
   const options: StanSubscriptionOptions = Object.fromEntries(Object.entries(extras));

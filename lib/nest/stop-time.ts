@@ -1,13 +1,13 @@
 import { systemClock } from '../core/clock.js';
 
 /** A client always gets this much time, for events that only wait for their ack. */
-const leastMs = 300;
+const minDrainMs = 300;
 
 /** If a client closes later than this after a server, it is another stop. */
 const sameStopMs = 1_000;
 
 /** How long the broker may take to close a session if the app could not drain in time. */
-export const shortGoodbyeMs = 200;
+export const forcedCloseTimeoutMs = 200;
 
 let lastStop = { beganAtMs: -Infinity, endedAtMs: -Infinity };
 
@@ -25,5 +25,5 @@ export function timeLeft(drainTimeoutMs: number): number {
   const nowMs = systemClock.nowMs();
   if (nowMs - lastStop.endedAtMs > sameStopMs) return drainTimeoutMs;
   const leftMs = drainTimeoutMs - (nowMs - lastStop.beganAtMs);
-  return Math.min(drainTimeoutMs, Math.max(leastMs, leftMs));
+  return Math.min(drainTimeoutMs, Math.max(minDrainMs, leftMs));
 }

@@ -4,17 +4,17 @@ import { hostname } from 'node:os';
 
 import { errorText } from '../core/errors/describe.js';
 import { InvalidOptionError } from '../core/errors/options.js';
-import { placeOf } from '../core/options/resolve-server.js';
+import { createOptionLocation } from '../core/options/resolve-server.js';
 import { uniqueClientId, StanConnectionOptions } from '../core/options/connection.js';
 import type { StanDriverChoice } from '../core/options/connection.js';
 import { clientOptionGroups, serverOptionGroups } from '../core/options/server-and-client.js';
 import type { StanClientOptions, StanServerOptions } from '../core/options/server-and-client.js';
-import { namesOf, refuseUnknownNames } from '../core/options/rules.js';
-import { controlOf, isServiceName, serviceNameExpected } from '../core/options/service.js';
+import { getOptionNames, assertKnownOptions } from '../core/options/rules.js';
+import { getControlSubject, isServiceName, serviceNameExpected } from '../core/options/service.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
-import { driverNameOf, monitoringUrlsOf, readVariable } from '../environment/environment.js';
+import { readDriverName, parseMonitoringUrls, readVariable } from '../environment/environment.js';
 import type { Environment } from '../environment/environment.js';
-import { loginOf, loginVariables, toClientOptions } from '../environment/login.js';
+import { readLoginVariables, loginVariables, toClientOptions } from '../environment/login.js';
 import { testEnvironment } from '../environment/test-environment.js';
 import type { TestEnvironment } from '../environment/test-environment.js';
 import { StanLag, StanMonitoring } from '../monitoring/index.js';
@@ -44,17 +44,17 @@ const groups = [...serverOptionGroups, ...clientOptionGroups];
  * Completes the options of a service from its name and the environment.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
-export async function settingsOf(options: Partial<StanServiceOptions>): Promise<ServiceSettings> {
-  refuseUnknownNames(groups, options, placeOf('server', owner, stanOptionNames));
+export async function resolveSettings(options: Partial<StanServiceOptions>): Promise<ServiceSettings> {
+  assertKnownOptions(groups, options, createOptionLocation('server', owner, stanOptionNames));
   const { service } = options;
   if (!isServiceName(service)) throw new InvalidOptionError('service', serviceNameExpected, service, { owner });
   const test = testEnvironment.getStore();
   const env = test?.variables ?? process.env;
   const given = pick(options, groups);
   // In a test its broker wins over the address of the service.
-  const own = test === undefined ? given : { ...without(given, addressNamesOf(test)), ...test.options };
-  await test?.onControl?.(own.control ?? controlOf(service));
-  const driver = own.driver ?? (await driverOf(env));
+  const own = test === undefined ? given : { ...without(given, getAddressOptionNames(test)), ...test.options };
+  await test?.onControl?.(own.control ?? getControlSubject(service));
+  const driver = own.driver ?? (await loadDriver(env));
   const servers = own.servers ?? readVariable(env, 'NATS_URL');
   const address = {
     clusterId: (own.clusterId as string | undefined) ?? readVariable(env, 'NATS_CLUSTER_ID') ?? 'test-cluster',
@@ -62,18 +62,18 @@ export async function settingsOf(options: Partial<StanServiceOptions>): Promise<
     driver,
     connection: { ...(await readLogin(env)), ...own.connection },
   };
-  const clientId = own.clientId ?? clientIdOf(service, env);
+  const clientId = own.clientId ?? defaultClientId(service, env);
   const id = typeof clientId === 'function' ? once(clientId) : clientId;
   const all = { ...own, ...address };
-  const lag = own.lag ?? (driver === undefined ? lagOf(env) : undefined);
+  const lag = own.lag ?? (driver === undefined ? createLag(env) : undefined);
   return {
     server: { ...pick(all, serverOptionGroups), clientId: id, ...(lag !== undefined && { lag }) },
-    client: { ...pick(all, clientOptionGroups), clientId: publisherOf(id) },
-    missing: missingIn(own, driver, env),
+    client: { ...pick(all, clientOptionGroups), clientId: toPublisherId(id) },
+    missing: findMissingVariables(own, driver, env),
   };
 }
 
-function addressNamesOf({ keepsDriver }: TestEnvironment): readonly string[] {
+function getAddressOptionNames({ keepsDriver }: TestEnvironment): readonly string[] {
   return ['servers', 'clusterId', 'connection', ...(keepsDriver ? [] : ['driver'])];
 }
 
@@ -81,7 +81,7 @@ function addressNamesOf({ keepsDriver }: TestEnvironment): readonly string[] {
  * A pod keeps its name while its containers restart, in a StatefulSet also over deploys. Elsewhere, and for several
  * processes in one pod, each start gets an id of its own.
  */
-export function clientIdOf(service: string, env: Environment, host: string = hostname()): string | (() => string) {
+export function defaultClientId(service: string, env: Environment, host: string = hostname()): string | (() => string) {
   const isAlone = cluster.isPrimary && readVariable(env, 'NODE_APP_INSTANCE') === undefined;
   if (readVariable(env, 'KUBERNETES_SERVICE_HOST') === undefined || !isAlone) return uniqueClientId(service);
   const pod = host.replace(/[^a-zA-Z0-9_-]+/g, '-');
@@ -89,7 +89,7 @@ export function clientIdOf(service: string, env: Environment, host: string = hos
 }
 
 /** Server and client are two sessions, and STAN gives an id to one of them only. */
-function publisherOf(id: string | (() => string)): string | (() => string) {
+function toPublisherId(id: string | (() => string)): string | (() => string) {
   return typeof id === 'string' ? `${id}-publisher` : () => `${id()}-publisher`;
 }
 
@@ -98,8 +98,8 @@ function once(make: () => string): () => string {
   return () => (made ??= make());
 }
 
-async function driverOf(env: Environment): Promise<StanDriverChoice | undefined> {
-  const name = driverNameOf(env);
+async function loadDriver(env: Environment): Promise<StanDriverChoice | undefined> {
+  const name = readDriverName(env);
   if (name === 'stan') return undefined;
   if (name !== 'jetstream')
     throw new InvalidOptionError('NATS_DRIVER', 'stan or jetstream', name, { owner: 'the environment' });
@@ -109,7 +109,7 @@ async function driverOf(env: Environment): Promise<StanDriverChoice | undefined>
 }
 
 function readLogin(env: Environment): Promise<Readonly<Record<string, unknown>>> {
-  return toClientOptions(loginOf(env), (part, path) =>
+  return toClientOptions(readLoginVariables(env), (part, path) =>
     readFile(path, 'utf8').catch((cause: unknown) => {
       const expected = `a file that can be read (${errorText(cause)})`;
       throw new InvalidOptionError(loginVariables[part], expected, path, { owner: 'the environment', cause });
@@ -117,10 +117,10 @@ function readLogin(env: Environment): Promise<Readonly<Record<string, unknown>>>
   );
 }
 
-function lagOf(env: Environment): StanLag | undefined {
+function createLag(env: Environment): StanLag | undefined {
   const given = readVariable(env, 'NATS_MONITORING_URL');
   if (given === undefined) return undefined;
-  const url = monitoringUrlsOf(given);
+  const url = parseMonitoringUrls(given);
   if (isHttpUrls(url)) return new StanLag({ monitoring: new StanMonitoring({ url }) });
   throw new InvalidOptionError('NATS_MONITORING_URL', 'a URL such as http://stan:8222', given, {
     owner: 'the environment',
@@ -129,7 +129,7 @@ function lagOf(env: Environment): StanLag | undefined {
 
 const defaultServers = String(new StanConnectionOptions().servers);
 
-function missingIn(
+function findMissingVariables(
   { servers, clusterId }: Partial<StanConnectionOptions>,
   driver: StanDriverChoice | undefined,
   env: Environment,
@@ -145,7 +145,7 @@ function missingIn(
 
 /** By name, so that the options may be an object of a class, as for the server and the client themselves. */
 function pick<Options extends object>(options: Options, wanted: readonly (new () => object)[]): Options {
-  const names = [...new Set(wanted.flatMap(namesOf))];
+  const names = [...new Set(wanted.flatMap(getOptionNames))];
   return Object.fromEntries(names.map((name) => [name, options[name as keyof Options]])) as Options;
 }
 

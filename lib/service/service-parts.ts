@@ -23,7 +23,7 @@ const partsOfApps = new WeakMap<ModulesContainer, Map<string | undefined, Servic
  * The parts of a service, made once in each app: if several modules import `forRoot()` with its name, two servers would fight
  * for one client id, and one of them would never be started.
  */
-export function partsOf(
+export function getServiceParts(
   settings: ServiceSettings,
   modules: ModulesContainer,
   http: HttpAdapterHost | undefined,
@@ -46,10 +46,10 @@ function makeParts(
   const client = new ClientStan(clientOptions);
   const health = new StanHealthIndicator({ server, client });
   const watch = new ServiceWatch({ server, client, modules, http, missing });
-  return { server, client, lag: lagOf(options, server), health, watch };
+  return { server, client, lag: createLag(options, server), health, watch };
 }
 
-function lagOf({ lag, driver }: ServiceSettings['server'], server: ServerStan): StanLag {
+function createLag({ lag, driver }: ServiceSettings['server'], server: ServerStan): StanLag {
   if (lag instanceof StanLag) return lag;
   return driver === undefined ? new MissingLag() : new StanLag({ server });
 }

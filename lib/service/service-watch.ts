@@ -23,16 +23,16 @@ export class ServiceWatch {
   readonly server: ServerStan;
   readonly missing: readonly string[];
   readonly log = new SafeLogger(ServerStan.name);
-  private isMissingTold = false;
+  private hasLoggedMissing = false;
   private starting: Promise<void> | undefined;
   /** Set if another service of the app runs the handlers. */
-  private hasDeputy = false;
+  private isDelegated = false;
 
   constructor({ server, client, modules, http, missing }: WatchedService) {
     this.server = server;
     this.missing = missing;
-    server.on('connectAttemptFailed', () => this.tellMissing());
-    client.on('connectAttemptFailed', () => this.tellMissing());
+    server.on('connectAttemptFailed', () => this.logMissingVariables());
+    client.on('connectAttemptFailed', () => this.logMissingVariables());
     // An app without HTTP has no adapter.
     http?.listen$.subscribe(() => {
       systemClock.startTimer(startsWithinMs, () => this.findForgotten(modules)).unref();
@@ -50,8 +50,8 @@ export class ServiceWatch {
 
   /** Nest gives all handlers of an app to one server. */
   standFor(others: readonly ServiceWatch[]): void {
-    const names = others.filter(({ hasDeputy }) => !hasDeputy).map(({ server }) => `"${server.service}"`);
-    for (const other of others) other.hasDeputy = true;
+    const names = others.filter(({ isDelegated: hasDeputy }) => !hasDeputy).map(({ server }) => `"${server.service}"`);
+    for (const other of others) other.isDelegated = true;
     if (names.length === 0) return;
     this.log.warn(
       `this app imports StanModule.forRoot() for ${names.join(', ')}, too, but all its handlers run as ` +
@@ -68,16 +68,16 @@ export class ServiceWatch {
     );
   }
 
-  private tellMissing(): void {
-    if (this.isMissingTold || this.missing.length === 0) return;
-    this.isMissingTold = true;
+  private logMissingVariables(): void {
+    if (this.hasLoggedMissing || this.missing.length === 0) return;
+    this.hasLoggedMissing = true;
     this.log.warn(`not set in the environment: ${this.missing.join(', ')}`);
   }
 
   private findForgotten(modules: ModulesContainer): void {
     const { server } = this;
     const names = findHandlers(modules, server.transportId);
-    if (names.length === 0 || server.isAttached() || this.hasDeputy) return;
+    if (names.length === 0 || server.isAttached() || this.isDelegated) return;
     const problem = `${names.join(', ')} get no events: start the app by startService(app, port)`;
     server.notStarted(problem);
     this.log.error(problem);

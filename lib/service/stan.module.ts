@@ -13,8 +13,8 @@ import { namedServiceToken } from '../nest/named-service.js';
 import type { NamedService } from '../nest/named-service.js';
 import { ServerStan } from '../nest/server-stan.js';
 import { StanHealthIndicator } from '../nest/health/stan-health.indicator.js';
-import { settingsOf } from './service-options.js';
-import { partsOf } from './service-parts.js';
+import { resolveSettings } from './service-options.js';
+import { getServiceParts } from './service-parts.js';
 import type { ServiceParts } from './service-parts.js';
 import type { ServiceSettings, StanServiceOptions } from './service-options.js';
 import { ServiceWatch } from './service-watch.js';
@@ -43,7 +43,7 @@ export class StanModule extends StanModuleBase {
   static forRoot(options: StanServiceOptions): DynamicModule {
     // Without options `settingsOf()` says what is needed.
     const known = (options as StanServiceOptions | undefined) ?? {};
-    return serviceModule({ provide: settingsToken, useFactory: () => settingsOf(options) }, known);
+    return serviceModule({ provide: settingsToken, useFactory: () => resolveSettings(options) }, known);
   }
 
   /** Like `forRoot()`, with the options that `useFactory` returns. */
@@ -54,7 +54,7 @@ export class StanModule extends StanModuleBase {
       provide: settingsToken,
       inject,
       useFactory: async (...injected) =>
-        settingsOf(withName(withContract(await useFactory(...(injected as never[])), contract, owner), service, owner)),
+        resolveSettings(withName(withContract(await useFactory(...(injected as never[])), contract, owner), service, owner)),
     };
     return { ...serviceModule(settings, { service, contract }), imports };
   }
@@ -140,7 +140,7 @@ function serviceModule(
     provide: partsToken,
     inject: [settingsToken, ModulesContainer, HttpAdapterHost],
     useFactory: (made: ServiceSettings, modules: ModulesContainer, http: HttpAdapterHost | undefined) =>
-      partsOf(made, modules, http),
+      getServiceParts(made, modules, http),
   };
   const part = <Part>(provide: Type<Part>, choose: (of: ServiceParts) => Part): FactoryProvider<Part> => ({
     provide,

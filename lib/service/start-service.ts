@@ -14,7 +14,7 @@ import { ServiceWatch } from './service-watch.js';
  * @publicApi
  */
 export async function startService(app: INestApplication, port?: number | string, hostname?: string): Promise<void> {
-  const watch = watchOf(app);
+  const watch = findService(app);
   await watch.startOnce(() => start(app, watch, port, hostname));
 }
 
@@ -40,7 +40,7 @@ async function start(
   try {
     await app.startAllMicroservices();
   } catch (error) {
-    throw namingVariables(error, missing);
+    throw withMissingVariables(error, missing);
   }
 }
 
@@ -48,7 +48,7 @@ function isListening(app: INestApplication): boolean {
   return (app.getHttpServer() as { readonly listening?: boolean } | undefined)?.listening === true;
 }
 
-function watchOf(app: INestApplication): ServiceWatch {
+function findService(app: INestApplication): ServiceWatch {
   if (typeof (app as Partial<INestApplication>).connectMicroservice !== 'function')
     throw new InvalidOptionError('app', 'an app made by NestFactory.create()', app, { owner: 'startService()' });
   // Not by app.get(), which ends the process if there is none.
@@ -63,7 +63,7 @@ function watchOf(app: INestApplication): ServiceWatch {
 }
 
 /** A missing variable is the likeliest reason why no server answers at the default address. */
-function namingVariables(error: unknown, missing: readonly string[]): unknown {
+function withMissingVariables(error: unknown, missing: readonly string[]): unknown {
   if (missing.length === 0) return error;
   const adviceAfter = (text: string, { message }: Error): string =>
     `${message.slice(message.indexOf(`${text}; `) + text.length + 2)}; or set ${missing.join(' and ')}`;

@@ -8,7 +8,7 @@ const maxSubjects = 200;
 export class BoundedSubjects {
   private readonly known = new Set<string>();
 
-  labelOf(subject: string): string {
+  toLabel(subject: string): string {
     if (this.known.has(subject)) return subject;
     if (this.known.size >= maxSubjects) return 'other';
     this.known.add(subject);

@@ -6,7 +6,7 @@ import type { Clock as BrokerClock, TimerPurpose } from '../broker/clock/clock.j
  * The time of an app under test: it goes on as it always does, and `advance()` adds to it. So a short retry comes by itself,
  * and a long one with the broker's clock.
  */
-export function clockOfApp(broker: BrokerClock): Clock {
+export function createAppClock(broker: BrokerClock): Clock {
   const startedMs = broker.nowMs();
   const start = (ms: number, callback: () => void, purpose: TimerPurpose): ClockTimer => {
     const fire = (): void => {

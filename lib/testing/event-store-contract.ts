@@ -12,9 +12,9 @@ import type { Advance, ParkedEvent, StanEventStore, VersionedEntity } from '../c
  * @publicApi
  */
 export function eventStoreContract(make: () => StanEventStore | Promise<StanEventStore>): EventStoreCase[] {
-  return Object.entries(cases).map(([title, examine]) => ({
+  return Object.entries(cases).map(([title, check]) => ({
     title,
-    run: async () => examine(await make(), `contract-${randomUUID()}`),
+    run: async () => check(await make(), `contract-${randomUUID()}`),
   }));
 }
 
@@ -29,9 +29,9 @@ export interface EventStoreCase {
   readonly run: () => Promise<void>;
 }
 
-type Examine = (store: StanEventStore, consumer: string) => Promise<void>;
+type CheckStore = (store: StanEventStore, consumer: string) => Promise<void>;
 
-const cases: Readonly<Record<string, Examine>> = {
+const cases: Readonly<Record<string, CheckStore>> = {
   'records an event id once per consumer': async (store, consumer) => {
     const record = (name: string) => store.transaction((tx) => store.recordInbox(tx, name, 'e1', Date.now()));
     equal(await record(consumer), true);
@@ -89,7 +89,7 @@ const cases: Readonly<Record<string, Examine>> = {
     deepEqual((await Promise.all(firsts)).flat().sort(), ['next', 'stale', 'stale', 'stale']);
   },
   'rolls an advance back with the transaction that fails': async (store, consumer) => {
-    const entity = entityOf(consumer, 0);
+    const entity = createEntity(consumer, 0);
     await rejects(
       store.transaction(async (tx) => {
         await store.advance(tx, entity);
@@ -99,7 +99,7 @@ const cases: Readonly<Record<string, Examine>> = {
     deepEqual(await advanceAll(store, consumer, [0]), ['next']);
   },
   'parks an early event and gives it back as it was, once': async (store, consumer) => {
-    const event = parkedOf(consumer, 2);
+    const event = createParked(consumer, 2);
     equal(await park(store, event), true);
     equal(await park(store, event), true);
     deepEqual(await store.listParked(consumer, { limit: 10 }), [event]);
@@ -108,24 +108,24 @@ const cases: Readonly<Record<string, Examine>> = {
   },
   'does not park an event that is no longer early': async (store, consumer) => {
     await advanceAll(store, consumer, [0]);
-    equal(await park(store, parkedOf(consumer, 1)), false);
-    equal(await park(store, parkedOf(consumer, 0)), false);
+    equal(await park(store, createParked(consumer, 1)), false);
+    equal(await park(store, createParked(consumer, 0)), false);
     deepEqual(await store.listParked(consumer, { limit: 10 }), []);
   },
   'never parks an event whose predecessor counts at the same moment': async (store, consumer) => {
     // Either it is parked first, and advance() reports it; or the advance comes first, and it is not parked.
     const [isParked, [advance]] = await Promise.all([
-      park(store, parkedOf(consumer, 1)),
+      park(store, createParked(consumer, 1)),
       advanceAll(store, consumer, [0]),
     ]);
     equal(isParked, advance === 'nextAndParked');
   },
   'tells an advance that events are parked behind it': async (store, consumer) => {
-    await park(store, parkedOf(consumer, 1));
+    await park(store, createParked(consumer, 1));
     deepEqual(await advanceAll(store, consumer, [0, 1, 2]), ['nextAndParked', 'next', 'next']);
   },
   'puts a parked event back with the transaction that fails': async (store, consumer) => {
-    const event = parkedOf(consumer, 1);
+    const event = createParked(consumer, 1);
     await park(store, event);
     await rejects(
       store.transaction(async (tx) => {
@@ -136,26 +136,26 @@ const cases: Readonly<Record<string, Examine>> = {
     deepEqual(await store.listParked(consumer, { limit: 10 }), [event]);
   },
   'finds a parked event due once its predecessor has counted, and its time has come': async (store, consumer) => {
-    await park(store, parkedOf(consumer, 1));
-    await park(store, parkedOf(consumer, 2));
+    await park(store, createParked(consumer, 1));
+    await park(store, createParked(consumer, 2));
     const due = async (now: number) =>
       (await store.dueParked([consumer, 'somebody-else'], now, 10)).map(({ version }) => version);
     deepEqual(await due(Date.now()), []);
     await advanceAll(store, consumer, [0]);
     deepEqual(await due(Date.now()), [1]);
     const failure = { notBeforeMs: Date.now() + 60_000, lastError: 'Error: no' };
-    await store.transaction((tx) => store.failParked(tx, parkedOf(consumer, 1), failure));
+    await store.transaction((tx) => store.failParked(tx, createParked(consumer, 1), failure));
     deepEqual(await due(Date.now()), []);
     deepEqual(await due(failure.notBeforeMs), [1]);
     const [kept] = await store.listParked(consumer, { stream: 'ticket', key: 'k', limit: 1 });
     deepEqual([kept?.attempts, kept?.lastError], [1, 'Error: no']);
-    equal(await store.transaction((tx) => store.retryParked(tx, entityOf(consumer, 0))), 2);
+    equal(await store.transaction((tx) => store.retryParked(tx, createEntity(consumer, 0))), 2);
     deepEqual(await due(Date.now()), [1]);
   },
   'reports a gap with the version that is missing': async (store, consumer) => {
     await advanceAll(store, consumer, [0, 1]);
-    await park(store, { ...parkedOf(consumer, 4), parkedAtMs: 1_000 });
-    await park(store, { ...parkedOf(consumer, 5), parkedAtMs: 2_000 });
+    await park(store, { ...createParked(consumer, 4), parkedAtMs: 1_000 });
+    await park(store, { ...createParked(consumer, 5), parkedAtMs: 2_000 });
     const gap = { consumer, stream: 'ticket', key: 'k', expected: 2, parked: 2, sinceMs: 1_000 };
     deepEqual(await store.gaps([consumer], 1_500), [gap]);
     deepEqual(await store.gaps([consumer], 500), []);
@@ -163,9 +163,9 @@ const cases: Readonly<Record<string, Examine>> = {
     deepEqual(await store.gaps([consumer], 1_500), []);
   },
   'counts parked events by stream, with the age of the first one': async (store, consumer) => {
-    await park(store, { ...parkedOf(consumer, 4), parkedAtMs: 2_000 });
-    await park(store, { ...parkedOf(consumer, 5), parkedAtMs: 1_000 });
-    await park(store, { ...parkedOf(consumer, 4), stream: 'order', parkedAtMs: 3_000 });
+    await park(store, { ...createParked(consumer, 4), parkedAtMs: 2_000 });
+    await park(store, { ...createParked(consumer, 5), parkedAtMs: 1_000 });
+    await park(store, { ...createParked(consumer, 4), stream: 'order', parkedAtMs: 3_000 });
     deepEqual(await store.parkedByStream([consumer]), [
       { stream: 'order', parked: 1, sinceMs: 3_000 },
       { stream: 'ticket', parked: 2, sinceMs: 1_000 },
@@ -173,13 +173,13 @@ const cases: Readonly<Record<string, Examine>> = {
     deepEqual(await store.parkedByStream([`${consumer}-other`]), []);
   },
   'skips versions: what is parked up to there is gone, what comes next is due': async (store, consumer) => {
-    for (const version of [2, 3]) await park(store, parkedOf(consumer, version));
-    await store.transaction((tx) => store.skip(tx, entityOf(consumer, 2)));
+    for (const version of [2, 3]) await park(store, createParked(consumer, version));
+    await store.transaction((tx) => store.skip(tx, createEntity(consumer, 2)));
     deepEqual(
       (await store.dueParked([consumer], Date.now(), 10)).map(({ version }) => version),
       [3],
     );
-    await store.transaction((tx) => store.skip(tx, entityOf(consumer, 1)));
+    await store.transaction((tx) => store.skip(tx, createEntity(consumer, 1)));
     deepEqual(await advanceAll(store, consumer, [2, 3]), ['stale', 'next']);
   },
   'lets no event wait for the open transaction of its predecessor: it is early, and parked later': async (
@@ -187,7 +187,7 @@ const cases: Readonly<Record<string, Examine>> = {
     consumer,
   ) => {
     for (const version of [0, 1]) {
-      const [event, next] = [entityOf(consumer, version), parkedOf(consumer, version + 1)];
+      const [event, next] = [createEntity(consumer, version), createParked(consumer, version + 1)];
       // As for another event: in the async context of an open transaction some libraries would join it.
       const apart = AsyncResource.bind(async (tryNext: () => Promise<void>) => tryNext());
       await store.transaction(async (tx) => {
@@ -203,7 +203,7 @@ const cases: Readonly<Record<string, Examine>> = {
   },
   'keeps names and versions as they are, whatever is in them': async (store, consumer) => {
     for (const key of ['["a",1]', '{"$ne":null}', '$a.b', "it's", '%s', 'ü\u{1F3AB}', ' ']) {
-      const event = { ...parkedOf(consumer, Number.MAX_SAFE_INTEGER), stream: key, key };
+      const event = { ...createParked(consumer, Number.MAX_SAFE_INTEGER), stream: key, key };
       await park(store, event);
       deepEqual(await store.listParked(consumer, { stream: key, key, limit: 2 }), [event]);
       deepEqual(await take(store, event), event);
@@ -222,13 +222,13 @@ async function hasParallelTransactions(
   apart: (work: () => Promise<void>) => Promise<void>,
 ): Promise<boolean> {
   const begun = apart(() => store.transaction(async () => undefined)).then(() => true);
-  return Promise.race([begun, pause(longestBeginMs, false, { ref: false })]);
+  return Promise.race([begun, pause(beginTimeoutMs, false, { ref: false })]);
 }
 
 /** Unit: milliseconds. */
-const longestBeginMs = 2_000;
+const beginTimeoutMs = 2_000;
 
-function entityOf(consumer: string, version: number, over: Partial<VersionedEntity> = {}): VersionedEntity {
+function createEntity(consumer: string, version: number, over: Partial<VersionedEntity> = {}): VersionedEntity {
   const rules = { first: 0, mode: 'every', unknownKey: 'first' } as const;
   return { consumer, stream: 'ticket', key: 'k', version, ...rules, ...over };
 }
@@ -241,13 +241,13 @@ async function advanceAll(
 ): Promise<Advance[]> {
   const outcomes: Advance[] = [];
   for (const version of versions) {
-    const entity = entityOf(consumer, version, over);
+    const entity = createEntity(consumer, version, over);
     outcomes.push(await store.transaction((tx) => store.advance(tx, entity)));
   }
   return outcomes;
 }
 
-function parkedOf(consumer: string, version: number): ParkedEvent {
+function createParked(consumer: string, version: number): ParkedEvent {
   return {
     consumer,
     stream: 'ticket',

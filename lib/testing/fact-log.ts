@@ -6,7 +6,7 @@ import { describeFact, renderTimeline } from './timeline.js';
 import type { TimelineEntry } from './timeline.js';
 
 /** Jest and Vitest end a test after 5 s, and then show nothing of what it has waited for. */
-const earlyWordMs = 4_000;
+const earlyWarningMs = 4_000;
 
 /** Everything that has happened, in order, and the callers that wait for more. */
 export class FactLog {
@@ -49,10 +49,10 @@ export class FactLog {
           if (found !== undefined) resolve(found);
         };
         timers.push(setTimeout(() => reject(this.missing(expectation)), expectation.timeoutMs));
-        if (expectation.timeoutMs > earlyWordMs) {
-          const early = { ...expectation, timeoutMs: earlyWordMs };
+        if (expectation.timeoutMs > earlyWarningMs) {
+          const early = { ...expectation, timeoutMs: earlyWarningMs };
           // eslint-disable-next-line no-console -- test runners show it with the test that printed it
-          timers.push(setTimeout(() => console.warn(this.missing(early).message), earlyWordMs));
+          timers.push(setTimeout(() => console.warn(this.missing(early).message), earlyWarningMs));
         }
         this.watchers.add(watcher);
         watcher(); // may throw, as a user's predicate does: the promise rejects with it

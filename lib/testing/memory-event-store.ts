@@ -40,7 +40,7 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
   }
 
   override async recordInbox(_tx: Tx, consumer: string, id: string, now: number): Promise<boolean> {
-    const name = nameOf(consumer, id);
+    const name = toMapKey(consumer, id);
     if (this.inbox.has(name)) return false;
     this.change(this.inbox, name, now);
     return true;
@@ -62,15 +62,15 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
     const stored = this.versions.get(name) ?? { version: first - 1, parkedTo: -1 };
     if (stored.version >= parked.version - 1) return false;
     this.change(this.versions, name, { ...stored, parkedTo: Math.max(stored.parkedTo, parked.version) });
-    const others = this.ofEntity(parked);
-    if (!others.some(({ version }) => version === parked.version)) this.keep(parked, [...others, parked]);
+    const others = this.getParked(parked);
+    if (!others.some(({ version }) => version === parked.version)) this.setParked(parked, [...others, parked]);
     return true;
   }
 
   override async takeParked(_tx: Tx, entity: EntityVersion): Promise<ParkedEvent | undefined> {
-    const all = this.ofEntity(entity);
+    const all = this.getParked(entity);
     const taken = all.find(({ version }) => version === entity.version);
-    if (taken !== undefined) this.keep(entity, without(all, taken));
+    if (taken !== undefined) this.setParked(entity, without(all, taken));
     return taken;
   }
 
@@ -82,30 +82,30 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
   ): Promise<EntityVersion[]> {
     const due: EntityVersion[] = [];
     for (const events of this.parked.values()) {
-      const last = this.versionOf(events[0]);
+      const last = this.getVersion(events[0]);
       for (const { consumer, stream, key, version, subject, notBeforeMs } of events) {
         if (due.length === limit) return due;
         if (version > last + 1) break;
-        const isMeant = consumers.includes(consumer) && !exceptSubjects.includes(subject);
-        if (isMeant && notBeforeMs <= now) due.push({ consumer, stream, key, version });
+        const isSelected = consumers.includes(consumer) && !exceptSubjects.includes(subject);
+        if (isSelected && notBeforeMs <= now) due.push({ consumer, stream, key, version });
       }
     }
     return due;
   }
 
   override async listParkedVersions(entities: readonly EntityVersion[]): Promise<ParkedEvent[]> {
-    return entities.flatMap((entity) => this.ofEntity(entity).filter(({ version }) => version === entity.version));
+    return entities.flatMap((entity) => this.getParked(entity).filter(({ version }) => version === entity.version));
   }
 
   override async failParked(_tx: Tx, entity: EntityVersion, failure: ParkedFailure): Promise<void> {
-    const all = this.ofEntity(entity);
+    const all = this.getParked(entity);
     const failed = all.find(({ version }) => version === entity.version);
     if (failed === undefined) return;
-    this.keep(entity, [...without(all, failed), { ...failed, ...failure, attempts: failed.attempts + 1 }]);
+    this.setParked(entity, [...without(all, failed), { ...failed, ...failure, attempts: failed.attempts + 1 }]);
   }
 
   override async listParked(consumer: string, { stream, key, limit }: ParkedQuery): Promise<ParkedEvent[]> {
-    if (stream !== undefined && key !== undefined) return this.ofEntity({ consumer, stream, key }).slice(0, limit);
+    if (stream !== undefined && key !== undefined) return this.getParked({ consumer, stream, key }).slice(0, limit);
     return [...this.parked.values()]
       .flat()
       .filter((parked) => parked.consumer === consumer)
@@ -118,7 +118,7 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
   override async gaps(consumers: readonly string[], parkedBefore: number): Promise<ParkedGap[]> {
     return [...this.parked.values()].flatMap((events) => {
       const [first] = events;
-      const expected = this.versionOf(first) + 1;
+      const expected = this.getVersion(first) + 1;
       if (first === undefined || !consumers.includes(first.consumer) || first.version <= expected) return [];
       const sinceMs = events.reduce((earliest, { parkedAtMs }) => Math.min(earliest, parkedAtMs), Infinity);
       const { consumer, stream, key } = first;
@@ -140,15 +140,15 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
     const stored = this.versions.get(entityName(entity)) ?? { version: -1, parkedTo: -1 };
     const version = Math.max(stored.version, entity.version);
     this.change(this.versions, entityName(entity), { ...stored, version });
-    this.keep(
+    this.setParked(
       entity,
-      this.ofEntity(entity).filter((parked) => parked.version > entity.version),
+      this.getParked(entity).filter((parked) => parked.version > entity.version),
     );
   }
 
   override async retryParked(_tx: Tx, entity: Omit<EntityVersion, 'version'>): Promise<number> {
-    const all = this.ofEntity(entity);
-    this.keep(
+    const all = this.getParked(entity);
+    this.setParked(
       entity,
       all.map((parked) => ({ ...parked, notBeforeMs: 0 })),
     );
@@ -177,16 +177,16 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
     set(map, name, value);
   }
 
-  private ofEntity(entity: Omit<EntityVersion, 'version'>): readonly ParkedEvent[] {
+  private getParked(entity: Omit<EntityVersion, 'version'>): readonly ParkedEvent[] {
     return this.parked.get(entityName(entity)) ?? [];
   }
 
-  private keep(entity: Omit<EntityVersion, 'version'>, events: readonly ParkedEvent[]): void {
+  private setParked(entity: Omit<EntityVersion, 'version'>, events: readonly ParkedEvent[]): void {
     const sorted = [...events].sort((a, b) => a.version - b.version);
     this.change(this.parked, entityName(entity), sorted.length === 0 ? undefined : sorted);
   }
 
-  private versionOf(entity: Omit<EntityVersion, 'version'> | undefined): number {
+  private getVersion(entity: Omit<EntityVersion, 'version'> | undefined): number {
     return entity === undefined ? -1 : (this.versions.get(entityName(entity))?.version ?? -1);
   }
 }
@@ -221,14 +221,14 @@ function set<Value>(map: Map<string, Value>, name: string, value: Value | undefi
 }
 
 function entityName({ consumer, stream, key }: Omit<EntityVersion, 'version'>): string {
-  return nameOf(consumer, stream, key);
+  return toMapKey(consumer, stream, key);
 }
 
 function without(events: readonly ParkedEvent[], left: ParkedEvent): ParkedEvent[] {
   return events.filter((event) => event !== left);
 }
 
-function nameOf(...parts: readonly string[]): string {
+function toMapKey(...parts: readonly string[]): string {
   return JSON.stringify(parts);
 }
 

@@ -1,5 +1,5 @@
 import type { BrokerEvent, StanBroker } from '../broker/index.js';
-import { DecodedEvent, headersOf, isPromise } from '../core/payload/codec.js';
+import { DecodedEvent, mergeHeaders, isPromise } from '../core/payload/codec.js';
 import { noHeaders } from '../core/payload/headers.js';
 import type { FactLog } from './fact-log.js';
 import type { HarnessFact } from './harness-fact.js';
@@ -10,24 +10,24 @@ import type { HarnessFact } from './harness-fact.js';
  */
 export function observeBroker(broker: StanBroker, log: FactLog, read: ReadEvent): () => void {
   const events = new Map<string, Pick<HarnessFact, 'data' | 'headers'>>();
-  const keyOf = (channel: string, sequence: number) => `${sequence} ${channel}`;
+  const toKey = (channel: string, sequence: number) => `${sequence} ${channel}`;
 
   const published = ({ channel, clientId, sequence, data, reply }: Extract<BrokerEvent, { type: 'published' }>) => {
     const decoded = tryRead(read, channel, Buffer.from(data));
     const event =
       decoded instanceof DecodedEvent
-        ? { data: decoded.data, headers: headersOf(reply, decoded.headers) }
-        : { data: decoded, headers: headersOf(reply, undefined) };
-    events.set(keyOf(channel, sequence), event);
+        ? { data: decoded.data, headers: mergeHeaders(reply, decoded.headers) }
+        : { data: decoded, headers: mergeHeaders(reply, undefined) };
+    events.set(toKey(channel, sequence), event);
     log.add({ ...nothingMore, ...event, kind: 'emitted', subject: channel, sequence, clientId, queueGroup: '' });
   };
   const moved = (event: Extract<BrokerEvent, { type: 'delivered' | 'acked' }>) => {
     const { channel: subject, sequence, clientId, queueGroup } = event;
-    const about = events.get(keyOf(subject, sequence)) ?? unknownEvent;
+    const stored = events.get(toKey(subject, sequence)) ?? unknownEvent;
     const redeliveryCount = event.type === 'delivered' ? event.redeliveryCount : 0;
     const again = redeliveryCount > 0 ? 'redelivered' : 'delivered';
     const kind = event.type === 'acked' ? 'acked' : again;
-    log.add({ ...nothingMore, ...about, kind, subject, sequence, clientId, queueGroup, redeliveryCount });
+    log.add({ ...nothingMore, ...stored, kind, subject, sequence, clientId, queueGroup, redeliveryCount });
   };
   return broker.observe((event) => {
     if (event.type === 'published') published(event);

@@ -5,12 +5,12 @@ import { durationToMs } from '../broker/clock/virtual-clock.js';
 import { encodePauses } from '../core/delivery/pauses.js';
 import type { StanDriverChoice } from '../core/options/connection.js';
 import type { PublishReceipt } from '../core/options/publish.js';
-import { decoderOf } from '../core/payload/codec.js';
+import { createDecoder } from '../core/payload/codec.js';
 import type { StanEmitOptions } from '../core/payload/headers.js';
 import { ClientStan } from '../nest/client-stan.js';
 import type { StanContext } from '../nest/stan-context.js';
 import type { ServerStan } from '../nest/server-stan.js';
-import { clockOfApp } from './clock-of-app.js';
+import { createAppClock } from './clock-of-app.js';
 import { FactLog } from './fact-log.js';
 import type { FactKind, FactPredicate, HarnessFact } from './harness-fact.js';
 import type { HarnessApp, StanTestHarnessOptions, WaitForFactOptions } from './harness-options.js';
@@ -54,7 +54,7 @@ export class StanTestHarness {
     const broker = await StanBroker.start({ port: 0, clock: 'virtual', ...wanted });
     const driver = wanted?.jetstream === true ? (options.server?.driver ?? (await chooseJetStream())) : undefined;
     const harness = new StanTestHarness(broker, log, options.timeoutMs ?? harnessDefaults.timeoutMs, driver);
-    const decoder = decoderOf(options.server?.deserializer);
+    const decoder = createDecoder(options.server?.deserializer);
     observeBroker(broker, log, (subject, data) => decoder.decode(subject, data));
     try {
       const connection = { broker, url: broker.url, clusterId: broker.clusterId };
@@ -87,7 +87,7 @@ export class StanTestHarness {
 
   /** Emits an event as another service would, with id, key and headers if given; resolves once the broker has stored it. */
   emit(subject: string, data: unknown, options?: StanEmitOptions): Promise<PublishReceipt> {
-    return this.emitterOf(this.server?.chosenDriver ?? this.driver).emitAsync(subject, data, options);
+    return this.getEmitter(this.server?.chosenDriver ?? this.driver).emitAsync(subject, data, options);
   }
 
   /** The broker has stored an event of the subject that fits. */
@@ -189,10 +189,10 @@ export class StanTestHarness {
 
   /** Where it is empty, the start of a service waits a second for its pauses. */
   private async openControl(subject: string): Promise<void> {
-    await this.emitterOf(this.driver).emitAsync(subject, JSON.parse(encodePauses([]).toString()));
+    await this.getEmitter(this.driver).emitAsync(subject, JSON.parse(encodePauses([]).toString()));
   }
 
-  private emitterOf(driver: StanDriverChoice | undefined): ClientStan {
+  private getEmitter(driver: StanDriverChoice | undefined): ClientStan {
     const { clusterId, url } = this.broker;
     const known = this.emitters.get(driver);
     const emitter = known ?? new ClientStan({ clusterId, servers: url, clientId: 'test-harness', driver });
@@ -203,7 +203,7 @@ export class StanTestHarness {
   private watch(server: ServerStan, hasVirtualClock: boolean): void {
     this.server = server;
     watchHandlers(server, this.watcher());
-    if (hasVirtualClock) server.followClock(clockOfApp(this.broker.clock));
+    if (hasVirtualClock) server.followClock(createAppClock(this.broker.clock));
   }
 
   private watcher(): HandlerWatcher {
@@ -222,7 +222,7 @@ export class StanTestHarness {
     return {
       handled: (data, context) => add('handled', data, context, undefined),
       failed: (data, context, error) => add('failed', data, context, error),
-      refused: (subject, sequence, error) => {
+      rejected: (subject, sequence, error) => {
         const emitted = this.log.all('emitted', subject).find((fact) => fact.sequence === sequence);
         if (emitted !== undefined) this.log.add({ ...emitted, kind: 'failed', clientId: '', queueGroup: '', error });
       },

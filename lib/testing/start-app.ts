@@ -57,7 +57,7 @@ async function startWithin(
   options: StanTestHarnessOptions,
   connection: HarnessConnection,
   { driver, onServer }: HarnessParts,
-  serverOfModule: () => ServerStan | undefined,
+  getModuleServer: () => ServerStan | undefined,
 ): Promise<HarnessApp> {
   const { clusterId, url } = connection;
   // On STAN, handlers and rules are the same, whichever driver the app has elsewhere.
@@ -72,7 +72,7 @@ async function startWithin(
     abortOnError: false,
     // Nest reads it when the modules have been made.
     get strategy() {
-      return serverOfModule() ?? strategy;
+      return getModuleServer() ?? strategy;
     },
   });
   await app.listen();

@@ -9,7 +9,7 @@ export interface HandlerWatcher {
   handled(data: unknown, context: StanContext): void;
   failed(data: unknown, context: StanContext, error: unknown): void;
   /** It failed before its handler, as an event without the id that its inbox needs. */
-  refused(subject: string, sequence: number, error: unknown): void;
+  rejected(subject: string, sequence: number, error: unknown): void;
   /** It was put aside. */
   skipped(subject: string, sequence: number, reason: string): void;
 }
@@ -20,13 +20,13 @@ export interface HandlerWatcher {
  */
 export function watchHandlers(server: ServerStan, watcher: HandlerWatcher): void {
   const begun = new Set<string>();
-  const keyOf = (subject: string, sequence: number): string => `${subject} ${sequence}`;
+  const toKey = (subject: string, sequence: number): string => `${subject} ${sequence}`;
   const addHandler = server.addHandler.bind(server);
-  const onBegin = (context: StanContext): void => void begun.add(keyOf(context.getSubject(), context.getSequence()));
+  const onBegin = (context: StanContext): void => void begun.add(toKey(context.getSubject(), context.getSequence()));
   server.addHandler = (pattern, callback, isEventHandler, extras) =>
     addHandler(pattern, watched(callback, watcher, onBegin), isEventHandler, extras);
   server.on('handlerError', ({ subject, sequence, error }) => {
-    if (!begun.has(keyOf(subject, sequence))) watcher.refused(subject, sequence, error);
+    if (!begun.has(toKey(subject, sequence))) watcher.rejected(subject, sequence, error);
   });
   server.on('deliverySkipped', ({ subject, sequence, reason }) => {
     if (reason === 'stale' || reason === 'duplicate') watcher.skipped(subject, sequence, reason);

@@ -1,5 +1,5 @@
 import type {
-  BrokerWords,
+  BrokerDescription,
   Driver,
   DriverMessage,
   DriverSubscription,
@@ -207,7 +207,7 @@ export class FakeDriver implements Driver {
     return this.state === 'ready';
   }
 
-  describe(): BrokerWords {
+  describe(): BrokerDescription {
     return { broker: 'a fake', afterTransportLost: 'nothing is lost' };
   }
 
@@ -253,11 +253,11 @@ export class FakeDriver implements Driver {
     if (this.acksAtOnce) queueMicrotask(() => this.acksAtOnce && this.reaches(attempt) && attempt.ack());
   }
 
-  talk(): () => void {
+  openDiscovery(): () => void {
     return () => undefined;
   }
 
-  async makeChannel(): Promise<void> {
+  async ensureChannel(): Promise<void> {
     return undefined;
   }
 

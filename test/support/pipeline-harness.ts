@@ -78,7 +78,7 @@ export class PipelineHarness {
         this.onEvent(event);
       },
       hasListeners: () => this.hasListeners,
-      traceIdOf: () => this.traceId,
+      getTraceId: () => this.traceId,
       clock: this.clock,
     });
   }

@@ -3,7 +3,7 @@ import { durableQueue } from 'nestjs-stan';
 import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
 import type { PostgresEventStoreOptions, StanSql } from 'nestjs-stan/postgres';
 import type pg from 'pg';
-import { deadLetterOf, replaySubject } from '../../lib/core/delivery/dead-letter.js';
+import { createDeadLetter, replaySubject } from '../../lib/core/delivery/dead-letter.js';
 import type { Contract, Handle } from './contract.js';
 import { listenerFor } from './contract.js';
 import { fresh } from './fresh.js';
@@ -137,7 +137,7 @@ export class RoadScene {
     const stored = { subject: this.subject, sequence, timestampNs: 1.7e18 + sequence * 1e9, headerText: '', data };
     const message = { ...stored, redelivered: false, redeliveryCount: 0, native: undefined };
     const facts = { handler: 'Listener.handle', service: this.service, clientId: 'orders-1', deliveries: 1 };
-    return deadLetterOf(message, { ...facts, error: new Error('the first time') });
+    return createDeadLetter(message, { ...facts, error: new Error('the first time') });
   }
 
   private listenTo(server: ServerStan): void {

@@ -1,7 +1,7 @@
 import { StanError } from '../../core/errors/base.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import type { InvalidOptionDetails } from '../../core/errors/options.js';
-import type { OptionPlace } from '../../core/options/rules.js';
+import type { OptionLocation } from '../../core/options/rules.js';
 
 /**
  * A store found state that it cannot trust, or that a newer release wrote, and refuses to serve it.
@@ -47,10 +47,10 @@ export class BrokerOptionError extends InvalidOptionError {
 }
 
 /** The place of a group of the broker's options, for errors; without a path the outermost. */
-export function brokerOptionPlace(path?: string): OptionPlace {
+export function brokerOptionPath(path?: string): OptionLocation {
   return {
     path,
-    refuse: ({ option, expected, received, details }) => new BrokerOptionError(option, received, expected, details),
+    createError: ({ option, expected, received, details }) => new BrokerOptionError(option, received, expected, details),
   };
 }
 

@@ -15,7 +15,7 @@ export class StringCache {
   read(bytes: Buffer, start: number, end: number): string {
     const length = end - start;
     if (length === 0 || length > maxLength) return bytes.toString(this.encoding, start, end);
-    const slot = slotOf(bytes, start, end);
+    const slot = hashToSlot(bytes, start, end);
     const known = this.slots[slot];
     if (known !== undefined && isSameString(known, bytes, start, end)) return known;
     const decoded = bytes.toString(this.encoding, start, end);
@@ -26,7 +26,7 @@ export class StringCache {
 }
 
 /** Names in use at the same time mostly differ in their last characters. */
-function slotOf(bytes: Buffer, start: number, end: number): number {
+function hashToSlot(bytes: Buffer, start: number, end: number): number {
   const last = bytes[end - 1] ?? 0;
   const lastButOne = bytes[Math.max(end - 2, start)] ?? 0;
   const lastButTwo = bytes[Math.max(end - 3, start)] ?? 0;
@@ -39,11 +39,11 @@ function isSameString(cached: string, bytes: Buffer, start: number, end: number)
   return true;
 }
 
-const letters = '0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz';
+const alphabet = '0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz';
 
 /** 22 random letters and digits, the form of the ids that NATS makes. */
 export function randomId(): string {
-  return Array.from(randomBytes(22), (byte) => letters.charAt(byte % letters.length)).join('');
+  return Array.from(randomBytes(22), (byte) => alphabet.charAt(byte % alphabet.length)).join('');
 }
 
 /** A subject without other subscribers. */

@@ -80,11 +80,11 @@ export class VirtualClock implements Clock {
   }
 
   /** Returns whether any was due. */
-  private fireDue(isMeant: (timer: VirtualTimer) => boolean): boolean {
+  private fireDue(matches: (timer: VirtualTimer) => boolean): boolean {
     let hasFired = false;
     while (!this.paused) {
       this.sort();
-      const index = this.timers.findIndex((timer) => timer.dueMs > this.currentMs || isMeant(timer));
+      const index = this.timers.findIndex((timer) => timer.dueMs > this.currentMs || matches(timer));
       const next = this.timers[index];
       if (next === undefined || next.dueMs > this.currentMs) return hasFired;
       this.timers.splice(index, 1);

@@ -75,11 +75,11 @@ export class BrokerFaults {
     this.unfreeze();
   }
 
-  private add(point: FaultPoint, filter: FaultFilter, strike: (pass: () => void) => void): Fault {
+  private add(point: FaultPoint, filter: FaultFilter, action: (pass: () => void) => void): Fault {
     const { points } = this.broker;
     if (!points.includes(point)) throw new BrokerOptionError('fault point', point, points.join(', '));
     const { clientId, channel, where, times = Infinity } = filter;
-    const active = this.plan.add({ point, clientId, channel, where, times, strike });
+    const active = this.plan.add({ point, clientId, channel, where, times, action });
     return {
       get hits() {
         return active.hits;

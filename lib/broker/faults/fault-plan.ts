@@ -35,14 +35,14 @@ export class FaultPlan {
     }
     active.hits += 1;
     if (active.hits >= active.rule.times) this.remove(active);
-    active.rule.strike(pass);
+    active.rule.action(pass);
   }
 }
 
 /** Passes one message on; called later, twice or never, as the fault wants it. */
 type Pass = () => void;
 
-type Strike = (pass: Pass) => void;
+type FaultAction = (pass: Pass) => void;
 
 /** What a rule applies to. */
 export interface FaultRule {
@@ -52,7 +52,7 @@ export interface FaultRule {
   /** How many messages are struck; the rule is gone after the last. */
   readonly times: number;
   readonly where: ((target: FaultTarget) => boolean) | undefined;
-  readonly strike: Strike;
+  readonly action: FaultAction;
 }
 
 /** A rule in force. */
@@ -71,18 +71,18 @@ function applies(rule: FaultRule, target: FaultTarget): boolean {
 }
 
 export const strikes = {
-  drop: (): Strike => () => undefined,
+  drop: (): FaultAction => () => undefined,
   delay:
-    (clock: Clock, delayMs: number): Strike =>
+    (clock: Clock, delayMs: number): FaultAction =>
     (pass) => {
       clock.after(delayMs, pass);
     },
-  duplicate: (): Strike => (pass) => {
+  duplicate: (): FaultAction => (pass) => {
     pass();
     pass();
   },
   /** Holds back every second message until the one after it has passed. */
-  reorder: (): Strike => {
+  reorder: (): FaultAction => {
     let held: Pass | undefined;
     return (pass) => {
       if (held === undefined) {

@@ -7,9 +7,9 @@ import type { HeaderBlock } from './headers.js';
 import type { StoredMessage } from './message-log.js';
 import { invalidJson, noMessageFound, RequestError, streamNotFound, unsupported } from './request-error.js';
 import type { Stream, PurgeRequest } from './stream.js';
-import { timeOf } from './stream.js';
+import { formatTimestamp } from './stream.js';
 import type { SourceConfig, StreamConfig } from './stream-config.js';
-import { nsPerMs, streamConfigOf } from './stream-config.js';
+import { nsPerMs, resolveStreamConfig } from './stream-config.js';
 
 /** What requests are answered from. */
 export interface ApiHost {
@@ -20,17 +20,17 @@ export interface ApiHost {
   updateStream(stream: Stream, config: StreamConfig): void;
   removeStream(stream: Stream): void;
   /** Sends an answer that is no JSON. */
-  tell(subject: string, headers: HeaderBlock, data?: Buffer): void;
+  send(subject: string, headers: HeaderBlock, data?: Buffer): void;
 }
 
 /** A request, with what stands in its subject behind the name of the request. */
 interface Request {
-  readonly places: readonly string[];
+  readonly tokens: readonly string[];
   readonly body: string;
   readonly reply: string;
 }
 
-type Answer = (request: Request) => object | undefined;
+type RequestHandler = (request: Request) => object | undefined;
 
 interface Page {
   readonly offset?: number;
@@ -50,7 +50,7 @@ const itemsPerPage = 256;
 /** Answers the requests of `$JS.API.>`. Source: nats-server 2.15.2 server/jetstream_api.go. */
 export class JetStreamApi {
   /** Longer names first: some begin with another. */
-  private readonly requests: readonly (readonly [name: string, type: string, answer: Answer])[] = [
+  private readonly requests: readonly (readonly [name: string, type: string, answer: RequestHandler])[] = [
     ['STREAM.CREATE', 'stream_create', (request) => this.createStream(request)],
     ['STREAM.UPDATE', 'stream_update', (request) => this.updateStream(request)],
     ['STREAM.NAMES', 'stream_names', (request) => this.listStreams(request, 'names')],
@@ -64,12 +64,12 @@ export class JetStreamApi {
     ['CONSUMER.DURABLE.CREATE', 'consumer_create', (request) => this.createConsumer(request)],
     ['CONSUMER.NAMES', 'consumer_names', (request) => this.listConsumers(request, 'names')],
     ['CONSUMER.LIST', 'consumer_list', (request) => this.listConsumers(request, 'infos')],
-    ['CONSUMER.INFO', 'consumer_info', (request) => this.consumerOf(request).info],
+    ['CONSUMER.INFO', 'consumer_info', (request) => this.getConsumer(request).info],
     ['CONSUMER.DELETE', 'consumer_delete', (request) => this.deleteConsumer(request)],
     ['CONSUMER.PAUSE', 'consumer_pause', (request) => this.pauseConsumer(request)],
     ['CONSUMER.RESET', 'consumer_reset', (request) => this.resetConsumer(request)],
     ['CONSUMER.UNPIN', 'consumer_unpin', (request) => this.unpinConsumer(request)],
-    ['CONSUMER.MSG.NEXT', '', (request) => this.askConsumer(request)],
+    ['CONSUMER.MSG.NEXT', '', (request) => this.pull(request)],
     ['DIRECT.GET', '', (request) => this.getDirectly(request)],
     ['INFO', 'account_info', () => this.account],
   ];
@@ -81,20 +81,20 @@ export class JetStreamApi {
     const path = subject.slice(apiPrefix.length);
     const found = this.requests.find(([name]) => path === name || path.startsWith(`${name}.`));
     const [name = path, type = 'error'] = found ?? [];
-    let answer: object | undefined;
+    let response: object | undefined;
     try {
       if (found === undefined) throw unsupported(`requests to ${apiPrefix}${path}`);
-      const places = path.slice(name.length + 1).split('.');
-      answer = found[2]({ places, body: Buffer.from(payload).toString('utf8', headerBytes), reply });
+      const tokens = path.slice(name.length + 1).split('.');
+      response = found[2]({ tokens, body: Buffer.from(payload).toString('utf8', headerBytes), reply });
     } catch (error) {
       if (!(error instanceof RequestError)) throw error;
-      answer = { error: error.answer };
+      response = { error: error.apiError };
     }
-    if (answer === undefined || reply === '') return;
-    this.host.tell(
+    if (response === undefined || reply === '') return;
+    this.host.send(
       reply,
       Buffer.alloc(0),
-      Buffer.from(JSON.stringify({ type: `${typePrefix}${type}_response`, ...answer })),
+      Buffer.from(JSON.stringify({ type: `${typePrefix}${type}_response`, ...response })),
     );
   }
 
@@ -106,9 +106,9 @@ export class JetStreamApi {
     return { ...used, streams: streams.length, consumers, limits: unlimited, api: { total: 0, errors: 0 } };
   }
 
-  private createStream({ places: [name = ''], body }: Request): object {
+  private createStream({ tokens: [name = ''], body }: Request): object {
     const { streams } = this.host;
-    const config = this.configOf(name, body);
+    const config = this.parseStreamConfig(name, body);
     const known = streams.get(name);
     if (known !== undefined) {
       if (JSON.stringify(Object.entries(known.config).sort()) !== JSON.stringify(Object.entries(config).sort()))
@@ -118,23 +118,23 @@ export class JetStreamApi {
     return { ...this.host.makeStream(config).info(), did_create: true };
   }
 
-  private updateStream({ places: [name = ''], body }: Request): object {
-    const stream = this.streamOf(name);
-    this.host.updateStream(stream, this.configOf(name, body));
+  private updateStream({ tokens: [name = ''], body }: Request): object {
+    const stream = this.getStream(name);
+    this.host.updateStream(stream, this.parseStreamConfig(name, body));
     return stream.info();
   }
 
-  private configOf(name: string, body: string): StreamConfig {
+  private parseStreamConfig(name: string, body: string): StreamConfig {
     const given = read<Partial<StreamConfig>>(body);
     if (given.name !== undefined && given.name !== name)
       throw new RequestError(400, 10_056, 'stream name in subject does not match request');
-    const config = streamConfigOf(given);
-    this.refuseOverlap(config);
-    this.refuseCycle(config);
+    const config = resolveStreamConfig(given);
+    this.assertNoOverlap(config);
+    this.assertNoCycle(config);
     return config;
   }
 
-  private refuseOverlap({ name, subjects = [] }: StreamConfig): void {
+  private assertNoOverlap({ name, subjects = [] }: StreamConfig): void {
     const isTaken = [...this.host.streams.values()].some(
       ({ config }) =>
         config.name !== name && (config.subjects ?? []).some((taken) => subjects.some((one) => overlap(taken, one))),
@@ -143,17 +143,17 @@ export class JetStreamApi {
   }
 
   /** Two streams that copy from each other would never come to an end. */
-  private refuseCycle(config: StreamConfig): void {
+  private assertNoCycle(config: StreamConfig): void {
     const seen = new Set<string>();
     const visit = (names: readonly SourceConfig[]): void => {
       for (const { name } of names) {
         if (name === config.name) throw new RequestError(500, 10_052, 'detected cycle');
         if (seen.has(name)) continue;
         seen.add(name);
-        visit(originsOf(this.host.streams.get(name)?.config));
+        visit(listOrigins(this.host.streams.get(name)?.config));
       }
     };
-    visit(originsOf(config));
+    visit(listOrigins(config));
   }
 
   private listStreams({ body }: Request, what: 'names' | 'infos'): object {
@@ -165,17 +165,17 @@ export class JetStreamApi {
     return paged('streams', streams, page, itemsPerPage, (stream) => stream.info());
   }
 
-  private describeStream({ places: [name = ''], body }: Request): object {
-    return this.streamOf(name).info(read<{ readonly subjects_filter?: string }>(body).subjects_filter);
+  private describeStream({ tokens: [name = ''], body }: Request): object {
+    return this.getStream(name).info(read<{ readonly subjects_filter?: string }>(body).subjects_filter);
   }
 
-  private deleteStream({ places: [name = ''] }: Request): object {
-    this.host.removeStream(this.streamOf(name));
+  private deleteStream({ tokens: [name = ''] }: Request): object {
+    this.host.removeStream(this.getStream(name));
     return { success: true };
   }
 
-  private purge({ places: [name = ''], body }: Request): object {
-    const stream = this.streamOf(name);
+  private purge({ tokens: [name = ''], body }: Request): object {
+    const stream = this.getStream(name);
     const request = read<PurgeRequest>(body);
     if (stream.config.deny_purge || stream.config.sealed)
       throw new RequestError(500, 10_110, 'stream purge not permitted');
@@ -183,8 +183,8 @@ export class JetStreamApi {
     return { success: true, purged: stream.purge(request) };
   }
 
-  private getMessage({ places: [name = ''], body }: Request): object {
-    const message = findMessage(this.streamOf(name), read(body));
+  private getMessage({ tokens: [name = ''], body }: Request): object {
+    const message = findMessage(this.getStream(name), read(body));
     if (message === undefined) throw noMessageFound();
     const { subject, sequence: seq, headers, data } = message;
     return {
@@ -193,13 +193,13 @@ export class JetStreamApi {
         seq,
         ...(headers.length > 0 && { hdrs: headers.toString('base64') }),
         ...(data.length > 0 && { data: data.toString('base64') }),
-        time: timeOf(message),
+        time: formatTimestamp(message),
       },
     };
   }
 
-  private deleteMessage({ places: [name = ''], body }: Request): object {
-    const stream = this.streamOf(name);
+  private deleteMessage({ tokens: [name = ''], body }: Request): object {
+    const stream = this.getStream(name);
     const { seq = 0 } = read<MessageRequest>(body);
     if (stream.config.deny_delete || stream.config.sealed)
       throw new RequestError(500, 10_057, 'message delete not permitted');
@@ -208,7 +208,7 @@ export class JetStreamApi {
   }
 
   /** The filter in the subject, if there is one, is that of the configuration: permissions can be given for it. */
-  private createConsumer({ places: [stream = '', name, ...filter], body }: Request): object {
+  private createConsumer({ tokens: [stream = '', name, ...filter], body }: Request): object {
     const { config, action = '' } = read<{ readonly config?: Partial<ConsumerConfig>; readonly action?: string }>(body);
     if (config === undefined) throw new RequestError(400, 10_078, 'consumer config required');
     const { durable_name: durable, name: given = durable, filter_subject: own = '' } = config;
@@ -218,24 +218,24 @@ export class JetStreamApi {
       throw new RequestError(400, 10_017, 'consumer name in subject does not match durable name in request');
     if (filter.length > 0 && filter.join('.') !== own)
       throw new RequestError(400, 10_131, 'Consumer create request did not match filtered subject from create subject');
-    return this.streamOf(stream).put(config, name ?? given ?? this.host.newId(), action).info;
+    return this.getStream(stream).put(config, name ?? given ?? this.host.newId(), action).info;
   }
 
-  private listConsumers({ places: [stream = ''], body }: Request, what: 'names' | 'infos'): object {
-    const consumers = [...this.streamOf(stream).consumers.values()].sort((one, other) =>
+  private listConsumers({ tokens: [stream = ''], body }: Request, what: 'names' | 'infos'): object {
+    const consumers = [...this.getStream(stream).consumers.values()].sort((one, other) =>
       one.name < other.name ? -1 : 1,
     );
     if (what === 'names') return paged('consumers', consumers, read(body), namesPerPage, ({ name }) => name);
     return paged('consumers', consumers, read(body), itemsPerPage, ({ info }) => info);
   }
 
-  private deleteConsumer({ places: [stream = '', name = ''] }: Request): object {
-    this.streamOf(stream).removeConsumer(name);
+  private deleteConsumer({ tokens: [stream = '', name = ''] }: Request): object {
+    this.getStream(stream).removeConsumer(name);
     return { success: true };
   }
 
   private pauseConsumer(request: Request): object {
-    const consumer = this.consumerOf(request);
+    const consumer = this.getConsumer(request);
     const { pause_until: until } = read<{ readonly pause_until?: string }>(request.body);
     const leftMs = until === undefined ? 0 : Date.parse(until) - this.host.nowMs();
     consumer.pauseUntil(until);
@@ -243,13 +243,13 @@ export class JetStreamApi {
   }
 
   private resetConsumer(request: Request): object {
-    const consumer = this.consumerOf(request);
+    const consumer = this.getConsumer(request);
     const sequence = consumer.reset(read<MessageRequest>(request.body).seq ?? 0);
     return { ...consumer.info, reset_seq: sequence };
   }
 
   private unpinConsumer(request: Request): object {
-    const consumer = this.consumerOf(request);
+    const consumer = this.getConsumer(request);
     const { group = '' } = read<{ readonly group?: string }>(request.body);
     if (consumer.config.priority_groups?.includes(group) !== true)
       throw new RequestError(400, 10_160, 'Provided priority group does not exist for this consumer');
@@ -258,50 +258,50 @@ export class JetStreamApi {
   }
 
   /** On a real server each consumer has a listener of its own, so a request to a missing one gets no answer. */
-  private askConsumer({ places: [stream = '', name = ''], body, reply }: Request): undefined {
+  private pull({ tokens: [stream = '', name = ''], body, reply }: Request): undefined {
     const consumer = this.host.streams.get(stream)?.consumers.get(name);
-    if (consumer === undefined) this.host.tell(reply, statusBlock('503'));
-    else consumer.ask(reply, body);
+    if (consumer === undefined) this.host.send(reply, statusBlock('503'));
+    else consumer.pull(reply, body);
   }
 
-  private getDirectly({ places: [name = '', ...subject], body, reply }: Request): undefined {
+  private getDirectly({ tokens: [name = '', ...subject], body, reply }: Request): undefined {
     const stream = this.host.streams.get(name);
     if (stream?.config.allow_direct !== true) {
-      this.host.tell(reply, statusBlock('503'));
+      this.host.send(reply, statusBlock('503'));
       return;
     }
     const request = subject.length > 0 ? { last_by_subj: subject.join('.') } : read<MessageRequest>(body);
     const message = 'batch' in request || 'multi_last' in request ? undefined : findMessage(stream, request);
     if (message === undefined) {
       const isBatch = 'batch' in request || 'multi_last' in request;
-      this.host.tell(reply, statusBlock(isBatch ? '408 Batches need a real nats-server' : '404 Message Not Found'));
+      this.host.send(reply, statusBlock(isBatch ? '408 Batches need a real nats-server' : '404 Message Not Found'));
       return;
     }
-    const about = {
+    const metadata = {
       'Nats-Stream': name,
       'Nats-Subject': message.subject,
       'Nats-Sequence': String(message.sequence),
-      'Nats-Time-Stamp': timeOf(message),
+      'Nats-Time-Stamp': formatTimestamp(message),
     };
-    this.host.tell(
+    this.host.send(
       reply,
-      changeHeaders(message.headers, () => false, about),
+      changeHeaders(message.headers, () => false, metadata),
       message.data,
     );
   }
 
-  private streamOf(name: string): Stream {
+  private getStream(name: string): Stream {
     const stream = this.host.streams.get(name);
     if (stream === undefined) throw streamNotFound();
     return stream;
   }
 
-  private consumerOf({ places: [stream = '', name = ''] }: Request): Consumer {
-    return this.streamOf(stream).consumer(name);
+  private getConsumer({ tokens: [stream = '', name = ''] }: Request): Consumer {
+    return this.getStream(stream).consumer(name);
   }
 }
 
-function originsOf(config: StreamConfig | undefined): readonly SourceConfig[] {
+function listOrigins(config: StreamConfig | undefined): readonly SourceConfig[] {
   const { mirror, sources = [] } = config ?? {};
   return mirror === undefined ? sources : [mirror];
 }

@@ -43,9 +43,9 @@ const defaultPinNs = 120_000 * nsPerMs;
  * Completes and checks what a request wants. Source: nats-server 2.15.2 server/consumer.go (checkConsumerCfg).
  * @throws RequestError
  */
-export function consumerConfigOf(given: Partial<ConsumerConfig>, name: string, stream: StreamConfig): ConsumerConfig {
+export function resolveConsumerConfig(given: Partial<ConsumerConfig>, name: string, stream: StreamConfig): ConsumerConfig {
   const config = complete(omitEmpty(given), name, stream);
-  refuseUnsupported(config as unknown as Record<string, unknown>);
+  assertSupported(config as unknown as Record<string, unknown>);
   if (!isAssetName(name)) throw invalidStream("consumer name can not contain '.', '*', '>', '\\', '/'");
   checkLimits(config, stream);
   checkFilters(config);
@@ -55,7 +55,7 @@ export function consumerConfigOf(given: Partial<ConsumerConfig>, name: string, s
 }
 
 /** The subjects that a consumer reads; empty for all. */
-export function filtersOf({
+export function getFilters({
   filter_subject: filter,
   filter_subjects: filters = [],
 }: ConsumerConfig): readonly string[] {
@@ -70,7 +70,7 @@ function omitEmpty(given: Partial<ConsumerConfig>): Partial<ConsumerConfig> {
 }
 
 function complete(given: Partial<ConsumerConfig>, name: string, stream: StreamConfig): ConsumerConfig {
-  const { ack_policy: policy = 'none', backoff, max_deliver: most = 0 } = given;
+  const { ack_policy: policy = 'none', backoff, max_deliver: maxDeliver = 0 } = given;
   const { consumer_limits: limits } = stream;
   const isAcked = policy !== 'none';
   const ackWait = backoff?.[0] ?? given.ack_wait ?? (isAcked ? defaultAckWaitNs : undefined);
@@ -86,30 +86,30 @@ function complete(given: Partial<ConsumerConfig>, name: string, stream: StreamCo
     ...(ackPending !== undefined && { max_ack_pending: Math.max(-1, ackPending) }),
     ...(threshold !== undefined && { inactive_threshold: threshold }),
     ...(isPinned && { priority_timeout: given.priority_timeout ?? defaultPinNs }),
-    max_deliver: most <= 0 ? -1 : most,
+    max_deliver: maxDeliver <= 0 ? -1 : maxDeliver,
     max_waiting: given.max_waiting ?? defaultWaiting,
     replay_policy: given.replay_policy ?? 'instant',
     num_replicas: given.num_replicas ?? 0,
   };
 }
 
-function refuseUnsupported(config: Record<string, unknown>): void {
+function assertSupported(config: Record<string, unknown>): void {
   if (config['deliver_subject'] !== undefined) throw unsupported('push consumers');
   if (config['replay_policy'] !== 'instant') throw unsupported('the replay policy "original"');
   if (config['priority_policy'] === 'prioritized') throw unsupported('the priority policy "prioritized"');
 }
 
 function checkLimits(config: ConsumerConfig, { consumer_limits: limits, retention }: StreamConfig): void {
-  const { ack_policy: policy, backoff = [], max_deliver: most, max_ack_pending: pending = 0 } = config;
+  const { ack_policy: policy, backoff = [], max_deliver: maxDeliver, max_ack_pending: pending = 0 } = config;
   if (!['none', 'all', 'explicit'].includes(policy)) throw new RequestError(400, 10_181, 'consumer ack policy invalid');
   if ((config.ack_wait ?? 0) < 0) throw new RequestError(400, 10_183, 'consumer ack wait needs to be positive');
-  if (most !== -1 && backoff.length > most)
+  if (maxDeliver !== -1 && backoff.length > maxDeliver)
     throw new RequestError(400, 10_116, 'max deliver is required to be > length of backoff values');
   if (limits.max_ack_pending !== undefined && limits.max_ack_pending > 0 && pending > limits.max_ack_pending)
     throw new RequestError(400, 10_121, `consumer max ack pending exceeds system limit of ${limits.max_ack_pending}`);
-  const longest = limits.inactive_threshold ?? 0;
-  if (longest > 0 && (config.inactive_threshold ?? 0) > longest)
-    throw new RequestError(400, 10_153, `consumer inactive threshold exceeds system limit of ${longest / nsPerMs}ms`);
+  const maxThreshold = limits.inactive_threshold ?? 0;
+  if (maxThreshold > 0 && (config.inactive_threshold ?? 0) > maxThreshold)
+    throw new RequestError(400, 10_153, `consumer inactive threshold exceeds system limit of ${maxThreshold / nsPerMs}ms`);
   if (retention !== 'workqueue') return;
   if (policy !== 'explicit') throw new RequestError(400, 10_098, 'workqueue stream requires explicit ack');
   if (config.deliver_policy !== 'all')
@@ -120,11 +120,11 @@ function checkFilters(config: ConsumerConfig): void {
   const { filter_subject: filter, filter_subjects: several = [] } = config;
   if (filter !== undefined && several.length > 0)
     throw new RequestError(400, 10_136, 'consumer cannot have both FilterSubject and FilterSubjects specified');
-  const filters = filtersOf(config);
+  const filters = getFilters(config);
   if (filters.includes('')) throw new RequestError(400, 10_139, 'consumer filter in FilterSubjects cannot be empty');
   if (!filters.every(isValidSubject)) throw invalidStream('nats: invalid subject');
   const isOverlapping = filters.some((one, index) =>
-    filters.some((other, place) => place !== index && covers(one, other)),
+    filters.some((other, otherIndex) => otherIndex !== index && covers(one, other)),
   );
   if (isOverlapping) throw new RequestError(400, 10_138, 'consumer subject filters cannot overlap');
 }
@@ -135,7 +135,7 @@ function checkStart({
   opt_start_time: time,
   ...config
 }: ConsumerConfig): void {
-  const refuse = (reason: string): RequestError =>
+  const invalid = (reason: string): RequestError =>
     new RequestError(
       400,
       10_094,
@@ -143,12 +143,12 @@ function checkStart({
     );
   const wantsSequence = policy === 'by_start_sequence';
   const wantsTime = policy === 'by_start_time';
-  if (wantsSequence && sequence === undefined) throw refuse('start sequence is not set');
-  if (wantsTime && time === undefined) throw refuse('start time is not set');
-  if (!wantsSequence && sequence !== undefined) throw refuse('start sequence is also set');
-  if (!wantsTime && time !== undefined) throw refuse('start time is also set');
-  if (policy === 'last_per_subject' && filtersOf(config as ConsumerConfig).length === 0)
-    throw refuse('filter subject is not set');
+  if (wantsSequence && sequence === undefined) throw invalid('start sequence is not set');
+  if (wantsTime && time === undefined) throw invalid('start time is not set');
+  if (!wantsSequence && sequence !== undefined) throw invalid('start sequence is also set');
+  if (!wantsTime && time !== undefined) throw invalid('start time is also set');
+  if (policy === 'last_per_subject' && getFilters(config as ConsumerConfig).length === 0)
+    throw invalid('filter subject is not set');
 }
 
 function checkGroups(config: ConsumerConfig): void {

@@ -1,14 +1,14 @@
 import { parseGoDuration } from '../base/go-duration.js';
 import type { Clock } from '../clock/clock.js';
 import { covers } from '../nats/subject.js';
-import { fromClient } from './client-times.js';
-import { checkConsumerUpdate, filtersOf } from './consumer-config.js';
+import { toBrokerTime } from './client-times.js';
+import { checkConsumerUpdate, getFilters } from './consumer-config.js';
 import type { ConsumerConfig } from './consumer-config.js';
 import { DueTimer } from './due-timer.js';
 import { changeHeaders } from './headers.js';
 import type { HeaderBlock } from './headers.js';
 import type { MessageLog, StoredMessage } from './message-log.js';
-import { sizeOf } from './message-log.js';
+import { getStoredSize } from './message-log.js';
 import { pendingStatus, PullRequests } from './pull-requests.js';
 import type { PullRequestHost } from './pull-requests.js';
 import { RequestError } from './request-error.js';
@@ -26,12 +26,12 @@ export interface ConsumerHost {
   /** Sends an event to an inbox, under its own subject. */
   deliver(delivery: Delivery): void;
   /** Sends to a subject what is no event. */
-  tell(subject: string, headers: HeaderBlock): void;
+  send(subject: string, headers: HeaderBlock): void;
   /** Tells everybody what has become of a consumer. */
-  advise(kind: string, about: object): void;
+  advise(kind: string, details: object): void;
   onAcked(consumer: Consumer, message: StoredMessage): void;
   /** It had no request for so long that it is removed. */
-  onUnused(consumer: Consumer): void;
+  onInactive(consumer: Consumer): void;
 }
 
 /** One event on its way to one reader. */
@@ -55,7 +55,7 @@ export class Consumer implements PullRequestHost {
   private lastActive: string | undefined;
   private readonly unacked: UnackedEvents;
   /** With `last_per_subject`: the events that are sent first, and where it goes on. */
-  private firstOnes: { readonly sequences: number[]; readonly resumeAt: number } | undefined;
+  private initialBatch: { readonly sequences: number[]; readonly resumeAt: number } | undefined;
   private readonly requests: PullRequests;
   private isDelivering = false;
   private unread = 0;
@@ -65,7 +65,7 @@ export class Consumer implements PullRequestHost {
   private readonly requestTimer: DueTimer;
   private readonly pauseTimer: DueTimer;
   private readonly pinTimer: DueTimer;
-  private readonly unusedTimer: DueTimer;
+  private readonly inactivityTimer: DueTimer;
   private isEnded = false;
 
   constructor(
@@ -88,9 +88,9 @@ export class Consumer implements PullRequestHost {
     );
     this.requests = new PullRequests(this);
     this.requestTimer = new DueTimer(clock, () => this.deliver(), 'signOfLife');
-    this.pauseTimer = new DueTimer(clock, () => this.tellPause());
+    this.pauseTimer = new DueTimer(clock, () => this.announcePause());
     this.pinTimer = new DueTimer(clock, () => this.unpin());
-    this.unusedTimer = new DueTimer(clock, () => this.checkUse(), 'lookForLife');
+    this.inactivityTimer = new DueTimer(clock, () => this.checkInactivity(), 'lookForLife');
     this.countUnread();
     this.resume();
   }
@@ -108,7 +108,7 @@ export class Consumer implements PullRequestHost {
   }
 
   get availableCount(): number {
-    return this.unread + this.unacked.againCount;
+    return this.unread + this.unacked.redeliveryCount;
   }
 
   /** As the API describes it. */
@@ -141,14 +141,14 @@ export class Consumer implements PullRequestHost {
     this.isEnded = false;
     this.unacked.check();
     this.pauseTimer.set(this.isPaused() ? this.pausedToMs : undefined);
-    this.unusedTimer.set(this.nowMs() + this.thresholdMs);
+    this.inactivityTimer.set(this.nowMs() + this.thresholdMs);
   }
 
   /** Its timers do nothing more, until `resume()`. */
   suspend(): void {
     this.isEnded = true;
     this.unacked.suspend();
-    for (const timer of [this.requestTimer, this.pauseTimer, this.pinTimer, this.unusedTimer]) timer.cancel();
+    for (const timer of [this.requestTimer, this.pauseTimer, this.pinTimer, this.inactivityTimer]) timer.cancel();
   }
 
   /** It was deleted, and so are all open requests. */
@@ -162,7 +162,7 @@ export class Consumer implements PullRequestHost {
     checkConsumerUpdate(this.config, next);
     const before = this.config;
     this.config = next;
-    if (filtersOf(before).join() !== filtersOf(next).join()) this.countUnread();
+    if (getFilters(before).join() !== getFilters(next).join()) this.countUnread();
     if (before.pause_until !== next.pause_until) this.pauseUntil(next.pause_until);
     this.unacked.check();
     this.deliver();
@@ -175,11 +175,11 @@ export class Consumer implements PullRequestHost {
    */
   reset(wanted: number): number {
     const { deliver_policy: policy, opt_start_seq: first = 0 } = this.config;
-    const refuse = (reason: string): RequestError => new RequestError(400, 10_204, `invalid reset: ${reason}`);
-    if (wanted > 0 && policy === 'by_start_sequence' && wanted < first) throw refuse('below start seq');
+    const invalid = (reason: string): RequestError => new RequestError(400, 10_204, `invalid reset: ${reason}`);
+    if (wanted > 0 && policy === 'by_start_sequence' && wanted < first) throw invalid('below start seq');
     if (wanted > 0 && policy === 'by_start_time' && wanted < this.startIn(this.host.log))
-      throw refuse('below start time');
-    if (wanted > 0 && !['all', 'by_start_sequence', 'by_start_time'].includes(policy)) throw refuse('not allowed');
+      throw invalid('below start time');
+    if (wanted > 0 && !['all', 'by_start_sequence', 'by_start_time'].includes(policy)) throw invalid('not allowed');
     const sequence = wanted > 0 ? wanted : this.unacked.ackFloor.stream_seq + 1;
     this.unacked.beginAt(sequence);
     this.nextSequence = sequence;
@@ -192,8 +192,8 @@ export class Consumer implements PullRequestHost {
     const config = { ...this.config };
     delete config.pause_until;
     this.config = until === undefined ? config : { ...config, pause_until: until };
-    this.pausedToMs = until === undefined ? -Infinity : fromClient(Date.parse(until), this.host.clock);
-    this.tellPause();
+    this.pausedToMs = until === undefined ? -Infinity : toBrokerTime(Date.parse(until), this.host.clock);
+    this.announcePause();
     this.deliver();
   }
 
@@ -205,22 +205,22 @@ export class Consumer implements PullRequestHost {
     this.deliver();
   }
 
-  ask(reply: string, body: string): void {
+  pull(reply: string, body: string): void {
     if (this.requests.add(reply, body)) this.deliver();
   }
 
   /** Takes what a reader answers to a delivery. */
-  answer({ sequence, consumerSequence }: AckedDelivery, text: string, reply: string | undefined): void {
+  handleAck({ sequence, consumerSequence }: AckedDelivery, text: string, reply: string | undefined): void {
     if (text === '' || text === '+ACK' || text === '+OK') this.ack(sequence, consumerSequence);
-    else if (text.startsWith('-NAK')) this.unacked.putBack(sequence, delayOf(text.slice('-NAK'.length).trim()));
+    else if (text.startsWith('-NAK')) this.unacked.nak(sequence, parseNakDelay(text.slice('-NAK'.length).trim()));
     else if (text === '+WPI') this.unacked.extend(sequence);
     else if (text.startsWith('+TERM')) this.ack(sequence, consumerSequence);
     else if (text.startsWith('+NXT')) {
       this.ack(sequence, consumerSequence);
-      if (reply !== undefined) this.ask(reply, text.slice('+NXT'.length));
+      if (reply !== undefined) this.pull(reply, text.slice('+NXT'.length));
       return;
     }
-    if (reply !== undefined) this.host.tell(reply, Buffer.alloc(0));
+    if (reply !== undefined) this.host.send(reply, Buffer.alloc(0));
   }
 
   /** A message was stored in the stream. */
@@ -242,7 +242,7 @@ export class Consumer implements PullRequestHost {
   }
 
   wants({ subject }: Pick<StoredMessage, 'subject'>): boolean {
-    const filters = filtersOf(this.config);
+    const filters = getFilters(this.config);
     return filters.length === 0 || filters.some((filter) => covers(filter, subject));
   }
 
@@ -251,8 +251,8 @@ export class Consumer implements PullRequestHost {
     if (this.isDelivering || this.isEnded) return;
     this.isDelivering = true;
     try {
-      const isHeldUp = !this.isPaused() && this.sendAll() === 'held up';
-      this.requestTimer.set(this.requests.review(!isHeldUp));
+      const isStalled = !this.isPaused() && this.sendAll() === 'held up';
+      this.requestTimer.set(this.requests.review(!isStalled));
     } finally {
       this.isDelivering = false;
     }
@@ -269,7 +269,7 @@ export class Consumer implements PullRequestHost {
   }
 
   status(reply: string, block: HeaderBlock): void {
-    this.host.tell(reply, block);
+    this.host.send(reply, block);
   }
 
   lastSent(): Readonly<Record<string, number>> {
@@ -305,7 +305,7 @@ export class Consumer implements PullRequestHost {
         );
         const sequences = [...last.values()].sort((one, other) => one - other);
         if (sequences.length === 0) return next;
-        this.firstOnes = { sequences, resumeAt: next };
+        this.initialBatch = { sequences, resumeAt: next };
         return sequences[0] ?? next;
       }
       case 'new':
@@ -318,8 +318,8 @@ export class Consumer implements PullRequestHost {
   }
 
   private countUnread(): void {
-    this.unread = this.firstOnes?.sequences.length ?? 0;
-    const from = this.firstOnes?.resumeAt ?? this.nextSequence;
+    this.unread = this.initialBatch?.sequences.length ?? 0;
+    const from = this.initialBatch?.resumeAt ?? this.nextSequence;
     for (const message of this.host.log.from(from)) if (this.wants(message)) this.unread += 1;
   }
 
@@ -328,7 +328,7 @@ export class Consumer implements PullRequestHost {
   }
 
   /** Tells everybody, and goes on when the pause is over. */
-  private tellPause(): void {
+  private announcePause(): void {
     const isPaused = this.isPaused();
     this.pauseTimer.set(isPaused ? this.pausedToMs : undefined);
     if (!isPaused && !this.wasPaused) return;
@@ -341,10 +341,10 @@ export class Consumer implements PullRequestHost {
   /** Sends until no event or no reader is left. Events without an ack may hold it up. */
   private sendAll(): 'done' | 'held up' {
     while (this.requests.count > 0) {
-      const found = this.unacked.takeAgain() ?? this.takeNew();
+      const found = this.unacked.takeRedelivery() ?? this.takeNew();
       if (found === 'held up') return found;
       if (found === undefined) return 'done';
-      if (this.send(found.message, found.deliveries)) continue;
+      if (this.sendMessage(found.message, found.deliveries)) continue;
       if (found.deliveries > 1) {
         this.unacked.putFirst(found.message.sequence);
       } else {
@@ -357,15 +357,15 @@ export class Consumer implements PullRequestHost {
   }
 
   private takeNew(): FoundEvent | 'held up' | undefined {
-    const { max_ack_pending: most = -1 } = this.config;
-    if (most > 0 && this.unacked.count >= most) return 'held up';
-    const first = this.firstOnes?.sequences.shift();
+    const { max_ack_pending: maxAckPending = -1 } = this.config;
+    if (maxAckPending > 0 && this.unacked.count >= maxAckPending) return 'held up';
+    const first = this.initialBatch?.sequences.shift();
     if (first !== undefined) {
       const message = this.host.log.get(first);
       this.nextSequence = first + 1;
-      if (this.firstOnes?.sequences.length === 0) {
-        this.nextSequence = this.firstOnes.resumeAt;
-        this.firstOnes = undefined;
+      if (this.initialBatch?.sequences.length === 0) {
+        this.nextSequence = this.initialBatch.resumeAt;
+        this.initialBatch = undefined;
       }
       if (message === undefined) return this.takeNew();
       this.unread -= 1;
@@ -382,21 +382,21 @@ export class Consumer implements PullRequestHost {
   }
 
   /** Returns false if none of those who have asked gets it. */
-  private send(message: StoredMessage, deliveries: number): boolean {
+  private sendMessage(message: StoredMessage, deliveries: number): boolean {
     const { sequence, timeNs } = message;
     const { host, config, requests, unacked } = this;
-    const place = `${host.stream}.${this.name}.${deliveries}.${sequence}.${unacked.nextDelivery}`;
-    const reply = `$JS.ACK.${place}.${timeNs}.${this.unread}`;
+    const position = `${host.stream}.${this.name}.${deliveries}.${sequence}.${unacked.nextDelivery}`;
+    const reply = `$JS.ACK.${position}.${timeNs}.${this.unread}`;
     const data = config.headers_only === true ? Buffer.alloc(0) : message.data;
-    const request = requests.next(sizeOf({ ...message, data }) + reply.length);
+    const request = requests.next(getStoredSize({ ...message, data }) + reply.length);
     if (request === undefined) return false;
     this.lastActive = new Date(this.nowMs()).toISOString();
     requests.lastActiveMs = this.nowMs();
-    unacked.noteSent(sequence, deliveries);
+    unacked.recordSent(sequence, deliveries);
     const headers = this.headersFor(message);
     host.deliver({ consumer: this, inbox: request.reply, reply, message, headers, data, deliveries });
     if (request.left <= 0 && request.bytesLeft > 0)
-      host.tell(request.reply, pendingStatus('409 Batch Completed', request));
+      host.send(request.reply, pendingStatus('409 Batch Completed', request));
     if (config.ack_policy === 'none') host.onAcked(this, message);
     return true;
   }
@@ -421,14 +421,14 @@ export class Consumer implements PullRequestHost {
     this.deliver();
   }
 
-  private checkUse(): void {
+  private checkInactivity(): void {
     const { thresholdMs, requests } = this;
     const nowMs = this.nowMs();
     requests.review(false);
     const lastUseMs = requests.count > 0 ? nowMs : requests.lastActiveMs;
     const unusedMs = Math.max(lastUseMs, this.unacked.lastDueMs()) + thresholdMs;
-    if (unusedMs > nowMs) this.unusedTimer.set(unusedMs);
-    else this.host.onUnused(this);
+    if (unusedMs > nowMs) this.inactivityTimer.set(unusedMs);
+    else this.host.onInactive(this);
   }
 }
 
@@ -439,7 +439,7 @@ export interface AckedDelivery {
 }
 
 /** For how long, as JSON or as a duration; empty for now. What cannot be read counts as no delay, as for the server. */
-function delayOf(text: string): number {
+function parseNakDelay(text: string): number {
   if (text.startsWith('{')) {
     try {
       return ((JSON.parse(text) as { readonly delay?: number }).delay ?? 0) / nsPerMs;

@@ -7,7 +7,7 @@ export type HeaderBlock = Buffer;
 export const noHeaders: HeaderBlock = Buffer.alloc(0);
 
 /** The value of a header, whose name must be spelled as it was sent; `undefined` if it is not there. */
-export function headerIn(block: HeaderBlock, name: string): string | undefined {
+export function getHeader(block: HeaderBlock, name: string): string | undefined {
   if (block.length === 0) return undefined;
   const text = block.toString('latin1');
   const from = text.indexOf(`${lineEnd}${name}:`);

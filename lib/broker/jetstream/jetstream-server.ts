@@ -6,7 +6,7 @@ import type { FaultPoint } from '../faults/fault-point.js';
 import type { Bus, BusMessage, BusSubscription } from '../nats/bus.js';
 import { apiPrefix, JetStreamApi } from './api.js';
 import type { Consumer, Delivery } from './consumer.js';
-import { headerIn, noHeaders } from './headers.js';
+import { getHeader, noHeaders } from './headers.js';
 import type { HeaderBlock } from './headers.js';
 import type { StoredMessage } from './message-log.js';
 import { RequestError } from './request-error.js';
@@ -14,7 +14,7 @@ import { Stream } from './stream.js';
 import type { StreamConfig } from './stream-config.js';
 
 /** What the server is built on. */
-export interface JetStreamParts {
+export interface JetStreamDependencies {
   readonly clock: Clock;
   readonly faults: FaultPlan;
   readonly events: EventFeed;
@@ -23,7 +23,7 @@ export interface JetStreamParts {
 /** The header in which nestjs-stan sends the headers of an event (`lib/drivers/jetstream/publishing/jetstream-publisher.ts`). */
 const eventHeaders = 'Stan-Headers';
 /** What nestjs-stan notes in the metadata of its consumers (`lib/drivers/jetstream/reading/service-consumer.ts`). */
-const notes = { client: 'nestjs-stan.client', group: 'nestjs-stan.group', durable: 'nestjs-stan.durable' } as const;
+const metadataKeys = { client: 'nestjs-stan.client', group: 'nestjs-stan.group', durable: 'nestjs-stan.durable' } as const;
 
 const ackPrefix = '$JS.ACK.';
 
@@ -36,12 +36,12 @@ export class JetStreamServer {
   private readonly api: JetStreamApi;
   private bus: Bus | undefined;
   /** The subjects of each stream, as it listens to them. */
-  private readonly heard = new Map<Stream, readonly BusSubscription[]>();
+  private readonly streamSubscriptions = new Map<Stream, readonly BusSubscription[]>();
   private isCopying = false;
   /** The inboxes to which events were sent. */
   private readonly readers = new Set<string>();
 
-  constructor(private readonly parts: JetStreamParts) {
+  constructor(private readonly parts: JetStreamDependencies) {
     this.api = new JetStreamApi({
       streams: this.streams,
       nowMs: () => parts.clock.nowMs(),
@@ -49,7 +49,7 @@ export class JetStreamServer {
       makeStream: (config) => this.makeStream(config),
       updateStream: (stream, config) => this.updateStream(stream, config),
       removeStream: (stream) => this.removeStream(stream),
-      tell: (subject, headers, data) => this.tell(subject, headers, data),
+      send: (subject, headers, data) => this.send(subject, headers, data),
     });
   }
 
@@ -63,7 +63,7 @@ export class JetStreamServer {
 
   stop(): void {
     this.bus = undefined;
-    this.heard.clear();
+    this.streamSubscriptions.clear();
     this.readers.clear();
     for (const stream of this.streams.values()) stream.suspend();
   }
@@ -88,12 +88,12 @@ export class JetStreamServer {
       newId: randomId,
       hasListener: (subject) => this.bus?.hasListener(subject) ?? false,
       deliver: (delivery) => this.deliver(delivery),
-      tell: (subject, headers) => this.tell(subject, headers),
-      advise: (kind, about) => this.advise(kind, stream, about),
-      streamOf: (name) => this.streams.get(name),
+      send: (subject, headers) => this.send(subject, headers),
+      advise: (kind, details) => this.advise(kind, stream, details),
+      findStream: (name) => this.streams.get(name),
       copyAll: () => this.copyAll(),
-      onStored: (message, publisher) => this.noteStored(message, publisher),
-      onAcked: (consumer, message) => this.noteAcked(consumer, message),
+      onStored: (message, publisher) => this.emitStored(message, publisher),
+      onAcked: (consumer, message) => this.emitAcked(consumer, message),
     });
     this.streams.set(config.name, stream);
     this.listen(stream);
@@ -105,12 +105,12 @@ export class JetStreamServer {
 
   private updateStream(stream: Stream, config: StreamConfig): void {
     stream.update(config);
-    this.mute(stream);
+    this.unlisten(stream);
     this.listen(stream);
   }
 
   private removeStream(stream: Stream): void {
-    this.mute(stream);
+    this.unlisten(stream);
     this.streams.delete(stream.name);
     stream.end();
     const { events } = this.parts;
@@ -121,13 +121,13 @@ export class JetStreamServer {
     const subscriptions = (stream.config.subjects ?? []).map((subject) =>
       serverSubscription(subject, (message) => this.receive(stream, message)),
     );
-    this.heard.set(stream, subscriptions);
+    this.streamSubscriptions.set(stream, subscriptions);
     for (const subscription of subscriptions) this.bus?.subscribe(subscription);
   }
 
-  private mute(stream: Stream): void {
-    for (const subscription of this.heard.get(stream) ?? []) this.bus?.unsubscribe(subscription);
-    this.heard.delete(stream);
+  private unlisten(stream: Stream): void {
+    for (const subscription of this.streamSubscriptions.get(stream) ?? []) this.bus?.unsubscribe(subscription);
+    this.streamSubscriptions.delete(stream);
   }
 
   /** Takes what a client has published. */
@@ -135,17 +135,17 @@ export class JetStreamServer {
     // The payload is a view into what the network has brought.
     const bytes = Buffer.from(payload);
     const publisher = sender?.clientName ?? '';
-    const arrival = { subject, headers: bytes.subarray(0, headerBytes), data: bytes.subarray(headerBytes), publisher };
+    const incoming = { subject, headers: bytes.subarray(0, headerBytes), data: bytes.subarray(headerBytes), publisher };
     this.pass('publish', publisher, subject, 0, () => {
-      const answer = this.answerTo(() => stream.take(arrival), stream.name);
+      const pubAck = this.createPubAck(() => stream.publish(incoming), stream.name);
       if (reply !== undefined && stream.config.no_ack !== true)
-        this.pass('publishAck', publisher, subject, 0, () => this.tell(reply, noHeaders, Buffer.from(answer)));
-      stream.spread();
+        this.pass('publishAck', publisher, subject, 0, () => this.send(reply, noHeaders, Buffer.from(pubAck)));
+      stream.notify();
     });
   }
 
   /** The text of an ack. Clients read it byte by byte: it has no blanks, but for the one that a real server sends. */
-  private answerTo(take: () => ReturnType<Stream['take']>, stream: string): string {
+  private createPubAck(take: () => ReturnType<Stream['publish']>, stream: string): string {
     try {
       const refusal = this.parts.faults.storeRefusal;
       if (refusal !== undefined) throw new RequestError(503, 10_077, refusal);
@@ -153,7 +153,7 @@ export class JetStreamServer {
       return `{"stream":"${stream}","seq":${sequence}${isDuplicate ? ',"duplicate": true' : ''}}`;
     } catch (error) {
       if (!(error instanceof RequestError)) throw error;
-      return JSON.stringify({ error: error.answer, stream, seq: 0 });
+      return JSON.stringify({ error: error.apiError, stream, seq: 0 });
     }
   }
 
@@ -173,9 +173,9 @@ export class JetStreamServer {
     const consumer = this.streams.get(stream)?.consumers.get(name);
     if (consumer === undefined) return;
     const text = Buffer.from(payload).toString('utf8', headerBytes);
-    const place = { sequence: Number(sequence), consumerSequence: Number(consumerSequence) };
-    const channel = this.streams.get(stream)?.get(place.sequence)?.subject ?? '';
-    this.pass('ack', sender?.clientName ?? '', channel, place.sequence, () => consumer.answer(place, text, reply));
+    const position = { sequence: Number(sequence), consumerSequence: Number(consumerSequence) };
+    const channel = this.streams.get(stream)?.get(position.sequence)?.subject ?? '';
+    this.pass('ack', sender?.clientName ?? '', channel, position.sequence, () => consumer.handleAck(position, text, reply));
   }
 
   private deliver({ consumer, inbox, reply, message, headers, data, deliveries }: Delivery): void {
@@ -183,10 +183,10 @@ export class JetStreamServer {
     const clientId = this.bus?.listenerTo(inbox)?.clientName ?? '';
     const { events } = this.parts;
     if (events.hasListeners) {
-      const facts = subscriptionFacts(consumer, subject, clientId);
-      if (!this.readers.has(inbox)) events.emit({ type: 'subscribed', resumed: false, ...facts });
+      const info = describeSubscription(consumer, subject, clientId);
+      if (!this.readers.has(inbox)) events.emit({ type: 'subscribed', resumed: false, ...info });
       this.readers.add(inbox);
-      events.emit({ type: 'delivered', sequence, redeliveryCount: deliveries - 1, ...facts });
+      events.emit({ type: 'delivered', sequence, redeliveryCount: deliveries - 1, ...info });
     }
     const payload = headers.length === 0 ? data : Buffer.concat([headers, data]);
     this.pass('message', clientId, subject, sequence, () => {
@@ -194,18 +194,18 @@ export class JetStreamServer {
     });
   }
 
-  private tell(subject: string, headers: HeaderBlock, data: Buffer = noHeaders): void {
+  private send(subject: string, headers: HeaderBlock, data: Buffer = noHeaders): void {
     if (subject === '') return;
     const payload = headers.length === 0 ? data : Buffer.concat([headers, data]);
     this.bus?.publish({ subject, reply: undefined, payload, headerBytes: headers.length });
   }
 
-  private advise(kind: string, { name: stream }: Stream, about: object): void {
-    const { consumer = '' } = about as { readonly consumer?: string };
+  private advise(kind: string, { name: stream }: Stream, details: object): void {
+    const { consumer = '' } = details as { readonly consumer?: string };
     const timestamp = new Date(this.parts.clock.nowMs()).toISOString();
     const advisory = { type: `io.nats.jetstream.advisory.v1.${kind.toLowerCase()}`, id: randomId(), timestamp };
     const subject = `$JS.EVENT.ADVISORY.CONSUMER.${kind}.${stream}.${consumer}`;
-    this.tell(subject, noHeaders, Buffer.from(JSON.stringify({ ...advisory, stream, ...about })));
+    this.send(subject, noHeaders, Buffer.from(JSON.stringify({ ...advisory, stream, ...details })));
   }
 
   /** Hands a message on, unless a fault decides otherwise. */
@@ -215,18 +215,18 @@ export class JetStreamServer {
     else faults.apply({ point, clientId, channel, sequence }, pass);
   }
 
-  private noteStored({ subject, sequence, headers, data }: StoredMessage, clientId: string): void {
+  private emitStored({ subject, sequence, headers, data }: StoredMessage, clientId: string): void {
     const { events } = this.parts;
     if (!events.hasListeners) return;
-    const reply = headerIn(headers, eventHeaders) ?? '';
+    const reply = getHeader(headers, eventHeaders) ?? '';
     events.emit({ type: 'published', channel: subject, clientId, sequence, data, reply });
   }
 
-  private noteAcked(consumer: Consumer, { subject, sequence }: StoredMessage): void {
+  private emitAcked(consumer: Consumer, { subject, sequence }: StoredMessage): void {
     const { events } = this.parts;
     if (!events.hasListeners) return;
-    const clientId = consumer.config.metadata?.[notes.client] ?? '';
-    events.emit({ type: 'acked', sequence, ...subscriptionFacts(consumer, subject, clientId) });
+    const clientId = consumer.config.metadata?.[metadataKeys.client] ?? '';
+    events.emit({ type: 'acked', sequence, ...describeSubscription(consumer, subject, clientId) });
   }
 }
 
@@ -234,9 +234,9 @@ function serverSubscription(subject: string, deliver: (message: BusMessage) => v
   return { subject, queue: undefined, owner: undefined, deliver };
 }
 
-function subscriptionFacts({ name, config }: Consumer, channel: string, clientId: string): SubscriptionFacts {
-  const { [notes.group]: group = '', [notes.durable]: durable = '' } = config.metadata ?? {};
-  const isOurs = config.metadata?.[notes.client] !== undefined;
+function describeSubscription({ name, config }: Consumer, channel: string, clientId: string): SubscriptionFacts {
+  const { [metadataKeys.group]: group = '', [metadataKeys.durable]: durable = '' } = config.metadata ?? {};
+  const isOurs = config.metadata?.[metadataKeys.client] !== undefined;
   const queueGroup = durable === '' ? group : `${durable}:${group}`;
   return {
     channel,

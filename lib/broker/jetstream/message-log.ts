@@ -13,7 +13,7 @@ export interface StoredMessage {
 }
 
 /** Removed messages are let go of in one go, once there are so many at the beginning. */
-const mostRemovedKept = 1_024;
+const maxRemovedSlots = 1_024;
 
 /** The messages of a stream in the order of their sequences, which may have gaps. */
 export class MessageLog {
@@ -44,7 +44,7 @@ export class MessageLog {
     while (this.lastSequence < message.sequence - 1) this.skip();
     this.slots.push(message);
     this.count += 1;
-    this.bytes += sizeOf(message);
+    this.bytes += getStoredSize(message);
     const sequences = this.bySubject.get(message.subject);
     if (sequences === undefined) this.bySubject.set(message.subject, new Set([message.sequence]));
     else sequences.add(message.sequence);
@@ -66,7 +66,7 @@ export class MessageLog {
     if (message === undefined) return undefined;
     this.slots[sequence - this.slotsFrom] = undefined;
     this.count -= 1;
-    this.bytes -= sizeOf(message);
+    this.bytes -= getStoredSize(message);
     const sequences = this.bySubject.get(message.subject);
     sequences?.delete(sequence);
     if (sequences?.size === 0) this.bySubject.delete(message.subject);
@@ -99,7 +99,7 @@ export class MessageLog {
   }
 
   /** The sequences of a subject, in their order. */
-  sequencesOf(subject: string): ReadonlySet<number> {
+  getSequences(subject: string): ReadonlySet<number> {
     return this.bySubject.get(subject) ?? new Set();
   }
 
@@ -110,13 +110,13 @@ export class MessageLog {
 
   private moveFirst(): void {
     while (this.first <= this.lastSequence && this.get(this.first) === undefined) this.first += 1;
-    if (this.first - this.slotsFrom < mostRemovedKept) return;
+    if (this.first - this.slotsFrom < maxRemovedSlots) return;
     this.slots = this.slots.slice(this.first - this.slotsFrom);
     this.slotsFrom = this.first;
   }
 }
 
 /** As a stream in memory counts it. Source: nats-server 2.15.2 server/memstore.go (memStoreMsgSize). */
-export function sizeOf({ subject, headers, data }: Pick<StoredMessage, 'subject' | 'headers' | 'data'>): number {
+export function getStoredSize({ subject, headers, data }: Pick<StoredMessage, 'subject' | 'headers' | 'data'>): number {
   return subject.length + headers.length + data.length + 16;
 }

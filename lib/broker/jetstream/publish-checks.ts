@@ -1,14 +1,14 @@
 import { parseGoDuration } from '../base/go-duration.js';
 import { isValidLiteralSubject, overlap } from '../nats/subject.js';
-import { headerIn } from './headers.js';
+import { getHeader } from './headers.js';
 import type { HeaderBlock } from './headers.js';
-import { sizeOf } from './message-log.js';
+import { getStoredSize } from './message-log.js';
 import type { MessageLog } from './message-log.js';
 import { RequestError, unsupported } from './request-error.js';
 import type { StreamConfig } from './stream-config.js';
 
 /** An event before it is stored. */
-export interface Arrival {
+export interface IncomingMessage {
   readonly subject: string;
   readonly headers: HeaderBlock;
   readonly data: Buffer;
@@ -39,54 +39,54 @@ const unsupportedHeaders = ['Nats-Batch-Id', 'Nats-Incr', 'Nats-Schedule-Source'
  * Whether a stream takes the headers of a message.
  * @throws RequestError
  */
-export function checkHeaders({ subject, headers }: Arrival, config: StreamConfig): void {
+export function checkHeaders({ subject, headers }: IncomingMessage, config: StreamConfig): void {
   if (config.sealed) throw new RequestError(400, 10_109, 'invalid operation on sealed stream');
   if (headers.length === 0) return;
-  const unknown = unsupportedHeaders.find((name) => headerIn(headers, name) !== undefined);
+  const unknown = unsupportedHeaders.find((name) => getHeader(headers, name) !== undefined);
   if (unknown !== undefined) throw unsupported(`the header ${unknown}`);
-  if (headerIn(headers, headerNames.source) !== undefined)
+  if (getHeader(headers, headerNames.source) !== undefined)
     throw new RequestError(400, 10_227, 'message stream source header is not allowed');
-  if (headerIn(headers, headerNames.ttl) !== undefined && config.allow_msg_ttl !== true)
+  if (getHeader(headers, headerNames.ttl) !== undefined && config.allow_msg_ttl !== true)
     throw new RequestError(400, 10_166, 'per-message TTL is disabled');
-  const rollup = headerIn(headers, headerNames.rollup);
+  const rollup = getHeader(headers, headerNames.rollup);
   if (rollup !== undefined && !config.allow_rollup_hdrs) throw new RequestError(500, 10_111, 'rollup not permitted');
-  if (headerIn(headers, headerNames.schedule) !== undefined) checkSchedule(subject, headers, config);
-  else if (headerIn(headers, headerNames.scheduler) !== undefined)
+  if (getHeader(headers, headerNames.schedule) !== undefined) checkSchedule(subject, headers, config);
+  else if (getHeader(headers, headerNames.scheduler) !== undefined)
     throw new RequestError(400, 10_212, 'message schedules invalid scheduler');
 }
 
 function checkSchedule(subject: string, headers: HeaderBlock, config: StreamConfig): void {
   if (config.allow_msg_schedules !== true) throw new RequestError(400, 10_188, 'message schedules is disabled');
-  dueMsOf(headers);
-  const target = headerIn(headers, headerNames.scheduleTarget) ?? '';
+  parseDueMs(headers);
+  const target = getHeader(headers, headerNames.scheduleTarget) ?? '';
   const isKnown = (config.subjects ?? []).some((one) => overlap(one, target));
   if (!isValidLiteralSubject(target) || target === subject || !isKnown)
     throw new RequestError(400, 10_190, 'message schedules target is invalid');
-  const ttl = headerIn(headers, headerNames.scheduleTtl);
+  const ttl = getHeader(headers, headerNames.scheduleTtl);
   if (ttl !== undefined && config.allow_msg_ttl !== true)
     throw new RequestError(400, 10_166, 'per-message TTL is disabled');
-  if (ttl !== undefined) ttlMsOf(ttl);
+  if (ttl !== undefined) parseTtlMs(ttl);
 }
 
 /**
  * Whether the stream stands where a publisher expects it.
  * @throws RequestError
  */
-export function checkExpected(headers: HeaderBlock, { name, lastSequence, lastId }: StandOfStream): void {
+export function checkExpected(headers: HeaderBlock, { name, lastSequence, lastId }: StreamPosition): void {
   if (headers.length === 0) return;
-  const stream = headerIn(headers, headerNames.expectedStream);
+  const stream = getHeader(headers, headerNames.expectedStream);
   if (stream !== undefined && stream !== name) throw new RequestError(400, 10_060, 'expected stream does not match');
-  const sequence = headerIn(headers, headerNames.expectedSequence);
+  const sequence = getHeader(headers, headerNames.expectedSequence);
   if (sequence !== undefined && Number(sequence) !== lastSequence)
     throw new RequestError(400, 10_071, `wrong last sequence: ${lastSequence}`);
-  const id = headerIn(headers, headerNames.expectedId);
+  const id = getHeader(headers, headerNames.expectedId);
   if (id !== undefined && id !== lastId) throw new RequestError(400, 10_070, `wrong last msg ID: ${lastId}`);
-  if (headerIn(headers, headerNames.expectedOnSubject) !== undefined)
+  if (getHeader(headers, headerNames.expectedOnSubject) !== undefined)
     throw unsupported(`the header ${headerNames.expectedOnSubject}`);
 }
 
 /** Lets a publisher make sure that no other one was quicker. */
-interface StandOfStream {
+interface StreamPosition {
   readonly name: string;
   readonly lastSequence: number;
   /** Of the last message that had an id. */
@@ -97,28 +97,28 @@ interface StandOfStream {
  * Whether a stream has room for a message, if it refuses new ones when it is full.
  * @throws RequestError
  */
-export function checkRoom(arrival: Arrival, { config: limits, log }: { config: StreamConfig; log: MessageLog }): void {
-  const { max_msg_size: largest, discard, max_msgs: most, max_bytes: mostBytes, ...config } = limits;
-  const { subject, headers, data } = arrival;
-  if (largest > 0 && headers.length + data.length > largest)
+export function checkCapacity(incoming: IncomingMessage, { config: limits, log }: { config: StreamConfig; log: MessageLog }): void {
+  const { max_msg_size: maxMessageSize, discard, max_msgs: maxMessages, max_bytes: maxBytes, ...config } = limits;
+  const { subject, headers, data } = incoming;
+  if (maxMessageSize > 0 && headers.length + data.length > maxMessageSize)
     throw new RequestError(400, 10_054, 'message size exceeds maximum allowed');
   if (discard !== 'new') return;
-  const refuse = (reason: string): RequestError => new RequestError(503, 10_077, `maximum ${reason} exceeded`);
+  const exceeded = (reason: string): RequestError => new RequestError(503, 10_077, `maximum ${reason} exceeded`);
   const perSubject = config.max_msgs_per_subject;
-  const isSubjectFull = perSubject > 0 && log.sequencesOf(subject).size >= perSubject;
-  if (isSubjectFull && config.discard_new_per_subject === true) throw refuse('messages per subject');
+  const isSubjectFull = perSubject > 0 && log.getSequences(subject).size >= perSubject;
+  if (isSubjectFull && config.discard_new_per_subject === true) throw exceeded('messages per subject');
   // The oldest one of the subject makes room.
   if (isSubjectFull) return;
-  if (most > 0 && log.count >= most) throw refuse('messages');
-  if (mostBytes > 0 && log.bytes + sizeOf(arrival) > mostBytes) throw refuse('bytes');
+  if (maxMessages > 0 && log.count >= maxMessages) throw exceeded('messages');
+  if (maxBytes > 0 && log.bytes + getStoredSize(incoming) > maxBytes) throw exceeded('bytes');
 }
 
 /**
  * When a message is to be published elsewhere, by its headers.
  * @throws RequestError
  */
-export function dueMsOf(headers: HeaderBlock): number {
-  const pattern = headerIn(headers, headerNames.schedule) ?? '';
+export function parseDueMs(headers: HeaderBlock): number {
+  const pattern = getHeader(headers, headerNames.schedule) ?? '';
   const [, time] = /^@at (\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d))$/.exec(pattern) ?? [];
   if (time !== undefined) return Date.parse(time);
   if (/^@|^\S+( \S+){5}$/.test(pattern) && !pattern.startsWith('@at')) throw unsupported(`the schedule "${pattern}"`);
@@ -126,7 +126,7 @@ export function dueMsOf(headers: HeaderBlock): number {
 }
 
 /** `never`, a duration of Go, or a number of seconds. */
-export function ttlMsOf(text: string): number {
+export function parseTtlMs(text: string): number {
   if (text.toLowerCase() === 'never') return Infinity;
   const ms = /^\d+$/.test(text) ? Number(text) * 1_000 : parseGoDuration(text);
   if (ms === undefined || ms < 1_000) throw new RequestError(400, 10_165, 'invalid per-message TTL');

@@ -84,7 +84,7 @@ export class PullRequests {
     };
     const request = readRequest(reply, body, host.nowMs());
     if (typeof request === 'string') return refuse(`400 Bad Request - ${request}`);
-    const refusal = this.whyRefused(request);
+    const refusal = this.findRejection(request);
     if (refusal !== undefined) return refuse(refusal);
     this.lastActiveMs = host.nowMs();
     if (request.noWait) {
@@ -112,12 +112,12 @@ export class PullRequests {
         this.end(request, '408 Request Timeout');
         continue;
       }
-      const standing = isPinned ? this.standingOf(request) : 'next';
-      if (standing === 'wrong') {
+      const pinStatus = isPinned ? this.getPinStatus(request) : 'next';
+      if (pinStatus === 'wrong') {
         this.end(request, '423 Nats-Wrong-Pin-Id');
         continue;
       }
-      if (standing === 'waits' || this.isSpare(request)) {
+      if (pinStatus === 'waits' || this.isSpare(request)) {
         this.open.push(...this.open.splice(0, 1));
         passed += 1;
         continue;
@@ -172,7 +172,7 @@ export class PullRequests {
     this.pinId = undefined;
   }
 
-  private whyRefused({ left, expiresMs, bytesLeft, ...request }: PullRequest): string | undefined {
+  private findRejection({ left, expiresMs, bytesLeft, ...request }: PullRequest): string | undefined {
     const { config } = this.host;
     const { max_batch: batch = 0, max_expires: longest = 0, max_bytes: bytes = 0, priority_policy: policy } = config;
     if (batch > 0 && left > batch) return `409 Exceeded MaxRequestBatch of ${batch}`;
@@ -193,7 +193,7 @@ export class PullRequests {
   }
 
   /** Whether the reader of a request has its turn. If no reader has a name, the first one gets it. */
-  private standingOf({ pinId }: PullRequest): 'next' | 'waits' | 'wrong' {
+  private getPinStatus({ pinId }: PullRequest): 'next' | 'waits' | 'wrong' {
     if (this.pinId === undefined) return pinId === '' ? 'next' : 'wrong';
     if (pinId === this.pinId) return 'next';
     return pinId === '' ? 'waits' : 'wrong';

@@ -9,7 +9,7 @@ export class RequestError extends Error {
   }
 
   /** As it stands in an answer. */
-  get answer(): object {
+  get apiError(): object {
     return { code: this.status, err_code: this.errorCode, description: this.message };
   }
 }

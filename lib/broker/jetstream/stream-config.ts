@@ -51,8 +51,8 @@ export interface SourceConfig {
 
 export const nsPerMs = 1_000_000;
 const defaultDuplicateWindowNs = 120_000 * nsPerMs;
-const shortestNs = 100 * nsPerMs;
-const longestName = 255;
+const minDurationNs = 100 * nsPerMs;
+const maxNameLength = 255;
 
 /** Settings that change what a stream does, and that only a real server has. */
 const unsupportedSettings = [
@@ -67,17 +67,17 @@ const unsupportedSettings = [
  * Completes and checks what a request wants. Source: nats-server 2.15.2 server/stream.go (checkStreamCfg).
  * @throws RequestError
  */
-export function streamConfigOf(given: Partial<StreamConfig>): StreamConfig {
+export function resolveStreamConfig(given: Partial<StreamConfig>): StreamConfig {
   const config = complete(given);
-  refuseUnsupported(given, config);
+  assertSupported(given, config);
   checkSubjects(config);
   const { max_age: ageNs, duplicate_window: windowNs, discard, max_msgs_per_subject: perSubject } = config;
   const problems: readonly (readonly [boolean, string])[] = [
     [ageNs < 0, 'max age can not be negative'],
-    [ageNs > 0 && ageNs < shortestNs, 'max age needs to be >= 100ms'],
+    [ageNs > 0 && ageNs < minDurationNs, 'max age needs to be >= 100ms'],
     [windowNs < 0, 'duplicates window can not be negative'],
     [ageNs > 0 && windowNs > ageNs, 'duplicates window can not be larger then max age'],
-    [windowNs > 0 && windowNs < shortestNs, 'duplicates window needs to be >= 100ms'],
+    [windowNs > 0 && windowNs < minDurationNs, 'duplicates window needs to be >= 100ms'],
     [config.deny_purge && config.allow_rollup_hdrs, 'roll-ups require the purge permission'],
     [
       config.discard_new_per_subject === true && discard !== 'new',
@@ -89,7 +89,7 @@ export function streamConfigOf(given: Partial<StreamConfig>): StreamConfig {
     ],
     [config.allow_msg_schedules === true && discard === 'new', 'message scheduling cannot use discard new'],
   ];
-  const problem = problems.find(([isThere]) => isThere);
+  const problem = problems.find(([applies]) => applies);
   if (problem !== undefined) throw invalidStream(problem[1]);
   return config;
 }
@@ -99,7 +99,7 @@ function complete(given: Partial<StreamConfig>): StreamConfig {
   if (!isAssetName(name)) {
     throw invalidStream("stream name is required and can not contain '.', '*', '>', '\\', '/'");
   }
-  if (name.length > longestName) throw invalidStream(`stream name is too long, maximum allowed is ${longestName}`);
+  if (name.length > maxNameLength) throw invalidStream(`stream name is too long, maximum allowed is ${maxNameLength}`);
   const hasMarkers = (given.subject_delete_marker_ttl ?? 0) > 0;
   const asked = given.duplicate_window ?? 0;
   const isCopy = mirror !== undefined || sources.length > 0;
@@ -113,11 +113,11 @@ function complete(given: Partial<StreamConfig>): StreamConfig {
     discard: given.discard ?? 'old',
     storage: given.storage ?? 'file',
     num_replicas: Math.max(given.num_replicas ?? 1, 1),
-    max_consumers: limitOf(given.max_consumers),
-    max_msgs: limitOf(given.max_msgs),
-    max_bytes: limitOf(given.max_bytes),
-    max_msgs_per_subject: limitOf(given.max_msgs_per_subject),
-    max_msg_size: limitOf(given.max_msg_size),
+    max_consumers: normalizeLimit(given.max_consumers),
+    max_msgs: normalizeLimit(given.max_msgs),
+    max_bytes: normalizeLimit(given.max_bytes),
+    max_msgs_per_subject: normalizeLimit(given.max_msgs_per_subject),
+    max_msg_size: normalizeLimit(given.max_msg_size),
     max_age: ageNs,
     duplicate_window: asked > 0 ? asked : windowNs,
     sealed: given.sealed ?? false,
@@ -132,11 +132,11 @@ function complete(given: Partial<StreamConfig>): StreamConfig {
 }
 
 /** 0 and less mean no limit. */
-function limitOf(given: number | undefined): number {
+function normalizeLimit(given: number | undefined): number {
   return given === undefined || given <= 0 ? -1 : given;
 }
 
-function refuseUnsupported(given: object, config: StreamConfig): void {
+function assertSupported(given: object, config: StreamConfig): void {
   const wanted = unsupportedSettings.find((name) => Boolean((given as Record<string, unknown>)[name]));
   if (wanted !== undefined) throw unsupported(`the stream setting ${wanted}`);
   if (config.num_replicas > 1) throw new RequestError(500, 10_074, 'replicas > 1 not supported in non-clustered mode');
@@ -190,7 +190,7 @@ export function checkStreamUpdate(before: StreamConfig, next: StreamConfig): voi
     [before.allow_msg_ttl === true && next.allow_msg_ttl !== true, 'message TTL status can not be disabled'],
     [before.allow_msg_schedules === true && next.allow_msg_schedules !== true, 'message schedules can not be disabled'],
   ];
-  const problem = problems.find(([isThere]) => isThere);
+  const problem = problems.find(([applies]) => applies);
   if (problem !== undefined) throw invalidStream(problem[1]);
   if (next.mirror !== undefined && JSON.stringify(next.mirror) !== JSON.stringify(before.mirror))
     throw new RequestError(400, 10_055, 'stream mirror configuration can not be updated');

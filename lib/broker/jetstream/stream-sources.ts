@@ -9,7 +9,7 @@ export class StreamSources {
   private sources: readonly Source[] = [];
 
   constructor(
-    private readonly streamOf: (name: string) => CopiedStream | undefined,
+    private readonly findStream: (name: string) => CopiedStream | undefined,
     /** Takes a message under its subject here. */
     private readonly store: (message: StoredMessage, subject: string, source: SourceConfig) => void,
   ) {}
@@ -22,7 +22,7 @@ export class StreamSources {
     const before = this.sources;
     this.sources = (mirror === undefined ? sources : [mirror]).map((config) => {
       const known = before.find((one) => JSON.stringify(one.config) === JSON.stringify(config));
-      return known ?? { config, map: mapOf(config), from: undefined, nextSequence: 0 };
+      return known ?? { config, map: createSubjectMapper(config), from: undefined, nextSequence: 0 };
     });
   }
 
@@ -35,11 +35,11 @@ export class StreamSources {
 
   private copyFrom(source: Source): boolean {
     const { config, map } = source;
-    const origin = this.streamOf(config.name);
+    const origin = this.findStream(config.name);
     if (origin === undefined) return false;
     if (source.from !== origin) {
       source.from = origin;
-      source.nextSequence = startOf(config, origin);
+      source.nextSequence = getStartSequence(config, origin);
     }
     let isNew = false;
     for (const message of origin.messagesFrom(source.nextSequence)) {
@@ -68,14 +68,14 @@ interface Source {
   nextSequence: number;
 }
 
-export function transformRefused(reason: string): RequestError {
+export function invalidTransform(reason: string): RequestError {
   return new RequestError(400, 10_146, `source transform: ${reason}`);
 }
 
-function mapOf(config: SourceConfig): Source['map'] {
+function createSubjectMapper(config: SourceConfig): Source['map'] {
   const { filter_subject: filter = '>', subject_transforms: given = [] } = config;
   if (given.length === 0) return (subject) => (covers(filter, subject) ? subject : undefined);
-  const transforms = given.map((one) => new SubjectTransform(one, transformRefused));
+  const transforms = given.map((one) => new SubjectTransform(one, invalidTransform));
   return (subject) => {
     for (const transform of transforms) {
       const mapped = transform.apply(subject);
@@ -85,7 +85,7 @@ function mapOf(config: SourceConfig): Source['map'] {
   };
 }
 
-function startOf({ opt_start_seq: sequence, opt_start_time: time }: SourceConfig, origin: CopiedStream): number {
+function getStartSequence({ opt_start_seq: sequence, opt_start_time: time }: SourceConfig, origin: CopiedStream): number {
   if (sequence !== undefined) return sequence;
   if (time === undefined) return 0;
   return origin.firstSince(Date.parse(time));

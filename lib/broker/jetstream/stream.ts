@@ -1,25 +1,25 @@
 import type { ClockTimer } from '../clock/clock.js';
 import { covers, overlap } from '../nats/subject.js';
-import { fromClient } from './client-times.js';
+import { toBrokerTime } from './client-times.js';
 import { Consumer } from './consumer.js';
 import type { ConsumerHost } from './consumer.js';
-import { consumerConfigOf, filtersOf } from './consumer-config.js';
+import { resolveConsumerConfig, getFilters } from './consumer-config.js';
 import type { ConsumerConfig } from './consumer-config.js';
-import { changeHeaders, headerIn, noHeaders } from './headers.js';
+import { changeHeaders, getHeader, noHeaders } from './headers.js';
 import { MessageLog } from './message-log.js';
 import type { StoredMessage } from './message-log.js';
-import { checkExpected, checkHeaders, checkRoom, dueMsOf, headerNames, ttlMsOf } from './publish-checks.js';
-import type { Arrival } from './publish-checks.js';
+import { checkExpected, checkHeaders, checkCapacity, parseDueMs, headerNames, parseTtlMs } from './publish-checks.js';
+import type { IncomingMessage } from './publish-checks.js';
 import { consumerNotFound, RequestError } from './request-error.js';
 import { checkStreamUpdate, nsPerMs } from './stream-config.js';
 import type { SourceConfig, StreamConfig } from './stream-config.js';
-import { StreamSources, transformRefused } from './stream-sources.js';
+import { StreamSources, invalidTransform } from './stream-sources.js';
 import { SubjectTransform } from './subject-transform.js';
 
 /** What a stream needs of the server around it. */
-export type StreamHost = Omit<ConsumerHost, 'stream' | 'log' | 'onAcked' | 'onUnused'> & {
+export type StreamHost = Omit<ConsumerHost, 'stream' | 'log' | 'onAcked' | 'onInactive'> & {
   /** A stream by its name, to copy from. */
-  streamOf(name: string): Stream | undefined;
+  findStream(name: string): Stream | undefined;
   /** Has streams that copy from others see what is new there. */
   copyAll(): void;
   onStored(message: StoredMessage, publisher: string): void;
@@ -58,7 +58,7 @@ export class Stream {
     this.created = new Date(host.clock.nowMs()).toISOString();
     this.log = new MessageLog(config.first_seq ?? 1);
     this.sources = new StreamSources(
-      (name) => host.streamOf(name),
+      (name) => host.findStream(name),
       (message, subject, source) => this.storeCopy(message, subject, source),
     );
     this.configure();
@@ -71,7 +71,7 @@ export class Stream {
   /** As the API describes it; with a filter, with the number of messages of each subject that fits. */
   info(subjectsFilter?: string): object {
     const { mirror, sources = [] } = this.config;
-    const about = ({ name, filter_subject, subject_transforms }: SourceConfig): object => ({
+    const describeSource = ({ name, filter_subject, subject_transforms }: SourceConfig): object => ({
       name,
       ...(filter_subject !== undefined && { filter_subject }),
       ...(subject_transforms !== undefined && { subject_transforms }),
@@ -89,8 +89,8 @@ export class Stream {
         num_subjects: subjects.length,
         ...(shown.length > 0 && { subjects: Object.fromEntries(shown) }),
       },
-      ...(mirror !== undefined && { mirror: about(mirror) }),
-      ...(sources.length > 0 && { sources: sources.map(about) }),
+      ...(mirror !== undefined && { mirror: describeSource(mirror) }),
+      ...(sources.length > 0 && { sources: sources.map(describeSource) }),
     };
   }
 
@@ -103,9 +103,9 @@ export class Stream {
       messages,
       bytes,
       first_seq: first,
-      first_ts: timeOf(firstMessage),
+      first_ts: formatTimestamp(firstMessage),
       last_seq: last,
-      last_ts: timeOf(log.get(last)),
+      last_ts: formatTimestamp(log.get(last)),
       ...(last - first + 1 > messages && messages > 0 && { num_deleted: last - first + 1 - messages }),
       consumer_count: this.consumers.size,
     };
@@ -145,19 +145,19 @@ export class Stream {
    * Stores an event that a client has published.
    * @throws RequestError
    */
-  take(arrival: Arrival): Receipt {
-    const { headers } = arrival;
-    const id = headerIn(headers, headerNames.id);
-    checkHeaders(arrival, this.config);
+  publish(incoming: IncomingMessage): Receipt {
+    const { headers } = incoming;
+    const id = getHeader(headers, headerNames.id);
+    checkHeaders(incoming, this.config);
     const known = id === undefined ? undefined : this.knownId(id);
     if (known !== undefined) return { sequence: known, isDuplicate: true };
     checkExpected(headers, { name: this.name, lastSequence: this.log.lastSequence, lastId: this.lastId });
-    const subject = this.transform?.apply(arrival.subject) ?? arrival.subject;
-    return { sequence: this.store({ ...arrival, subject }, id), isDuplicate: false };
+    const subject = this.transform?.apply(incoming.subject) ?? incoming.subject;
+    return { sequence: this.store({ ...incoming, subject }, id), isDuplicate: false };
   }
 
   /** Has consumers and streams that copy from this one see what is new. */
-  spread(): void {
+  notify(): void {
     for (const consumer of this.consumers.values()) consumer.deliver();
     this.host.copyAll();
   }
@@ -165,7 +165,7 @@ export class Stream {
   /** Copies what is new in the streams that this one copies from. Returns whether there was anything. */
   copy(): boolean {
     const isNew = this.sources.copy();
-    if (isNew) this.spread();
+    if (isNew) this.notify();
     return isNew;
   }
 
@@ -205,10 +205,10 @@ export class Stream {
 
   /** Removes the messages of the subjects that fit, up to a sequence or but for the last ones. Returns how many. */
   purge({ filter = '>', seq: before = Infinity, keep = 0 }: PurgeRequest): number {
-    const fitting = [...this.log.from(0)].filter(
+    const matching = [...this.log.from(0)].filter(
       ({ subject, sequence }) => covers(filter, subject) && sequence < before,
     );
-    const purged = fitting.slice(0, Math.max(0, fitting.length - keep));
+    const purged = matching.slice(0, Math.max(0, matching.length - keep));
     for (const { sequence } of purged) this.remove(sequence);
     this.schedule();
     return purged.length;
@@ -219,7 +219,7 @@ export class Stream {
    * @throws RequestError
    */
   put(given: Partial<ConsumerConfig>, name: string, action: string): Consumer {
-    const config = consumerConfigOf(given, name, this.config);
+    const config = resolveConsumerConfig(given, name, this.config);
     const known = this.consumers.get(name);
     if (known === undefined && action === 'update') throw new RequestError(400, 10_149, 'consumer does not exist');
     this.checkWorkQueue(config);
@@ -229,14 +229,14 @@ export class Stream {
       known.update(config);
       return known;
     }
-    const { max_consumers: most } = this.config;
-    if (most > 0 && this.consumers.size >= most) throw new RequestError(400, 10_026, 'maximum consumers limit reached');
+    const { max_consumers: maxCount } = this.config;
+    if (maxCount > 0 && this.consumers.size >= maxCount) throw new RequestError(400, 10_026, 'maximum consumers limit reached');
     const consumer = new Consumer(config, {
       ...this.host,
       stream: this.name,
       log: this.log,
       onAcked: (acked, message) => this.acked(acked, message),
-      onUnused: (unused) => {
+      onInactive: (unused) => {
         this.removeConsumer(unused.name);
       },
     });
@@ -266,7 +266,7 @@ export class Stream {
 
   private configure(): void {
     const { subject_transform: transform } = this.config;
-    this.transform = transform === undefined ? undefined : new SubjectTransform(transform, transformRefused);
+    this.transform = transform === undefined ? undefined : new SubjectTransform(transform, invalidTransform);
     this.sources.configure(this.config);
   }
 
@@ -280,11 +280,11 @@ export class Stream {
     return this.ids.get(id)?.sequence;
   }
 
-  private store(arrival: Arrival, id: string | undefined): number {
-    const { subject, headers, data } = arrival;
-    const ttl = headerIn(headers, headerNames.ttl);
-    const expiresMs = ttl === undefined ? undefined : this.nowMs() + ttlMsOf(ttl);
-    checkRoom(arrival, { config: this.config, log: this.log });
+  private store(incoming: IncomingMessage, id: string | undefined): number {
+    const { subject, headers, data } = incoming;
+    const ttl = getHeader(headers, headerNames.ttl);
+    const expiresMs = ttl === undefined ? undefined : this.nowMs() + parseTtlMs(ttl);
+    checkCapacity(incoming, { config: this.config, log: this.log });
     const sequence = this.log.lastSequence + 1;
     if (id !== undefined) {
       this.ids.set(id, { sequence, atMs: this.nowMs() });
@@ -295,7 +295,7 @@ export class Stream {
       this.log.skip();
       return sequence;
     }
-    this.append(message, arrival.publisher);
+    this.append(message, incoming.publisher);
     return sequence;
   }
 
@@ -305,25 +305,25 @@ export class Stream {
     if (expiresMs !== undefined) this.expiring.set(sequence, expiresMs);
     for (const consumer of this.consumers.values()) consumer.stored(message);
     const isSchedule =
-      this.config.allow_msg_schedules === true && headerIn(headers, headerNames.schedule) !== undefined;
-    const rollup = isSchedule ? 'sub' : headerIn(headers, headerNames.rollup);
+      this.config.allow_msg_schedules === true && getHeader(headers, headerNames.schedule) !== undefined;
+    const rollup = isSchedule ? 'sub' : getHeader(headers, headerNames.rollup);
     if (rollup !== undefined) this.purge({ keep: 1, ...(rollup === 'sub' && { filter: subject }) });
-    if (isSchedule) this.schedules.set(subject, { sequence, dueMs: fromClient(dueMsOf(headers), this.host.clock) });
+    if (isSchedule) this.schedules.set(subject, { sequence, dueMs: toBrokerTime(parseDueMs(headers), this.host.clock) });
     this.enforceLimits(subject);
     this.schedule();
     this.host.onStored(message, publisher);
   }
 
   private enforceLimits(subject?: string): void {
-    const { max_msgs: most, max_bytes: mostBytes, max_msgs_per_subject: perSubject } = this.config;
+    const { max_msgs: maxCount, max_bytes: maxBytes, max_msgs_per_subject: perSubject } = this.config;
     const { log } = this;
     if (perSubject > 0) {
       for (const one of subject === undefined ? log.subjects().map(([name]) => name) : [subject]) {
-        const sequences = [...log.sequencesOf(one)];
+        const sequences = [...log.getSequences(one)];
         for (const sequence of sequences.slice(0, Math.max(0, sequences.length - perSubject))) this.remove(sequence);
       }
     }
-    while ((most > 0 && log.count > most) || (mostBytes > 0 && log.bytes > mostBytes && log.count > 0))
+    while ((maxCount > 0 && log.count > maxCount) || (maxBytes > 0 && log.bytes > maxBytes && log.count > 0))
       this.remove(log.firstSequence);
   }
 
@@ -340,11 +340,11 @@ export class Stream {
     if (this.config.retention !== 'workqueue') return;
     const others = [...this.consumers.values()].filter(({ name }) => name !== config.name);
     if (others.length === 0) return;
-    const filters = filtersOf(config);
+    const filters = getFilters(config);
     if (filters.length === 0)
       throw new RequestError(400, 10_099, 'multiple non-filtered consumers not allowed on workqueue stream');
     const isShared = others.some((other) => {
-      const taken = filtersOf(other.config);
+      const taken = getFilters(other.config);
       return taken.length === 0 || taken.some((one) => filters.some((filter) => overlap(one, filter)));
     });
     if (isShared) throw new RequestError(400, 10_100, 'filtered consumer not unique on workqueue stream');
@@ -358,9 +358,9 @@ export class Stream {
     }
     const isUnwanted = (header: string): boolean =>
       header === headerNames.source || header.startsWith('Nats-Expected-');
-    const place = `${name} ${sequence} > > ${message.subject}`;
-    const headers = changeHeaders(given, isUnwanted, { [headerNames.source]: place });
-    const id = headerIn(headers, headerNames.id);
+    const origin = `${name} ${sequence} > > ${message.subject}`;
+    const headers = changeHeaders(given, isUnwanted, { [headerNames.source]: origin });
+    const id = getHeader(headers, headerNames.id);
     if (id !== undefined && this.knownId(id) !== undefined) return;
     this.store({ subject, headers, data, publisher: '' }, id);
   }
@@ -407,8 +407,8 @@ export class Stream {
   private expire(sequence: number): void {
     const message = this.log.get(sequence);
     const { subject_delete_marker_ttl: markerNs = 0 } = this.config;
-    const isLast = message !== undefined && this.log.sequencesOf(message.subject).size === 1;
-    if (markerNs === 0 || !isLast || headerIn(message.headers, headerNames.marker) !== undefined) {
+    const isLast = message !== undefined && this.log.getSequences(message.subject).size === 1;
+    if (markerNs === 0 || !isLast || getHeader(message.headers, headerNames.marker) !== undefined) {
       this.remove(sequence);
       return;
     }
@@ -418,7 +418,7 @@ export class Stream {
       [headerNames.rollup]: 'sub',
     });
     this.store({ subject: message.subject, headers, data: noHeaders, publisher: '' }, undefined);
-    this.spread();
+    this.notify();
   }
 
   /** Source: nats-server 2.15.2 server/scheduler.go (getScheduledMessages). */
@@ -426,8 +426,8 @@ export class Stream {
     const message = this.log.get(sequence);
     this.remove(sequence);
     if (message === undefined) return;
-    const target = headerIn(message.headers, headerNames.scheduleTarget) ?? '';
-    const ttl = headerIn(message.headers, headerNames.scheduleTtl);
+    const target = getHeader(message.headers, headerNames.scheduleTarget) ?? '';
+    const ttl = getHeader(message.headers, headerNames.scheduleTtl);
     const isOfSchedule = (name: string): boolean =>
       /^Nats-(Schedule|Expected-)/.test(name) ||
       name === headerNames.id ||
@@ -439,7 +439,7 @@ export class Stream {
       ...(ttl !== undefined && { [headerNames.ttl]: ttl }),
     });
     this.store({ subject: target, headers, data: message.data, publisher: '' }, undefined);
-    this.spread();
+    this.notify();
   }
 }
 
@@ -461,7 +461,7 @@ function toMs(timeNs: bigint): number {
 }
 
 /** A time as the API writes it, to the nanosecond; that of no message is the year 1. */
-export function timeOf(message: StoredMessage | undefined): string {
+export function formatTimestamp(message: StoredMessage | undefined): string {
   if (message === undefined) return '0001-01-01T00:00:00Z';
   const { timeNs } = message;
   const seconds = new Date(toMs(timeNs)).toISOString().slice(0, -'.000Z'.length);

@@ -16,17 +16,17 @@ export class SubjectTransform {
    * `refuse` makes the error for a subject that cannot be.
    * @throws RequestError for functions such as `partition`, which are not supported
    */
-  constructor({ src = '', dest = '' }: TransformConfig, refuse: (reason: string) => Error) {
+  constructor({ src = '', dest = '' }: TransformConfig, createError: (reason: string) => Error) {
     this.source = src === '' ? '>' : src;
     this.destination = dest === '' ? '>' : dest;
     const wildcardCount = this.source.split('.').filter((token) => token === '*').length;
-    if (!isValidSubject(this.source) || !isValidSubject(this.destination)) throw refuse('invalid subject');
+    if (!isValidSubject(this.source) || !isValidSubject(this.destination)) throw createError('invalid subject');
     for (const token of this.destination.split('.')) {
-      const index = placeOf(token);
+      const index = parseWildcardIndex(token);
       if (index === undefined && token.startsWith('{{')) throw unsupported(`the subject transform ${token}`);
-      if (token === '*' || (index ?? 1) > Math.max(1, wildcardCount)) throw refuse('invalid mapping destination');
+      if (token === '*' || (index ?? 1) > Math.max(1, wildcardCount)) throw createError('invalid mapping destination');
     }
-    if (this.source.endsWith('>') !== this.destination.endsWith('>')) throw refuse('invalid subject');
+    if (this.source.endsWith('>') !== this.destination.endsWith('>')) throw createError('invalid subject');
   }
 
   /** The new subject; `undefined` for one that it is not for. */
@@ -40,7 +40,7 @@ export class SubjectTransform {
       .split('.')
       .flatMap((token) => {
         if (token === '>') return tokens.slice(pattern.length - 1);
-        const index = placeOf(token);
+        const index = parseWildcardIndex(token);
         return index === undefined ? token : (wildcards[index - 1] ?? '');
       })
       .join('.');
@@ -48,7 +48,7 @@ export class SubjectTransform {
 }
 
 /** Which wildcard of the source a token stands for: `$1` or `{{wildcard(1)}}`. */
-function placeOf(token: string): number | undefined {
+function parseWildcardIndex(token: string): number | undefined {
   const [, short, long] = /^(?:\$(\d+)|\{\{\s*wildcard\(\s*(\d+)\s*\)\s*\}\})$/i.exec(token) ?? [];
   return short === undefined && long === undefined ? undefined : Number(short ?? long);
 }

@@ -8,7 +8,7 @@ import { nsPerMs } from './stream-config.js';
 export class UnackedEvents {
   private readonly pending = new Map<number, Pending>();
   /** Events that are sent before any new one, in this order. */
-  private again: number[] = [];
+  private redeliveries: number[] = [];
   private readonly deliveryCounts = new Map<number, number>();
   private deliveryNumber = 1;
   private last: Position;
@@ -28,8 +28,8 @@ export class UnackedEvents {
     return this.pending.size;
   }
 
-  get againCount(): number {
-    return this.again.length;
+  get redeliveryCount(): number {
+    return this.redeliveries.length;
   }
 
   /** Events that were sent more than once. */
@@ -60,7 +60,7 @@ export class UnackedEvents {
   beginAt(sequence: number): void {
     this.pending.clear();
     this.deliveryCounts.clear();
-    this.again = [];
+    this.redeliveries = [];
     this.deliveryNumber = 1;
     this.last = before(sequence);
     this.floor = this.last;
@@ -72,21 +72,21 @@ export class UnackedEvents {
   }
 
   /** The next event that is to be sent again. */
-  takeAgain(): FoundEvent | undefined {
-    for (let sequence = this.again.shift(); sequence !== undefined; sequence = this.again.shift()) {
+  takeRedelivery(): FoundEvent | undefined {
+    for (let sequence = this.redeliveries.shift(); sequence !== undefined; sequence = this.redeliveries.shift()) {
       const message = this.host.log.get(sequence);
       if (message === undefined || !this.pending.has(sequence)) continue;
-      if (!this.isGivenUp(sequence)) return { message, deliveries: this.deliveriesOf(sequence) + 1 };
+      if (!this.isGivenUp(sequence)) return { message, deliveries: this.getDeliveryCount(sequence) + 1 };
     }
     return undefined;
   }
 
   /** No reader has room for it: it is sent before all others next time. */
   putFirst(sequence: number): void {
-    this.again.unshift(sequence);
+    this.redeliveries.unshift(sequence);
   }
 
-  noteSent(sequence: number, deliveries: number): void {
+  recordSent(sequence: number, deliveries: number): void {
     if (deliveries > 1) this.deliveryCounts.set(sequence, deliveries);
     this.last = { consumer_seq: this.deliveryNumber, stream_seq: Math.max(sequence, this.last.stream_seq) };
     if (this.host.config().ack_policy === 'none') this.floor = this.last;
@@ -110,7 +110,7 @@ export class UnackedEvents {
     if (settled === undefined) return false;
     this.pending.delete(sequence);
     this.deliveryCounts.delete(sequence);
-    if (this.again.length > 0) this.again = this.again.filter((one) => one !== sequence);
+    if (this.redeliveries.length > 0) this.redeliveries = this.redeliveries.filter((one) => one !== sequence);
     // They are in the order of their first deliveries.
     const [oldest] = this.pending;
     if (oldest === undefined) this.floor = this.last;
@@ -120,12 +120,12 @@ export class UnackedEvents {
   }
 
   /** Its reader does not want it now. */
-  putBack(sequence: number, delayMs: number): void {
+  nak(sequence: number, delayMs: number): void {
     const pending = this.pending.get(sequence);
     if (pending === undefined) return;
-    this.again = this.again.filter((one) => one !== sequence);
+    this.redeliveries = this.redeliveries.filter((one) => one !== sequence);
     if (delayMs === 0) {
-      this.again.push(sequence);
+      this.redeliveries.push(sequence);
       this.host.onDue();
       return;
     }
@@ -143,7 +143,7 @@ export class UnackedEvents {
   /** Has events sent again that were not acked in time. */
   check(): void {
     const nowMs = this.host.clock.nowMs();
-    const waiting = new Set(this.again);
+    const waiting = new Set(this.redeliveries);
     const due: number[] = [];
     let nextMs = Infinity;
     for (const [sequence, { sinceMs }] of [...this.pending]) {
@@ -154,7 +154,7 @@ export class UnackedEvents {
     }
     this.timer.set(nextMs === Infinity ? undefined : nextMs);
     if (due.length === 0) return;
-    this.again.push(...due.sort((one, other) => one - other));
+    this.redeliveries.push(...due.sort((one, other) => one - other));
     this.host.onDue();
   }
 
@@ -163,15 +163,15 @@ export class UnackedEvents {
     return Math.max(...[...this.pending].map(([sequence, { sinceMs }]) => sinceMs + this.ackWaitMs(sequence)));
   }
 
-  private deliveriesOf(sequence: number): number {
+  private getDeliveryCount(sequence: number): number {
     return this.deliveryCounts.get(sequence) ?? 1;
   }
 
   /** An event that was sent as often as it may be is sent no more, whether it was handled or not. */
   private isGivenUp(sequence: number): boolean {
-    const { max_deliver: most } = this.host.config();
-    const deliveries = this.deliveriesOf(sequence);
-    if (most <= 0 || deliveries < most) return false;
+    const { max_deliver: maxDeliver } = this.host.config();
+    const deliveries = this.getDeliveryCount(sequence);
+    if (maxDeliver <= 0 || deliveries < maxDeliver) return false;
     this.host.onGivenUp(sequence, deliveries);
     this.settle(sequence);
     return true;
@@ -187,7 +187,7 @@ export class UnackedEvents {
 
   private ackWaitMs(sequence: number): number {
     const { ack_wait: ackWait = 0, backoff = [] } = this.host.config();
-    const tried = this.deliveriesOf(sequence) - 1;
+    const tried = this.getDeliveryCount(sequence) - 1;
     const waitMs = (backoff[Math.min(tried, backoff.length - 1)] ?? ackWait) / nsPerMs;
     // Who sets so short a wait has everything sent again now, also while a virtual clock stands still.
     return waitMs <= 1 ? 0 : waitMs;

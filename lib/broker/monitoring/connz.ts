@@ -1,13 +1,13 @@
-import type { ConnectionFacts, SubscriptionFacts } from '../nats/nats-facts.js';
-import { pageOf, textPage, uptime } from './view.js';
+import type { ConnectionStats, SubscriptionFacts } from '../nats/nats-facts.js';
+import { paginate, textPage, uptime } from './view.js';
 import type { MonitoringView, Page } from './view.js';
 
 const defaultLimit = 1_024;
 
 const descending =
-  (valueOf: (connection: ConnectionFacts) => number): Compare =>
+  (getValue: (connection: ConnectionStats) => number): Compare =>
   (one, other) =>
-    valueOf(other) - valueOf(one);
+    getValue(other) - getValue(one);
 
 /** The orders that the real server knows, less those of closed connections, which are not kept here. */
 const orders: ReadonlyMap<string, Compare> = new Map<string, Compare>([
@@ -31,17 +31,17 @@ const orders: ReadonlyMap<string, Compare> = new Map<string, Compare>([
  * @throws QueryError
  */
 export function connz(view: MonitoringView, query: URLSearchParams): object {
-  const { serverId, connections } = view.natsFacts;
-  const order = orderOf(query.get('sort') ?? '');
-  const shown = detailsOf(query);
-  const offset = Math.max(numberOf(query, 'offset'), 0);
-  const limit = numberOf(query, 'limit');
-  const id = numberOf(query, 'cid');
+  const { serverId, connections } = view.natsStats;
+  const order = getComparator(query.get('sort') ?? '');
+  const shown = parseDetails(query);
+  const offset = Math.max(parseNumber(query, 'offset'), 0);
+  const limit = parseNumber(query, 'limit');
+  const id = parseNumber(query, 'cid');
   const open = isClosedOnly(query) ? [] : connections;
   const user = query.get('user') ?? '';
-  const wanted = open.filter((connection) => (id > 0 ? connection.id === id : isOf(user, connection)));
+  const wanted = open.filter((connection) => (id > 0 ? connection.id === id : belongsTo(user, connection)));
   const paging = { offset, limit: id > 0 ? 1 : limit > 0 ? limit : defaultLimit };
-  const page = pageOf(wanted.sort(order), paging);
+  const page = paginate(wanted.sort(order), paging);
   return {
     server_id: serverId,
     now: view.now,
@@ -52,9 +52,9 @@ export function connz(view: MonitoringView, query: URLSearchParams): object {
   };
 }
 
-type Compare = (one: ConnectionFacts, other: ConnectionFacts) => number;
+type Compare = (one: ConnectionStats, other: ConnectionStats) => number;
 
-function orderOf(name: string): Compare {
+function getComparator(name: string): Compare {
   const order = orders.get(name);
   if (order !== undefined) return order;
   if (name === 'stop' || name === 'reason') throw new QueryError(`sort by ${name} only valid on closed connections`);
@@ -66,11 +66,11 @@ interface Details {
   readonly subscriptions: 'none' | 'subjects' | 'all';
 }
 
-function detailsOf(query: URLSearchParams): Details {
+function parseDetails(query: URLSearchParams): Details {
   const all = query.get('subs')?.toLowerCase() === 'detail';
   return {
-    user: flagOf(query, 'auth'),
-    subscriptions: all ? 'all' : flagOf(query, 'subs') ? 'subjects' : 'none',
+    user: parseFlag(query, 'auth'),
+    subscriptions: all ? 'all' : parseFlag(query, 'subs') ? 'subjects' : 'none',
   };
 }
 
@@ -82,11 +82,11 @@ function isClosedOnly(query: URLSearchParams): boolean {
   throw new QueryError(`Error decoding state for ${state}`);
 }
 
-function isOf(user: string, { options }: ConnectionFacts): boolean {
+function belongsTo(user: string, { options }: ConnectionStats): boolean {
   return user === '' || options.user === user;
 }
 
-function describe(view: MonitoringView, connection: ConnectionFacts, shown: Details): object {
+function describe(view: MonitoringView, connection: ConnectionStats, shown: Details): object {
   const { id, address, port, startedMs, lastActiveMs, pendingBytes, traffic, options, subscriptions, tls } = connection;
   return {
     cid: id,
@@ -144,16 +144,16 @@ const systemAccount = '$SYS';
  * @throws QueryError
  */
 export function accountz(view: MonitoringView, query: URLSearchParams): object {
-  const { serverId } = view.natsFacts;
+  const { serverId } = view.natsStats;
   const head = { server_id: serverId, now: view.now, system_account: systemAccount };
   const name = query.get('acc') ?? '';
   if (name === '') return { ...head, accounts: [systemAccount, globalAccount] };
   if (name !== globalAccount && name !== systemAccount) throw new QueryError(`Account ${name} does not exist`);
-  return { ...head, account_detail: detailOf(view, name) };
+  return { ...head, account_detail: describeAccount(view, name) };
 }
 
-function detailOf(view: MonitoringView, name: string): object {
-  const { startedMs, connections, subjects } = view.natsFacts;
+function describeAccount(view: MonitoringView, name: string): object {
+  const { startedMs, connections, subjects } = view.natsStats;
   const isGlobal = name === globalAccount;
   return {
     account_name: name,
@@ -173,8 +173,8 @@ function detailOf(view: MonitoringView, name: string): object {
  * @throws QueryError
  */
 export function accstatz(view: MonitoringView, query: URLSearchParams): object {
-  const { serverId, connections, totalConnections, traffic, slowConsumers } = view.natsFacts;
-  const isListed = flagOf(query, 'unused') || connections.length > 0;
+  const { serverId, connections, totalConnections, traffic, slowConsumers } = view.natsStats;
+  const isListed = parseFlag(query, 'unused') || connections.length > 0;
   const account = {
     acc: globalAccount,
     conns: connections.length,
@@ -199,7 +199,7 @@ const flags: ReadonlyMap<string, boolean> = new Map([
   ...['0', 'f', 'F', 'FALSE', 'false', 'False'].map((text) => [text, false] as const),
 ]);
 
-export function flagOf(query: URLSearchParams, name: string): boolean {
+export function parseFlag(query: URLSearchParams, name: string): boolean {
   const text = query.get(name) ?? '';
   if (text === '') return false;
   const value = flags.get(text);
@@ -210,7 +210,7 @@ export function flagOf(query: URLSearchParams, name: string): boolean {
 }
 
 /** 0 if it is not given. */
-export function numberOf(query: URLSearchParams, name: string): number {
+export function parseNumber(query: URLSearchParams, name: string): number {
   const text = query.get(name) ?? '';
   if (text === '') return 0;
   if (/^[+-]?\d+$/.test(text)) return Number(text);

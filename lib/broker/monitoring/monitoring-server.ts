@@ -59,14 +59,14 @@ export class MonitoringServer {
   /** A page that cannot be made is the fault of that page alone. */
   private pageOrFailure(path: string): Page {
     try {
-      return this.pageOf(path);
+      return this.renderPage(path);
     } catch (error) {
       this.logger.error(`monitoring: ${error instanceof Error ? (error.stack ?? error.message) : String(error)}`);
       return textPage(500, 'Internal Server Error\n');
     }
   }
 
-  private pageOf(path: string): Page {
+  private renderPage(path: string): Page {
     const url = parseUrl(path);
     if (url === undefined) return textPage(400, 'Bad Request\n');
     const running = this.running();

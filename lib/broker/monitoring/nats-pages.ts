@@ -22,7 +22,7 @@ const pages: ReadonlyMap<string, Describe> = new Map<string, Describe>([
 export const natsPaths: readonly string[] = ['/', ...pages.keys()];
 
 /** A page of the NATS server inside; undefined if it has none at this path. */
-export function natsPage(url: URL, view: MonitoringView, http: HttpFacts): Page | undefined {
+export function natsPage(url: URL, view: MonitoringView, http: HttpStats): Page | undefined {
   if (url.pathname === '/') return htmlPage(rootPage);
   const describe = pages.get(url.pathname);
   if (describe === undefined) return undefined;
@@ -34,7 +34,7 @@ export function natsPage(url: URL, view: MonitoringView, http: HttpFacts): Page 
   }
 }
 
-type Describe = (view: MonitoringView, query: URLSearchParams, http: HttpFacts) => object;
+type Describe = (view: MonitoringView, query: URLSearchParams, http: HttpStats) => object;
 
 const links = [
   ['varz', 'General'],
@@ -65,22 +65,22 @@ ${links.map(([path, name]) => `      <li><a href="./${path}">${name}</a></li>`).
 /** The pages of parts that this server does not have, as a real server shows them when they are not in use. */
 
 export function routez(view: MonitoringView): object {
-  return { server_id: view.natsFacts.serverId, server_name: '', now: view.now, num_routes: 0, routes: [] };
+  return { server_id: view.natsStats.serverId, server_name: '', now: view.now, num_routes: 0, routes: [] };
 }
 
 export function gatewayz(view: MonitoringView): object {
-  return { server_id: view.natsFacts.serverId, now: view.now, outbound_gateways: {}, inbound_gateways: {} };
+  return { server_id: view.natsStats.serverId, now: view.now, outbound_gateways: {}, inbound_gateways: {} };
 }
 
 export function leafz(view: MonitoringView): object {
-  return { server_id: view.natsFacts.serverId, now: view.now, leafnodes: 0, leafs: null };
+  return { server_id: view.natsStats.serverId, now: view.now, leafnodes: 0, leafs: null };
 }
 
 /** With JetStream, streams and consumers are always listed, whatever the query asks for. */
 export function jsz(view: MonitoringView): object {
   const { jetstream } = view;
   return {
-    server_id: view.natsFacts.serverId,
+    server_id: view.natsStats.serverId,
     now: view.now,
     ...(jetstream === undefined
       ? { disabled: true }
@@ -105,7 +105,7 @@ export function jsz(view: MonitoringView): object {
  * Source: nats-server 2.9.24 server/sublist.go SublistStats.
  */
 export function subsz(view: MonitoringView): object {
-  const { subscriptions, inserts, removes, matches, hits, fanouts } = view.natsFacts.subjects;
+  const { subscriptions, inserts, removes, matches, hits, fanouts } = view.natsStats.subjects;
   const reached = fanouts.reduce((sum, count) => sum + count, 0);
   return {
     num_subscriptions: subscriptions,
@@ -114,7 +114,7 @@ export function subsz(view: MonitoringView): object {
     num_removes: removes,
     num_matches: matches,
     cache_hit_rate: matches === 0 ? 0 : hits / matches,
-    max_fanout: fanouts.reduce((most, count) => Math.max(most, count), 0),
+    max_fanout: fanouts.reduce((max, count) => Math.max(max, count), 0),
     avg_fanout: fanouts.length === 0 ? 0 : reached / fanouts.length,
   };
 }
@@ -123,7 +123,7 @@ export function subsz(view: MonitoringView): object {
 const nanosecondsPerMs = 1_000_000;
 
 /** The address of the pages, and the number of requests for each. */
-export interface HttpFacts {
+export interface HttpStats {
   readonly port: number;
   readonly requests: Readonly<Record<string, number>>;
 }
@@ -132,8 +132,8 @@ export interface HttpFacts {
  * The NATS server: its settings and its counts. `go` names the runtime, which here is Node.
  * Source: nats-server 2.9.24 server/monitor.go Varz.
  */
-export function varz(view: MonitoringView, http: HttpFacts): object {
-  const { serverId, version, port, settings, startedMs, connections, traffic, ...counts } = view.natsFacts;
+export function varz(view: MonitoringView, http: HttpStats): object {
+  const { serverId, version, port, settings, startedMs, connections, traffic, ...counts } = view.natsStats;
   const start = new Date(startedMs).toISOString();
   return {
     server_id: serverId,

@@ -4,14 +4,14 @@ import type { ResolvedChannelLimits } from '../options/channel-limits.js';
 import type { Channel } from '../streaming/state/channel.js';
 import type { Client } from '../streaming/state/client.js';
 import type { Subscription } from '../streaming/state/subscription.js';
-import { pageOf, pagingOf, subscriptionCount, uptime, wantsSubscriptions } from './view.js';
+import { paginate, parsePaging, subscriptionCount, uptime, wantsSubscriptions } from './view.js';
 import type { MonitoringView } from './view.js';
 
 /** The list of channels: names alone, or with all details if subscriptions are asked for. */
 export function channelsz(view: MonitoringView, query: URLSearchParams): object {
-  const paging = pagingOf(query);
+  const paging = parsePaging(query);
   const channels = view.streaming.channels.all().sort((a, b) => (a.name < b.name ? -1 : 1));
-  const page = pageOf(channels, paging);
+  const page = paginate(channels, paging);
   const content = wantsSubscriptions(query)
     ? { channels: page.map((channel) => describe(channel, true)) }
     : { names: page.map((channel) => channel.name) };
@@ -46,9 +46,9 @@ function describe(channel: Channel, withSubscriptions: boolean): object {
 
 /** The list of clients. */
 export function clientsz(view: MonitoringView, query: URLSearchParams): object {
-  const paging = pagingOf(query);
+  const paging = parsePaging(query);
   const clients = view.streaming.clients.all().sort((a, b) => (a.id < b.id ? -1 : 1));
-  const page = pageOf(clients, paging);
+  const page = paginate(clients, paging);
   return {
     ...view.head,
     ...paging,

@@ -1,5 +1,5 @@
 import type { JetStreamServer } from '../jetstream/jetstream-server.js';
-import type { NatsServer, NatsServerFacts } from '../nats/nats-server.js';
+import type { NatsServer, NatsServerStats } from '../nats/nats-server.js';
 import type { Channel } from '../streaming/state/channel.js';
 import type { StreamingServer } from '../streaming/streaming-server.js';
 
@@ -22,8 +22,8 @@ export class MonitoringView {
     return this.servers.jetstream;
   }
 
-  get natsFacts(): NatsServerFacts {
-    return this.servers.nats.facts;
+  get natsStats(): NatsServerStats {
+    return this.servers.nats.stats;
   }
 
   /** The fields with which every list begins. */
@@ -38,7 +38,7 @@ export class MonitoringView {
   }
 
   get nowMs(): number {
-    return this.natsFacts.settings.clock.nowMs();
+    return this.natsStats.settings.clock.nowMs();
   }
 
   get totals(): { readonly total_msgs: number; readonly total_bytes: number } {
@@ -90,13 +90,13 @@ export interface Paging {
 }
 
 /** Values that are not numbers are ignored, as on the real server. */
-export function pagingOf(query: URLSearchParams): Paging {
+export function parsePaging(query: URLSearchParams): Paging {
   const offset = wholeNumber(query.get('offset'));
   const limit = wholeNumber(query.get('limit'));
   return { offset: Math.max(offset, 0), limit: limit > 0 ? limit : defaultLimit };
 }
 
-export function pageOf<T>(items: readonly T[], { offset, limit }: Paging): T[] {
+export function paginate<T>(items: readonly T[], { offset, limit }: Paging): T[] {
   return items.slice(offset, offset + limit);
 }
 

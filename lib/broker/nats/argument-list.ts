@@ -2,15 +2,15 @@ import { StringCache } from '../base/strings.js';
 
 const space = 32;
 const tab = 9;
-const longestSizeDigits = 9;
+const maxSizeDigits = 9;
 /** No operation takes as many: what is beyond is not looked at. */
-const mostArguments = 5;
+const maxArguments = 5;
 
 /** The arguments of one control line, as positions in its buffer: nothing is copied before it is asked for. */
 export class ArgumentList {
   private buffer: Buffer = Buffer.alloc(0);
-  private readonly starts: number[] = Array<number>(mostArguments).fill(0);
-  private readonly ends: number[] = Array<number>(mostArguments).fill(0);
+  private readonly starts: number[] = Array<number>(maxArguments).fill(0);
+  private readonly ends: number[] = Array<number>(maxArguments).fill(0);
   private readonly memo = new StringCache('latin1');
   /** How many there are; from five on it may be more. */
   count = 0;
@@ -20,7 +20,7 @@ export class ArgumentList {
     this.buffer = buffer;
     this.count = 0;
     let start = -1;
-    for (let i = from; i < end && this.count < mostArguments; i += 1) {
+    for (let i = from; i < end && this.count < maxArguments; i += 1) {
       const byte = buffer[i];
       if (byte === space || byte === tab) {
         if (start >= 0) this.add(start, i);
@@ -29,7 +29,7 @@ export class ArgumentList {
         start = i;
       }
     }
-    if (start >= 0 && this.count < mostArguments) this.add(start, end);
+    if (start >= 0 && this.count < maxArguments) this.add(start, end);
     return this;
   }
 
@@ -48,7 +48,7 @@ export class ArgumentList {
   size(index: number): number {
     const start = this.starts[index] ?? 0;
     const end = this.ends[index] ?? 0;
-    if (end - start > longestSizeDigits) return -1;
+    if (end - start > maxSizeDigits) return -1;
     let value = 0;
     for (let i = start; i < end; i += 1) {
       const digit = (this.buffer[i] ?? 0) - 48;

@@ -1,4 +1,4 @@
-import type { SubjectFacts } from './nats-facts.js';
+import type { SubjectStats } from './nats-facts.js';
 import { SubjectIndex } from './subject-index.js';
 import type { Interest } from './subject-index.js';
 
@@ -33,8 +33,8 @@ export interface BusSubscription {
 export class Bus {
   private readonly index = new SubjectIndex<BusSubscription>();
 
-  get facts(): SubjectFacts {
-    return this.index.facts;
+  get stats(): SubjectStats {
+    return this.index.stats;
   }
 
   subscribe(subscription: BusSubscription): void {
@@ -86,7 +86,7 @@ function deliverToAll(
   for (const subscription of interests.flatMap((interest) => [...interest.plain])) {
     delivered += deliverTo(subscription, message, exceptOwner);
   }
-  for (const members of queuesOf(interests).values()) {
+  for (const members of mergeQueueGroups(interests).values()) {
     const eligible = exceptOwner !== undefined ? members.filter((member) => member.owner !== exceptOwner) : members;
     delivered += deliverTo(eligible[Math.floor(Math.random() * eligible.length)], message);
   }
@@ -94,7 +94,7 @@ function deliverToAll(
 }
 
 /** A queue of one name is one queue, on whichever of the matching patterns its members subscribed. */
-function queuesOf(interests: readonly Interest<BusSubscription>[]): Map<string, BusSubscription[]> {
+function mergeQueueGroups(interests: readonly Interest<BusSubscription>[]): Map<string, BusSubscription[]> {
   const queues = new Map<string, BusSubscription[]>();
   for (const { groups } of interests) {
     for (const [name, members] of groups) queues.set(name, [...(queues.get(name) ?? []), ...members]);

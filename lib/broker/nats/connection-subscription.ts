@@ -24,7 +24,7 @@ export class ConnectionSubscription implements BusSubscription {
     this.maxMessages = maxMessages ?? 0;
   }
 
-  get facts(): SubscriptionFacts {
+  get stats(): SubscriptionFacts {
     const { subject, queue, sid, delivered, maxMessages } = this;
     return { subject, queue, sid, delivered, maxMessages: Number.isFinite(maxMessages) ? maxMessages : 0 };
   }
@@ -42,7 +42,7 @@ export class ConnectionSubscription implements BusSubscription {
   }
 
   /** The start of a MSG line, up to the size; nearly always the same as for the message before. */
-  headOf({ subject, reply }: BusMessage): Uint8Array {
+  encodeHead({ subject, reply }: BusMessage): Uint8Array {
     if (reply !== undefined) return Buffer.from(`MSG ${subject} ${this.sid} ${reply} `, 'latin1');
     if (subject !== this.headSubject) {
       this.head = Buffer.from(`MSG ${subject} ${this.sid} `, 'latin1');

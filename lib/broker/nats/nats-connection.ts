@@ -11,11 +11,11 @@ import type { ConnectOptions } from './connect-options.js';
 import { ConnectionSubscription } from './connection-subscription.js';
 import { errorTexts } from './error-texts.js';
 import { noTraffic } from './nats-facts.js';
-import type { ConnectionFacts, Traffic } from './nats-facts.js';
+import type { ConnectionStats, Traffic } from './nats-facts.js';
 import { Outbound } from './outbound.js';
 import { NatsParser } from './parser.js';
 import type { ParserHandler, Violation } from './parser.js';
-import { PingWatch } from './ping-watch.js';
+import { PingMonitor } from './ping-watch.js';
 import { isValidLiteralSubject, isValidSubject } from './subject.js';
 
 /** Why a connection is cut that does not take what it is sent. */
@@ -31,7 +31,7 @@ export class NatsConnection implements ParserHandler, BusClient {
   private readonly parser = new NatsParser(this);
   private readonly outbound: Outbound;
   private readonly subscriptions = new Map<string, ConnectionSubscription>();
-  private readonly pings: PingWatch;
+  private readonly pings: PingMonitor;
   private readonly startedMs: number;
   private readonly traffic = noTraffic();
   private authTimer: ClockTimer | undefined;
@@ -46,9 +46,9 @@ export class NatsConnection implements ParserHandler, BusClient {
     this.maxPayloadBytes = context.maxPayloadBytes;
     this.startedMs = context.clock.nowMs();
     this.outbound = new Outbound(stream);
-    this.pings = new PingWatch(context, {
+    this.pings = new PingMonitor(context, {
       ping: () => this.send('PING\r\n'),
-      stale: () => this.refuse(errorTexts.staleConnection),
+      stale: () => this.reject(errorTexts.staleConnection),
     });
     // Listeners first: a stream may fail on the first write.
     stream.on('error', (error) => this.end(error.message));
@@ -73,7 +73,7 @@ export class NatsConnection implements ParserHandler, BusClient {
   }
 
   /** For the monitoring pages. */
-  get facts(): ConnectionFacts {
+  get stats(): ConnectionStats {
     const { stream } = this;
     return {
       id: this.id,
@@ -85,7 +85,7 @@ export class NatsConnection implements ParserHandler, BusClient {
       pendingBytes: this.outbound.pendingBytes,
       traffic: this.traffic,
       options: this.options,
-      subscriptions: [...this.subscriptions.values()].map((subscription) => subscription.facts),
+      subscriptions: [...this.subscriptions.values()].map((subscription) => subscription.stats),
       tls:
         stream instanceof TLSSocket
           ? { protocol: stream.getProtocol(), cipher: stream.getCipher().standardName }
@@ -100,7 +100,7 @@ export class NatsConnection implements ParserHandler, BusClient {
     this.pings.start();
     if (this.context.auth === undefined) return;
     this.authTimer = this.context.clock.after(this.context.authTimeoutMs, () => {
-      if (!this.connected) this.refuse(errorTexts.authenticationTimeout);
+      if (!this.connected) this.reject(errorTexts.authenticationTimeout);
     });
   }
 
@@ -117,16 +117,16 @@ export class NatsConnection implements ParserHandler, BusClient {
       return;
     }
     if (this.context.auth !== undefined && !isAuthorized(this.context.auth, options)) {
-      this.refuse(errorTexts.authorizationViolation);
+      this.reject(errorTexts.authorizationViolation);
       return;
     }
     this.options = options;
     if (options.protocol < 0 || options.protocol > 1) {
-      this.refuse(errorTexts.badClientProtocol);
+      this.reject(errorTexts.badClientProtocol);
       return;
     }
     if (options.noResponders && !options.headers) {
-      this.refuse(errorTexts.noRespondersWithoutHeaders);
+      this.reject(errorTexts.noRespondersWithoutHeaders);
       return;
     }
     this.connected = true;
@@ -192,7 +192,7 @@ export class NatsConnection implements ParserHandler, BusClient {
   violation(kind: Violation): void {
     const text = violationTexts[kind];
     if (text === undefined) this.close(kind);
-    else this.refuse(text);
+    else this.reject(text);
   }
 
   /** Queues one MSG, or HMSG if the message has headers and this client understands them. */
@@ -203,7 +203,7 @@ export class NatsConnection implements ParserHandler, BusClient {
     if (headerBytes > 0 && this.options.headers) {
       this.deliverWithHeaders(message, subscription.sid);
     } else {
-      this.outbound.message(subscription.headOf(message), headerBytes > 0 ? payload.subarray(headerBytes) : payload);
+      this.outbound.message(subscription.encodeHead(message), headerBytes > 0 ? payload.subarray(headerBytes) : payload);
     }
     if (this.outbound.isWorthFlushing) this.flush();
     else this.context.scheduleFlush(this);
@@ -257,7 +257,7 @@ export class NatsConnection implements ParserHandler, BusClient {
   }
 
   /** Tells the client why, and ends the connection. */
-  refuse(text: string): void {
+  reject(text: string): void {
     this.error(text);
     this.close(text);
   }

@@ -30,7 +30,7 @@ export interface SubscriptionFacts {
 }
 
 /** Facts about a connection. */
-export interface ConnectionFacts {
+export interface ConnectionStats {
   readonly id: number;
   readonly address: string;
   readonly port: number;
@@ -44,7 +44,7 @@ export interface ConnectionFacts {
 }
 
 /** Facts about the subscriptions of a server, including its own. */
-export interface SubjectFacts {
+export interface SubjectStats {
   readonly subscriptions: number;
   readonly inserts: number;
   readonly removes: number;

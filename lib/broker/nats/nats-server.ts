@@ -12,7 +12,7 @@ import { errorTexts } from './error-texts.js';
 import { NatsConnection, slowConsumer } from './nats-connection.js';
 import type { ConnectionContext } from './nats-connection.js';
 import { addTraffic, noTraffic } from './nats-facts.js';
-import type { ConnectionFacts, SubjectFacts, Traffic } from './nats-facts.js';
+import type { ConnectionStats, SubjectStats, Traffic } from './nats-facts.js';
 
 /** The server inside nats-streaming-server 0.25.6, and the one with JetStream. */
 const followedVersions = { stan: '2.9.24', jetstream: '2.15.2' } as const;
@@ -35,17 +35,17 @@ export interface NatsServerSettings {
 }
 
 /** Facts about the server. */
-export interface NatsServerFacts {
+export interface NatsServerStats {
   readonly serverId: string;
   readonly version: string;
   readonly port: number;
   readonly settings: NatsServerSettings;
   readonly startedMs: number;
-  readonly connections: readonly ConnectionFacts[];
+  readonly connections: readonly ConnectionStats[];
   readonly totalConnections: number;
   readonly slowConsumers: number;
   readonly traffic: Readonly<Traffic>;
-  readonly subjects: SubjectFacts;
+  readonly subjects: SubjectStats;
 }
 
 /** The NATS server inside the broker: connections come from its TCP port or from {@link NatsServer.handle}. */
@@ -89,9 +89,9 @@ export class NatsServer {
   }
 
   /** For the monitoring pages. */
-  get facts(): NatsServerFacts {
+  get stats(): NatsServerStats {
     const { serverId, settings, startedMs, slowConsumers } = this;
-    const connections = [...this.connections].map((connection) => connection.facts);
+    const connections = [...this.connections].map((connection) => connection.stats);
     const traffic = { ...this.pastTraffic };
     for (const connection of connections) addTraffic(traffic, connection.traffic);
     return {
@@ -104,7 +104,7 @@ export class NatsServer {
       totalConnections: this.accepted,
       slowConsumers,
       traffic,
-      subjects: this.bus.facts,
+      subjects: this.bus.stats,
     };
   }
 
@@ -146,7 +146,7 @@ export class NatsServer {
     const connection = new NatsConnection(this.nextId++, stream, this.context);
     if (this.connections.size >= this.settings.maxConnections) {
       connection.start(greet ? this.info(connection.id) : undefined);
-      connection.refuse(errorTexts.maximumConnections);
+      connection.reject(errorTexts.maximumConnections);
       return;
     }
     this.connections.add(connection);

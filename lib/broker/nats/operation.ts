@@ -34,8 +34,8 @@ function beginsWith(buffer: Buffer, start: number, letters: readonly number[], c
   return true;
 }
 
-function lowerCase(letter: number): number {
-  return letter | caseBit;
+function lowerCase(char: number): number {
+  return char | caseBit;
 }
 
 /** PING, PONG and +OK may be followed by anything up to the end of the line; the others take arguments. */

@@ -4,7 +4,7 @@ import type { Clock, ClockTimer } from '../clock/clock.js';
  * Finds dead connections that TCP has not noticed: pings a connection that was silent for an interval, and reports it as
  * stale when too many pings stay unanswered.
  */
-export class PingWatch {
+export class PingMonitor {
   private timer: ClockTimer | undefined;
   private pingsOut = 0;
   private lastActiveMs = 0;

@@ -1,8 +1,8 @@
-import type { SubjectFacts } from './nats-facts.js';
+import type { SubjectStats } from './nats-facts.js';
 import { hasEmptyToken, hasWildcard } from './subject.js';
 
-const mostRemembered = 10_000;
-const longestRemembered = 256;
+const maxCacheEntries = 10_000;
+const maxCachedSubjectLength = 256;
 
 /**
  * Finds the subscriptions that a published subject reaches. Literal subjects are looked up in a map, so that thousands
@@ -12,7 +12,7 @@ const longestRemembered = 256;
 export class SubjectIndex<S extends Indexed> {
   private readonly literals = new Map<string, Interest<S>>();
   private readonly root: Level<S> = newLevel();
-  private readonly remembered = new Map<string, readonly Interest<S>[]>();
+  private readonly cache = new Map<string, readonly Interest<S>[]>();
   private inserts = 0;
   private removes = 0;
   private matches = 0;
@@ -47,13 +47,13 @@ export class SubjectIndex<S extends Indexed> {
   /** Every interest that `subject` reaches; the sets are live, so a caller that changes subscriptions copies them. */
   match(subject: string): readonly Interest<S>[] {
     this.matches += 1;
-    return this.remembered.get(subject) ?? this.remember(subject, this.find(subject));
+    return this.cache.get(subject) ?? this.remember(subject, this.find(subject));
   }
 
   /** Counts for the monitoring pages. */
-  get facts(): SubjectFacts {
+  get stats(): SubjectStats {
     const { inserts, removes, matches, misses } = this;
-    const fanouts = [...this.remembered.values()].map((interests) => interests.reduce(addReach, 0));
+    const fanouts = [...this.cache.values()].map((interests) => interests.reduce(addReach, 0));
     return { subscriptions: inserts - removes, inserts, removes, matches, hits: matches - misses, fanouts };
   }
 
@@ -67,16 +67,16 @@ export class SubjectIndex<S extends Indexed> {
 
   private remember(subject: string, found: Interest<S>[]): readonly Interest<S>[] {
     this.misses += 1;
-    if (subject.length > longestRemembered) return found;
-    if (this.remembered.size >= mostRemembered) this.remembered.clear();
-    this.remembered.set(subject, found);
+    if (subject.length > maxCachedSubjectLength) return found;
+    if (this.cache.size >= maxCacheEntries) this.cache.clear();
+    this.cache.set(subject, found);
     return found;
   }
 
   /** A pattern may reach any subject, a literal only its own. */
   private forget(subject: string): void {
-    if (hasWildcard(subject)) this.remembered.clear();
-    else this.remembered.delete(subject);
+    if (hasWildcard(subject)) this.cache.clear();
+    else this.cache.delete(subject);
   }
 
   private literalInterest(subject: string): Interest<S> {
@@ -90,7 +90,7 @@ export class SubjectIndex<S extends Indexed> {
     for (const token of subject.split('.')) {
       if (token === '>') return (level.tail ??= newInterest());
       if (token === '*') level = level.any ??= newLevel();
-      else level = childOf(level, token);
+      else level = getOrCreateChild(level, token);
     }
     return (level.here ??= newInterest());
   }
@@ -129,7 +129,7 @@ function newLevel<S extends Indexed>(): Level<S> {
   return { children: undefined, any: undefined, tail: undefined, here: undefined };
 }
 
-function childOf<S extends Indexed>(level: Level<S>, token: string): Level<S> {
+function getOrCreateChild<S extends Indexed>(level: Level<S>, token: string): Level<S> {
   level.children ??= new Map();
   let child = level.children.get(token);
   if (child === undefined) level.children.set(token, (child = newLevel()));

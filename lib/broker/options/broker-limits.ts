@@ -1,4 +1,4 @@
-import { Expect, ExpectAtLeast, ExpectObject, Flag, defaultsOf } from '../../core/options/rules.js';
+import { Expect, ExpectAtLeast, ExpectObject, Flag, getDefaults } from '../../core/options/rules.js';
 
 /**
  * Limits of one channel. In the global limits 0 means unlimited. For a single channel, 0 or a missing value takes the
@@ -62,5 +62,5 @@ export class BrokerLimits extends ChannelLimits {
 
 /** The limits of nats-streaming-server 0.25.6 when none are given. @publicApi */
 export const brokerLimitsDefaults: Readonly<Required<Omit<BrokerLimits, 'channels'>>> = Object.freeze(
-  defaultsOf<BrokerLimits, 'channels'>(BrokerLimits),
+  getDefaults<BrokerLimits, 'channels'>(BrokerLimits),
 );

@@ -1,11 +1,11 @@
-import { namesOf, readOptionGroup } from '../../core/options/rules.js';
-import { BrokerOptionError, brokerOptionPlace } from '../base/errors.js';
+import { getOptionNames, readOptionGroup } from '../../core/options/rules.js';
+import { BrokerOptionError, brokerOptionPath } from '../base/errors.js';
 import { BrokerLimits, ChannelLimits, brokerLimitsDefaults } from './broker-limits.js';
 
 /** Limits of one channel, complete; 0 means unlimited. */
 export type ResolvedChannelLimits = Readonly<Required<ChannelLimits>>;
 
-const limitNames = namesOf(ChannelLimits) as readonly (keyof ChannelLimits)[];
+const limitNames = getOptionNames(ChannelLimits) as readonly (keyof ChannelLimits)[];
 
 /** The limits of a broker: what each channel gets, from the global limits and those of the patterns that cover its name. */
 export class LimitTable {
@@ -16,9 +16,9 @@ export class LimitTable {
 
   /** @throws BrokerOptionError (STAN_INVALID_OPTION) */
   constructor(given: BrokerLimits | undefined) {
-    const own = readOptionGroup(BrokerLimits, given ?? {}, brokerOptionPlace('limits'));
+    const own = readOptionGroup(BrokerLimits, given ?? {}, brokerOptionPath('limits'));
     const { maxChannels, channels = {}, ...global } = { ...brokerLimitsDefaults, ...own };
-    for (const name of limitNames) refuseNegative(name, global[name]);
+    for (const name of limitNames) assertNotNegative(name, global[name]);
     this.maxChannels = maxChannels;
     this.global = global;
     this.patterns = Object.entries(channels).map(([pattern, limits]) => checked(pattern, limits));
@@ -59,12 +59,12 @@ function checked(pattern: string, limits: ChannelLimits): { pattern: string; lim
   if (!isChannelPattern(pattern)) {
     throw new BrokerOptionError('limits.channels', pattern, 'channel names, with * and > as whole tokens');
   }
-  const place = brokerOptionPlace(`limits.channels['${pattern}']`);
-  return { pattern, limits: readOptionGroup(ChannelLimits, limits, place) };
+  const path = brokerOptionPath(`limits.channels['${pattern}']`);
+  return { pattern, limits: readOptionGroup(ChannelLimits, limits, path) };
 }
 
 /** A negative limit means "no limit" for a single channel, over what it would inherit; of all channels that is 0. */
-function refuseNegative(name: string, value: number): void {
+function assertNotNegative(name: string, value: number): void {
   if (value < 0) throw new BrokerOptionError(`limits.${name}`, value, 'a whole number, 0 or more');
 }
 

@@ -3,9 +3,9 @@ import type { TlsOptions } from 'node:tls';
 
 import { errorText, ignoreRejection } from '../../core/errors/describe.js';
 import { printableStack } from '../../core/errors/printable.js';
-import { readOptionGroup, refuseNamesBeside } from '../../core/options/rules.js';
+import { readOptionGroup, assertKnownNames } from '../../core/options/rules.js';
 import type { Resolved } from '../../core/options/rules.js';
-import { BrokerOptionError, BrokerStartError, brokerOptionPlace } from '../base/errors.js';
+import { BrokerOptionError, BrokerStartError, brokerOptionPath } from '../base/errors.js';
 import { MemoryStore } from '../store/memory-store.js';
 import type { Store } from '../store/store.js';
 import { LimitTable } from './channel-limits.js';
@@ -17,9 +17,9 @@ import type { BrokerAuth, BrokerLogger } from './stan-broker.options.js';
  * @throws BrokerStartError (STAN_BROKER_START_FAILED) for TLS material that is none
  */
 export function resolveBrokerOptions(input: StanBrokerOptions): ResolvedBrokerOptions {
-  const given = readOptionGroup(StanBrokerOptions, input, brokerOptionPlace());
+  const given = readOptionGroup(StanBrokerOptions, input, brokerOptionPath());
   const { limits, auth, tls, store, logger, ...complete } = { ...stanBrokerDefaults, ...given };
-  if (complete.jetstream) refuseStanOptions(given);
+  if (complete.jetstream) assertNoStanOptions(given);
   return Object.freeze({
     ...complete,
     limits: new LimitTable(limits),
@@ -31,7 +31,7 @@ export function resolveBrokerOptions(input: StanBrokerOptions): ResolvedBrokerOp
 }
 
 /** What a channel may hold is said by the streams themselves there. */
-function refuseStanOptions({ limits, store = 'memory' }: StanBrokerOptions): void {
+function assertNoStanOptions({ limits, store = 'memory' }: StanBrokerOptions): void {
   if (limits !== undefined) throw new BrokerOptionError('limits', limits, 'to be left out with jetstream: true');
   if (store !== 'memory') throw new BrokerOptionError('store', store, "'memory' with jetstream: true");
 }
@@ -55,7 +55,7 @@ const silentLogger: BrokerLogger = Object.freeze({
 });
 
 function checkAuth(value: BrokerAuth): BrokerAuth {
-  refuseNamesBeside(['user', 'pass', 'token'], value, brokerOptionPlace('auth'));
+  assertKnownNames(['user', 'pass', 'token'], value, brokerOptionPath('auth'));
   const needed: readonly unknown[] = 'token' in value ? [value.token] : [value.user, value.pass];
   if (needed.every((credential) => typeof credential === 'string' && credential !== '')) return value;
   throw new BrokerOptionError('auth', value, '{ user, pass } or { token }, none of them empty');

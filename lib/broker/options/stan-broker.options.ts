@@ -1,6 +1,6 @@
 import type { TlsOptions } from 'node:tls';
 
-import { Expect, ExpectAtLeast, ExpectObject, isObject, Flag, defaultsOf } from '../../core/options/rules.js';
+import { Expect, ExpectAtLeast, ExpectObject, isObject, Flag, getDefaults } from '../../core/options/rules.js';
 import type { Store } from '../store/store.js';
 import type { BrokerLimits } from './broker-limits.js';
 
@@ -157,7 +157,7 @@ interface Defaults extends Omit<Required<Omit<StanBrokerOptions, Optional>>, 'po
 
 /** What an option is when it is not given. @publicApi */
 export const stanBrokerDefaults: Readonly<Defaults> = Object.freeze(
-  defaultsOf<StanBrokerOptions, Optional>(StanBrokerOptions) as Defaults,
+  getDefaults<StanBrokerOptions, Optional>(StanBrokerOptions) as Defaults,
 );
 
 export function isStore(value: unknown): value is Store {

@@ -30,18 +30,18 @@ export class MemoryLog implements MessageLog {
   }
 
   get(sequence: number): Uint8Array | undefined {
-    const segment = this.segmentOf(sequence);
+    const segment = this.findSegment(sequence);
     if (segment === undefined) return undefined;
     const index = sequence - segment.firstSequence;
     const { buffer, byteOffset } = segment.buffer;
-    const start = startOf(segment, index) + timestampBytes;
+    const start = getStartOffset(segment, index) + timestampBytes;
     // Not subarray(), which makes a Buffer: that takes twice as long, and no reader needs one.
     return new Uint8Array(buffer, byteOffset + start, (segment.ends[index] ?? start) - start);
   }
 
   timestampOf(sequence: number): bigint | undefined {
-    const segment = this.segmentOf(sequence);
-    return segment?.view.getBigInt64(startOf(segment, sequence - segment.firstSequence));
+    const segment = this.findSegment(sequence);
+    return segment?.view.getBigInt64(getStartOffset(segment, sequence - segment.firstSequence));
   }
 
   removeThrough(sequence: number): void {
@@ -50,7 +50,7 @@ export class MemoryLog implements MessageLog {
       const [segment] = this.segments;
       if (segment === undefined) break;
       const index = this.firstSequence - segment.firstSequence;
-      this.bytes -= (segment.ends[index] ?? 0) - startOf(segment, index) - timestampBytes;
+      this.bytes -= (segment.ends[index] ?? 0) - getStartOffset(segment, index) - timestampBytes;
       this.firstSequence += 1;
       if (index + 1 === segment.ends.length) this.segments.shift();
     }
@@ -67,7 +67,7 @@ export class MemoryLog implements MessageLog {
     return segment;
   }
 
-  private segmentOf(sequence: number): Segment | undefined {
+  private findSegment(sequence: number): Segment | undefined {
     if (sequence < this.firstSequence || sequence > this.lastSequence || this.firstSequence === 0) return undefined;
     let low = 0;
     let high = this.segments.length - 1;
@@ -91,6 +91,6 @@ interface Segment {
   readonly ends: number[];
 }
 
-function startOf(segment: Segment, index: number): number {
+function getStartOffset(segment: Segment, index: number): number {
   return index === 0 ? 0 : (segment.ends[index - 1] ?? 0);
 }

@@ -109,7 +109,7 @@ export class StreamingServer {
   }
 
   /** True while a client has been asked something and has not answered. */
-  get awaitsAnswer(): boolean {
+  get awaitsReply(): boolean {
     return this.requester.awaitsReply;
   }
 
@@ -175,7 +175,7 @@ export class StreamingServer {
   private serve(subject: string, handle: (message: BusMessage) => void): void {
     const { signal } = this.stopping;
     // STAN has no headers: the server reads the data alone.
-    const handleData = (message: BusMessage): void => handle(message.headerBytes === 0 ? message : dataOf(message));
+    const handleData = (message: BusMessage): void => handle(message.headerBytes === 0 ? message : stripHeaders(message));
     this.parts.bus.subscribe({
       subject,
       queue: undefined,
@@ -217,6 +217,6 @@ function channelReporter({ logger, events }: StreamingParts): ChannelListener {
   };
 }
 
-function dataOf(message: BusMessage): BusMessage {
+function stripHeaders(message: BusMessage): BusMessage {
   return { ...message, payload: message.payload.subarray(message.headerBytes), headerBytes: 0 };
 }

@@ -10,7 +10,7 @@ import { AsyncApiError } from '../../core/errors/stores-and-tools.js';
 import { failedTo, readDocument } from '../shared/asyncapi-document.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printLine, printMessage } from '../shared/cli-io.js';
-import { exitCodes, makeProgram, onRun, runProgram } from '../shared/program.js';
+import { exitCodes, createProgram, onRun, runProgram } from '../shared/program.js';
 
 /**
  * Runs `nestjs-stan asyncapi …` and resolves with the exit code; never rejects for what a person can cause.
@@ -18,7 +18,7 @@ import { exitCodes, makeProgram, onRun, runProgram } from '../shared/program.js'
  */
 export async function runAsyncApi(argv: readonly string[], io: CliIo): Promise<number> {
   const description = "Writes the AsyncAPI document of an app's events, and finds what breaks between two documents.";
-  const program = makeProgram('asyncapi', description, io);
+  const program = createProgram('asyncapi', description, io);
   const printCommand = program
     .command('print')
     .description(

@@ -40,7 +40,7 @@ export class Contract {
     if (messages.length === 0) throw new CommandError(`${this.file} does not describe the events of "${subject}"`);
     const check = this.compile({ anyOf: messages.map((message) => ({ $ref: `${root}${message}/payload` })) });
     return (payload) => {
-      const problem = check(valueOf(payload));
+      const problem = check(parsePayload(payload));
       if (problem !== undefined)
         throw new CommandError(`what was saved does not fit ${this.file}: ${problem}; nothing was sent`);
     };
@@ -55,7 +55,7 @@ interface DescribedChannel {
 
 const root = 'contract';
 
-function valueOf(payload: Buffer): unknown {
+function parsePayload(payload: Buffer): unknown {
   try {
     return JSON.parse(payload.toString('utf8'));
   } catch (cause) {

@@ -1,5 +1,5 @@
 import type { DeadLetter, DoneMarker } from '../../core/delivery/dead-letter.js';
-import { newerLetterVersion, parseDeadLetter, parseDoneMarker } from '../../core/delivery/dead-letter.js';
+import { newerDeadLetterVersion, parseDeadLetter, parseDoneMarker } from '../../core/delivery/dead-letter.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
 
 /** One message of a dead-letter channel that is no marker, and what became of it. */
@@ -18,13 +18,13 @@ export interface DeadLetterEntry {
 /** Puts the messages of a dead-letter channel and the markers behind them together, by sequence. */
 export function toEntries(messages: readonly StoredMessage[]): DeadLetterEntry[] {
   const markers = new Map<number, DoneMarker>();
-  const letters: StoredMessage[] = [];
+  const deadLetters: StoredMessage[] = [];
   for (const message of messages) {
     const marker = parseDoneMarker(message.data);
-    if (marker === undefined) letters.push(message);
+    if (marker === undefined) deadLetters.push(message);
     else markers.set(marker.sequence, marker);
   }
-  return letters.map((message) => toEntry(message, markers.get(message.sequence)));
+  return deadLetters.map((message) => toEntry(message, markers.get(message.sequence)));
 }
 
 export function toEntry({ sequence, storedAt, data }: StoredMessage, done: DoneMarker | undefined): DeadLetterEntry {
@@ -33,7 +33,7 @@ export function toEntry({ sequence, storedAt, data }: StoredMessage, done: DoneM
 
 /** What bytes are that this release cannot read as a dead letter. */
 export function describeUnreadable(bytes: Buffer): string {
-  const version = newerLetterVersion(bytes);
+  const version = newerDeadLetterVersion(bytes);
   return version === undefined
     ? 'not a readable dead letter'
     : `a dead letter of a newer release (version ${version}, this one reads 1)`;

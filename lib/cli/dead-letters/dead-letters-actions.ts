@@ -4,19 +4,19 @@ import type { CliIo } from '../shared/cli-io.js';
 import { CommandError, printLine, UsageError } from '../shared/cli-io.js';
 import { MonitoredChannels } from '../../monitoring/index.js';
 import type { BrokerConnection, ConnectionFlags } from '../shared/connection.js';
-import { currentPerson, monitoringOf, withBrokerConnection } from '../shared/connection.js';
+import { currentUser, createMonitoring, withBrokerConnection } from '../shared/connection.js';
 import { printJson, printJsonList, printTable } from '../shared/output.js';
 import { Progress } from '../shared/progress.js';
 import type { DeadLetterEntry } from './dead-letter-entry.js';
 import { describeEntry, describeStep, entryAsJson, entryColumns, entryRow, toTaken } from './entry-view.js';
 import type { TakenStep } from './entry-view.js';
-import { LetterChannel } from './letter-channel.js';
-import type { KnownLetter } from './letter-channel.js';
+import { DeadLetterChannel } from './letter-channel.js';
+import type { EntrySummary } from './letter-channel.js';
 import { editPayload } from './edit-payload.js';
 import type { EditedPayload } from './edit-payload.js';
 import { lockingClientId, whileLocked } from './replay-lock.js';
 import type { Selection } from './select-entries.js';
-import { findEntry, refuseUnclearSelection, selectEntries } from './select-entries.js';
+import { findEntry, assertClearSelection, selectEntries } from './select-entries.js';
 import type { Step } from './settle-entries.js';
 import { dropStep, replayStep, takeSteps } from './settle-entries.js';
 
@@ -49,9 +49,9 @@ export async function listDeadLetters(options: ListOptions, io: CliIo): Promise<
   const { subject, all = false, json = false, monitoring } = options;
   await withBrokerConnection(options, io, async ({ driver }) => {
     const channel = await openChannel(driver, options);
-    const { letters } = channel;
-    const open = letters.filter(({ done }) => done === undefined);
-    const shown = channel.read(all ? letters : open);
+    const { letters: entries } = channel;
+    const open = entries.filter(({ done }) => done === undefined);
+    const shown = channel.read(all ? entries : open);
     const now = io.now();
     if (json)
       await printJsonList(
@@ -63,8 +63,8 @@ export async function listDeadLetters(options: ListOptions, io: CliIo): Promise<
       for await (const entry of shown) rows.push(entryRow(entry, now));
       if (rows.length > 0) printTable(io, entryColumns, rows);
     }
-    printLine(io.stderr, `${open.length} open, ${letters.length - open.length} done on "${subject}"`);
-    if (letters.length === 0 && monitoring === undefined) printLine(io.stderr, emptyChannel);
+    printLine(io.stderr, `${open.length} open, ${entries.length - open.length} done on "${subject}"`);
+    if (entries.length === 0 && monitoring === undefined) printLine(io.stderr, emptyChannel);
   });
 }
 
@@ -125,7 +125,7 @@ async function settle(
 ): Promise<void> {
   const { subject, dryRun = false } = options;
   const selection = { ...options, sequences };
-  refuseUnclearSelection(selection);
+  assertClearSelection(selection);
   // A dry run changes nothing, so it needs no lock.
   const clientId = options.clientId ?? (dryRun ? undefined : lockingClientId(subject));
   await withBrokerConnection(
@@ -136,14 +136,14 @@ async function settle(
       const onStep = (step: Step): void => void taken.push(toTaken(step));
       const take = async (): Promise<void> => {
         const channel = await openChannel(connection.driver, options);
-        const letters = selectEntries(channel.letters, selection);
+        const entries = selectEntries(channel.letters, selection);
         // Checks what may be refused, and what a person has edited, before anything is sent.
-        const doubtful = letters.length === 1 ? letters : letters.filter(({ isReadable }) => !isReadable);
+        const doubtful = entries.length === 1 ? entries : entries.filter(({ isReadable }) => !isReadable);
         const checked: Step[] = [];
         for await (const entry of channel.read(doubtful)) checked.push(await toStep(entry));
-        const steps = letters.length === 1 ? checked : each(channel.read(letters), toStep);
+        const steps = entries.length === 1 ? checked : each(channel.read(entries), toStep);
         if (dryRun) for await (const step of steps) onStep(step);
-        else await takeWithProgress(letters, steps, { connection, subject, io, onStep });
+        else await takeWithProgress(entries, steps, { connection, subject, io, onStep });
       };
       await (dryRun ? take() : whileLocked({ ...options, io }, connection.driver, subject, take));
       printSteps(taken, options, io);
@@ -177,7 +177,7 @@ interface Taking {
 }
 
 async function takeWithProgress(
-  letters: readonly KnownLetter[],
+  entries: readonly EntrySummary[],
   steps: Iterable<Step> | AsyncIterable<Step>,
   { connection, subject, io, onStep }: Taking,
 ): Promise<void> {
@@ -186,19 +186,19 @@ async function takeWithProgress(
   try {
     await takeSteps(steps, connection, {
       deadLetterSubject: subject,
-      by: currentPerson(),
+      by: currentUser(),
       now: () => io.now(),
       onStep: (step) => {
         onStep(step);
         doneCount += 1;
-        progress.show(doneCount, letters.length);
+        progress.show(doneCount, entries.length);
       },
     });
   } catch (error) {
     const reason = errorText(error);
-    const at = String(letters[doneCount]?.sequence);
+    const at = String(entries[doneCount]?.sequence);
     throw new CommandError(
-      `stopped at ${at}, after ${doneCount} of ${letters.length}: ${reason}; ${at} and what follows stays open`,
+      `stopped at ${at}, after ${doneCount} of ${entries.length}: ${reason}; ${at} and what follows stays open`,
       { cause: error },
     );
   } finally {
@@ -216,7 +216,7 @@ function printSteps(steps: readonly TakenStep[], { json, dryRun = false }: Settl
   printLine(io.stderr, `${steps.length} ${dryRun ? 'would be done (dry run)' : 'done'}`);
 }
 
-async function openChannel(driver: BrokerConnection['driver'], options: CommonOptions): Promise<LetterChannel> {
+async function openChannel(driver: BrokerConnection['driver'], options: CommonOptions): Promise<DeadLetterChannel> {
   const { subject, monitoring, driver: broker } = options;
   // JetStream can always be asked. NATS_MONITORING_URL may be set for the STAN server beside it.
   const channels =
@@ -224,10 +224,10 @@ async function openChannel(driver: BrokerConnection['driver'], options: CommonOp
       ? driver.channels
       : monitoring === undefined
         ? undefined
-        : new MonitoredChannels(monitoringOf(options));
+        : new MonitoredChannels(createMonitoring(options));
   if (channels !== undefined && (await channels.channel(subject, () => undefined)) === undefined)
     throw new CommandError(
       `the server has no channel "${subject}": nothing has been dead-lettered there yet, or the name is misspelled`,
     );
-  return LetterChannel.open(driver, subject);
+  return DeadLetterChannel.open(driver, subject);
 }

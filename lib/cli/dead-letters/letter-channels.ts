@@ -1,11 +1,11 @@
-import type { ChannelFacts } from '../../core/channel-facts.js';
+import type { ChannelInfo } from '../../core/channel-facts.js';
 import { replaySubject } from '../../core/delivery/dead-letter.js';
 
 /**
  * The channels that hold dead letters. A service that has one listens beside it for what is replayed.
  * @param named - takes channels with such a name too, as a service may have left them behind
  */
-export function findLetterChannels(channels: readonly ChannelFacts[], named?: RegExp): ChannelFacts[] {
+export function findDeadLetterChannels(channels: readonly ChannelInfo[], named?: RegExp): ChannelInfo[] {
   const subjects = new Set(channels.map(({ subject }) => subject));
   const replays = new Set(channels.map(({ subject }) => replaySubject(subject)));
   return channels.filter(

@@ -1,13 +1,13 @@
 import { randomUUID } from 'node:crypto';
 import { errorText } from '../../core/errors/describe.js';
 import type { Driver } from '../../core/driver/driver.js';
-import { isTaken, JetStreamApi } from '../../drivers/jetstream/jetstream-api.js';
-import { consumerNotes } from '../../drivers/jetstream/reading/service-consumer.js';
+import { isAlreadyExists, JetStreamApi } from '../../drivers/jetstream/jetstream-api.js';
+import { consumerMetadata } from '../../drivers/jetstream/reading/service-consumer.js';
 import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-internals.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { CommandError, printMessage } from '../shared/cli-io.js';
 import type { ConnectionFlags } from '../shared/connection.js';
-import { currentPerson, isJetStream } from '../shared/connection.js';
+import { currentUser, isJetStream } from '../shared/connection.js';
 
 const nsPerMs = 1_000_000;
 /** How long the lock of a process that was killed stays. */
@@ -36,7 +36,7 @@ export async function whileLocked<T>(
   if (!isJetStream(flags)) return work();
   const connection = driver.native() as NatsConnection;
   const api = new JetStreamApi(() => connection, flags.timeout, undefined);
-  const stream = await api.streamOfSubject(subject);
+  const stream = await api.findStreamName(subject);
   if (stream === undefined) return work();
   const name = lockingClientId(subject);
   const config = {
@@ -46,12 +46,12 @@ export async function whileLocked<T>(
     max_deliver: 1,
     ack_wait: 3_600_000 * nsPerMs,
     inactive_threshold: leaseMs * nsPerMs,
-    metadata: { [consumerNotes.lock]: currentPerson(), 'nestjs-stan.lock-id': randomUUID() },
+    metadata: { [consumerMetadata.lock]: currentUser(), 'nestjs-stan.lock-id': randomUUID() },
   };
   try {
     await api.putConsumer(stream, config, 'create');
   } catch (error) {
-    if (!isTaken(error)) {
+    if (!isAlreadyExists(error)) {
       // A stream may allow no further consumer, or the user may not make one.
       const reason = errorText(error);
       printMessage(flags.io.stderr, `not locked (${reason}): nobody else should change these dead letters now`);
@@ -59,7 +59,7 @@ export async function whileLocked<T>(
     }
     const owner = await api
       .consumerInfo(stream, name)
-      .then(({ config: { metadata } }) => metadata?.[consumerNotes.lock]);
+      .then(({ config: { metadata } }) => metadata?.[consumerMetadata.lock]);
     throw new CommandError(
       `${owner ?? 'somebody else'} is changing the dead letters of "${subject}": wait until that is done, and look at the list again`,
     );

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import type { CliIo } from '../shared/cli-io.js';
 import { addConnectionFlags } from '../shared/connection.js';
-import { makeProgram, onRun, runProgram, toSequence, toSubject } from '../shared/program.js';
+import { createProgram, onRun, runProgram, toSequence, toSubject } from '../shared/program.js';
 import type { CommonOptions, ListOptions, ReplayOptions, SettleOptions } from './dead-letters-actions.js';
 import { dropDeadLetters, listDeadLetters, replayDeadLetters, showDeadLetter } from './dead-letters-actions.js';
 
@@ -13,7 +13,7 @@ const failed = 1;
  * @param argv - what follows `dead-letters` on the command line
  */
 export function runDeadLetters(argv: readonly string[], io: CliIo): Promise<number> {
-  const program = makeProgram('dead-letters', 'Lists what a service gave up on, and sends it back or drops it.', io);
+  const program = createProgram('dead-letters', 'Lists what a service gave up on, and sends it back or drops it.', io);
   addReading(program, io);
   addSettling(program, io);
   return runProgram(program, argv, io, failed);

@@ -1,29 +1,29 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { serviceOf } from '../../core/channel-facts.js';
-import type { ChannelFacts, ChannelLimitFacts, SubscriptionFacts } from '../../core/channel-facts.js';
+import { getServiceName } from '../../core/channel-facts.js';
+import type { ChannelInfo, ChannelLimitInfo, SubscriptionFacts } from '../../core/channel-facts.js';
 import { activePauses } from '../../core/delivery/pauses.js';
 import type { StanPause } from '../../core/delivery/pauses.js';
-import { MembersTalk } from '../../core/group-members.js';
+import { MemberDiscovery } from '../../core/group-members.js';
 import type { GroupHandlers } from '../../core/group-members.js';
 import { inParallel } from '../../core/in-parallel.js';
-import { limitsOfChannel } from '../../monitoring/channel-limits.js';
+import { getChannelLimits } from '../../monitoring/channel-limits.js';
 import type { Serverz, StanMonitoring, Storez } from '../../monitoring/index.js';
-import { countOpenLetters } from '../dead-letters/letter-channel.js';
-import { findLetterChannels } from '../dead-letters/letter-channels.js';
+import { countOpenDeadLetters } from '../dead-letters/letter-channel.js';
+import { findDeadLetterChannels } from '../dead-letters/letter-channels.js';
 import { readPauses } from '../pause.js';
 import type { CliIo } from '../shared/cli-io.js';
 import type { Connect, ConnectionFlags } from '../shared/connection.js';
-import { isJetStream, monitoringOf, readChannels, withChannels } from '../shared/connection.js';
-import { readsAtATime } from '../shared/channel-reader.js';
+import { isJetStream, createMonitoring, readChannels, withChannels } from '../shared/connection.js';
+import { readConcurrency } from '../shared/channel-reader.js';
 
 /** Everything that the rules look at, read once. */
-export interface Facts {
+export interface Snapshot {
   /** Of a STAN server; JetStream has none of it. */
-  readonly server?: ServerFacts;
+  readonly server?: ServerSnapshot;
   readonly channels: readonly LimitedChannel[];
   /** What is there, and not among the channels, since its servers are away. */
-  readonly away: readonly string[];
+  readonly unavailable: readonly string[];
   /** Open dead letters by subject. */
   readonly deadLetters: ReadonlyMap<string, number>;
   /** Of services that run and leave events unread, as far as their control channels have the usual name. */
@@ -34,49 +34,49 @@ export interface Facts {
   readonly members?: readonly GroupHandlers[];
 }
 
-export interface ServerFacts extends Pick<Serverz, 'state' | 'role' | 'open_fds' | 'max_fds' | 'channels'> {
+export interface ServerSnapshot extends Pick<Serverz, 'state' | 'role' | 'open_fds' | 'max_fds' | 'channels'> {
   readonly storeType: string;
   readonly maxChannels: number;
 }
 
-export type LimitedChannel = ChannelFacts & {
-  readonly limits: ChannelLimitFacts;
+export type LimitedChannel = ChannelInfo & {
+  readonly limits: ChannelLimitInfo;
   /** After how long without use the server deletes it; 0 or left out: never. */
   readonly maxIdleMs?: number;
 };
 
 /** Reads the facts. Dead letters and pauses need a session; everything else comes from the monitoring port, or from JetStream. */
-export function look(flags: ConnectionFlags, io: CliIo): Promise<Facts> {
+export function takeSnapshot(flags: ConnectionFlags, io: CliIo): Promise<Snapshot> {
   const cluster = isJetStream(flags) ? '' : flags.cluster;
   return withChannels(flags, io, async (source, connect) => {
-    const away: string[] = [];
-    const channels = await readChannels(source, (what) => away.push(what));
+    const unavailable: string[] = [];
+    const channels = await readChannels(source, (what) => unavailable.push(what));
     if (isJetStream(flags)) {
       const limited = channels.map((channel) => ({ ...channel, limits: channel.limits ?? noLimits }));
-      return { channels: limited, away, ...(await lookInside(channels, connect, cluster)) };
+      return { channels: limited, unavailable, ...(await readSessionState(channels, connect, cluster)) };
     }
-    const monitoring = monitoringOf(flags);
+    const monitoring = createMonitoring(flags);
     const [serverz, storez] = await Promise.all([monitoring.serverz(), monitoring.storez()]);
     return {
       server: { ...serverz, storeType: storez.type, maxChannels: storez.limits.max_channels },
       channels: channels.map((channel) => ({
         ...channel,
         limits: toLimits(storez, channel.subject),
-        maxIdleMs: limitsOfChannel(storez, channel.subject).max_inactivity / nsPerMs,
+        maxIdleMs: getChannelLimits(storez, channel.subject).max_inactivity / nsPerMs,
       })),
-      away,
+      unavailable,
       ...((await isServing(monitoring, serverz))
-        ? await lookInside(channels, connect, cluster)
+        ? await readSessionState(channels, connect, cluster)
         : { deadLetters: new Map(), pauses: new Map() }),
     };
   });
 }
 
-const noLimits: ChannelLimitFacts = { maxEvents: 0, maxBytes: 0, maxAgeMs: 0 };
+const noLimits: ChannelLimitInfo = { maxEvents: 0, maxBytes: 0, maxAgeMs: 0 };
 const nsPerMs = 1_000_000;
 
-function toLimits(storez: Storez, subject: string): ChannelLimitFacts {
-  const { max_msgs: maxEvents, max_bytes: maxBytes, max_age: maxAge } = limitsOfChannel(storez, subject);
+function toLimits(storez: Storez, subject: string): ChannelLimitInfo {
+  const { max_msgs: maxEvents, max_bytes: maxBytes, max_age: maxAge } = getChannelLimits(storez, subject);
   return { maxEvents, maxBytes, maxAgeMs: maxAge / nsPerMs };
 }
 
@@ -86,30 +86,30 @@ async function isServing(monitoring: StanMonitoring, { state, role }: Serverz): 
   return !state.startsWith('FT_') || (await monitoring.isFTActive());
 }
 
-async function lookInside(
-  channels: readonly ChannelFacts[],
+async function readSessionState(
+  channels: readonly ChannelInfo[],
   connect: Connect,
   cluster: string,
-): Promise<Pick<Facts, 'deadLetters' | 'pauses' | 'members'>> {
+): Promise<Pick<Snapshot, 'deadLetters' | 'pauses' | 'members'>> {
   const isGroup = channels.some(({ subscriptions }) =>
     subscriptions.some(({ queueGroup, isOffline }) => queueGroup !== undefined && !isOffline),
   );
   const [deadLetters, pauses, members] = await Promise.all([
     openDeadLetters(channels, connect),
-    pausesOfWaiting(channels, connect),
-    isGroup ? askMembers(connect, cluster) : [],
+    readPausesOfOffline(channels, connect),
+    isGroup ? discoverMembers(connect, cluster) : [],
   ]);
   return { deadLetters, pauses, members };
 }
 
 /** How long members may take to answer. */
-const answersWithinMs = 1_000;
+const discoveryTimeoutMs = 1_000;
 
-async function askMembers(connect: Connect, cluster: string): Promise<readonly GroupHandlers[]> {
+async function discoverMembers(connect: Connect, cluster: string): Promise<readonly GroupHandlers[]> {
   const { driver } = await connect();
   const members: GroupHandlers[] = [];
-  new MembersTalk(driver, cluster, new Map(), (groups) => members.push(groups)).ask();
-  await sleep(answersWithinMs);
+  new MemberDiscovery(driver, cluster, new Map(), (groups) => members.push(groups)).ask();
+  await sleep(discoveryTimeoutMs);
   return members;
 }
 
@@ -118,14 +118,14 @@ export function isWaiting({ isDurable, isOffline, total }: SubscriptionFacts): b
   return isDurable && isOffline && total > 0;
 }
 
-async function pausesOfWaiting(
-  channels: readonly ChannelFacts[],
+async function readPausesOfOffline(
+  channels: readonly ChannelInfo[],
   connect: Connect,
 ): Promise<Map<string, readonly StanPause[]>> {
-  const waiting = new Set(channels.flatMap(({ subscriptions }) => subscriptions.filter(isWaiting).map(serviceOf)));
+  const waiting = new Set(channels.flatMap(({ subscriptions }) => subscriptions.filter(isWaiting).map(getServiceName)));
   const lists = await inParallel(
     [...waiting],
-    readsAtATime,
+    readConcurrency,
     async (service): Promise<[string, readonly StanPause[]]> => {
       const control = channels.find(({ subject }) => subject === `${service}:control`);
       // Each running instance reads it: without one the service is down, paused or not.
@@ -138,10 +138,10 @@ async function pausesOfWaiting(
   return new Map(lists);
 }
 
-async function openDeadLetters(channels: readonly ChannelFacts[], connect: Connect): Promise<Map<string, number>> {
-  const withLetters = findLetterChannels(channels).filter(({ events }) => events > 0);
-  const counts = await inParallel(withLetters, readsAtATime, async ({ subject }): Promise<[string, number]> => {
-    return [subject, await countOpenLetters((await connect()).driver, subject)];
+async function openDeadLetters(channels: readonly ChannelInfo[], connect: Connect): Promise<Map<string, number>> {
+  const nonEmpty = findDeadLetterChannels(channels).filter(({ events }) => events > 0);
+  const counts = await inParallel(nonEmpty, readConcurrency, async ({ subject }): Promise<[string, number]> => {
+    return [subject, await countOpenDeadLetters((await connect()).driver, subject)];
   });
   return new Map(counts);
 }

@@ -6,13 +6,13 @@ import type { Finding } from './rules.js';
 export function printFindings(findings: readonly Finding[], io: Pick<CliIo, 'stdout'>): void {
   for (const name of new Set(findings.map(({ rule }) => rule))) {
     const found = findings.filter(({ rule }) => rule === name);
-    if (found.length > mostOfRule) printWorst(name, found, io);
+    if (found.length > maxPerRule) printWorst(name, found, io);
     else for (const finding of found) printFinding(finding, io);
   }
   if (findings.length === 0) printLine(io.stdout, 'nothing found');
 }
 
-const mostOfRule = 5;
+const maxPerRule = 5;
 const worstShown = 3;
 const indent = ' '.repeat(9);
 

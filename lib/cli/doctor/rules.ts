@@ -1,14 +1,14 @@
 import { isDeepStrictEqual } from 'node:util';
 
-import { serviceOf } from '../../core/channel-facts.js';
-import { resumeCommand, typedCommand, typedOption } from '../../core/errors/typed-command.js';
-import type { ChannelFacts, SubscriptionFacts } from '../../core/channel-facts.js';
+import { getServiceName } from '../../core/channel-facts.js';
+import { resumeCommand, formatShellCommand, formatShellOption } from '../../core/errors/typed-command.js';
+import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-facts.js';
 import type { StanPause } from '../../core/delivery/pauses.js';
-import { differenceOf, haveCommonSubject, listHandlers } from '../../core/group-members.js';
+import { diffHandlers, haveCommonSubject, listHandlers } from '../../core/group-members.js';
 import type { GroupHandlers, HandlerBySubject } from '../../core/group-members.js';
 import { formatBytes, formatTime } from '../shared/output.js';
 import { isWaiting } from './look.js';
-import type { Facts, LimitedChannel } from './look.js';
+import type { Snapshot, LimitedChannel } from './look.js';
 
 /** Something that is wrong, or soon will be. */
 export interface Finding {
@@ -25,12 +25,12 @@ export interface Finding {
 /** `weight` tells the worst findings of a rule: events, or a share of a limit. */
 type Weighed<Found> = Found & { readonly weight?: number };
 
-type Rule = (facts: Facts) => Weighed<Finding>[];
+type Rule = (snapshot: Snapshot) => Weighed<Finding>[];
 
 /** All findings: errors first, and the worst of each rule first. */
-export function examine(facts: Facts): Finding[] {
+export function examine(snapshot: Snapshot): Finding[] {
   const found = Object.values(rules).flatMap((rule) =>
-    rule(facts)
+    rule(snapshot)
       .sort((one, other) => (other.weight ?? 0) - (one.weight ?? 0))
       .map(({ weight: _, ...finding }) => finding),
   );
@@ -57,7 +57,7 @@ const rules: Readonly<Record<string, Rule>> = {
         ]
       : [],
 
-  away: ({ away }) =>
+  away: ({ unavailable: away }) =>
     away.map((what) => ({
       severity: 'error',
       rule: 'away',
@@ -89,13 +89,13 @@ const rules: Readonly<Record<string, Rule>> = {
         ]
       : [],
 
-  openFiles: ({ server: { open_fds: open = 0, max_fds: most = 0 } = {} }) =>
-    most > 0 && open >= most * fewFilesLeft
+  openFiles: ({ server: { open_fds: open = 0, max_fds: max = 0 } = {} }) =>
+    max > 0 && open >= max * fewFilesLeft
       ? [
           {
             severity: 'error',
             rule: 'few-files-left',
-            finding: `${open} of ${most} files are open`,
+            finding: `${open} of ${max} files are open`,
             remedy: 'raise the limit of open files (ulimit -n): without a free one the server can store nothing',
           },
         ]
@@ -127,7 +127,7 @@ const rules: Readonly<Record<string, Rule>> = {
 
   aboutToLose: perSubscription((subscription, channel) => {
     const { behind, isDurable, lastSent } = subscription;
-    const share = fillOf(channel).share;
+    const share = getUsage(channel).share;
     // What is next to go is the oldest tenth of the channel.
     const oldest = channel.firstSequence + channel.events * (1 - nearLimit) * 0.5;
     if (!isDurable || behind === 0 || share < nearLimit || lastSent >= oldest) return undefined;
@@ -142,7 +142,7 @@ const rules: Readonly<Record<string, Rule>> = {
 
   fullChannel: ({ channels }) =>
     channels.flatMap((channel) => {
-      const { share, what } = fillOf(channel);
+      const { share, what } = getUsage(channel);
       if (share < nearLimit) return [];
       return {
         severity: 'warning',
@@ -157,9 +157,9 @@ const rules: Readonly<Record<string, Rule>> = {
   noLimits: ({ server, channels, deadLetters }) =>
     oncePerStream(channels)
       .filter(({ subject, limits, isView }) => {
-        const isForEver = deadLetters.has(subject) || subject.endsWith(':control');
+        const isKeptForever = deadLetters.has(subject) || subject.endsWith(':control');
         const hasLimit = Object.values(limits).some((limit) => limit > 0);
-        return server === undefined && isView !== true && !isForEver && !hasLimit;
+        return server === undefined && isView !== true && !isKeptForever && !hasLimit;
       })
       .map(({ subject, bytesPerDay }) => {
         const growth = bytesPerDay === undefined ? '' : `, and grows by ${formatBytes(bytesPerDay)} a day`;
@@ -187,8 +187,8 @@ const rules: Readonly<Record<string, Rule>> = {
         remedy: 'watch the lag, or give the subject a stream of its own',
       })),
 
-  offline: perSubscription((subscription, channel, service, facts) => {
-    if (!isLeftAlone(facts, subscription) || renamedTo(channel, service) !== undefined) return undefined;
+  offline: perSubscription((subscription, channel, service, snapshot) => {
+    if (!isAbandoned(snapshot, subscription) || renamedTo(channel, service) !== undefined) return undefined;
     const moved = ' if it has moved to JetStream ("nestjs-stan migrate status"), start nothing here;';
     return {
       severity: 'error',
@@ -196,14 +196,14 @@ const rules: Readonly<Record<string, Rule>> = {
       weight: subscription.total,
       finding: `it is offline, with ${subscription.total} events to handle`,
       remedy:
-        `if it is paused ("nestjs-stan paused"), it waits for a resume;${facts.server === undefined ? '' : moved} ` +
-        `otherwise start the service, or if it is gone for good: ${typedCommand('nestjs-stan forget', [service], facts.typedFlags)}`,
+        `if it is paused ("nestjs-stan paused"), it waits for a resume;${snapshot.server === undefined ? '' : moved} ` +
+        `otherwise start the service, or if it is gone for good: ${formatShellCommand('nestjs-stan forget', [service], snapshot.typedFlags)}`,
     };
   }),
 
-  renamed: perSubscription((subscription, channel, service, facts) => {
+  renamed: perSubscription((subscription, channel, service, snapshot) => {
     const newName = renamedTo(channel, service);
-    if (!isLeftAlone(facts, subscription) || newName === undefined) return undefined;
+    if (!isAbandoned(snapshot, subscription) || newName === undefined) return undefined;
     return {
       severity: 'warning',
       rule: 'renamed',
@@ -214,9 +214,9 @@ const rules: Readonly<Record<string, Rule>> = {
     };
   }),
 
-  paused: perSubscription((subscription, { subject }, service, facts) => {
+  paused: perSubscription((subscription, { subject }, service, snapshot) => {
     const { total, pausedUntil } = subscription;
-    const pause = pauseOf(facts, subscription);
+    const pause = findPause(snapshot, subscription);
     if (total === 0 || (pause === undefined && pausedUntil === undefined)) return undefined;
     const by = pause === undefined ? '' : ` by ${pause.by}`;
     const until = pause?.until === undefined ? '' : ` until ${formatTime(pause.until)}`;
@@ -225,7 +225,7 @@ const rules: Readonly<Record<string, Rule>> = {
       rule: 'paused',
       weight: total,
       finding: `it is paused${by}${until}, with ${total} events to handle`,
-      remedy: resumeCommand(subject, service, facts.typedFlags),
+      remedy: resumeCommand(subject, service, snapshot.typedFlags),
     };
   }),
 
@@ -253,7 +253,7 @@ const rules: Readonly<Record<string, Rule>> = {
   }),
 
   namesakes: ({ channels, members = [] }) => {
-    const byHandlers = namesakesByHandlers(members);
+    const byHandlers = findNameClashes(members);
     const bySubjects = [...subjectsOfMembers(channels)].flatMap(([service, subjects]): [string, string][] => {
       const sets = [...subjects.values()];
       const [one, other] = sets.flatMap((first) => sets.filter((second) => areTwoServices(first, second)));
@@ -310,7 +310,7 @@ const rules: Readonly<Record<string, Rule>> = {
         subject,
         weight: open,
         finding: `${open} open dead letters`,
-        remedy: ['nestjs-stan dead-letters list', typedOption('subject', subject), ...typedFlags].join(' '),
+        remedy: ['nestjs-stan dead-letters list', formatShellOption('subject', subject), ...typedFlags].join(' '),
       })),
 };
 
@@ -333,7 +333,7 @@ function areTwoServices(one: readonly string[], other: readonly string[]): boole
 }
 
 /** What differs between members of one group that say what they handle, by group. */
-function namesakesByHandlers(members: readonly GroupHandlers[]): Map<string, string> {
+function findNameClashes(members: readonly GroupHandlers[]): Map<string, string> {
   const found = new Map<string, string>();
   const seen = new Map<string, HandlerBySubject[]>();
   for (const [group, handlers] of members.flatMap((groups) => [...groups])) {
@@ -341,7 +341,7 @@ function namesakesByHandlers(members: readonly GroupHandlers[]): Map<string, str
     seen.set(group, others);
     const differences = others
       .filter((other) => haveCommonSubject(other, handlers))
-      .map((other) => differenceOf(other, handlers));
+      .map((other) => diffHandlers(other, handlers));
     // Most members are alike, and need not be compared with each other.
     if (!others.some((other) => isDeepStrictEqual(other, handlers))) others.push(handlers);
     const difference = differences.find((one) => one !== undefined);
@@ -370,37 +370,37 @@ type SubscriptionRule = (
   subscription: SubscriptionFacts,
   channel: LimitedChannel,
   service: string,
-  facts: Facts,
+  snapshot: Snapshot,
 ) => Weighed<Omit<Finding, 'subject' | 'service'>> | undefined;
 
 function perSubscription(rule: SubscriptionRule): Rule {
-  return (facts) =>
-    facts.channels.flatMap((channel) =>
+  return (snapshot) =>
+    snapshot.channels.flatMap((channel) =>
       channel.subscriptions.flatMap((subscription) => {
-        const service = serviceOf(subscription);
-        const found = rule(subscription, channel, service, facts);
+        const service = getServiceName(subscription);
+        const found = rule(subscription, channel, service, snapshot);
         return found === undefined ? [] : { ...found, subject: channel.subject, service };
       }),
     );
 }
 
 /** True for a durable with events to handle that no instance reads, unless the service runs and has paused the subject. */
-function isLeftAlone(facts: Facts, subscription: SubscriptionFacts): boolean {
-  return isWaiting(subscription) && pauseOf(facts, subscription) === undefined;
+function isAbandoned(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
+  return isWaiting(subscription) && findPause(snapshot, subscription) === undefined;
 }
 
-function pauseOf({ pauses }: Facts, subscription: SubscriptionFacts): StanPause | undefined {
-  return pauses.get(serviceOf(subscription))?.find(({ subject }) => subject === subscription.subject);
+function findPause({ pauses }: Snapshot, subscription: SubscriptionFacts): StanPause | undefined {
+  return pauses.get(getServiceName(subscription))?.find(({ subject }) => subject === subscription.subject);
 }
 
 /** A service that reads this channel and has a similar name, such as `orders-v2` for `orders`. */
-function renamedTo({ subscriptions }: ChannelFacts, service: string): string | undefined {
-  const online = subscriptions.filter(({ isOffline }) => !isOffline).map(serviceOf);
+function renamedTo({ subscriptions }: ChannelInfo, service: string): string | undefined {
+  const online = subscriptions.filter(({ isOffline }) => !isOffline).map(getServiceName);
   return online.find((other) => other !== service && (other.startsWith(service) || service.startsWith(other)));
 }
 
 /** How full a channel is, by the limit that it is nearest to. */
-function fillOf({ events, bytes, limits }: LimitedChannel): { readonly share: number; readonly what: string } {
+function getUsage({ events, bytes, limits }: LimitedChannel): { readonly share: number; readonly what: string } {
   const byCount = limits.maxEvents > 0 ? events / limits.maxEvents : 0;
   const bySize = limits.maxBytes > 0 ? bytes / limits.maxBytes : 0;
   return byCount >= bySize ? { share: byCount, what: `${events} events` } : { share: bySize, what: formatBytes(bytes) };

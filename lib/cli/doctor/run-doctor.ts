@@ -2,10 +2,10 @@ import type { CliIo } from '../shared/cli-io.js';
 import type { ConnectionFlags } from '../shared/connection.js';
 import { addConnectionFlags, typedFlags } from '../shared/connection.js';
 import { printJson, printJsonLine } from '../shared/output.js';
-import { exitCodes, makeProgram, onRun, runProgram, toInterval } from '../shared/program.js';
+import { exitCodes, createProgram, onRun, runProgram, toInterval } from '../shared/program.js';
 import { watch } from '../shared/watch.js';
 import { Option } from 'commander';
-import { look } from './look.js';
+import { takeSnapshot } from './look.js';
 import { printFindings } from './print-findings.js';
 import { examine } from './rules.js';
 import type { Finding } from './rules.js';
@@ -19,7 +19,7 @@ interface DoctorOptions extends ConnectionFlags {
 
 /** Runs `nestjs-stan doctor`: what is wrong on the server, or soon will be, each with its remedy. */
 export function runDoctor(argv: readonly string[], io: CliIo): Promise<number> {
-  const program = addConnectionFlags(makeProgram('doctor', 'Says what is wrong on the server, and the remedy.', io), io)
+  const program = addConnectionFlags(createProgram('doctor', 'Says what is wrong on the server, and the remedy.', io), io)
     .option('--watch <duration>', 'look again after this time, such as 30s', toInterval)
     .option('--json', 'print JSON; with --watch a line for each look')
     .addOption(
@@ -29,7 +29,7 @@ export function runDoctor(argv: readonly string[], io: CliIo): Promise<number> {
     );
   onRun(program, (options: DoctorOptions, command: typeof program) =>
     watch(io, options.watch, async () => {
-      const findings = examine({ ...(await look(options, io)), typedFlags: typedFlags(command) });
+      const findings = examine({ ...(await takeSnapshot(options, io)), typedFlags: typedFlags(command) });
       show(findings, options, io);
       const isBad = findings.some(
         ({ severity }) => severity === 'error' || (severity === 'warning' && options.failOn !== 'error'),

@@ -1,4 +1,4 @@
-import type { ChannelFacts, SubscriptionFacts } from '../../core/channel-facts.js';
+import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-facts.js';
 import { LostEvents } from '../../core/delivery/lost-events.js';
 import type { Serverz } from '../../monitoring/index.js';
 
@@ -10,36 +10,36 @@ export class MetricsPage {
   private readonly lostCounts = new Map<string, number>();
   private readonly shown = new Set<string>();
   private readonly lost = new LostEvents((event) => {
-    const key = keyOf(event);
+    const key = toSeriesKey(event);
     this.lostCounts.set(key, (this.lostCounts.get(key) ?? 0) + event.count);
   });
 
-  private awayCount = 0;
+  private unavailableCount = 0;
 
-  /** Takes a look at what limits have dropped; the more often, the less is missed. `awayCount`: how much is not among them. */
-  see(channels: readonly ChannelFacts[], awayCount = this.awayCount): void {
-    this.awayCount = awayCount;
-    for (const one of durablesOf(channels)) this.lost.see(one);
+  /** Takes a look at what limits have dropped; the more often, the less is missed. `unavailableCount`: how much is not among them. */
+  observe(channels: readonly ChannelInfo[], unavailableCount = this.unavailableCount): void {
+    this.unavailableCount = unavailableCount;
+    for (const one of listDurables(channels)) this.lost.observe(one);
   }
 
   /** `undefined` for channels if the broker did not answer. */
-  write(channels: readonly ChannelFacts[] | undefined, server: Serverz | undefined): string {
+  write(channels: readonly ChannelInfo[] | undefined, server: Serverz | undefined): string {
     const text = new MetricsText();
     text.add('stan_monitoring_up', 'gauge', '1 while the server says what it has.', [
       [{}, channels === undefined ? 0 : 1],
     ]);
     if (channels === undefined) return text.toString();
-    this.see(channels);
+    this.observe(channels);
     text.add('stan_away', 'gauge', 'Streams and consumers without series, since their servers are away.', [
-      [{}, this.awayCount],
+      [{}, this.unavailableCount],
     ]);
-    const durables = durablesOf(channels);
+    const durables = listDurables(channels);
     const perDurable = (name: string, help: string, value: (one: SubscriptionFacts) => number): void =>
       text.add(
         name,
         'gauge',
         help,
-        durables.map((one) => [labelsOf(one), value(one)]),
+        durables.map((one) => [toLabels(one), value(one)]),
       );
     perDurable('stan_lag_events', 'Events still to be handled.', ({ total }) => total);
     perDurable('stan_unacked_events', 'Events that were sent and are not acked.', ({ unacked }) => unacked);
@@ -49,7 +49,7 @@ export class MetricsPage {
       'stan_lost_events_total',
       'counter',
       "Events that the channel's limits dropped before they were sent.",
-      durables.map((one) => [labelsOf(one), this.lostCountOf(one)]),
+      durables.map((one) => [toLabels(one), this.getLostCount(one)]),
     );
     writeServer(text, channels, server);
     writeChannels(text, channels, server);
@@ -57,8 +57,8 @@ export class MetricsPage {
   }
 
   /** A series is shown with 0 before it grows: `increase()` needs two values. */
-  private lostCountOf(one: SubscriptionFacts): number {
-    const key = keyOf(one);
+  private getLostCount(one: SubscriptionFacts): number {
+    const key = toSeriesKey(one);
     if (this.shown.has(key)) return this.lostCounts.get(key) ?? 0;
     this.shown.add(key);
     return 0;
@@ -89,12 +89,12 @@ function escapeLabel(text: string): string {
 }
 
 /** If two clients have a durable of one name, the series shows the one with the larger lag. */
-function durablesOf(channels: readonly ChannelFacts[]): SubscriptionFacts[] {
+function listDurables(channels: readonly ChannelInfo[]): SubscriptionFacts[] {
   const found = new Map<string, SubscriptionFacts>();
   for (const one of channels.flatMap(({ subscriptions }) => subscriptions)) {
     if (!one.isDurable && one.queueGroup === undefined) continue;
-    const known = found.get(keyOf(one));
-    if (known === undefined || known.total < one.total) found.set(keyOf(one), one);
+    const known = found.get(toSeriesKey(one));
+    if (known === undefined || known.total < one.total) found.set(toSeriesKey(one), one);
   }
   return [...found.values()];
 }
@@ -105,18 +105,18 @@ interface Identity {
   readonly durableName?: string | undefined;
 }
 
-function labelsOf({ subject, queueGroup = '', durableName = '' }: Identity): Labels {
+function toLabels({ subject, queueGroup = '', durableName = '' }: Identity): Labels {
   return { subject, queue_group: queueGroup, durable: durableName };
 }
 
-function keyOf(identity: Identity): string {
-  return JSON.stringify(Object.values(labelsOf(identity)));
+function toSeriesKey(identity: Identity): string {
+  return JSON.stringify(Object.values(toLabels(identity)));
 }
 
 /** Names, types and labels: prometheus-nats-exporter 0.8.0 collector/streaming.go, which later releases do not have. */
-function writeServer(text: MetricsText, channels: readonly ChannelFacts[], server: Serverz | undefined): void {
+function writeServer(text: MetricsText, channels: readonly ChannelInfo[], server: Serverz | undefined): void {
   const labels = { server_id: server?.server_id ?? 'jetstream' };
-  const sum = (of: (channel: ChannelFacts) => number): number => channels.reduce((total, one) => total + of(one), 0);
+  const sum = (of: (channel: ChannelInfo) => number): number => channels.reduce((total, one) => total + of(one), 0);
   const counts: readonly (readonly [string, string, number | undefined])[] = [
     ['bytes_total', 'Total of bytes', server?.total_bytes ?? sum(({ bytes }) => bytes)],
     ['msgs_total', 'Total of messages', server?.total_msgs ?? sum(({ events }) => events)],
@@ -138,9 +138,9 @@ function writeServer(text: MetricsText, channels: readonly ChannelFacts[], serve
   ]);
 }
 
-function writeChannels(text: MetricsText, channels: readonly ChannelFacts[], server: Serverz | undefined): void {
+function writeChannels(text: MetricsText, channels: readonly ChannelInfo[], server: Serverz | undefined): void {
   const own = { server_id: server?.server_id ?? 'jetstream', server_role: server?.role ?? '' };
-  const perChannel = (name: string, help: string, value: (channel: ChannelFacts) => number): void =>
+  const perChannel = (name: string, help: string, value: (channel: ChannelInfo) => number): void =>
     text.add(
       `nss_chan_${name}`,
       'gauge',

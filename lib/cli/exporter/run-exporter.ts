@@ -2,34 +2,34 @@ import { createServer } from 'node:http';
 import type { Server, ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { errorText } from '../../core/errors/describe.js';
-import type { ChannelFacts, ChannelSource } from '../../core/channel-facts.js';
-import { subscriptionOf } from '../../core/channel-facts.js';
+import type { ChannelInfo, ChannelSource } from '../../core/channel-facts.js';
+import { findSubscription } from '../../core/channel-facts.js';
 import { StanError } from '../../core/errors/base.js';
-import { typedText } from '../../core/options/typed-texts.js';
+import { parseText } from '../../core/options/typed-texts.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { CommandError, printMessage, UsageError } from '../shared/cli-io.js';
 import type { ConnectionFlags } from '../shared/connection.js';
-import { addConnectionFlags, isJetStream, monitoringOf, readChannels, withChannels } from '../shared/connection.js';
-import { makeProgram, onRun, runProgram } from '../shared/program.js';
+import { addConnectionFlags, isJetStream, createMonitoring, readChannels, withChannels } from '../shared/connection.js';
+import { createProgram, onRun, runProgram } from '../shared/program.js';
 import { MetricsPage } from './metrics-page.js';
 
 /** How often limits are checked between two scrapes. */
-const lookEveryMs = 5_000;
+const pollIntervalMs = 5_000;
 
 /** Runs `nestjs-stan exporter`: serves lag and server figures until it is asked to stop, also while the services are down. */
 export function runExporter(argv: readonly string[], io: CliIo): Promise<number> {
   const description = 'Serves /metrics for Prometheus and /lag for KEDA, from a process of its own.';
-  const program = addConnectionFlags(makeProgram('exporter', description, io), io).option(
+  const program = addConnectionFlags(createProgram('exporter', description, io), io).option(
     '--listen <address>',
     'port, or address and port, to serve on',
-    typedText,
+    parseText,
     '7777',
   );
   onRun(program, (flags: ConnectionFlags & { readonly listen: string }) =>
     withChannels({ ...flags, staysOn: true }, io, async (channels) => {
       const exporter = new Exporter(channels, flags);
-      const server = await listen(flags.listen, (url, response) => exporter.answer(url, response));
-      const timer = setInterval(() => void exporter.look(), lookEveryMs);
+      const server = await listen(flags.listen, (url, response) => exporter.respond(url, response));
+      const timer = setInterval(() => void exporter.poll(), pollIntervalMs);
       const { address, port } = server.address() as AddressInfo;
       printMessage(io.stderr, `serving /metrics and /lag on ${address}:${port}`);
       await io.untilStopped();
@@ -43,7 +43,7 @@ export function runExporter(argv: readonly string[], io: CliIo): Promise<number>
 
 class Exporter {
   private readonly page = new MetricsPage();
-  private underWay: Promise<readonly ChannelFacts[] | undefined> | undefined;
+  private pendingRead: Promise<readonly ChannelInfo[] | undefined> | undefined;
 
   constructor(
     private readonly channels: ChannelSource,
@@ -51,22 +51,22 @@ class Exporter {
   ) {}
 
   /** All channels, or `undefined` if the broker does not answer; callers at the same time share the answer. */
-  look(): Promise<readonly ChannelFacts[] | undefined> {
-    this.underWay ??= this.read().finally(() => (this.underWay = undefined));
-    return this.underWay;
+  poll(): Promise<readonly ChannelInfo[] | undefined> {
+    this.pendingRead ??= this.read().finally(() => (this.pendingRead = undefined));
+    return this.pendingRead;
   }
 
-  async answer(url: URL, response: ServerResponse): Promise<void> {
-    if (url.pathname === '/metrics') await this.answerMetrics(response);
-    else if (url.pathname === '/lag') await this.answerLag(url.searchParams, response);
+  async respond(url: URL, response: ServerResponse): Promise<void> {
+    if (url.pathname === '/metrics') await this.serveMetrics(response);
+    else if (url.pathname === '/lag') await this.serveLag(url.searchParams, response);
     else send(response, 404, { error: 'there is /metrics, and /lag?channel=C&durable=D[&queue=Q]' });
   }
 
-  private async answerMetrics(response: ServerResponse): Promise<void> {
-    const channels = await this.look();
+  private async serveMetrics(response: ServerResponse): Promise<void> {
+    const channels = await this.poll();
     const server = isJetStream(this.flags)
       ? undefined
-      : await monitoringOf(this.flags)
+      : await createMonitoring(this.flags)
           .serverz()
           .catch(() => undefined);
     response.writeHead(200, { 'content-type': 'text/plain; version=0.0.4; charset=utf-8' });
@@ -74,7 +74,7 @@ class Exporter {
   }
 
   /** A wrong name must not look like a service that has nothing to do: it would be scaled to 0. */
-  private async answerLag(query: URLSearchParams, response: ServerResponse): Promise<void> {
+  private async serveLag(query: URLSearchParams, response: ServerResponse): Promise<void> {
     const [subject, durableName, queueGroup] = ['channel', 'durable', 'queue'].map(
       (name) => query.get(name) || undefined,
     );
@@ -83,11 +83,11 @@ class Exporter {
       return;
     }
     try {
-      const away: string[] = [];
-      const channel = await this.channels.channel(subject, (what) => away.push(what));
+      const unavailable: string[] = [];
+      const channel = await this.channels.channel(subject, (what) => unavailable.push(what));
       const lag = channel === undefined ? undefined : findLag(channel, durableName, queueGroup);
       // It may be the one that is away: this rejects then.
-      if (lag === undefined && away.length > 0) await this.channels.channel(subject);
+      if (lag === undefined && unavailable.length > 0) await this.channels.channel(subject);
       if (lag === undefined) send(response, 404, { error: 'the server knows no such subscription' });
       else send(response, 200, { lag: lag.total, behind: lag.behind, unacked: lag.unacked });
     } catch (error) {
@@ -96,11 +96,11 @@ class Exporter {
     }
   }
 
-  private async read(): Promise<readonly ChannelFacts[] | undefined> {
+  private async read(): Promise<readonly ChannelInfo[] | undefined> {
     try {
-      const away: string[] = [];
-      const found = await readChannels(this.channels, (what) => away.push(what));
-      this.page.see(found, away.length);
+      const unavailable: string[] = [];
+      const found = await readChannels(this.channels, (what) => unavailable.push(what));
+      this.page.observe(found, unavailable.length);
       return found;
     } catch (error) {
       if (error instanceof StanError) return undefined;
@@ -110,10 +110,10 @@ class Exporter {
 }
 
 /** `durableQueue('orders')` names both alike, so the durable alone finds it too. */
-function findLag(channel: ChannelFacts, durableName: string | undefined, queueGroup: string | undefined) {
-  const exact = subscriptionOf(channel, { durableName, queueGroup });
+function findLag(channel: ChannelInfo, durableName: string | undefined, queueGroup: string | undefined) {
+  const exact = findSubscription(channel, { durableName, queueGroup });
   if (exact !== undefined || queueGroup !== undefined) return exact;
-  return subscriptionOf(channel, { durableName, queueGroup: durableName });
+  return findSubscription(channel, { durableName, queueGroup: durableName });
 }
 
 function send(response: ServerResponse, status: number, body: object): void {
@@ -121,7 +121,7 @@ function send(response: ServerResponse, status: number, body: object): void {
   response.end(`${JSON.stringify(body)}\n`);
 }
 
-async function listen(text: string, answer: (url: URL, response: ServerResponse) => Promise<void>): Promise<Server> {
+async function listen(text: string, respond: (url: URL, response: ServerResponse) => Promise<void>): Promise<Server> {
   const [, host = '0.0.0.0', port = ''] = /^(?:\[?([^\]]*?)\]?:)?(\d{1,5})$/.exec(text) ?? [];
   if (port === '' || Number(port) > 65_535)
     throw new UsageError(`--listen takes a port or address:port, got "${text}"`);
@@ -129,7 +129,7 @@ async function listen(text: string, answer: (url: URL, response: ServerResponse)
     const url = URL.parse(request.url ?? '/', 'http://exporter');
     if (url === null) send(response, 400, { error: 'no URL' });
     else
-      answer(url, response).catch((error: unknown) => {
+      respond(url, response).catch((error: unknown) => {
         const reason = errorText(error);
         if (response.headersSent) response.destroy();
         else send(response, 500, { error: reason });

@@ -1,12 +1,12 @@
 import { copyChannels } from '../../migrate/copy/copy-channels.js';
 import type { CopyOptions, CopyProgress } from '../../migrate/copy/copy-channels.js';
-import { completeNewStreams, findObstacles, unfitError } from '../../migrate/needs/needs.js';
+import { completeNewStreams, runPreflight, createPreflightError } from '../../migrate/needs/needs.js';
 import type { NewStreams } from '../../migrate/needs/needs.js';
 import { watchForbidden } from '../../migrate/needs/forbidden-subjects.js';
-import { adviceOf } from '../../migrate/sides/copier-problems.js';
+import { describeWithAdvice } from '../../migrate/sides/copier-problems.js';
 import { readChannels } from '../../migrate/sides/channel-state.js';
-import { refuseOtherSource } from '../../migrate/sides/same-events.js';
-import type { Sides } from '../../migrate/sides/sides.js';
+import { assertSameSource } from '../../migrate/sides/same-events.js';
+import type { Endpoints } from '../../migrate/sides/sides.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printLine, printMessage } from '../shared/cli-io.js';
 import { printJson } from '../shared/output.js';
@@ -14,10 +14,10 @@ import { Progress } from '../shared/progress.js';
 import { exitCodes } from '../shared/program.js';
 import type { NextSteps } from './next-steps.js';
 import { afterFinish, count, plural } from './service-words.js';
-import type { SidesFlags } from './sides-flags.js';
-import { stopOf, withOpenSides } from './sides-flags.js';
+import type { EndpointFlags } from './sides-flags.js';
+import { createStopSignal, connectEndpoints } from './sides-flags.js';
 
-export interface CopyFlags extends SidesFlags {
+export interface CopyFlags extends EndpointFlags {
   readonly once?: boolean;
   readonly replicas?: number;
   readonly maxBytes?: number;
@@ -29,14 +29,14 @@ const fewEvents = 1_000;
 
 /** `migrate copy`: runs until the move is finished, it is interrupted or, with `--once`, every channel is level. */
 export function runCopy(flags: CopyFlags, io: CliIo, steps: NextSteps): Promise<number> {
-  const stop = stopOf(io);
-  return withOpenSides(flags, async (sides) => {
-    const streams = await checkNeeds(sides, flags, io);
+  const stop = createStopSignal(io);
+  return connectEndpoints(flags, async (endpoints) => {
+    const streams = await checkPreflight(endpoints, flags, io);
     stop.throwIfAborted();
     const interrupted = new AbortController();
     stop.addEventListener('abort', () => interrupted.abort());
     const forbidden = new Set<string>();
-    void watchForbidden(sides.jetstream.connection, (subject) => {
+    void watchForbidden(endpoints.jetstream.connection, (subject) => {
       if (forbidden.has(subject)) return;
       forbidden.add(subject);
       printMessage(io.stderr, `the user of --to must not publish to "${subject}": add it to the user's permissions`);
@@ -52,24 +52,24 @@ export function runCopy(flags: CopyFlags, io: CliIo, steps: NextSteps): Promise<
       }
       bar.stop();
       const [atMs, isLevel] = [io.now().getTime(), behind === 0];
-      const isNewlyLevel = isLevel && !printed.isLevel;
-      if (atMs - printed.atMs < lineEveryMs && !isNewlyLevel) return;
+      const hasJustCaughtUp = isLevel && !printed.isLevel;
+      if (atMs - printed.atMs < lineEveryMs && !hasJustCaughtUp) return;
       printed = { atMs, isLevel };
       printLine(io.stderr, describe(progress));
     };
-    const last = await copyChannels(sides, {
+    const last = await copyChannels(endpoints, {
       once: flags.once === true,
       ...streams,
       signal: interrupted.signal,
       onProgress,
-      onNote: (note) => {
+      onWarning: (message) => {
         bar.stop();
-        printMessage(io.stderr, note);
+        printMessage(io.stderr, message);
       },
     }).finally(() => bar.stop());
     if (flags.once === true) stop.throwIfAborted();
     if (flags.json === true) printJson(io, toJson(last));
-    else printLine(io.stdout, `${describe(last)}\n${nextOf(last, flags, steps)}`);
+    else printLine(io.stdout, `${describe(last)}\n${describeNextStep(last, flags, steps)}`);
     return last.problems.length === 0 && forbidden.size === 0 ? exitCodes.fine : exitCodes.found;
   });
 }
@@ -78,33 +78,33 @@ export function runCopy(flags: CopyFlags, io: CliIo, steps: NextSteps): Promise<
  * Refuses to begin what could not be done to its end. A copy that is under way goes on as far as it can, since services may
  * read from it.
  */
-async function checkNeeds(
-  sides: Sides,
+async function checkPreflight(
+  endpoints: Endpoints,
   { replicas, maxBytes }: NewStreams,
   io: CliIo,
 ): Promise<Pick<CopyOptions, 'replicas' | 'maxBytes'>> {
-  const channels = await readChannels(sides);
-  await refuseOtherSource(sides, channels);
-  const streams = completeNewStreams(sides.jetstream, channels, { replicas, maxBytes });
-  const obstacles = await findObstacles(sides.jetstream, ['copy'], { channels, ...streams });
-  if (obstacles.length > 0 && channels.every(({ stream }) => stream === undefined)) throw unfitError(obstacles);
-  for (const { text } of obstacles) printMessage(io.stderr, text);
+  const channels = await readChannels(endpoints);
+  await assertSameSource(endpoints, channels);
+  const streams = completeNewStreams(endpoints.jetstream, channels, { replicas, maxBytes });
+  const failures = await runPreflight(endpoints.jetstream, ['copy'], { channels, ...streams });
+  if (failures.length > 0 && channels.every(({ stream }) => stream === undefined)) throw createPreflightError(failures);
+  for (const { text } of failures) printMessage(io.stderr, text);
   return streams;
 }
 
-function nextOf({ isFinished }: CopyProgress, { once = false }: CopyFlags, steps: NextSteps): string {
+function describeNextStep({ isFinished }: CopyProgress, { once = false }: CopyFlags, steps: NextSteps): string {
   if (isFinished) return afterFinish(steps);
   return `next: ${once ? steps.after('migrate status') : steps.after('migrate copy', 'it has to run until the end of the move')}`;
 }
 
 function toJson({ problems, ...progress }: CopyProgress): unknown {
-  return { ...progress, problems: problems.map(({ channel, error }) => ({ channel, problem: adviceOf(error) })) };
+  return { ...progress, problems: problems.map(({ channel, error }) => ({ channel, problem: describeWithAdvice(error) })) };
 }
 
 function describe({ channels, behind, copied, problems }: CopyProgress): string {
   const state = behind === 0 ? 'all level' : `${count(behind)} events behind`;
   return [
     `${plural(channels, 'channel')}, ${plural(copied, 'event')} copied, ${state}`,
-    ...problems.map(({ channel, error }) => `${channel}: ${adviceOf(error)}`),
+    ...problems.map(({ channel, error }) => `${channel}: ${describeWithAdvice(error)}`),
   ].join('\n');
 }

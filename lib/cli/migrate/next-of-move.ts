@@ -1,14 +1,14 @@
-import { typedOption } from '../../core/errors/typed-command.js';
-import { moveCommandOf } from '../../migrate/positions/service.js';
+import { formatShellOption } from '../../core/errors/typed-command.js';
+import { getMoveCommand } from '../../migrate/positions/service.js';
 import type { Service } from '../../migrate/positions/service.js';
 import type { ChannelState } from '../../migrate/sides/channel-state.js';
-import { isCopierAtWork } from '../../migrate/sides/live-clients.js';
-import type { Sides } from '../../migrate/sides/sides.js';
+import { isCopierRunning } from '../../migrate/sides/live-clients.js';
+import type { Endpoints } from '../../migrate/sides/sides.js';
 import type { NextCommand } from '../../migrate/sides/migration.error.js';
 import type { NextSteps } from './next-steps.js';
-import { afterFinish, placeOf } from './service-words.js';
+import { afterFinish, getLocation } from './service-words.js';
 
-export const isLevel = ({ stream, behind }: ChannelState): boolean => stream !== undefined && behind === 0;
+export const isCaughtUp = ({ stream, behind }: ChannelState): boolean => stream !== undefined && behind === 0;
 
 export const isOpen = ({ stream }: ChannelState): boolean => stream?.stage === 'open' || stream?.stage === 'finished';
 
@@ -21,11 +21,11 @@ export const isStuck = (state: ChannelState): boolean =>
 
 /** Everything is on JetStream, also what publishers have sent to STAN since `migrate finish`. */
 export const isMoveOver = (channels: readonly ChannelState[]): boolean =>
-  channels.length > 0 && channels.every((state) => state.stream?.stage === 'finished' && isLevel(state));
+  channels.length > 0 && channels.every((state) => state.stream?.stage === 'finished' && isCaughtUp(state));
 
 /** The line that says what to do next, by how far the move is. */
-export async function nextOfMove(
-  { stan }: Sides,
+export async function suggestNextStep(
+  { stan }: Endpoints,
   channels: readonly ChannelState[],
   services: readonly Service[],
   steps: NextSteps,
@@ -35,15 +35,15 @@ export async function nextOfMove(
   const taken = channels.find(({ isTaken }) => isTaken);
   if (taken !== undefined)
     return next(
-      `migrate open ${typedOption('channel', taken.channel.name)}`,
+      `migrate open ${formatShellOption('channel', taken.channel.name)}`,
       'a moved service or publisher has made its stream',
     );
   if (channels.some(isHalfOpen)) return next('migrate open', 'a run of it was cut off');
   if (channels.some(isStuck)) return next('migrate plan', 'it says why a channel cannot be copied');
-  if (!(await isCopierAtWork(stan))) return next('migrate copy', 'leave it running');
-  if (!channels.every(isLevel)) return next('migrate status --wait');
+  if (!(await isCopierRunning(stan))) return next('migrate copy', 'leave it running');
+  if (!channels.every(isCaughtUp)) return next('migrate status --wait');
   if (channels.length > 0 && channels.every(isOpen)) return next('migrate finish', 'once all publishers are restarted');
-  const left = services.find((service) => placeOf(service) !== 'moved');
+  const left = services.find((service) => getLocation(service) !== 'moved');
   if (left === undefined) return next('migrate open');
-  return next(moveCommandOf(left), 'while it is stopped');
+  return next(getMoveCommand(left), 'while it is stopped');
 }

@@ -1,10 +1,10 @@
 import type { Command } from 'commander';
-import { typedCommand } from '../../core/errors/typed-command.js';
+import { formatShellCommand } from '../../core/errors/typed-command.js';
 import type { NextCommand } from '../../migrate/sides/migration.error.js';
 import { typedFlag } from '../shared/connection.js';
 
 /** Commands that work on the same thing, and the options that say which: what one of them was given holds for the others. */
-const handedOn: readonly { readonly commands: readonly string[]; readonly options: readonly string[] }[] = [
+const sharedOptions: readonly { readonly commands: readonly string[]; readonly options: readonly string[] }[] = [
   { commands: ['plan', 'copy'], options: ['replicas', 'max-bytes'] },
   { commands: ['open', 'finish'], options: ['leave'] },
   { commands: ['service', 'back'], options: ['client-id', 'durable', 'channel'] },
@@ -43,14 +43,14 @@ export class NextSteps {
     const { command, names }: NextCommand = typeof next === 'string' ? { command: next } : next;
     const [, name = ''] = command.split(' ');
     const current = this.current?.name() ?? '';
-    const shared = handedOn.find(({ commands }) => commands.includes(name) && commands.includes(current));
-    const isMeant = (option: TypedOption): boolean =>
-      name === current || shared?.options.includes(option.name) === true || this.isOfAll(option);
-    const options = this.given.filter(isMeant).map(({ text }) => text);
+    const shared = sharedOptions.find(({ commands }) => commands.includes(name) && commands.includes(current));
+    const isSelected = (option: TypedOption): boolean =>
+      name === current || shared?.options.includes(option.name) === true || this.isGlobal(option);
+    const options = this.given.filter(isSelected).map(({ text }) => text);
     const missing = options.filter((text) => !` ${command} `.includes(` ${text} `));
     // Only those that move a service take one: its name.
     const others = shared === undefined ? [] : (this.current?.args ?? []);
-    const line = typedCommand(`nestjs-stan ${command}`, names ?? others, missing);
+    const line = formatShellCommand(`nestjs-stan ${command}`, names ?? others, missing);
     return remark === undefined ? line : `${line} (${remark})`;
   }
 
@@ -69,7 +69,7 @@ export class NextSteps {
   }
 
   /** Whether every command has it, such as those that say where the servers are. */
-  private isOfAll({ name }: TypedOption): boolean {
+  private isGlobal({ name }: TypedOption): boolean {
     return this.commands.every(({ options }) => options.some((option) => option.name() === name));
   }
 }

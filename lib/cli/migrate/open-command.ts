@@ -6,10 +6,10 @@ import { printJson } from '../shared/output.js';
 import { exitCodes } from '../shared/program.js';
 import type { NextSteps } from './next-steps.js';
 import { afterFinish, plural } from './service-words.js';
-import type { SidesFlags } from './sides-flags.js';
-import { withSidesOf } from './sides-flags.js';
+import type { EndpointFlags } from './sides-flags.js';
+import { withInterruptibleEndpoints } from './sides-flags.js';
 
-export interface FinishFlags extends SidesFlags {
+export interface FinishFlags extends EndpointFlags {
   readonly leave?: readonly string[];
 }
 
@@ -19,7 +19,7 @@ export interface OpenFlags extends FinishFlags {
 
 /** `migrate open`: publishers may come. */
 export async function runOpen(flags: OpenFlags, io: CliIo, steps: NextSteps): Promise<number> {
-  const opened = await withSidesOf(flags, io, (sides) => openStreams(sides, flags.channel, flags.leave));
+  const opened = await withInterruptibleEndpoints(flags, io, (endpoints) => openStreams(endpoints, flags.channel, flags.leave));
   const { channels, isForwarding, isFinished } = opened;
   if (flags.json === true) printJson(io, opened);
   else if (isFinished) printLine(io.stdout, `the move is finished\n${afterFinish(steps)}`);
@@ -38,7 +38,7 @@ export async function runOpen(flags: OpenFlags, io: CliIo, steps: NextSteps): Pr
 
 /** `migrate finish`: the end of the move. */
 export async function runFinish(flags: FinishFlags, io: CliIo, steps: NextSteps): Promise<void> {
-  const finished = await withSidesOf(flags, io, (sides) => finishMove(sides, flags.leave));
+  const finished = await withInterruptibleEndpoints(flags, io, (endpoints) => finishMove(endpoints, flags.leave));
   if (flags.json === true) {
     printJson(io, finished);
     return;

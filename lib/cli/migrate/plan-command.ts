@@ -5,24 +5,24 @@ import type { ChannelState } from '../../migrate/sides/channel-state.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printLine } from '../shared/cli-io.js';
 import { printJson, printTable } from '../shared/output.js';
-import { nextOfMove } from './next-of-move.js';
+import { suggestNextStep } from './next-of-move.js';
 import type { NextSteps } from './next-steps.js';
-import { count, membersOf, nameOf, placeOf } from './service-words.js';
-import type { SidesFlags } from './sides-flags.js';
-import { withSidesOf } from './sides-flags.js';
+import { count, listMembers, formatServiceName, getLocation } from './service-words.js';
+import type { EndpointFlags } from './sides-flags.js';
+import { withInterruptibleEndpoints } from './sides-flags.js';
 
-export interface PlanFlags extends SidesFlags {
+export interface PlanFlags extends EndpointFlags {
   readonly replicas?: number;
   readonly maxBytes?: number;
 }
 
 /** `migrate plan`: what is there, what moves and what does not. */
 export async function runPlan(flags: PlanFlags, io: CliIo, steps: NextSteps): Promise<void> {
-  const { plan, next } = await withSidesOf(flags, io, async (sides) => {
-    const plan = await planMove(sides, flags);
+  const { plan, next } = await withInterruptibleEndpoints(flags, io, async (endpoints) => {
+    const plan = await planMove(endpoints, flags);
     const { channels, services, canCopy } = plan;
     const next = canCopy
-      ? await nextOfMove(sides, channels, services, steps)
+      ? await suggestNextStep(endpoints, channels, services, steps)
       : `next: ${steps.after('migrate plan', 'after a change of what would make "migrate copy" fail')}`;
     return { plan, next };
   });
@@ -41,7 +41,7 @@ export async function runPlan(flags: PlanFlags, io: CliIo, steps: NextSteps): Pr
       { title: 'size', isNumber: true },
       { title: 'services' },
     ],
-    channels.map((state) => rowOf(state, positions.get(state.channel.name) ?? [])),
+    channels.map((state) => toRow(state, positions.get(state.channel.name) ?? [])),
   );
   for (const { channel, clientId, queueGroup } of readers) {
     const who = queueGroup === undefined ? `reader "${clientId}"` : `group "${queueGroup}"`;
@@ -53,17 +53,17 @@ export async function runPlan(flags: PlanFlags, io: CliIo, steps: NextSteps): Pr
 }
 
 /** What a service has on one channel. */
-interface ServiceThere {
+interface ChannelService {
   readonly name: string;
   readonly isMoved: boolean;
   readonly positions: DurablePosition[];
 }
 
-function positionsByChannel(services: readonly Service[]): Map<string, ServiceThere[]> {
-  const found = new Map<string, ServiceThere[]>();
+function positionsByChannel(services: readonly Service[]): Map<string, ChannelService[]> {
+  const found = new Map<string, ChannelService[]>();
   for (const service of services) {
-    const [name, isMoved] = [nameOf(service), placeOf(service) === 'moved'];
-    const own = new Map<string, ServiceThere>();
+    const [name, isMoved] = [formatServiceName(service), getLocation(service) === 'moved'];
+    const own = new Map<string, ChannelService>();
     for (const position of service.positions) {
       const there = own.get(position.channel);
       if (there === undefined) own.set(position.channel, { name, isMoved, positions: [position] });
@@ -74,13 +74,13 @@ function positionsByChannel(services: readonly Service[]): Map<string, ServiceTh
   return found;
 }
 
-function rowOf({ channel }: ChannelState, services: readonly ServiceThere[]): string[] {
+function toRow({ channel }: ChannelState, services: readonly ChannelService[]): string[] {
   const { name, msgs, first_seq: first, last_seq: last, bytes } = channel;
   const sequences = msgs === 0 ? `none, ${count(last)} so far` : `${count(first)} - ${count(last)}`;
-  return [name, count(msgs), sequences, sizeOf(bytes), servicesOf(services)];
+  return [name, count(msgs), sequences, formatSize(bytes), describeServices(services)];
 }
 
-function servicesOf(services: readonly ServiceThere[]): string {
+function describeServices(services: readonly ChannelService[]): string {
   return services
     .map(({ name, isMoved, positions }) => {
       const unacked = positions.reduce((sum, { pendingCount }) => sum + pendingCount, 0);
@@ -91,7 +91,7 @@ function servicesOf(services: readonly ServiceThere[]): string {
     .join(', ');
 }
 
-function sizeOf(bytes: number): string {
+function formatSize(bytes: number): string {
   const units = ['B', 'kB', 'MB', 'GB', 'TB'];
   const power = bytes === 0 ? 0 : Math.min(units.length - 1, Math.floor(Math.log10(bytes) / 3));
   const value = bytes / 1_000 ** power;
@@ -112,8 +112,8 @@ function toJson({ channels, services, readers, warnings, seconds }: MovePlan): u
     services: services.map((service) => ({
       service: service.name,
       clientId: service.clientId ?? null,
-      place: placeOf(service),
-      running: membersOf(service),
+      place: getLocation(service),
+      running: listMembers(service),
       positions: service.positions.map(({ channel, durableName, pendingCount, lastSent }) => ({
         channel,
         durable: durableName,

@@ -4,15 +4,15 @@ import { InvalidArgumentError, Option } from 'commander';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { redactServerUrl } from '../../core/errors/describe.js';
 import { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
-import { adviceOf } from '../../migrate/sides/copier-problems.js';
+import { describeWithAdvice } from '../../migrate/sides/copier-problems.js';
 import { MigrationError } from '../../migrate/sides/migration.error.js';
 import type { CliIo } from '../shared/cli-io.js';
-import { interruptedBy, InterruptedError, isForPeople, printMessage } from '../shared/cli-io.js';
-import { typedPath } from '../../core/options/typed-texts.js';
+import { interruptedBy, InterruptedError, isUserFacing, printMessage } from '../shared/cli-io.js';
+import { parsePath } from '../../core/options/typed-texts.js';
 import { readPath, readVariable } from '../../environment/environment.js';
 import { parseSize } from '../shared/go-values.js';
 import { addServerFlags } from '../shared/connection.js';
-import { exitCodes, makeProgram, onRun, runProgram } from '../shared/program.js';
+import { exitCodes, createProgram, onRun, runProgram } from '../shared/program.js';
 import { runCopy } from './copy-command.js';
 import { NextSteps } from './next-steps.js';
 import { runFinish, runOpen } from './open-command.js';
@@ -27,14 +27,14 @@ import { runVerify } from './verify-command.js';
  * @param argv - what follows `migrate` on the command line
  */
 export function runMigrate(argv: readonly string[], io: CliIo): Promise<number> {
-  const program = makeProgram('migrate', 'Moves channels and services to JetStream, while publishers go on.', io);
+  const program = createProgram('migrate', 'Moves channels and services to JetStream, while publishers go on.', io);
   const steps = new NextSteps();
   const add = <Args extends unknown[]>(
     name: string,
     description: string,
     work: (...args: Args) => Promise<unknown>,
   ): Command => {
-    const command = addSidesFlags(program.command(name).description(description), io);
+    const command = addEndpointFlags(program.command(name).description(description), io);
     onRun(command, (...args: Args) => withNextStep(io, steps, () => work(...args)));
     return command;
   };
@@ -116,7 +116,7 @@ async function withNextStep(io: CliIo, steps: NextSteps, work: () => Promise<unk
       return interruptedBy(error.signal);
     }
     const isWrongUse = error instanceof InvalidOptionError;
-    const isFailure = !isWrongUse && (error instanceof JetStreamApiError || isForPeople(error));
+    const isFailure = !isWrongUse && (error instanceof JetStreamApiError || isUserFacing(error));
     if (isFailure) {
       printMessage(io.stderr, `error: ${error instanceof JetStreamApiError ? describeFailure(error) : error.message}`);
       for (const line of steps.afterFailure()) printMessage(io.stderr, line);
@@ -132,11 +132,11 @@ async function withNextStep(io: CliIo, steps: NextSteps, work: () => Promise<unk
 /** A cluster that has lost a member answers nothing until it has a new leader. */
 function describeFailure(error: JetStreamApiError): string {
   const advice =
-    error.status === 503 && error.isPassing ? '; nothing is lost: run the command again once JetStream answers' : '';
-  return `JetStream: ${adviceOf(error)}${advice}`;
+    error.status === 503 && error.isTransient ? '; nothing is lost: run the command again once JetStream answers' : '';
+  return `JetStream: ${describeWithAdvice(error)}${advice}`;
 }
 
-function addSidesFlags(command: Command, io: CliIo): Command {
+function addEndpointFlags(command: Command, io: CliIo): Command {
   const { env } = io;
   const to = readVariable(env, 'NATS_TO_URL');
   return addServerFlags(command, io)
@@ -148,7 +148,7 @@ function addSidesFlags(command: Command, io: CliIo): Command {
     .option(
       '--to-creds <file>',
       'credentials file of a user there (NATS_TO_CREDS)',
-      typedPath,
+      parsePath,
       readPath(env, 'NATS_TO_CREDS'),
     )
     .option('--json', 'print JSON');

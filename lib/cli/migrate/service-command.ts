@@ -1,4 +1,4 @@
-import { typedOption } from '../../core/errors/typed-command.js';
+import { formatShellOption } from '../../core/errors/typed-command.js';
 import { openOwnChannels } from '../../migrate/open-own-channels.js';
 import { moveService, moveServiceBack } from '../../migrate/positions/move-service.js';
 import type { MovedPosition, MoveReport, ServiceSelection } from '../../migrate/positions/service.js';
@@ -7,10 +7,10 @@ import { printLine, printMessage, UsageError } from '../shared/cli-io.js';
 import { printJson } from '../shared/output.js';
 import { Progress } from '../shared/progress.js';
 import { count, plural } from './service-words.js';
-import type { SidesFlags } from './sides-flags.js';
-import { withSidesOf } from './sides-flags.js';
+import type { EndpointFlags } from './sides-flags.js';
+import { withInterruptibleEndpoints } from './sides-flags.js';
 
-export interface ServiceFlags extends SidesFlags {
+export interface ServiceFlags extends EndpointFlags {
   readonly clientId?: string;
   readonly durable?: string;
   readonly channel?: string;
@@ -22,11 +22,11 @@ export interface BackFlags extends ServiceFlags {
 
 /** `migrate service`: a stopped service goes on exactly where it was, on JetStream. */
 export async function runService(name: string | undefined, flags: ServiceFlags, io: CliIo): Promise<void> {
-  const selection = selectionOf(name, flags);
+  const selection = toSelection(name, flags);
   const { moved, own } = await withProgress(io, (report) =>
-    withSidesOf(flags, io, async (sides) => {
-      const moved = await moveService(sides, selection, report);
-      return { moved, own: await openOwnChannels(sides, moved) };
+    withInterruptibleEndpoints(flags, io, async (endpoints) => {
+      const moved = await moveService(endpoints, selection, report);
+      return { moved, own: await openOwnChannels(endpoints, moved) };
     }),
   );
   print(moved, flags, io);
@@ -34,7 +34,7 @@ export async function runService(name: string | undefined, flags: ServiceFlags, 
     if (refusal !== undefined)
       printMessage(
         io.stderr,
-        `${takes} wait until "migrate open ${typedOption('channel', channel)}": ${refusal.message}`,
+        `${takes} wait until "migrate open ${formatShellOption('channel', channel)}": ${refusal.message}`,
       );
   if (flags.json === true) return;
   for (const { channel, takes, refusal } of own)
@@ -45,10 +45,10 @@ export async function runService(name: string | undefined, flags: ServiceFlags, 
 
 /** `migrate back`: the same way back, as long as publishers are on STAN. */
 export async function runBack(name: string | undefined, flags: BackFlags, io: CliIo): Promise<void> {
-  const selection = selectionOf(name, flags);
+  const selection = toSelection(name, flags);
   const options = { acceptsLoss: flags.acceptLoss === true };
   const moved = await withProgress(io, (report) =>
-    withSidesOf(flags, io, (sides) => moveServiceBack(sides, selection, report, options)),
+    withInterruptibleEndpoints(flags, io, (endpoints) => moveServiceBack(endpoints, selection, report, options)),
   );
   print(moved, flags, io);
   if (flags.json !== true) printLine(io.stdout, `next: start ${name ?? String(flags.clientId)} with STAN, as before`);
@@ -72,13 +72,13 @@ async function withProgress<Result>(io: CliIo, work: (report: MoveReport) => Pro
   }
 }
 
-function selectionOf(name: string | undefined, { clientId, durable, channel }: ServiceFlags): ServiceSelection {
+function toSelection(name: string | undefined, { clientId, durable, channel }: ServiceFlags): ServiceSelection {
   if (name === undefined && clientId === undefined)
     throw new UsageError('which service? Give its queue group or durable name, or --client-id');
   return { name, clientId, durable, channel };
 }
 
-function print(moved: readonly MovedPosition[], { json }: SidesFlags, io: CliIo): void {
+function print(moved: readonly MovedPosition[], { json }: EndpointFlags, io: CliIo): void {
   if (json === true) {
     printJson(io, moved);
     return;

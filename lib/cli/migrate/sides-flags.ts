@@ -1,55 +1,55 @@
-import { withSides } from '../../migrate/sides/open-sides.js';
-import type { Sides } from '../../migrate/sides/sides.js';
+import { withEndpoints } from '../../migrate/sides/open-sides.js';
+import type { Endpoints } from '../../migrate/sides/sides.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { InterruptedError } from '../shared/cli-io.js';
-import { connectionOptionsOf, monitoringUrlOf, readGiven } from '../shared/connection.js';
+import { toConnectionOptions, resolveMonitoringUrl, readFlagFile } from '../shared/connection.js';
 import type { ConnectionFlags } from '../shared/connection.js';
 
 /** The flags that all commands of a migration have: how to reach both servers. */
-export interface SidesFlags extends Omit<ConnectionFlags, 'driver' | 'clientId'> {
+export interface EndpointFlags extends Omit<ConnectionFlags, 'driver' | 'clientId'> {
   readonly to: string;
   readonly toCreds?: string;
   readonly json?: boolean;
 }
 
 /** Connects to both servers for the time of one command, which ends wherever it is if it is asked to stop. */
-export function withSidesOf<Result>(
-  flags: SidesFlags,
+export function withInterruptibleEndpoints<Result>(
+  flags: EndpointFlags,
   io: CliIo,
-  work: (sides: Sides) => Promise<Result>,
+  work: (endpoints: Endpoints) => Promise<Result>,
 ): Promise<Result> {
-  return withOpenSides(flags, work, stopOf(io));
+  return connectEndpoints(flags, work, createStopSignal(io));
 }
 
 /** The same for work that ends by itself when it is asked to stop. */
-export async function withOpenSides<Result>(
-  flags: SidesFlags,
-  work: (sides: Sides) => Promise<Result>,
+export async function connectEndpoints<Result>(
+  flags: EndpointFlags,
+  work: (endpoints: Endpoints) => Promise<Result>,
   stop?: AbortSignal,
 ): Promise<Result> {
   const { user, password, token, creds, to, toCreds, ...others } = flags;
   const logins = { ...(user !== undefined && { user }), ...(password !== undefined && { password }) };
-  const stan = await connectionOptionsOf({
+  const stan = await toConnectionOptions({
     ...others,
     ...logins,
     driver: 'stan',
     ...(token !== undefined && { token }),
     ...(creds !== undefined && { creds }),
   });
-  await readGiven('--to-creds', toCreds);
+  await readFlagFile('--to-creds', toCreds);
   // Certificates are for both; a login is for one server.
-  const jetstream = await connectionOptionsOf({
+  const jetstream = await toConnectionOptions({
     ...others,
     driver: 'jetstream',
     servers: to,
     ...(toCreds && { creds: toCreds }),
   });
   const { servers, cluster, timeout: timeoutMs } = flags;
-  return withSides(
+  return withEndpoints(
     {
       servers,
       cluster,
-      monitoring: monitoringUrlOf(flags),
+      monitoring: resolveMonitoringUrl(flags),
       connection: stan.connection,
       to,
       toConnection: jetstream.connection,
@@ -61,7 +61,7 @@ export async function withOpenSides<Result>(
 }
 
 /** Aborted with an {@link InterruptedError} once the command is asked to stop. */
-export function stopOf(io: CliIo): AbortSignal {
+export function createStopSignal(io: CliIo): AbortSignal {
   const stop = new AbortController();
   void io.untilStopped().then((signal) => stop.abort(new InterruptedError(signal)));
   return stop.signal;

@@ -4,37 +4,37 @@ import { listServices } from '../../migrate/positions/list-services.js';
 import type { Service } from '../../migrate/positions/service.js';
 import type { ChannelState } from '../../migrate/sides/channel-state.js';
 import { readChannels } from '../../migrate/sides/channel-state.js';
-import { askForProblems } from '../../migrate/sides/copier-problems.js';
-import { otherEventsWarnings } from '../../migrate/sides/same-events.js';
-import { isCopierAtWork } from '../../migrate/sides/live-clients.js';
-import type { Sides } from '../../migrate/sides/sides.js';
+import { requestProblems } from '../../migrate/sides/copier-problems.js';
+import { getEventMismatchWarnings } from '../../migrate/sides/same-events.js';
+import { isCopierRunning } from '../../migrate/sides/live-clients.js';
+import type { Endpoints } from '../../migrate/sides/sides.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printLine, printMessage } from '../shared/cli-io.js';
 import { printJson, printTable } from '../shared/output.js';
 import { exitCodes } from '../shared/program.js';
-import { isLevel, isOpen, isStuck, nextOfMove } from './next-of-move.js';
+import { isCaughtUp, isOpen, isStuck, suggestNextStep } from './next-of-move.js';
 import type { NextSteps } from './next-steps.js';
-import { count, membersOf, nameOf, placeOf } from './service-words.js';
-import type { SidesFlags } from './sides-flags.js';
-import { withSidesOf } from './sides-flags.js';
+import { count, listMembers, formatServiceName, getLocation } from './service-words.js';
+import type { EndpointFlags } from './sides-flags.js';
+import { withInterruptibleEndpoints } from './sides-flags.js';
 
-export interface StatusFlags extends SidesFlags {
+export interface StatusFlags extends EndpointFlags {
   readonly wait?: boolean;
 }
 
-const lookEveryMs = 200;
+const pollIntervalMs = 200;
 const lineEveryMs = 10_000;
 
 /** `migrate status`: how far each channel and service is. The exit code is 0 if every channel is level. */
 export function runStatus(flags: StatusFlags, io: CliIo, steps: NextSteps): Promise<number> {
-  return withSidesOf(flags, io, async (sides) => {
-    const channels = flags.wait === true ? await untilLevel(sides, io) : await readChannels(sides);
-    const { services, readers } = await listServices(sides);
-    const problems = channels.every(isLevel) ? [] : ((await askForProblems(sides.stan)) ?? []);
+  return withInterruptibleEndpoints(flags, io, async (endpoints) => {
+    const channels = flags.wait === true ? await waitUntilCaughtUp(endpoints, io) : await readChannels(endpoints);
+    const { services, readers } = await listServices(endpoints);
+    const problems = channels.every(isCaughtUp) ? [] : ((await requestProblems(endpoints.stan)) ?? []);
     if (flags.json === true) printJson(io, { ...toJson(channels, services), readers, problems });
     else {
       printStatus(channels, services, io);
-      for (const warning of await otherEventsWarnings(sides, channels)) printLine(io.stdout, `warning: ${warning}`);
+      for (const warning of await getEventMismatchWarnings(endpoints, channels)) printLine(io.stdout, `warning: ${warning}`);
       const opened = new Set(channels.filter(isOpen).map(({ channel }) => channel.name));
       for (const { clientId, channel } of readers) {
         const what = opened.has(channel)
@@ -43,35 +43,35 @@ export function runStatus(flags: StatusFlags, io: CliIo, steps: NextSteps): Prom
         printLine(io.stdout, `${clientId} reads ${channel} from STAN without a durable name, ${what}`);
       }
       for (const { channel, problem } of problems) printLine(io.stdout, `${channel} is not copied: ${problem}`);
-      printLine(io.stdout, await nextOfMove(sides, channels, services, steps));
+      printLine(io.stdout, await suggestNextStep(endpoints, channels, services, steps));
     }
-    return channels.every(isLevel) ? exitCodes.fine : exitCodes.found;
+    return channels.every(isCaughtUp) ? exitCodes.fine : exitCodes.found;
   });
 }
 
-async function untilLevel(sides: Sides, io: CliIo): Promise<ChannelState[]> {
+async function waitUntilCaughtUp(endpoints: Endpoints, io: CliIo): Promise<ChannelState[]> {
   let printedAt = io.now().getTime();
   for (;;) {
-    const channels = await readChannels(sides).catch(ignoreSilence);
+    const channels = await readChannels(endpoints).catch(ignoreUnavailable);
     // Waiting does not help the others.
-    if (channels?.every((state) => isStuck(state) || isLevel(state)) === true) return channels;
+    if (channels?.every((state) => isStuck(state) || isCaughtUp(state)) === true) return channels;
     if (io.now().getTime() - printedAt >= lineEveryMs) {
       printedAt = io.now().getTime();
       const behind = channels?.reduce((sum, state) => sum + state.behind, 0);
       const state =
         behind === undefined
           ? 'JetStream does not answer'
-          : `${count(behind)} events behind${(await isCopierAtWork(sides.stan)) ? '' : '; start "migrate copy"'}`;
+          : `${count(behind)} events behind${(await isCopierRunning(endpoints.stan)) ? '' : '; start "migrate copy"'}`;
       printMessage(io.stderr, state);
-      for (const { channel, problem } of (await askForProblems(sides.stan)) ?? [])
+      for (const { channel, problem } of (await requestProblems(endpoints.stan)) ?? [])
         printMessage(io.stderr, `${channel} is not copied: ${problem}`);
     }
-    await pause(lookEveryMs);
+    await pause(pollIntervalMs);
   }
 }
 
 /** A cluster that has lost a member answers again once it has a new leader. */
-function ignoreSilence(error: unknown): undefined {
+function ignoreUnavailable(error: unknown): undefined {
   if (!(error instanceof JetStreamApiError) || error.status !== 503) throw error;
 }
 
@@ -96,16 +96,16 @@ function printStatus(channels: readonly ChannelState[], services: readonly Servi
     printTable(
       io,
       [{ title: 'service' }, { title: 'place' }, { title: 'connected to STAN' }],
-      services.map((service) => [nameOf(service), placeWords[placeOf(service)], membersOf(service).join(', ')]),
+      services.map((service) => [formatServiceName(service), locationLabels[getLocation(service)], listMembers(service).join(', ')]),
     );
   }
 }
 
-const placeWords = { stan: 'on STAN', moving: 'partly moved', moved: 'moved' } as const;
+const locationLabels = { stan: 'on STAN', moving: 'partly moved', moved: 'moved' } as const;
 
 function toJson(channels: readonly ChannelState[], services: readonly Service[]): object {
   return {
-    isLevel: channels.every(isLevel),
+    isLevel: channels.every(isCaughtUp),
     channels: channels.map(({ channel, stream, behind }) => ({
       channel: channel.name,
       last: channel.last_seq,
@@ -116,8 +116,8 @@ function toJson(channels: readonly ChannelState[], services: readonly Service[])
     services: services.map((service) => ({
       service: service.name,
       clientId: service.clientId ?? null,
-      place: placeOf(service),
-      running: membersOf(service),
+      place: getLocation(service),
+      running: listMembers(service),
     })),
   };
 }

@@ -8,25 +8,25 @@ import { printJson } from '../shared/output.js';
 import { exitCodes } from '../shared/program.js';
 import { isMoveOver } from './next-of-move.js';
 import type { NextSteps } from './next-steps.js';
-import { count, nameOf, plural } from './service-words.js';
-import type { SidesFlags } from './sides-flags.js';
-import { withSidesOf } from './sides-flags.js';
+import { count, formatServiceName, plural } from './service-words.js';
+import type { EndpointFlags } from './sides-flags.js';
+import { withInterruptibleEndpoints } from './sides-flags.js';
 
-export interface VerifyFlags extends SidesFlags {
+export interface VerifyFlags extends EndpointFlags {
   readonly deep?: boolean;
 }
 
 /** `migrate verify`: the exit code is 0 if both sides are equal. */
 export async function runVerify(flags: VerifyFlags, io: CliIo, steps: NextSteps): Promise<number> {
   const channels: VerifiedChannel[] = [];
-  const { services, isFinished } = await withSidesOf(flags, io, async (sides) => {
-    await verifyCopy(sides, (channel) => {
+  const { services, isFinished } = await withInterruptibleEndpoints(flags, io, async (endpoints) => {
+    await verifyCopy(endpoints, (channel) => {
       channels.push(channel);
       if (flags.json !== true) printLine(io.stdout, describe(channel));
     });
-    const states = await readChannels(sides);
+    const states = await readChannels(endpoints);
     return {
-      services: flags.deep === true ? await verifyServices(sides) : [],
+      services: flags.deep === true ? await verifyServices(endpoints) : [],
       isFinished: isMoveOver(states),
     };
   });
@@ -35,7 +35,7 @@ export async function runVerify(flags: VerifyFlags, io: CliIo, steps: NextSteps)
     for (const { channel, service, clientId, state, unacked } of services)
       printLine(
         io.stdout,
-        `${channel} ${nameOf({ name: service, clientId })}: ${stateWords[state]}, ${plural(unacked, 'unacked event')}`,
+        `${channel} ${formatServiceName({ name: service, clientId })}: ${stateLabels[state]}, ${plural(unacked, 'unacked event')}`,
       );
   const isEqual =
     channels.every(({ missingCount, differentCount }) => missingCount + differentCount === 0) &&
@@ -47,7 +47,7 @@ export async function runVerify(flags: VerifyFlags, io: CliIo, steps: NextSteps)
   return isEqual ? exitCodes.fine : exitCodes.found;
 }
 
-const stateWords = {
+const stateLabels = {
   equal: 'where it was on STAN',
   'went-on': 'went on since its move',
   different: 'NOT where it was on STAN',

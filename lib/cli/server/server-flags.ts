@@ -1,5 +1,5 @@
 import type { DeclaredFlag, FlagKind } from '../../core/options/rules.js';
-import { typedPath, typedSecret, typedText } from '../../core/options/typed-texts.js';
+import { parsePath, parseSecret, parseText } from '../../core/options/typed-texts.js';
 import { parseBoolean, parseCount, parseDuration, parseSize } from '../shared/go-values.js';
 import type { ServerSettings } from './server-settings.js';
 import { brokerFlags, commandFlags, limitFlags } from './server-settings.js';
@@ -10,9 +10,9 @@ export const serverFlags: readonly DeclaredFlag[] = [...brokerFlags, ...limitFla
 
 /** How the value of each kind of flag is read, and what it is called. */
 const kinds: Readonly<Record<FlagKind, FlagType>> = {
-  text: { expected: 'a string', read: typedText },
-  secret: { expected: 'a string', read: typedSecret },
-  file: { expected: 'a path', read: typedPath },
+  text: { expected: 'a string', read: parseText },
+  secret: { expected: 'a string', read: parseSecret },
+  file: { expected: 'a path', read: parsePath },
   number: {
     value: '<number>',
     expected: 'a whole number, 0 or more',
@@ -43,14 +43,14 @@ export function valueName({ kind, value }: DeclaredFlag): string | undefined {
  */
 export function applyFlag(flag: DeclaredFlag, settings: ServerSettings, text: string, shown: string): void {
   const { read, expected } = kinds[flag.kind];
-  const value = flag.oneOf === undefined ? read(text) : oneOf(flag.oneOf, text, shown);
+  const value = flag.oneOf === undefined ? read(text) : parseChoice(flag.oneOf, text, shown);
   if (value === '') throw new UsageError(`${shown} needs a value`);
   if (value === undefined) throw new UsageError(`${shown} takes ${expected}, got "${text}"`);
   Object.assign(settings, { [flag.option]: value });
 }
 
-function oneOf(allowed: readonly string[], text: string, shown: string): string {
-  const value = typedText(text).toUpperCase();
+function parseChoice(allowed: readonly string[], text: string, shown: string): string {
+  const value = parseText(text).toUpperCase();
   if (allowed.includes(value)) return value;
   const names = allowed.join(' or ');
   if (value === 'SQL') throw new UsageError(`${shown} SQL: the embedded broker keeps its state in ${names}`);

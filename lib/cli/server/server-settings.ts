@@ -1,4 +1,4 @@
-import { Flag, flagsOf } from '../../core/options/rules.js';
+import { Flag, getFlags } from '../../core/options/rules.js';
 import type { DeclaredFlag } from '../../core/options/rules.js';
 import { BrokerLimits } from '../../broker/options/broker-limits.js';
 import { StanBrokerOptions } from '../../broker/options/stan-broker.options.js';
@@ -54,10 +54,10 @@ export interface ServerSettings
   extends Mutable<Omit<StanBrokerOptions, NotFromFlags>>, Mutable<Omit<BrokerLimits, 'channels'>>, CommandOptions {}
 
 /** The options of the broker that a flag sets. */
-export const brokerFlags: readonly DeclaredFlag[] = flagsOf(StanBrokerOptions);
+export const brokerFlags: readonly DeclaredFlag[] = getFlags(StanBrokerOptions);
 /** The limits that a flag sets. */
-export const limitFlags: readonly DeclaredFlag[] = flagsOf(BrokerLimits);
-export const commandFlags: readonly DeclaredFlag[] = flagsOf(CommandOptions);
+export const limitFlags: readonly DeclaredFlag[] = getFlags(BrokerLimits);
+export const commandFlags: readonly DeclaredFlag[] = getFlags(CommandOptions);
 
 /** The settings of a command line without flags: the real server's own, but for loopback only. */
 export function defaultSettings(): ServerSettings {

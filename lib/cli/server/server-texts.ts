@@ -27,7 +27,7 @@ Example: nestjs-stan server -p 4222 -m 8222 -hbi 5s -hbt 5s -hbf 2 -SD -cid tick
 
 /** What is printed once the server serves. */
 export function banner(broker: StanBroker, settings: ServerSettings, version: string): string {
-  const facts: readonly (readonly [string, string])[] = [
+  const rows: readonly (readonly [string, string])[] = [
     ['cluster id', settings.clusterId],
     ['clients', broker.url],
     [
@@ -44,7 +44,7 @@ export function banner(broker: StanBroker, settings: ServerSettings, version: st
   ];
   return `nestjs-stan ${version}: STAN server for development and tests
 
-${facts.map(([name, value]) => `  ${name.padEnd(12)}${value}`).join('\n')}
+${rows.map(([name, value]) => `  ${name.padEnd(12)}${value}`).join('\n')}
 
 Ready. Ctrl+C stops it.`;
 }

@@ -9,7 +9,7 @@ import { AsyncApiError } from '../../core/errors/stores-and-tools.js';
  * @throws AsyncApiError (STAN_ASYNCAPI)
  */
 export async function readDocument(file: string): Promise<AsyncApiDocument> {
-  const text = textOf(await readFile(file).catch(failedTo(`read ${file}`)));
+  const text = decodeText(await readFile(file).catch(failedTo(`read ${file}`)));
   let parsed: unknown;
   try {
     parsed = parse(text);
@@ -24,7 +24,7 @@ export async function readDocument(file: string): Promise<AsyncApiDocument> {
 }
 
 /** The text of a file as editors and shells write it: PowerShell's `>` makes UTF-16 with a byte order mark. */
-function textOf(bytes: Buffer): string {
+function decodeText(bytes: Buffer): string {
   const [first, second] = bytes;
   const isUtf16 = (first === 0xff && second === 0xfe) || (first === 0xfe && second === 0xff);
   // A TextDecoder leaves the mark out.

@@ -1,6 +1,6 @@
 import type { Driver, DriverMessage, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import { readEvents, ReadError } from '../../drivers/shared/read-events.js';
-import type { ReadPatience } from '../../drivers/shared/read-events.js';
+import type { ReadTimeouts } from '../../drivers/shared/read-events.js';
 import type { StartAt } from '../../core/options/subscription.js';
 
 /** One message as the channel keeps it. */
@@ -16,19 +16,19 @@ export interface StoredMessage {
   readonly headerText: string;
 }
 
-export const readPatience = { emptyAfterMs: 1_000, stalledAfterMs: 30_000 } as const satisfies ReadPatience;
+export const readTimeouts = { emptyAfterMs: 1_000, stalledAfterMs: 30_000 } as const satisfies ReadTimeouts;
 
 const nanosecondsPerMs = 1e6;
 
 /** How many channels a command reads at the same time: one with a thousand of them must not wait for each in turn. */
-export const readsAtATime = 32;
+export const readConcurrency = 32;
 
 /** Which messages of a channel to read. Left out: all. */
 export interface ChannelPart {
   readonly startAt?: StartAt;
   /** What is not wanted is not kept: a channel may hold more than the memory of this process. */
   readonly isWanted?: (message: StoredMessage) => boolean;
-  readonly patience?: ReadPatience;
+  readonly patience?: ReadTimeouts;
 }
 
 /**
@@ -39,7 +39,7 @@ export interface ChannelPart {
 export async function readChannel(
   driver: Driver,
   subject: string,
-  { startAt = 'first', patience = readPatience, ...part }: ChannelPart = {},
+  { startAt = 'first', patience = readTimeouts, ...part }: ChannelPart = {},
 ): Promise<StoredMessage[]> {
   const last = await readLast(driver, subject, patience);
   if (last === undefined) return [];
@@ -58,7 +58,7 @@ export async function readChannel(
 export async function readLast(
   driver: Driver,
   subject: string,
-  patience?: ReadPatience,
+  patience?: ReadTimeouts,
 ): Promise<StoredMessage | undefined> {
   const [last] = await readMessages(driver, subject, { startAt: 'lastReceived', isLast: () => true, patience });
   return last;
@@ -67,7 +67,7 @@ export async function readLast(
 interface Reading extends Omit<ChannelPart, 'patience'> {
   readonly startAt: StartAt;
   readonly isLast: (message: StoredMessage) => boolean;
-  readonly patience?: ReadPatience | undefined;
+  readonly patience?: ReadTimeouts | undefined;
   /** What is wrong if nothing comes. */
   readonly whenEmpty?: () => ReadError;
 }
@@ -76,15 +76,15 @@ interface Reading extends Omit<ChannelPart, 'patience'> {
 export async function readMessages(
   driver: Driver,
   subject: string,
-  { startAt, isLast, isWanted = () => true, patience = readPatience, whenEmpty }: Reading,
+  { startAt, isLast, isWanted = () => true, patience = readTimeouts, whenEmpty }: Reading,
 ): Promise<StoredMessage[]> {
   const messages: StoredMessage[] = [];
   let reached = 0;
-  let maxInFlight = fewestInFlight;
+  let maxInFlight = minInFlight;
   // By a cast, since the compiler does not see that a callback changes it.
   for (let next = startAt as StartAt | undefined; next !== undefined;) {
     const { emptyAfterMs, stalledAfterMs } = patience;
-    const size = new SizeOfEvents(maxInFlight);
+    const size = new InFlightEstimator(maxInFlight);
     await readEvents(driver, {
       request: readRequest(subject, next, maxInFlight),
       patience: { stalledAfterMs, emptyAfterMs: reached === 0 ? emptyAfterMs : stalledAfterMs },
@@ -93,7 +93,7 @@ export async function readMessages(
         if (isWanted(stored)) messages.push(stored);
         reached = stored.sequence;
         next = isLast(stored) ? undefined : { sequence: reached + 1 };
-        return next === undefined || size.isOther(stored.data.length);
+        return next === undefined || size.shouldResubscribe(stored.data.length);
       },
       onSilence: () => {
         next = undefined;
@@ -107,11 +107,11 @@ export async function readMessages(
 
 /** The server ends a connection on which much more waits; a command reads several channels at a time. */
 const bytesInFlight = 8 * 1_024 * 1_024;
-const fewestInFlight = 8;
-const mostInFlight = 1_024;
+const minInFlight = 8;
+const inFlightLimit = 1_024;
 
 /** How many events may be on their way, by the size of the last ones. STAN limits their number alone. */
-class SizeOfEvents {
+class InFlightEstimator {
   private count = 0;
   private bytes = 0;
 
@@ -119,11 +119,11 @@ class SizeOfEvents {
 
   get inFlight(): number {
     const fitting = Math.floor((bytesInFlight * this.count) / Math.max(1, this.bytes));
-    return Math.min(mostInFlight, Math.max(fewestInFlight, fitting));
+    return Math.min(inFlightLimit, Math.max(minInFlight, fitting));
   }
 
   /** Counts an event; true if it is worth a new subscription to ask for more at a time, or for fewer. */
-  isOther(bytes: number): boolean {
+  shouldResubscribe(bytes: number): boolean {
     // Each look is at as many as were on their way.
     if (this.count === this.maxInFlight) this.count = this.bytes = 0;
     this.count += 1;

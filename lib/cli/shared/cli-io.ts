@@ -26,17 +26,17 @@ export const processIo: CliIo = {
   stderr: process.stderr,
   now: () => new Date(),
   untilStopped: stopSignal,
-  ask: askPerson,
+  ask: promptUser,
 };
 
-async function askPerson(question: string): Promise<string | undefined> {
+async function promptUser(question: string): Promise<string | undefined> {
   if (!process.stdin.isTTY) return undefined;
   const terminal = createInterface({ input: process.stdin, output: process.stderr });
   // Ctrl-C and Ctrl-D close it, and leave the question open.
   const closed = new Promise<string>((resolve) => terminal.once('close', () => resolve('')));
-  const answer = await Promise.race([terminal.question(question), closed]);
+  const reply = await Promise.race([terminal.question(question), closed]);
   terminal.close();
-  return answer;
+  return reply;
 }
 
 /** The command line cannot be understood; the message says what is wrong with it. */
@@ -65,7 +65,7 @@ export class InterruptedError extends Error {
 export const interruptedBy = (signal: string): number => 128 + constants.signals[signal as NodeJS.Signals];
 
 /** Whether the message of an error says all that the person at the terminal needs; any other is a fault of this program. */
-export function isForPeople(error: unknown): error is Error {
+export function isUserFacing(error: unknown): error is Error {
   return error instanceof StanError || error instanceof CommandError || error instanceof ReadError;
 }
 

@@ -3,20 +3,20 @@ import { hostname, userInfo } from 'node:os';
 import type { Command } from 'commander';
 import { Option } from 'commander';
 import { driverFor } from '../../drivers/choose-driver.js';
-import type { ChannelFacts, ChannelSource } from '../../core/channel-facts.js';
+import type { ChannelInfo, ChannelSource } from '../../core/channel-facts.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { MonitoredChannels, StanMonitoring } from '../../monitoring/index.js';
 import { DuplicateClientIdError } from '../../core/errors/connection.js';
 import { errorText, redactServerUrl } from '../../core/errors/describe.js';
-import { typedOption } from '../../core/errors/typed-command.js';
+import { formatShellOption } from '../../core/errors/typed-command.js';
 import { resolveConnectionOptions, resolvePublishOptions } from '../../core/options/resolve-server.js';
 import { uniqueClientId, StanConnectionOptions } from '../../core/options/connection.js';
-import { entriesOf, typedPath, typedSecret, typedText, wordOf } from '../../core/options/typed-texts.js';
+import { parseList, parsePath, parseSecret, parseText, parseKeyword } from '../../core/options/typed-texts.js';
 import type { PublishOutcome } from '../../core/publishing/publish-queue.js';
 import { PublishLedger } from '../../core/publishing/publish-ledger.js';
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
-import { driverNameOf, monitoringUrlsOf, readVariable } from '../../environment/environment.js';
-import { loginOf, loginVariables, toClientOptions } from '../../environment/login.js';
+import { readDriverName, parseMonitoringUrls, readVariable } from '../../environment/environment.js';
+import { readLoginVariables, loginVariables, toClientOptions } from '../../environment/login.js';
 import { jetstream } from '../../jetstream/jetstream.js';
 import type { CliIo } from './cli-io.js';
 import { printMessage, UsageError } from './cli-io.js';
@@ -27,7 +27,7 @@ export interface ConnectionFlags {
   readonly driver: string;
   readonly servers: string;
   readonly cluster: string;
-  /** The monitoring URLs of the STAN servers, joined by commas; see {@link monitoringUrlOf}. */
+  /** The monitoring URLs of the STAN servers, joined by commas; see {@link resolveMonitoringUrl}. */
   readonly monitoring?: string;
   readonly user?: string;
   readonly password?: string;
@@ -53,13 +53,13 @@ export interface BrokerConnection {
 
 /** The flags of a login: what each is, and how its text is read. */
 const loginFlags = [
-  ['--user <name>', 'user', 'user name, if it is not in the URL', typedSecret],
-  ['--password <text>', 'password', 'password, if it is not in the URL', typedSecret],
-  ['--token <text>', 'token', 'token, if it is not in the URL', typedSecret],
-  ['--creds <file>', 'creds', 'credentials file of a user', typedPath],
-  ['--tls-ca <file>', 'ca', 'certificates that the server is checked against', typedPath],
-  ['--tls-cert <file>', 'cert', 'certificate to show to the server', typedPath],
-  ['--tls-key <file>', 'key', 'key of that certificate', typedPath],
+  ['--user <name>', 'user', 'user name, if it is not in the URL', parseSecret],
+  ['--password <text>', 'password', 'password, if it is not in the URL', parseSecret],
+  ['--token <text>', 'token', 'token, if it is not in the URL', parseSecret],
+  ['--creds <file>', 'creds', 'credentials file of a user', parsePath],
+  ['--tls-ca <file>', 'ca', 'certificates that the server is checked against', parsePath],
+  ['--tls-cert <file>', 'cert', 'certificate to show to the server', parsePath],
+  ['--tls-key <file>', 'key', 'key of that certificate', parsePath],
 ] as const;
 
 /** What help shows instead of a value that must not be seen. */
@@ -69,12 +69,12 @@ const shownDefault = 'from the environment';
 export function addConnectionFlags(command: Command, io: Pick<CliIo, 'env'>): Command {
   const driver = new Option('--driver <name>', 'which broker it is (NATS_DRIVER)')
     .choices(['stan', 'jetstream'])
-    .default(driverNameOf(io.env));
-  const refuseUnknown = driver.parseArg;
-  driver.argParser((text) => refuseUnknown?.(wordOf(text), undefined));
+    .default(readDriverName(io.env));
+  const parseChoice = driver.parseArg;
+  driver.argParser((text) => parseChoice?.(parseKeyword(text), undefined));
   return addServerFlags(command, io)
     .addOption(driver)
-    .option('--client-id <id>', 'client id to connect with', typedText);
+    .option('--client-id <id>', 'client id to connect with', parseText);
 }
 
 const urlFlags: readonly string[] = ['servers', 'monitoring', 'to'];
@@ -82,8 +82,8 @@ const secretFlags: readonly string[] = ['password', 'token'];
 
 /** A flag as it is typed to another command, without secrets: a terminal keeps what was printed. */
 export function typedFlag(name: string, value: string): string {
-  if (secretFlags.includes(name)) return typedOption(name, '***');
-  return typedOption(name, urlFlags.includes(name) ? value.split(',').map(redactServerUrl).join() : value);
+  if (secretFlags.includes(name)) return formatShellOption(name, '***');
+  return formatShellOption(name, urlFlags.includes(name) ? value.split(',').map(redactServerUrl).join() : value);
 }
 
 /** What a command was given that leads to its server, and some `others`: the next command needs the same. */
@@ -97,8 +97,8 @@ export function typedFlags(command: Command, others: readonly string[] = []): st
   ];
   return command.options.flatMap((option) => {
     const [name, key] = [option.name(), option.attributeName()];
-    const isMeant = [...names, ...others].includes(name) && command.getOptionValueSource(key) === 'cli';
-    return isMeant ? [typedFlag(name, String(command.getOptionValue(key)))] : [];
+    const isSelected = [...names, ...others].includes(name) && command.getOptionValueSource(key) === 'cli';
+    return isSelected ? [typedFlag(name, String(command.getOptionValue(key)))] : [];
   });
 }
 
@@ -118,7 +118,7 @@ export function addServerFlags(command: Command, { env }: Pick<CliIo, 'env'>): C
     .option(
       '--cluster <id>',
       'cluster id of the server (NATS_CLUSTER_ID)',
-      typedText,
+      parseText,
       readVariable(env, 'NATS_CLUSTER_ID') ?? 'test-cluster',
     )
     .addOption(
@@ -126,7 +126,7 @@ export function addServerFlags(command: Command, { env }: Pick<CliIo, 'env'>): C
         .argParser(readMonitoring)
         .default(monitoring, monitoring && redactServerUrl(monitoring)),
     );
-  const login = loginOf(env);
+  const login = readLoginVariables(env);
   for (const [flags, part, help, read] of loginFlags) {
     const option = new Option(flags, `${help} (${loginVariables[part]})`).default(login[part], shownDefault);
     command.addOption(option.argParser((text) => read(text)));
@@ -145,17 +145,17 @@ export function isJetStream({ driver }: Pick<ConnectionFlags, 'driver'>): boolea
  * Where to ask what the STAN servers know of themselves: the URLs that were given, or port 8222 of the first server.
  * @throws UsageError for a server that cannot be asked
  */
-export function monitoringUrlOf({ monitoring, servers }: Pick<ConnectionFlags, 'monitoring' | 'servers'>): string {
+export function resolveMonitoringUrl({ monitoring, servers }: Pick<ConnectionFlags, 'monitoring' | 'servers'>): string {
   if (monitoring !== undefined) {
     monitoring.split(',').forEach(assertMonitoringUrl);
     return readMonitoring(monitoring);
   }
-  const [first = ''] = entriesOf(servers);
+  const [first = ''] = parseList(servers);
   const url = URL.parse(first.includes('://') ? first : `nats://${first}`);
   return `http://${url?.hostname || '127.0.0.1'}:8222`;
 }
 
-const readMonitoring = (text: string): string => monitoringUrlsOf(text).join(',');
+const readMonitoring = (text: string): string => parseMonitoringUrls(text).join(',');
 
 function assertMonitoringUrl(url: string): void {
   if (URL.canParse(url) && /^https?:$/.test(new URL(url).protocol)) return;
@@ -168,7 +168,7 @@ function assertMonitoringUrl(url: string): void {
  * The options of a client for these flags. Reads the files that they name.
  * @throws UsageError for a file that cannot be read
  */
-export async function connectionOptionsOf(flags: ConnectionFlags): Promise<StanConnectionOptions> {
+export async function toConnectionOptions(flags: ConnectionFlags): Promise<StanConnectionOptions> {
   const { servers, cluster, clientId = uniqueClientId('nestjs-stan-cli'), timeout, staysOn = false } = flags;
   return {
     clusterId: cluster,
@@ -176,14 +176,14 @@ export async function connectionOptionsOf(flags: ConnectionFlags): Promise<StanC
     servers,
     driver: isJetStream(flags) ? jetstream() : undefined,
     reconnect: { firstConnectTimeoutMs: timeout, giveUpAfterMs: staysOn ? undefined : timeout },
-    connection: await clientOptionsOf(flags),
+    connection: await readClientOptions(flags),
   };
 }
 
-function clientOptionsOf(flags: ConnectionFlags): Promise<Readonly<Record<string, unknown>>> {
+function readClientOptions(flags: ConnectionFlags): Promise<Readonly<Record<string, unknown>>> {
   const { user, password, token, creds, tlsCa: ca, tlsCert: cert, tlsKey: key } = flags;
   return toClientOptions({ user, password, token, creds, ca, cert, key }, (part, path) =>
-    readGiven(part === 'creds' ? '--creds' : `--tls-${part}`, path),
+    readFlagFile(part === 'creds' ? '--creds' : `--tls-${part}`, path),
   );
 }
 
@@ -191,9 +191,9 @@ function clientOptionsOf(flags: ConnectionFlags): Promise<Readonly<Record<string
  * Reads a file that a flag names.
  * @throws UsageError that names the flag
  */
-export async function readGiven(flag: string, path: string): Promise<string>;
-export async function readGiven(flag: string, path: string | undefined): Promise<string | undefined>;
-export async function readGiven(flag: string, path: string | undefined): Promise<string | undefined> {
+export async function readFlagFile(flag: string, path: string): Promise<string>;
+export async function readFlagFile(flag: string, path: string | undefined): Promise<string | undefined>;
+export async function readFlagFile(flag: string, path: string | undefined): Promise<string | undefined> {
   if (!path) return undefined;
   return readFile(path, 'utf8').catch((error: unknown) => {
     throw new UsageError(`${flag} cannot be read: ${errorText(error)}`);
@@ -219,7 +219,7 @@ export function withChannels<T>(
   work: (channels: ChannelSource, connect: Connect) => Promise<T>,
 ): Promise<T> {
   return withSession(flags, io, async (connect) => {
-    if (!isJetStream(flags)) return work(new MonitoredChannels(monitoringOf(flags)), connect);
+    if (!isJetStream(flags)) return work(new MonitoredChannels(createMonitoring(flags)), connect);
     return work((await connect()).driver.channels as ChannelSource, connect);
   });
 }
@@ -231,7 +231,7 @@ async function withSession<T>(flags: ConnectionFlags, io: CliIo, work: (connect:
   let driver: Driver | undefined;
   let connection: Promise<BrokerConnection> | undefined;
   const open = async (): Promise<BrokerConnection> => {
-    const options = resolveConnectionOptions(await connectionOptionsOf(flags), stanOptionNames);
+    const options = resolveConnectionOptions(await toConnectionOptions(flags), stanOptionNames);
     const opened = (driver = driverFor(options));
     reportConnection(opened, flags, io);
     await opened.connect();
@@ -271,27 +271,27 @@ function reportConnection(driver: Driver, { timeout, staysOn }: ConnectionFlags,
 }
 
 /** All channels, by name. `onAway` hears of what is there, and whose servers are away. */
-export async function readChannels(source: ChannelSource, onAway: (what: string) => void): Promise<ChannelFacts[]> {
-  const found: ChannelFacts[] = [];
-  for await (const channel of source.channels(onAway)) found.push(channel);
+export async function readChannels(source: ChannelSource, onUnavailable: (what: string) => void): Promise<ChannelInfo[]> {
+  const found: ChannelInfo[] = [];
+  for await (const channel of source.channels(onUnavailable)) found.push(channel);
   return found.sort((one, other) => (one.subject < other.subject ? -1 : 1));
 }
 
 /** Says on stderr what is left out of a list, once. */
-export function tellAway(io: CliIo): (what: string) => void {
-  const told = new Set<string>();
+export function createUnavailableReporter(io: CliIo): (what: string) => void {
+  const reported = new Set<string>();
   return (what) => {
-    if (!told.has(what)) printMessage(io.stderr, `left out: ${what}, whose servers are away`);
-    told.add(what);
+    if (!reported.has(what)) printMessage(io.stderr, `left out: ${what}, whose servers are away`);
+    reported.add(what);
   };
 }
 
 /** What a STAN server says on its monitoring port. */
-export function monitoringOf(flags: ConnectionFlags): StanMonitoring {
-  return new StanMonitoring({ url: monitoringUrlOf(flags), timeoutMs: flags.timeout });
+export function createMonitoring(flags: ConnectionFlags): StanMonitoring {
+  return new StanMonitoring({ url: resolveMonitoringUrl(flags), timeoutMs: flags.timeout });
 }
 
-export function currentPerson(): string {
+export function currentUser(): string {
   try {
     return `${userInfo().username}@${hostname()}`;
   } catch {

@@ -11,7 +11,7 @@ import { isSchemaName } from '../../stores/postgres/postgres-event-store.options
 import { CommandError, UsageError } from './cli-io.js';
 
 /** Where an event store is. */
-export interface EventStorePlace {
+export interface EventStoreLocation {
   readonly url: string;
   /** The schema of its tables; in MongoDB what the names of its collections begin with. */
   readonly schema: string;
@@ -29,21 +29,21 @@ export interface EventRecord {
  * @throws CommandError if there is none, or the database cannot be asked
  */
 export async function readEventStore(
-  place: EventStorePlace,
+  location: EventStoreLocation,
   events: readonly RecordedEvent[],
 ): Promise<EventRecord[][]> {
-  const read = /^mongodb(\+srv)?:/i.test(place.url) ? readFromMongo : readFromPostgres;
-  const records = await read(place, events);
+  const read = /^mongodb(\+srv)?:/i.test(location.url) ? readFromMongo : readFromPostgres;
+  const records = await read(location, events);
   return events.map((event, index) => describeRecords(records[index] ?? noRecords, event));
 }
 
 const noRecords: EventRecords = { inbox: [], parked: [], versions: [] };
 
 /** How long the database may take to let somebody in, or to answer. */
-const patienceMs = 10_000;
+const timeoutMs = 10_000;
 
 async function readFromPostgres(
-  { url, schema }: EventStorePlace,
+  { url, schema }: EventStoreLocation,
   events: readonly RecordedEvent[],
 ): Promise<EventRecords[]> {
   if (!isSchemaName(schema))
@@ -81,18 +81,18 @@ async function makePgClient(url: string): Promise<Client> {
   // A path is that of a socket. pg takes any other text for the name of a host, and looks for it.
   if (!URL.canParse(url) && !url.startsWith('/'))
     throw new UsageError('--database takes a URL such as postgres://user@host:5432/orders');
-  return new pg.Client({ connectionString: url, connectionTimeoutMillis: patienceMs, query_timeout: patienceMs });
+  return new pg.Client({ connectionString: url, connectionTimeoutMillis: timeoutMs, query_timeout: timeoutMs });
 }
 
 async function readFromMongo(
-  { url, schema }: EventStorePlace,
+  { url, schema }: EventStoreLocation,
   events: readonly RecordedEvent[],
 ): Promise<EventRecords[]> {
   if (!isPrefix(schema)) throw new UsageError('--schema takes the option "prefix" that the event store was given');
   const Client = findMongoClient();
   let client: InstanceType<MongoClientClass> | undefined;
   try {
-    client = new Client(url, { serverSelectionTimeoutMS: patienceMs, connectTimeoutMS: patienceMs });
+    client = new Client(url, { serverSelectionTimeoutMS: timeoutMs, connectTimeoutMS: timeoutMs });
     await client.connect();
     const records: EventRecords[] = [];
     for (const event of events) {

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import type { ChannelFacts, ChannelSource } from '../../core/channel-facts.js';
+import type { ChannelInfo, ChannelSource } from '../../core/channel-facts.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { isPattern } from '../../core/options/subject-patterns.js';
 import { decodeHeaders } from '../../core/payload/headers.js';
@@ -24,12 +24,12 @@ export function addChannelFlags(command: Command, io: Pick<CliIo, 'env'>): Comma
  * The channel of a name that somebody has typed.
  * @throws CommandError if the server has none
  */
-export async function channelNamed(
+export async function requireChannel(
   channels: ChannelSource,
   subject: string,
-  onAway?: (what: string) => void,
-): Promise<ChannelFacts> {
-  const channel = await channels.channel(subject, onAway);
+  onUnavailable?: (what: string) => void,
+): Promise<ChannelInfo> {
+  const channel = await channels.channel(subject, onUnavailable);
   if (channel !== undefined) return channel;
   throw new CommandError(`the server has no channel "${subject}"; "nestjs-stan channels" lists those that it has`);
 }
@@ -42,11 +42,11 @@ export function withExistingChannel<T>(
   flags: ConnectionFlags,
   io: CliIo,
   subject: string,
-  work: (channel: ChannelFacts, driver: Driver, channels: ChannelSource) => Promise<T>,
+  work: (channel: ChannelInfo, driver: Driver, channels: ChannelSource) => Promise<T>,
 ): Promise<T> {
   return withChannels(flags, io, async (channels, connect) => {
     // Its events are there all the same.
-    const channel = await channelNamed(channels, subject, () => undefined);
+    const channel = await requireChannel(channels, subject, () => undefined);
     return work(channel, (await connect()).driver, channels);
   });
 }
@@ -73,7 +73,7 @@ export function toEventJson({ sequence, storedAt, data, headerText }: StoredMess
 }
 
 /** The same with its subject, which differs from event to event if a pattern is read. */
-export function toEventOf(read: string): (event: StoredMessage) => EventJson & { readonly subject?: string } {
+export function createEventFormatter(read: string): (event: StoredMessage) => EventJson & { readonly subject?: string } {
   return isPattern(read) ? (event) => ({ subject: event.subject, ...toEventJson(event) }) : toEventJson;
 }
 

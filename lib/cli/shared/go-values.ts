@@ -1,24 +1,24 @@
 import { parseGoDuration } from '../../broker/base/go-duration.js';
-import { typedText, wordOf } from '../../core/options/typed-texts.js';
+import { parseText, parseKeyword } from '../../core/options/typed-texts.js';
 
 const unitBytes: Readonly<Record<string, number>> = { '': 1, K: 1_024, M: 1_024 ** 2, G: 1_024 ** 3, T: 1_024 ** 4 };
 
 /** Bytes of a size as the server writes it (`1024`, `64KB`, `1GB`) or people do (`64 MiB`); `undefined` for anything else. */
 export function parseSize(text: string): number | undefined {
-  const [, amount, unit = ''] = /^(\d+)\s*([KMGT]?)(?:i?B)?$/i.exec(typedText(text)) ?? [];
+  const [, amount, unit = ''] = /^(\d+)\s*([KMGT]?)(?:i?B)?$/i.exec(parseText(text)) ?? [];
   return amount === undefined ? undefined : Number(amount) * (unitBytes[unit.toUpperCase()] ?? 1);
 }
 
 /** A whole number, 0 or more; `undefined` for anything else. */
 export function parseCount(text: string): number | undefined {
-  const typed = typedText(text);
+  const typed = parseText(text);
   const count = Number(typed);
   return /^\d+$/.test(typed) && Number.isSafeInteger(count) ? count : undefined;
 }
 
 /** What Go's flag package takes for a boolean, and what people type for one. */
 export function parseBoolean(text: string): boolean | undefined {
-  const word = wordOf(text);
+  const word = parseKeyword(text);
   if (['1', 't', 'true', 'y', 'yes', 'on'].includes(word)) return true;
   if (['0', 'f', 'false', 'n', 'no', 'off'].includes(word)) return false;
   return undefined;
@@ -26,7 +26,7 @@ export function parseBoolean(text: string): boolean | undefined {
 
 /** Milliseconds of a duration as people type it: `90s`, `1h30m`, `1 h 30 m`, `2d`; `undefined` for anything else. */
 export function parseDuration(text: string): number | undefined {
-  const [, days = '', rest = ''] = /^(?:(\d+(?:\.\d+)?)d)?(.*)$/.exec(wordOf(text).replaceAll(/\s+/g, '')) ?? [];
+  const [, days = '', rest = ''] = /^(?:(\d+(?:\.\d+)?)d)?(.*)$/.exec(parseKeyword(text).replaceAll(/\s+/g, '')) ?? [];
   const restMs = rest === '' && days !== '' ? 0 : parseGoDuration(rest);
   return restMs === undefined ? undefined : Number(days) * 86_400_000 + restMs;
 }

@@ -22,10 +22,10 @@ export interface Column {
  * Everything in the cells is escaped.
  */
 export function printTable(io: CliIo, columns: readonly Column[], rows: readonly (readonly string[])[]): void {
-  io.stdout.write(`${formatTable(columns, rows, widthOf(io))}\n`);
+  io.stdout.write(`${formatTable(columns, rows, getWidth(io))}\n`);
 }
 
-function widthOf({ env, stdout: { columns } }: CliIo): number {
+function getWidth({ env, stdout: { columns } }: CliIo): number {
   const wanted = Number(env['COLUMNS']);
   if (Number.isSafeInteger(wanted) && wanted > 0) return wanted;
   return columns === undefined ? Infinity : columns || plainWidth;
@@ -42,14 +42,14 @@ export function formatTable(columns: readonly Column[], rows: readonly (readonly
     width - gap.length * (columns.length - 1),
   );
   const titles = columns.map(({ title }) => title);
-  return [titles, ...cells].flatMap((row) => linesOf(row, columns, widths)).join('\n');
+  return [titles, ...cells].flatMap((row) => formatRow(row, columns, widths)).join('\n');
 }
 
 /** Takes room from the widest column, one character at a time, until all fit; none gets narrower than its title. */
-function fit(natural: readonly number[], least: readonly number[], width: number): number[] {
+function fit(natural: readonly number[], minWidths: readonly number[], width: number): number[] {
   const widths = [...natural];
   for (let excess = widths.reduce((sum, one) => sum + one, 0) - width; excess > 0; excess -= 1) {
-    const room = widths.map((one, index) => (one > Math.max(least[index] ?? 0, 4) ? one : 0));
+    const room = widths.map((one, index) => (one > Math.max(minWidths[index] ?? 0, 4) ? one : 0));
     const widest = room.indexOf(Math.max(...room));
     if (room[widest] === 0) break;
     widths[widest] = (widths[widest] ?? 0) - 1;
@@ -57,7 +57,7 @@ function fit(natural: readonly number[], least: readonly number[], width: number
   return widths;
 }
 
-function linesOf(row: readonly string[], columns: readonly Column[], widths: readonly number[]): string[] {
+function formatRow(row: readonly string[], columns: readonly Column[], widths: readonly number[]): string[] {
   const pieces = row.map((cell, index) => cellLines(cell, columns[index]?.isCut === true, widths[index] ?? 0));
   const count = Math.max(...pieces.map(({ length }) => length));
   return Array.from({ length: count }, (_, line) =>
@@ -77,8 +77,8 @@ function linesOf(row: readonly string[], columns: readonly Column[], widths: rea
 function cellLines(cell: string, isCut: boolean, width: number): string[] {
   if (cell.length <= width) return [cell];
   if (isCut) return [`${cell.slice(0, width - 1)}…`];
-  const most = `.{1,${width}}`;
-  const lines = cell.match(new RegExp(`${most}(?:(?<= )|(?= )|$)|${most}(?<=[.:/_-])|${most}`, 'gsu')) ?? [];
+  const fullLine = `.{1,${width}}`;
+  const lines = cell.match(new RegExp(`${fullLine}(?:(?<= )|(?= )|$)|${fullLine}(?<=[.:/_-])|${fullLine}`, 'gsu')) ?? [];
   return lines.map((line) => line.trim());
 }
 

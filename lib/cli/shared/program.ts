@@ -5,7 +5,7 @@ import { printableLines } from '../../core/errors/printable.js';
 import { maxTimerMs } from '../../core/options/rules.js';
 import { assertSubject, handledSubjectProblem } from '../../core/options/subscription.js';
 import type { CliIo } from './cli-io.js';
-import { isForPeople, printMessage, UsageError } from './cli-io.js';
+import { isUserFacing, printMessage, UsageError } from './cli-io.js';
 import { parseCount, parseDuration } from './go-values.js';
 
 /**
@@ -20,7 +20,7 @@ const outcomes = new WeakMap<Command, number>();
  * A command, or a group of them (`program.command('name')`), that prints to `io` and never ends the process.
  * @param name - as it is typed, without `nestjs-stan`
  */
-export function makeProgram(name: string, description: string, io: CliIo): Command {
+export function createProgram(name: string, description: string, io: CliIo): Command {
   return new Command(`nestjs-stan ${name}`)
     .description(description)
     .exitOverride()
@@ -40,7 +40,7 @@ export function makeProgram(name: string, description: string, io: CliIo): Comma
 export function onRun<Args extends unknown[]>(command: Command, work: (...args: Args) => Promise<unknown>): void {
   command.action(async (...args) => {
     const code = await work(...(args as unknown as Args));
-    if (typeof code === 'number') outcomes.set(rootOf(command), code);
+    if (typeof code === 'number') outcomes.set(getRoot(command), code);
   });
 }
 
@@ -69,14 +69,14 @@ export async function runProgram(
       return error.exitCode === 0 ? exitCodes.fine : failed;
     }
     const isUsage = error instanceof InvalidOptionError || error instanceof UsageError;
-    if (!isUsage && !isForPeople(error)) throw error;
+    if (!isUsage && !isUserFacing(error)) throw error;
     printMessage(io.stderr, `error: ${error.message}`);
     return failed;
   }
 }
 
-function rootOf(command: Command): Command {
-  return command.parent === null ? command : rootOf(command.parent);
+function getRoot(command: Command): Command {
+  return command.parent === null ? command : getRoot(command.parent);
 }
 
 export function toCount(text: string): number {

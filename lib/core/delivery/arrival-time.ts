@@ -11,13 +11,13 @@ export class ArrivalTime {
   constructor(
     private readonly clock: Clock,
     /** Called when the events of a read have been taken. */
-    private readonly onTurnEnd: () => void,
+    private readonly onTickEnd: () => void,
   ) {}
 
   nowMs(): number {
     if (this.atMs === undefined) {
       this.atMs = this.clock.nowMs();
-      queueMicrotask(this.endTurn);
+      queueMicrotask(this.endTick);
     }
     return this.atMs;
   }
@@ -27,8 +27,8 @@ export class ArrivalTime {
     return arrivedAtMs === this.atMs;
   }
 
-  private readonly endTurn = (): void => {
+  private readonly endTick = (): void => {
     this.atMs = undefined;
-    this.onTurnEnd();
+    this.onTickEnd();
   };
 }

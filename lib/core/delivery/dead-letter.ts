@@ -49,7 +49,7 @@ export interface DeadLetterSubscription {
 }
 
 /** What a dead letter says about the failure. */
-export interface DeadLetterFacts extends Pick<
+export interface DeadLetterInfo extends Pick<
   DeadLetter,
   'handler' | 'service' | 'clientId' | 'deliveries' | 'subscription'
 > {
@@ -57,8 +57,8 @@ export interface DeadLetterFacts extends Pick<
 }
 
 /** The dead letter of an event. */
-export function deadLetterOf(message: Omit<DriverMessage, 'ack'>, facts: DeadLetterFacts): DeadLetter {
-  const { handler, service, clientId, deliveries, error, subscription } = facts;
+export function createDeadLetter(message: Omit<DriverMessage, 'ack'>, info: DeadLetterInfo): DeadLetter {
+  const { handler, service, clientId, deliveries, error, subscription } = info;
   return {
     version: 1,
     subject: message.subject,
@@ -70,13 +70,13 @@ export function deadLetterOf(message: Omit<DriverMessage, 'ack'>, facts: DeadLet
     handler,
     service,
     clientId,
-    ...letterSubscription(subscription),
-    ...letterHeaders(message.headerText),
+    ...toSubscriptionField(subscription),
+    ...toHeadersField(message.headerText),
     payload: encodePayload(message.data),
   };
 }
 
-function letterSubscription({ queueGroup, durableName, pattern }: DeadLetterSubscription = {}): Pick<
+function toSubscriptionField({ queueGroup, durableName, pattern }: DeadLetterSubscription = {}): Pick<
   DeadLetter,
   'subscription'
 > {
@@ -85,9 +85,9 @@ function letterSubscription({ queueGroup, durableName, pattern }: DeadLetterSubs
 }
 
 /** Whether a letter is from this subscription. False for a letter that does not say it. */
-export function isFromSubscription(letter: DeadLetter, { queueGroup, durableName }: DeadLetterSubscription): boolean {
+export function isFromSubscription(deadLetter: DeadLetter, { queueGroup, durableName }: DeadLetterSubscription): boolean {
   // Another program may have written anything there, which must not keep the letter from being read.
-  const from = letter.subscription as Partial<Record<keyof DeadLetterSubscription, unknown>> | null | undefined;
+  const from = deadLetter.subscription as Partial<Record<keyof DeadLetterSubscription, unknown>> | null | undefined;
   if (from === undefined || from === null || (queueGroup ?? durableName) === undefined) return false;
   return from.queueGroup === queueGroup && from.durableName === durableName;
 }
@@ -101,7 +101,7 @@ export function encodePayload(bytes: Buffer): DeadLetter['payload'] {
 }
 
 /** Headers as a dead letter keeps them: no property if there are none. */
-export function letterHeaders(headerText: string): Pick<DeadLetter, 'headers'> {
+export function toHeadersField(headerText: string): Pick<DeadLetter, 'headers'> {
   const headers = decodeHeaders(headerText);
   return headers.size === 0 ? {} : { headers: Object.fromEntries(headers) };
 }
@@ -132,7 +132,7 @@ export function parseDeadLetter(bytes: Uint8Array): DeadLetter | undefined {
 }
 
 /** The number of a dead letter that only a newer release can read; `undefined` for other bytes. */
-export function newerLetterVersion(bytes: Uint8Array): number | undefined {
+export function newerDeadLetterVersion(bytes: Uint8Array): number | undefined {
   try {
     const value = JSON.parse(Buffer.from(bytes).toString('utf8')) as Partial<Record<keyof DeadLetter, unknown>> | null;
     const version = value?.version;
@@ -144,20 +144,20 @@ export function newerLetterVersion(bytes: Uint8Array): number | undefined {
 
 function isDeadLetter(value: unknown): value is DeadLetter {
   if (typeof value !== 'object' || value === null) return false;
-  const letter = value as Partial<Record<keyof DeadLetter, unknown>>;
+  const deadLetter = value as Partial<Record<keyof DeadLetter, unknown>>;
   return (
-    letter.version === 1 &&
-    texts.every((name) => typeof letter[name] === 'string') &&
-    typeof letter.sequence === 'number' &&
-    typeof letter.deliveries === 'number' &&
-    !Number.isNaN(Date.parse(letter.timestamp as string)) &&
-    isErrorDescription(letter.error) &&
-    isHeaders(letter.headers) &&
-    isPayload(letter.payload)
+    deadLetter.version === 1 &&
+    stringFields.every((name) => typeof deadLetter[name] === 'string') &&
+    typeof deadLetter.sequence === 'number' &&
+    typeof deadLetter.deliveries === 'number' &&
+    !Number.isNaN(Date.parse(deadLetter.timestamp as string)) &&
+    isErrorDescription(deadLetter.error) &&
+    isHeaders(deadLetter.headers) &&
+    isPayload(deadLetter.payload)
   );
 }
 
-const texts = ['subject', 'timestamp', 'failedAt', 'handler', 'service', 'clientId'] as const;
+const stringFields = ['subject', 'timestamp', 'failedAt', 'handler', 'service', 'clientId'] as const;
 
 function isErrorDescription(value: unknown): boolean {
   if (typeof value !== 'object' || value === null) return false;
@@ -182,14 +182,14 @@ function isPayload(value: unknown): boolean {
  * @publicApi
  */
 export function replaySubject(deadLetterSubject: string): string {
-  return `${deadLetterSubject}${replayEnd}`;
+  return `${deadLetterSubject}${replaySuffix}`;
 }
 
-const replayEnd = '.replay';
+const replaySuffix = '.replay';
 
 /** The dead-letter subject whose letters come back on this one; `undefined` if the subject is no replay's. */
 export function replayedSubject(subject: string): string | undefined {
-  return subject.endsWith(replayEnd) ? subject.slice(0, -replayEnd.length) : undefined;
+  return subject.endsWith(replaySuffix) ? subject.slice(0, -replaySuffix.length) : undefined;
 }
 
 /**
@@ -202,15 +202,15 @@ export function originalHeaderText({ subject, headers = {} }: DeadLetter): strin
 }
 
 /** The message of a replayed letter as its handler knew it: original subject, sequence, time and bytes. */
-export function originalMessage(letter: DeadLetter, message: DriverMessage): Omit<DriverMessage, 'ack'> {
+export function originalMessage(deadLetter: DeadLetter, message: DriverMessage): Omit<DriverMessage, 'ack'> {
   return {
-    subject: letter.subject,
-    sequence: letter.sequence,
-    timestampNs: Date.parse(letter.timestamp) * 1e6,
+    subject: deadLetter.subject,
+    sequence: deadLetter.sequence,
+    timestampNs: Date.parse(deadLetter.timestamp) * 1e6,
     redelivered: true,
-    redeliveryCount: letter.deliveries,
-    data: decodePayload(letter.payload),
-    headerText: originalHeaderText(letter),
+    redeliveryCount: deadLetter.deliveries,
+    data: decodePayload(deadLetter.payload),
+    headerText: originalHeaderText(deadLetter),
     native: message.native,
   };
 }
@@ -219,7 +219,7 @@ export function originalMessage(letter: DeadLetter, message: DriverMessage): Omi
  * The letter of a replay that failed: the original event with the new cause, instead of a letter that contains a
  * letter.
  */
-export function letterOfFailedReplay(failed: DeadLetter): DeadLetter {
+export function unwrapFailedReplay(failed: DeadLetter): DeadLetter {
   const original = parseDeadLetter(decodePayload(failed.payload));
   if (original === undefined) return failed;
   const { subject, sequence, timestamp, handler, subscription, headers, payload } = original;
@@ -287,7 +287,7 @@ function isDoneMarker(value: unknown): value is DoneMarker {
 }
 
 /** Publishes dead letters over the server's own session, with the guarantees of every publish. */
-export class DeadLetterOutbox {
+export class DeadLetterPublisher {
   private readonly ledger: PublishLedger;
 
   constructor(driver: Driver, options: ResolvedPublishOptions) {

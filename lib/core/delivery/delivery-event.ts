@@ -15,7 +15,7 @@ import type { FailureClassifier } from './meaning.js';
 export type AfterFailure = 'retry' | 'redelivery' | 'deadLetter' | 'givenUp' | 'parked' | 'lost';
 
 /** The message and the handler that an event is about. */
-interface AboutDelivery {
+interface DeliveryAttributes {
   readonly subject: string;
   /** The subject of the handler, if it is a pattern: it stays the same for all events, as labels of metrics must. */
   readonly pattern?: string;
@@ -38,7 +38,7 @@ interface RunTiming {
  * A handler has finished without an error.
  * @publicApi
  */
-export interface HandledEvent extends AboutDelivery, RunTiming {
+export interface HandledEvent extends DeliveryAttributes, RunTiming {
   readonly type: 'handled';
   /** False if a handler in the ack mode `'manual'` has finished without an ack. */
   readonly isAcked: boolean;
@@ -52,7 +52,7 @@ export interface HandledEvent extends AboutDelivery, RunTiming {
  * A handler failed: it threw, rejected or its stream errored, or a pipe, guard, interceptor or constructor before it did.
  * @publicApi
  */
-export interface HandlerErrorEvent extends AboutDelivery, Partial<RunTiming> {
+export interface HandlerErrorEvent extends DeliveryAttributes, Partial<RunTiming> {
   readonly type: 'handlerError';
   readonly error: unknown;
   /** Deliveries of this message that have failed, this one included. */
@@ -68,7 +68,7 @@ export interface HandlerErrorEvent extends AboutDelivery, Partial<RunTiming> {
  * An event was stored on the dead-letter subject and acked.
  * @publicApi
  */
-export interface DeadLetteredEvent extends AboutDelivery {
+export interface DeadLetteredEvent extends DeliveryAttributes {
   readonly type: 'deadLettered';
   readonly deadLetterSubject: string;
   readonly deliveries: number;
@@ -79,7 +79,7 @@ export interface DeadLetteredEvent extends AboutDelivery {
  * An event could not be stored on the dead-letter subject; it stays in place and is delivered again.
  * @publicApi
  */
-export interface DeadLetterFailedEvent extends AboutDelivery {
+export interface DeadLetterFailedEvent extends DeliveryAttributes {
   readonly type: 'deadLetterFailed';
   readonly error: DeadLetterFailedError;
 }
@@ -88,7 +88,7 @@ export interface DeadLetterFailedEvent extends AboutDelivery {
  * The bytes of an event could not be decoded; the handler was not called.
  * @publicApi
  */
-export interface UndecodableEvent extends AboutDelivery {
+export interface UndecodableEvent extends DeliveryAttributes {
   readonly type: 'undecodable';
   /**
    * An `UndecodablePayloadError`; with a contract it may be an `InvalidPayloadError`. Typed as `any`, so that programs
@@ -105,7 +105,7 @@ export interface UndecodableEvent extends AboutDelivery {
  * still runs. Emitted once per subscription; with `orderAtRisk` each time.
  * @publicApi
  */
-export interface AckWaitNearEvent extends AboutDelivery {
+export interface AckWaitNearEvent extends DeliveryAttributes {
   readonly type: 'ackWaitNear';
   readonly tookMs: number;
   readonly ackWaitMs: number;
@@ -123,7 +123,7 @@ export interface AckWaitNearEvent extends AboutDelivery {
  * (`duplicate`) has counted before.
  * @publicApi
  */
-export interface DeliverySkippedEvent extends AboutDelivery {
+export interface DeliverySkippedEvent extends DeliveryAttributes {
   readonly type: 'deliverySkipped';
   readonly reason: 'running' | 'waiting' | 'handled' | 'expired' | 'tooEarly' | 'givenUp' | 'stale' | 'duplicate';
   /** Deliveries of this message by the server's count, this one included. */
@@ -155,16 +155,16 @@ export type DeliveryEvent =
   | DeliverySkippedEvent;
 
 /** What every event about a delivery contains. */
-type AboutMessage = Pick<DeliverySkippedEvent, 'subject' | 'sequence' | 'handler' | 'traceId'>;
+type MessageAttributes = Pick<DeliverySkippedEvent, 'subject' | 'sequence' | 'handler' | 'traceId'>;
 
-export function aboutMessage(
-  { traceIdOf, handlerName: handler, pattern }: Pick<DeliveryPipelineSetup, 'traceIdOf' | 'handlerName' | 'pattern'>,
+export function getMessageAttributes(
+  { getTraceId, handlerName: handler, pattern }: Pick<DeliveryPipelineSetup, 'getTraceId' | 'handlerName' | 'pattern'>,
   message: DriverMessage,
-): AboutMessage {
+): MessageAttributes {
   const { subject, sequence } = message;
-  const traceId = traceIdOf(message);
-  const about = { subject, sequence, handler };
-  return { ...about, ...(pattern !== undefined && { pattern }), ...(traceId !== undefined && { traceId }) };
+  const traceId = getTraceId(message);
+  const attributes = { subject, sequence, handler };
+  return { ...attributes, ...(pattern !== undefined && { pattern }), ...(traceId !== undefined && { traceId }) };
 }
 
 /** What a pipeline works with. */
@@ -192,6 +192,6 @@ export interface DeliveryPipelineSetup {
   /** Whether `handled` events are wanted. If not, none are made. */
   readonly hasListeners: () => boolean;
   /** The trace that a message belongs to, if it is known. */
-  readonly traceIdOf: (message: DriverMessage) => string | undefined;
+  readonly getTraceId: (message: DriverMessage) => string | undefined;
   readonly clock: Clock;
 }

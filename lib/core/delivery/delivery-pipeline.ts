@@ -5,32 +5,32 @@ import { ignoreRejection } from '../errors/describe.js';
 import type { StartAt } from '../options/subscription.js';
 import { DecodedEvent } from '../payload/codec.js';
 import { ArrivalTime } from './arrival-time.js';
-import { aboutMessage } from './delivery-event.js';
+import { getMessageAttributes } from './delivery-event.js';
 import type { DeliveryPipelineSetup, DeliverySkippedEvent } from './delivery-event.js';
 import type { Delivery, Origin } from './delivery.js';
-import { Desk } from './desk.js';
+import { Scheduler } from './desk.js';
 import { FailureHandler } from './failure-handler.js';
 import { FailureMemory } from './failure-policy.js';
-import { OutageWatch } from './outage-watch.js';
-import { DeliveryGuard } from './redelivery-guard.js';
+import { OutageDetector } from './outage-watch.js';
+import { RedeliveryGuard } from './redelivery-guard.js';
 
 /**
  * The one way into a handler: each event is read, waits, runs, fails and is settled in the same way, whether the server has
  * delivered it, or it was parked or is replayed.
  */
 export class DeliveryPipeline {
-  private readonly guard: DeliveryGuard;
-  private readonly desk: Desk;
+  private readonly guard: RedeliveryGuard;
+  private readonly scheduler: Scheduler;
   private readonly failureHandler: FailureHandler;
   /** Only with the option `sparesOutages`. */
-  private readonly outages: OutageWatch | undefined;
+  private readonly outages: OutageDetector | undefined;
   private readonly failures = new FailureMemory(failureCapacity);
   private readonly ackedOnArrival: boolean;
   private warnedSlowHandler = false;
   private orderWarnedAtMs = -Infinity;
   private readonly arrival: ArrivalTime;
   /** The last one whose handler had finished when it returned, until the events that arrived with it are taken. */
-  private endedAtOnce: Delivery | undefined = undefined;
+  private lastSyncDelivery: Delivery | undefined = undefined;
   private isExtending = false;
   private readonly setup: DeliveryPipelineSetup;
   /**
@@ -43,11 +43,11 @@ export class DeliveryPipeline {
     const setup = { ...given, emit: neverThrowing(given.emit) };
     const { options, clock, decode } = setup;
     this.setup = setup;
-    this.arrival = new ArrivalTime(clock, () => this.turnEnded());
+    this.arrival = new ArrivalTime(clock, () => this.tickEnded());
     const arrivedAtMs = (): number => this.arrival.nowMs();
-    const onAcked = options.lane === undefined ? undefined : (delivery: Delivery) => this.desk.settled(delivery);
-    this.guard = new DeliveryGuard(options, this.failures, clock, arrivedAtMs, onAcked);
-    const deskSetup = {
+    const onAcked = options.lane === undefined ? undefined : (delivery: Delivery) => this.scheduler.settled(delivery);
+    this.guard = new RedeliveryGuard(options, this.failures, clock, arrivedAtMs, onAcked);
+    const schedulerSetup = {
       options,
       clock,
       // A deserializer has an async context of its own, as a handler does. Without lanes it shares that of its handler.
@@ -59,33 +59,33 @@ export class DeliveryPipeline {
       run: (delivery: Delivery) => this.start(delivery),
       onExpired: (delivery: Delivery) => this.skip(delivery.message, 'expired'),
     };
-    this.desk = new Desk(deskSetup, this.guard, this.failures);
-    this.outages = options.sparesOutages === true ? new OutageWatch(options, () => clock.nowMs()) : undefined;
+    this.scheduler = new Scheduler(schedulerSetup, this.guard, this.failures);
+    this.outages = options.sparesOutages === true ? new OutageDetector(options, () => clock.nowMs()) : undefined;
     this.failureHandler = new FailureHandler(setup, this.failures, this.outages);
     this.ackedOnArrival = options.ackMode === 'onDelivery';
   }
 
   /** How many handlers run. */
   runningCount(): number {
-    return this.desk.runningCount();
+    return this.scheduler.runningCount();
   }
 
   /** Deliveries that wait for a free place, for their turn in a lane, or for the end of a pause. */
   waitingCount(): number {
-    return this.desk.waitingCount();
+    return this.scheduler.waitingCount();
   }
 
   /** Lanes that an event is in. */
   laneCount(): number {
-    return this.desk.laneCount();
+    return this.scheduler.laneCount();
   }
 
   /**
    * Whether events that have failed take all places, so that the server sends no new ones.
-   * @param places - how many there are
+   * @param slots - how many there are
    */
-  isHeldUp(places: number = this.setup.options.maxInFlight): boolean {
-    return this.failures.hasOpen(places, this.setup.clock.nowMs());
+  isStalled(slots: number = this.setup.options.maxInFlight): boolean {
+    return this.failures.hasOpen(slots, this.setup.clock.nowMs());
   }
 
   /** Whether every event fails; known only with the option `sparesOutages`. */
@@ -108,22 +108,22 @@ export class DeliveryPipeline {
     if (this.ackedOnArrival) {
       const delivery = this.guard.admitSettled(message);
       if (delivery === undefined) this.skip(message, 'handled');
-      else this.desk.enter(delivery, 0);
+      else this.scheduler.enter(delivery, 0);
       return;
     }
     // Also while stopping: a running handler acks through the newest arrival, and a handled event is acked again.
     const verdict = this.guard.judge(message);
     if (verdict.action === 'skip') this.skip(message, verdict.reason, verdict.error);
-    else if (this.desk.isOpen()) {
+    else if (this.scheduler.isOpen()) {
       const delivery = this.guard.admit(message);
-      this.desk.enter(delivery, verdict.action === 'start' ? 0 : verdict.forMs);
-      if (message.extend !== undefined && !this.isExtending && !delivery.isSettled()) this.extendLater();
+      this.scheduler.enter(delivery, verdict.action === 'start' ? 0 : verdict.forMs);
+      if (message.extend !== undefined && !this.isExtending && !delivery.isSettled()) this.scheduleExtension();
     }
   }
 
   /** Takes an event that comes from elsewhere than the server's delivery. Never throws. */
   take(message: DriverMessage, origin: Origin): void {
-    this.desk.enter(this.guard.admitFrom(message, origin), 0);
+    this.scheduler.enter(this.guard.admitFrom(message, origin), 0);
   }
 
   /**
@@ -131,26 +131,26 @@ export class DeliveryPipeline {
    * were acked on arrival would be lost, so they are still handled.
    */
   pause(): void {
-    this.desk.pause();
+    this.scheduler.pause();
   }
 
-  goOn(): void {
-    this.desk.goOn();
+  resume(): void {
+    this.scheduler.resume();
   }
 
   /** Has the server send what has not begun here to the member that gets the events from now on. */
-  giveBack(): void {
-    this.desk.giveBack();
+  releaseWaiting(): void {
+    this.scheduler.releaseWaiting();
   }
 
   /** As `pause()`, but for good: parked and replayed events stay where they came from. */
   stop(): void {
-    this.desk.stop();
+    this.scheduler.stop();
   }
 
   /** Resolves when no handler runs. */
   whenIdle(): Promise<void> {
-    return this.desk.whenIdle();
+    return this.scheduler.whenIdle();
   }
 
   private start(delivery: Delivery): void {
@@ -162,21 +162,21 @@ export class DeliveryPipeline {
    * Extends the ack wait of all events that run or wait here, if the broker can do that and the option asks for it. One that
    * only begins to be extended with its handler might already be on its way to another process.
    */
-  private extendLater(): void {
+  private scheduleExtension(): void {
     const { clock, options } = this.setup;
     this.isExtending = true;
     const timer = clock.startTimer(options.ackWaitMs / extensionsPerAckWait, () => {
       this.isExtending = false;
       const open = this.guard.deliveries().filter((delivery) => !delivery.isSettled());
       for (const delivery of open) void this.extend(delivery);
-      if (open.length > 0) this.extendLater();
+      if (open.length > 0) this.scheduleExtension();
     });
     timer.unref();
   }
 
   /** Once its ack wait is over, another member may have the event. */
   private async extend(delivery: Delivery): Promise<void> {
-    if (this.desk.ackWaitLeftMs(delivery) <= 0) return;
+    if (this.scheduler.ackWaitLeftMs(delivery) <= 0) return;
     const sentAtMs = this.setup.clock.nowMs();
     if ((await delivery.message.extend?.()) === true) delivery.extended(sentAtMs);
   }
@@ -187,7 +187,7 @@ export class DeliveryPipeline {
   private readonly run = (delivery: Delivery): void => {
     let data: unknown;
     try {
-      data = this.desk.dataOf(delivery);
+      data = this.scheduler.getData(delivery);
     } catch (error) {
       this.fail(delivery, error, false);
       return;
@@ -221,7 +221,7 @@ export class DeliveryPipeline {
       return;
     }
     // A lane starts the next event when one leaves. The promise keeps the runs from nesting.
-    if (outcome === undefined && this.desk.startsNextAtEnd()) outcome = Promise.resolve();
+    if (outcome === undefined && this.scheduler.startsNextAtEnd()) outcome = Promise.resolve();
     if (outcome === undefined) this.handled(delivery, outcome);
     else
       outcome.then(
@@ -233,7 +233,7 @@ export class DeliveryPipeline {
   private handled(delivery: Delivery, outcome: unknown): void {
     try {
       // With the ack its failures are forgotten.
-      if (outcome !== 'skipped' && outcome !== 'left') this.outages?.passed(this.failedBefore(delivery));
+      if (outcome !== 'skipped' && outcome !== 'left') this.outages?.succeeded(this.failedBefore(delivery));
       if (this.setup.options.ackMode === 'afterHandler' && outcome !== 'left') delivery.ack();
       if (delivery.startedAtMs !== undefined && outcome !== 'skipped') this.emitHandled(delivery);
     } catch (error) {
@@ -252,55 +252,55 @@ export class DeliveryPipeline {
 
   private fail(delivery: Delivery, error: unknown, isDecoded: boolean): void {
     ignoreRejection(error);
-    const told =
-      !isDecoded && this.failureHandler.isAboutBytes(error)
-        ? this.failureHandler.bytesRefused(delivery, error)
+    const reported =
+      !isDecoded && this.failureHandler.isUndecodable(error)
+        ? this.failureHandler.decodeFailed(delivery, error)
         : this.handlerFailed(delivery, error);
-    void told.then(() => this.end(delivery));
+    void reported.then(() => this.end(delivery));
   }
 
   private end(delivery: Delivery): void {
-    this.watchAckWait(delivery);
-    this.desk.ended(delivery);
+    this.checkAckWait(delivery);
+    this.scheduler.ended(delivery);
   }
 
   private emitHandled(delivery: Delivery): void {
     const { message, tries } = delivery;
     const timing = delivery.timingAt(this.setup.clock.nowMs());
     if (timing === undefined) return;
-    const about = { ...aboutMessage(this.setup, message), isAcked: delivery.isSettled(), tries };
-    this.setup.emit({ type: 'handled', ...about, deliveries: message.redeliveryCount + 1, ...timing });
+    const attributes = { ...getMessageAttributes(this.setup, message), isAcked: delivery.isSettled(), tries };
+    this.setup.emit({ type: 'handled', ...attributes, deliveries: message.redeliveryCount + 1, ...timing });
   }
 
   private async handlerFailed(delivery: Delivery, error: unknown): Promise<void> {
-    const circumstances = {
-      ackWaitLeftMs: this.desk.ackWaitLeftMs(delivery),
+    const failureContext = {
+      ackWaitLeftMs: this.scheduler.ackWaitLeftMs(delivery),
       // The event store counts each run, and keeps the event between two of them.
-      mayRetryHere: this.desk.isOpen() && delivery.origin?.postpone === undefined,
+      mayRetryHere: this.scheduler.isOpen() && delivery.origin?.postpone === undefined,
     };
-    const retryInMs = await this.failureHandler.handlerFailed(delivery, error, circumstances);
+    const retryInMs = await this.failureHandler.handlerFailed(delivery, error, failureContext);
     // A listener of the failure may have stopped the pipeline.
-    if (retryInMs !== undefined && this.desk.isOpen()) this.desk.hold(delivery, retryInMs);
+    if (retryInMs !== undefined && this.scheduler.isOpen()) this.scheduler.hold(delivery, retryInMs);
   }
 
-  private turnEnded(): void {
-    const delivery = this.endedAtOnce;
-    this.endedAtOnce = undefined;
-    if (delivery !== undefined) this.watchAckWait(delivery);
+  private tickEnded(): void {
+    const delivery = this.lastSyncDelivery;
+    this.lastSyncDelivery = undefined;
+    if (delivery !== undefined) this.checkAckWait(delivery);
   }
 
   /** Ack wait begins with the arrival, not with the start of the handler. */
-  private watchAckWait(delivery: Delivery): void {
+  private checkAckWait(delivery: Delivery): void {
     if (delivery.origin !== undefined) return;
     if (this.arrival.isNow(delivery.arrivedAtMs)) {
       // It has waited longest of those that came with it.
-      this.endedAtOnce = delivery;
+      this.lastSyncDelivery = delivery;
       return;
     }
     const { ackWaitMs } = this.setup.options;
     const tookMs = this.setup.clock.nowMs() - delivery.arrivedAtMs;
     if (tookMs <= ackWaitMs * nearAckWait) return;
-    if (tookMs > ackWaitMs && delivery.message.giveBack !== undefined) this.warnOrderAtRisk(delivery.message, tookMs);
+    if (tookMs > ackWaitMs && delivery.message.release !== undefined) this.warnOrderAtRisk(delivery.message, tookMs);
     else this.warnNearAckWait(delivery.message, tookMs);
   }
 
@@ -320,12 +320,12 @@ export class DeliveryPipeline {
 
   private emitAckWaitNear(message: DriverMessage, tookMs: number, more?: { readonly orderAtRisk: true }): void {
     const timing = { tookMs: Math.round(tookMs), ackWaitMs: this.setup.options.ackWaitMs };
-    this.setup.emit({ type: 'ackWaitNear', ...aboutMessage(this.setup, message), ...timing, ...more });
+    this.setup.emit({ type: 'ackWaitNear', ...getMessageAttributes(this.setup, message), ...timing, ...more });
   }
 
   private skip(message: DriverMessage, reason: DeliverySkippedEvent['reason'], error?: unknown): void {
-    const about = { ...aboutMessage(this.setup, message), deliveries: message.redeliveryCount + 1 };
-    this.setup.emit({ type: 'deliverySkipped', ...about, reason, ...(reason === 'givenUp' && { error }) });
+    const attributes = { ...getMessageAttributes(this.setup, message), deliveries: message.redeliveryCount + 1 };
+    this.setup.emit({ type: 'deliverySkipped', ...attributes, reason, ...(reason === 'givenUp' && { error }) });
     // It was sent again while its handler runs, so its ack wait is over.
     if (reason === 'running') this.warnNearAckWait(message, this.setup.options.ackWaitMs);
   }

@@ -1,4 +1,4 @@
-import { keepShapeOf } from '../kept-shapes.js';
+import { retainShape } from '../kept-shapes.js';
 import type { DriverMessage } from '../driver/driver.js';
 
 /**
@@ -68,7 +68,7 @@ export class Delivery {
     return this.runsBefore;
   }
 
-  noteRuns(before: number): void {
+  setRunCount(before: number): void {
     this.runsBefore = before;
   }
 
@@ -164,7 +164,7 @@ export interface HandlerDelivery {
   ack(): void;
   isSettled(): boolean;
   /** Takes the event store's count of the runs before this one, for an event that the server delivers. */
-  noteRuns?(before: number): void;
+  setRunCount?(before: number): void;
   /**
    * Called with an error of the run before an interceptor or an exception filter answers it, since only the answer reaches the
    * transport; see `meaningOf()`.
@@ -172,4 +172,4 @@ export interface HandlerDelivery {
   failedWith(error: unknown): void;
 }
 
-keepShapeOf(new Delivery({} as DriverMessage, 0.5, () => undefined));
+retainShape(new Delivery({} as DriverMessage, 0.5, () => undefined));

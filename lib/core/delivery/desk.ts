@@ -2,13 +2,13 @@ import type { DeliveryPipelineSetup } from './delivery-event.js';
 import type { Delivery } from './delivery.js';
 import type { FailureMemory } from './failure-policy.js';
 import { byTime, Lanes } from './lanes.js';
-import type { DeliveryGuard } from './redelivery-guard.js';
+import type { RedeliveryGuard } from './redelivery-guard.js';
 
 /**
  * Decides which deliveries of a handler may run now: none during a pause, one at a time in each lane, and never more than
  * `concurrency`.
  */
-export class Desk {
+export class Scheduler {
   private readonly waiting = new DeliveryQueue();
   /** Undefined without the option `lane`. */
   private readonly lanes: Lanes | undefined;
@@ -19,9 +19,9 @@ export class Desk {
   private idleWaiters: (() => void)[] = [];
 
   constructor(
-    private readonly setup: DeskSetup,
+    private readonly setup: SchedulerSetup,
     /** Knows all deliveries that are here. */
-    private readonly guard: DeliveryGuard,
+    private readonly guard: RedeliveryGuard,
     failures: FailureMemory,
   ) {
     const { lane, ackWaitMs, ackMode } = setup.options;
@@ -35,7 +35,7 @@ export class Desk {
             clock: setup.clock,
             decode: setup.decode,
             isInTime: (delivery) => this.isInTime(delivery),
-            failureOf: ({ sequence, timestampNs }) => failures.get(sequence, timestampNs),
+            getFailure: ({ sequence, timestampNs }) => failures.get(sequence, timestampNs),
             begin: (delivery, afterMs) => this.begin(delivery, afterMs),
             expire: (delivery) => this.expire(delivery),
           });
@@ -70,8 +70,8 @@ export class Desk {
   }
 
   /** What `decode` returns for a delivery; with lanes it has been called on arrival. */
-  dataOf(delivery: Delivery): unknown {
-    return this.lanes === undefined ? this.setup.decode(delivery.message) : this.lanes.dataOf(delivery);
+  getData(delivery: Delivery): unknown {
+    return this.lanes === undefined ? this.setup.decode(delivery.message) : this.lanes.getData(delivery);
   }
 
   /** Whether the end of a run starts the next one at once, so that runs must not end before their start has returned. */
@@ -116,8 +116,8 @@ export class Desk {
   /** Whether a delivery may begin: it would run beside another process that has the event by then. */
   private isInTime(delivery: Delivery): boolean {
     // The member whose turn is next begins when ack wait is over. What has not been extended for so long may lose its turn.
-    const isInTurn = delivery.message.giveBack !== undefined;
-    return this.ackWaitLeftMs(delivery) > (isInTurn ? this.setup.options.ackWaitMs * spareShare : 0);
+    const isPinned = delivery.message.release !== undefined;
+    return this.ackWaitLeftMs(delivery) > (isPinned ? this.setup.options.ackWaitMs * pinnedReserveRatio : 0);
   }
 
   /**
@@ -128,7 +128,7 @@ export class Desk {
     if (this.state === 'open') this.close('paused');
   }
 
-  goOn(): void {
+  resume(): void {
     if (this.state !== 'paused') return;
     this.state = 'open';
     for (const delivery of this.guard.deliveries()) {
@@ -147,21 +147,21 @@ export class Desk {
    * Gives back what the server has delivered and no handler runs. An event that has failed keeps its lane: it may come again
    * here.
    */
-  giveBack(): void {
-    const isGiven = ({ state, origin }: Delivery): boolean => state !== 'running' && origin === undefined;
+  releaseWaiting(): void {
+    const isReleased = ({ state, origin }: Delivery): boolean => state !== 'running' && origin === undefined;
     // The newest first, so that none gets its turn.
-    const given = this.guard.deliveries().filter(isGiven).sort(byTime).reverse();
+    const released = this.guard.deliveries().filter(isReleased).sort(byTime).reverse();
     const others: Delivery[] = [];
     for (let next = this.waiting.take(); next !== undefined; next = this.waiting.take())
-      if (!isGiven(next)) others.push(next);
+      if (!isReleased(next)) others.push(next);
     for (const delivery of others) this.waiting.push(delivery);
-    for (const delivery of given) {
+    for (const delivery of released) {
       this.leave(delivery);
       this.lanes?.forget(delivery);
     }
     const failed = this.lanes?.awaitedDeliveries() ?? [];
     // The server sends them again in the order in which it gets them back.
-    for (const { message } of [...failed, ...given].sort(byTime)) message.giveBack?.();
+    for (const { message } of [...failed, ...released].sort(byTime)) message.release?.();
   }
 
   /** Resolves when no handler runs. */
@@ -233,9 +233,9 @@ export class Desk {
 }
 
 /** The share of its ack wait in which an event begins no more if members take turns, so that its handler has time to end. */
-const spareShare = 1 / 3;
+const pinnedReserveRatio = 1 / 3;
 
-interface DeskSetup extends Pick<DeliveryPipelineSetup, 'options' | 'clock' | 'decode'> {
+interface SchedulerSetup extends Pick<DeliveryPipelineSetup, 'options' | 'clock' | 'decode'> {
   /** Runs the handler. `ended()` is called when it has ended, which may be before this returns. */
   readonly run: (delivery: Delivery) => void;
   /** A delivery leaves because it has waited past its ack wait. */

@@ -1,15 +1,15 @@
 import { UndecodablePayloadError } from '../errors/delivery.js';
 import { InvalidPayloadError } from '../errors/publish.js';
 import { isError } from '../errors/describe.js';
-import { isStoreAway } from '../errors/stores-and-tools.js';
+import { isStoreUnavailable } from '../errors/stores-and-tools.js';
 import type { AfterFailure, DeliveryPipelineSetup } from './delivery-event.js';
-import { aboutMessage } from './delivery-event.js';
+import { getMessageAttributes } from './delivery-event.js';
 import type { Delivery } from './delivery.js';
 import type { FailureMemory, FailureDecision } from './failure-policy.js';
-import { comesAgainWithinMs, FailurePolicy } from './failure-policy.js';
-import { meaningOf } from './meaning.js';
+import { redeliveryTimeoutMs, FailurePolicy } from './failure-policy.js';
+import { classifyFailure } from './meaning.js';
 import { moveToDeadLetters } from './move-to-dead-letters.js';
-import type { OutageWatch, Suspicion } from './outage-watch.js';
+import type { OutageDetector, Suspicion } from './outage-watch.js';
 
 /**
  * Acts on a failure: counts and reports it, then dead-letters the event, leaves it for redelivery or gives it up. Never
@@ -22,7 +22,7 @@ export class FailureHandler {
     private readonly setup: FailureSetup,
     private readonly failures: FailureMemory,
     /** With the option `sparesOutages`. */
-    private readonly outages: OutageWatch | undefined,
+    private readonly outages: OutageDetector | undefined,
   ) {
     this.policy = new FailurePolicy(setup.options, setup.classifier);
   }
@@ -31,28 +31,28 @@ export class FailureHandler {
   async handlerFailed(
     delivery: Delivery,
     error: unknown,
-    circumstances: FailureCircumstances,
+    failureContext: FailureContext,
   ): Promise<number | undefined> {
     if (delivery.isSettled()) {
       this.report(delivery, error, delivery.message.redeliveryCount + 1, 'lost');
       return undefined;
     }
-    const deliveries = this.deliveriesOf(delivery);
-    const suspicion = this.suspicionOf(delivery);
+    const deliveries = this.countDeliveries(delivery);
+    const suspicion = this.assessFailure(delivery);
     const decision = this.policy.decide({
       error,
       replaced: delivery.takeThrown(),
       deliveries,
       tries: delivery.tries,
-      ...circumstances,
+      ...failureContext,
       // In an outage further runs would only keep other events waiting.
-      mayRetryHere: circumstances.mayRetryHere && this.outages?.isOutage() !== true,
+      mayRetryHere: failureContext.mayRetryHere && this.outages?.isOutage() !== true,
       isAtFault: suspicion === undefined || this.outages?.isAtFault(suspicion) === true,
       isReplayed: delivery.origin !== undefined && delivery.origin.postpone === undefined,
     });
-    const isCounted = !isStoreAway(error);
+    const isCounted = !isStoreUnavailable(error);
     const shown = isCounted ? deliveries : delivery.message.redeliveryCount + 1;
-    this.report(delivery, error, shown, nextOf(decision, delivery));
+    this.report(delivery, error, shown, toAfterFailure(decision, delivery));
     if (decision.action === 'retry') return decision.afterMs;
     // An outage of the event store must not use up the deliveries of an event whose handler has not run.
     if (!isCounted) delivery.discount();
@@ -64,27 +64,27 @@ export class FailureHandler {
   }
 
   /** Whether an error from decoding means that the bytes are bad. */
-  isAboutBytes(error: unknown): boolean {
-    return meaningOf({ error, isDecoding: true }, this.setup.classifier).is === 'badBytes';
+  isUndecodable(error: unknown): boolean {
+    return classifyFailure({ error, isDecoding: true }, this.setup.classifier).is === 'badBytes';
   }
 
   /** The bytes of a delivery were refused; its handler did not run. */
-  async bytesRefused(delivery: Delivery, cause: unknown): Promise<void> {
+  async decodeFailed(delivery: Delivery, cause: unknown): Promise<void> {
     const { message } = delivery;
     const policy = this.setup.options.onUndecodable;
     const error =
       isError(cause) && (cause instanceof UndecodablePayloadError || cause instanceof InvalidPayloadError)
         ? cause
         : new UndecodablePayloadError(message.subject, message.sequence, { cause });
-    const deliveries = this.deliveriesOf(delivery);
+    const deliveries = this.countDeliveries(delivery);
     this.remember(delivery, deliveries, error, { action: policy === 'leave' ? 'giveUp' : 'deadLetter' });
-    this.setup.emit({ type: 'undecodable', ...aboutMessage(this.setup, message), error, policy, deliveries });
+    this.setup.emit({ type: 'undecodable', ...getMessageAttributes(this.setup, message), error, policy, deliveries });
     if (policy === 'ack') await this.remove(delivery);
     if (policy === 'leave') await delivery.origin?.postpone?.(error, deliveries, this.setup.options.ackWaitMs);
     if (policy === 'deadLetter') await this.deadLetter(delivery, error, deliveries);
   }
 
-  private suspicionOf({ message: { sequence, timestampNs } }: Delivery): Suspicion | undefined {
+  private assessFailure({ message: { sequence, timestampNs } }: Delivery): Suspicion | undefined {
     return this.outages?.suspect(this.failures.get(sequence, timestampNs)?.suspicion);
   }
 
@@ -103,11 +103,11 @@ export class FailureHandler {
     const notBeforeMs = isKeptHere ? this.setup.clock.nowMs() + laterMs : undefined;
     const givenUp = decision.action === 'giveUp';
     // Only what the server has delivered takes a place of `maxInFlight`. If the event store is away, the handler is not the reason.
-    const isOpen = delivery.origin === undefined && !isStoreAway(error);
-    const comesWithinMs = comesAgainWithinMs(this.setup.options.ackWaitMs, laterMs);
+    const isOpen = delivery.origin === undefined && !isStoreUnavailable(error);
+    const comesWithinMs = redeliveryTimeoutMs(this.setup.options.ackWaitMs, laterMs);
     const openUntilMs = isOpen ? this.setup.clock.nowMs() + comesWithinMs : -Infinity;
-    const about = { timestampNs, deliveries, renewals: this.renewalsOf(delivery), notBeforeMs, laterMs, openUntilMs };
-    this.failures.set(sequence, { ...about, givenUp, error: givenUp ? error : undefined, suspicion });
+    const attributes = { timestampNs, deliveries, renewals: this.countRenewals(delivery), notBeforeMs, laterMs, openUntilMs };
+    this.failures.set(sequence, { ...attributes, givenUp, error: givenUp ? error : undefined, suspicion });
   }
 
   private async deadLetter(delivery: Delivery, error: unknown, deliveries: number): Promise<void> {
@@ -117,8 +117,8 @@ export class FailureHandler {
     const isStored = await moveToDeadLetters(this.setup, {
       message,
       deadLetterSubject: options.deadLetter.subject,
-      about: aboutMessage(this.setup, message),
-      facts: { handler, service, clientId, subscription: { ...options, pattern }, error, deliveries },
+      attributes: getMessageAttributes(this.setup, message),
+      info: { handler, service, clientId, subscription: { ...options, pattern }, error, deliveries },
       remove: () => this.remove(delivery),
     });
     if (!isStored) await delivery.origin?.postpone?.(error, deliveries, undefined);
@@ -136,28 +136,28 @@ export class FailureHandler {
   }
 
   /** A restart of the server resets its count, a restart of this process resets ours, so the larger one is better. */
-  private deliveriesOf(delivery: Delivery): number {
+  private countDeliveries(delivery: Delivery): number {
     const { redeliveryCount } = delivery.message;
-    const mostBefore = Math.min(delivery.maxRunsBefore, redeliveryCount - this.renewalsOf(delivery));
-    return Math.max(this.failedBefore(delivery), mostBefore) + 1;
+    const maxBefore = Math.min(delivery.maxRunsBefore, redeliveryCount - this.countRenewals(delivery));
+    return Math.max(this.failedBefore(delivery), maxBefore) + 1;
   }
 
   private failedBefore({ message }: Delivery): number {
     return this.failures.get(message.sequence, message.timestampNs)?.deliveries ?? 0;
   }
 
-  private renewalsOf({ message, renewals }: Delivery): number {
+  private countRenewals({ message, renewals }: Delivery): number {
     return renewals + (this.failures.get(message.sequence, message.timestampNs)?.renewals ?? 0);
   }
 
   private report(delivery: Delivery, error: unknown, deliveries: number, next: AfterFailure): void {
     const { tries, message } = delivery;
     const timing = delivery.timingAt(this.setup.clock.nowMs());
-    const about = { ...aboutMessage(this.setup, message), ...timing };
+    const attributes = { ...getMessageAttributes(this.setup, message), ...timing };
     const isRepeated = (next === 'retry' || next === 'redelivery') && this.outages?.isRepeated() === true;
     this.setup.emit({
       type: 'handlerError',
-      ...about,
+      ...attributes,
       error,
       deliveries,
       tries,
@@ -170,7 +170,7 @@ export class FailureHandler {
 type FailureSetup = Omit<DeliveryPipelineSetup, 'decode' | 'handle' | 'hasListeners'>;
 
 /** What the pipeline knows about the failed delivery. */
-interface FailureCircumstances {
+interface FailureContext {
   /** Time until the server sends the event again. */
   readonly ackWaitLeftMs: number;
   /** False while stopping: nothing new is started. */
@@ -178,7 +178,7 @@ interface FailureCircumstances {
 }
 
 /** What is left to the event store runs from there again. */
-function nextOf({ action }: FailureDecision, { origin }: Delivery): AfterFailure {
+function toAfterFailure({ action }: FailureDecision, { origin }: Delivery): AfterFailure {
   const isLeft = action === 'leave' || action === 'giveUp';
   return isLeft && origin?.postpone !== undefined ? 'parked' : afterDecision[action];
 }

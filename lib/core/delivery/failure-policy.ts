@@ -4,7 +4,7 @@ import { backoffDelayMs } from '../backoff.js';
 import { isError, ignoreRejection } from '../errors/describe.js';
 import { NewerEventVersionError } from '../errors/delivery.js';
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
-import { ask, meaningOf } from './meaning.js';
+import { tryInspect, classifyFailure } from './meaning.js';
 import type { FailureClassifier, Thrown } from './meaning.js';
 import type { Suspicion } from './outage-watch.js';
 
@@ -17,14 +17,14 @@ export class FailurePolicy {
   ) {}
 
   decide(failed: FailedDelivery): FailureDecision {
-    const meaning = meaningOf(failed, this.classifier);
-    if (meaning.is === 'final') return this.stopTrying();
-    const laterMs = meaning.is === 'later' ? meaning.afterMs : undefined;
+    const failure = classifyFailure(failed, this.classifier);
+    if (failure.is === 'final') return this.stopTrying();
+    const laterMs = failure.is === 'later' ? failure.afterMs : undefined;
     if (laterMs === undefined) {
       const afterMs = this.nextRetryMs(failed);
       if (afterMs !== undefined) return { action: 'retry', afterMs };
     }
-    if (meaning.is === 'storeAway') return { action: 'leave' };
+    if (failure.is === 'storeAway') return { action: 'leave' };
     const { maxDeliveries } = this.options;
     // A replayed event has had its deliveries before.
     const deliveries = failed.isReplayed === true ? failed.tries : failed.deliveries;
@@ -46,7 +46,7 @@ export class FailurePolicy {
     // This process does not learn a newer version by waiting.
     if (isError(failed.error) && failed.error instanceof NewerEventVersionError) return undefined;
     // If `retryOn` gives no clear yes, only the server delivers again.
-    if (!isYes(ask(() => retry.retryOn(failed.error)))) return undefined;
+    if (!isTruthySync(tryInspect(() => retry.retryOn(failed.error)))) return undefined;
     const afterMs = backoffDelayMs(retry, failed.tries, this.random);
     return leavesTimeToRun(afterMs, failed.ackWaitLeftMs) ? afterMs : undefined;
   }
@@ -74,20 +74,20 @@ export type FailureDecision =
   | { readonly action: 'leave'; readonly notBeforeMs?: number };
 
 /** Which part of the ack wait may pass before a run. The rest is for the run and its ack. */
-const shareForWaiting = 0.75;
+const maxWaitRatio = 0.75;
 
 /**
  * Whether an event may wait here for its next run. If the run ended after the ack wait, another member of the queue group
  * would handle the event too.
  */
 export function leavesTimeToRun(waitMs: number, ackWaitMs: number): boolean {
-  return waitMs <= ackWaitMs * shareForWaiting;
+  return waitMs <= ackWaitMs * maxWaitRatio;
 }
 
 /** A promise is no answer: it comes too late, and its rejection must not end the process. */
-function isYes(answer: unknown): boolean {
-  ignoreRejection(answer);
-  return !types.isPromise(answer) && Boolean(answer);
+function isTruthySync(result: unknown): boolean {
+  ignoreRejection(result);
+  return !types.isPromise(result) && Boolean(result);
 }
 
 /** What this process remembers of a message whose handler has failed. */
@@ -114,7 +114,7 @@ export interface Failure {
 }
 
 /** How long an unacked event may take to come again, after its ack wait or the later moment that its handler asked for. */
-export function comesAgainWithinMs(ackWaitMs: number, laterMs = 0): number {
+export function redeliveryTimeoutMs(ackWaitMs: number, laterMs = 0): number {
   return ackWaitMs * 2 + laterMs;
 }
 

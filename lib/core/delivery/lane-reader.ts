@@ -14,7 +14,7 @@ import type { Delivery } from './delivery.js';
 export class LaneReader {
   private first: Reading | undefined;
   private last: Reading | undefined;
-  private cancelWatch: (() => void) | undefined;
+  private cancelTimeout: (() => void) | undefined;
 
   constructor(
     private readonly setup: LaneReaderSetup,
@@ -25,7 +25,7 @@ export class LaneReader {
     const read = this.read(arrival.delivery.message);
     if (read instanceof Promise) this.enterOnceRead(arrival, read);
     else if (this.first === undefined) this.enter(arrival, read);
-    else this.push({ arrival, read, isPassedOver: false, next: undefined });
+    else this.push({ arrival, read, isSkipped: false, next: undefined });
   }
 
   /** How many deliveries have not been handed on. */
@@ -39,16 +39,16 @@ export class LaneReader {
   clear(): void {
     this.first = undefined;
     this.last = undefined;
-    this.cancelWatch?.();
+    this.cancelTimeout?.();
   }
 
   private enterOnceRead(arrival: Arrival, read: Promise<ReadDelivery>): void {
-    const reading: Reading = { arrival, read: undefined, isPassedOver: false, next: undefined };
+    const reading: Reading = { arrival, read: undefined, isSkipped: false, next: undefined };
     this.push(reading);
     void read.then((result) => {
       reading.read = result;
-      if (reading.isPassedOver) this.enter(arrival, result);
-      else this.handOn();
+      if (reading.isSkipped) this.enter(arrival, result);
+      else this.flush();
     });
   }
 
@@ -56,10 +56,10 @@ export class LaneReader {
     if (this.last === undefined) this.first = reading;
     else this.last.next = reading;
     this.last = reading;
-    if (this.first === reading) this.watchFirst();
+    if (this.first === reading) this.startHeadTimeout();
   }
 
-  private handOn(): void {
+  private flush(): void {
     for (let { first } = this; first?.read !== undefined; { first } = this) {
       this.shift();
       this.enter(first.arrival, first.read);
@@ -69,17 +69,17 @@ export class LaneReader {
   private shift(): void {
     this.first = this.first?.next;
     if (this.first === undefined) this.last = undefined;
-    this.watchFirst();
+    this.startHeadTimeout();
   }
 
-  private watchFirst(): void {
-    this.cancelWatch?.();
+  private startHeadTimeout(): void {
+    this.cancelTimeout?.();
     const { first } = this;
     if (first === undefined || first.read !== undefined) return;
-    this.cancelWatch = this.setup.clock.after(this.setup.ackWaitMs, () => {
-      first.isPassedOver = true;
+    this.cancelTimeout = this.setup.clock.after(this.setup.ackWaitMs, () => {
+      first.isSkipped = true;
       this.shift();
-      this.handOn();
+      this.flush();
     });
   }
 
@@ -97,7 +97,7 @@ export class LaneReader {
   private toRead(message: DriverMessage, decoded: unknown): ReadDelivery {
     try {
       const data: unknown = decoded instanceof DecodedEvent ? decoded.data : decoded;
-      return { lane: laneOf(this.setup.lane, data, message), isRead: true, decoded };
+      return { lane: getLaneKey(this.setup.lane, data, message), isRead: true, decoded };
     } catch (error) {
       return toUnread(error);
     }
@@ -127,7 +127,7 @@ export interface LaneReaderSetup {
 interface Reading {
   readonly arrival: Arrival;
   read: ReadDelivery | undefined;
-  isPassedOver: boolean;
+  isSkipped: boolean;
   next: Reading | undefined;
 }
 
@@ -136,7 +136,7 @@ function toUnread(error: unknown): ReadDelivery {
   return { lane: undefined, isRead: false, error };
 }
 
-function laneOf(lane: LaneReaderSetup['lane'], data: unknown, message: DriverMessage): string | undefined {
+function getLaneKey(lane: LaneReaderSetup['lane'], data: unknown, message: DriverMessage): string | undefined {
   const rule = { option: 'lane', expected: `${keyExpected}, or undefined for no lane` };
   const key = callWithPayload(lane, data, message, rule);
   if (key === undefined || isKey(key)) return key;

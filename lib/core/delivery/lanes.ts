@@ -15,9 +15,9 @@ import type { Arrival, LaneReaderSetup, ReadDelivery } from './lane-reader.js';
  */
 export class Lanes {
   private readonly lanes = new Map<string, Lane>();
-  private readonly places = new Map<Delivery, LanePlace>();
+  private readonly entries = new Map<Delivery, LaneEntry>();
   /** Places of events that the server will send again, by sequence. */
-  private readonly awaited = new Map<number, LanePlace>();
+  private readonly awaited = new Map<number, LaneEntry>();
   /** The data that was decoded to find the lane, until the first run takes it. */
   private readonly reads = new Map<Delivery, ReadDelivery>();
   private readonly reader: LaneReader;
@@ -34,20 +34,20 @@ export class Lanes {
   /** How many deliveries wait for their turn. */
   waitingCount(): number {
     let count = this.reader.count();
-    for (const place of this.places.values()) if (place.state === 'waiting') count += 1;
+    for (const entry of this.entries.values()) if (entry.state === 'waiting') count += 1;
     return count;
   }
 
   /** Adds a delivery, which starts `afterMs` from now at the earliest. */
   arrive(delivery: Delivery, afterMs: number): void {
     const arrival = { delivery, notBeforeMs: this.setup.clock.nowMs() + afterMs };
-    const place = this.awaited.get(delivery.message.sequence);
-    if (place?.delivery.isSameMessage(delivery.message)) this.comeBack(place, arrival);
+    const entry = this.awaited.get(delivery.message.sequence);
+    if (entry?.delivery.isSameMessage(delivery.message)) this.reenter(entry, arrival);
     else this.reader.arrive(arrival);
   }
 
   /** The data for a run: decoded on arrival, and again for each further run. Throws if decoding failed. */
-  dataOf(delivery: Delivery): unknown {
+  getData(delivery: Delivery): unknown {
     const read = this.reads.get(delivery);
     if (read === undefined) return this.setup.decode(delivery.message);
     this.reads.delete(delivery);
@@ -58,18 +58,18 @@ export class Lanes {
   /** A delivery has left this process: it is settled, given up, or left for the server to send again. */
   left(delivery: Delivery): void {
     this.reads.delete(delivery);
-    const place = this.places.get(delivery);
-    if (place === undefined) return;
-    const failure = this.setup.failureOf(delivery.message);
-    const comesAgain = place.state === 'begun' && !delivery.isSettled() && failure?.givenUp !== true;
-    if (comesAgain) this.await(place, failure);
-    else this.remove(place);
+    const entry = this.entries.get(delivery);
+    if (entry === undefined) return;
+    const failure = this.setup.getFailure(delivery.message);
+    const comesAgain = entry.state === 'begun' && !delivery.isSettled() && failure?.givenUp !== true;
+    if (comesAgain) this.await(entry, failure);
+    else this.remove(entry);
   }
 
   /** A delivery was acked. If its handler still runs, it keeps its lane until the handler has ended. */
   settled(delivery: Delivery): void {
-    const place = this.places.get(delivery);
-    if (place?.state === 'awaited') this.remove(place);
+    const entry = this.entries.get(delivery);
+    if (entry?.state === 'awaited') this.remove(entry);
   }
 
   /** Those that have failed and that the server is to send again. */
@@ -79,16 +79,16 @@ export class Lanes {
 
   /** A delivery has gone to another process, so its lane does not wait for it. */
   forget(delivery: Delivery): void {
-    const place = this.places.get(delivery);
-    if (place !== undefined) this.remove(place);
+    const entry = this.entries.get(delivery);
+    if (entry !== undefined) this.remove(entry);
   }
 
   /** Drops everything; the server sends these events again. */
   clear(): void {
     this.reader.clear();
-    for (const place of this.places.values()) place.stopWaiting();
+    for (const entry of this.entries.values()) entry.stopWaiting();
     this.lanes.clear();
-    this.places.clear();
+    this.entries.clear();
     this.awaited.clear();
     this.reads.clear();
   }
@@ -98,10 +98,10 @@ export class Lanes {
     if (delivery.state === 'gone') return;
     this.reads.set(delivery, read);
     if (read.lane === undefined) this.start(delivery, notBeforeMs);
-    else this.enterLane(this.laneOf(read.lane), arrival);
+    else this.enterLane(this.getLane(read.lane), arrival);
   }
 
-  private laneOf(key: string): Lane {
+  private getLane(key: string): Lane {
     const known = this.lanes.get(key);
     if (known !== undefined) return known;
     const lane = new Lane(key);
@@ -110,37 +110,37 @@ export class Lanes {
   }
 
   private enterLane(lane: Lane, { delivery, notBeforeMs }: Arrival): void {
-    const place = new LanePlace(lane, delivery, notBeforeMs);
-    this.places.set(delivery, place);
+    const entry = new LaneEntry(lane, delivery, notBeforeMs);
+    this.entries.set(delivery, entry);
     const former = lane.first;
-    lane.insert(place);
-    if (lane.first !== place) return;
+    lane.insert(entry);
+    if (lane.first !== entry) return;
     // An earlier event arrived: the old head loses its turn.
     if (former?.state === 'waiting') former.stopWaiting();
-    this.giveTurn(lane);
+    this.startHead(lane);
   }
 
   /** An event that was left for redelivery has come again and takes its old place. */
-  private comeBack(place: LanePlace, { delivery, notBeforeMs }: Arrival): void {
-    place.stopWaiting();
+  private reenter(entry: LaneEntry, { delivery, notBeforeMs }: Arrival): void {
+    entry.stopWaiting();
     this.awaited.delete(delivery.message.sequence);
-    this.places.delete(place.delivery);
-    this.places.set(delivery, place);
-    place.delivery = delivery;
-    place.notBeforeMs = notBeforeMs;
-    place.state = 'waiting';
-    this.giveTurn(place.lane);
+    this.entries.delete(entry.delivery);
+    this.entries.set(delivery, entry);
+    entry.delivery = delivery;
+    entry.notBeforeMs = notBeforeMs;
+    entry.state = 'waiting';
+    this.startHead(entry.lane);
   }
 
-  private giveTurn(lane: Lane): void {
-    const place = lane.first;
-    if (place === undefined) this.lanes.delete(lane.key);
-    else if (place.state !== 'waiting') return;
-    else if (!this.setup.isInTime(place.delivery)) this.awaitRenewal(place);
+  private startHead(lane: Lane): void {
+    const entry = lane.first;
+    if (entry === undefined) this.lanes.delete(lane.key);
+    else if (entry.state !== 'waiting') return;
+    else if (!this.setup.isInTime(entry.delivery)) this.awaitRenewal(entry);
     else {
-      place.stopWaiting();
-      place.state = 'begun';
-      this.setup.begin(place.delivery, Math.max(0, place.notBeforeMs - this.setup.clock.nowMs()));
+      entry.stopWaiting();
+      entry.state = 'begun';
+      this.setup.begin(entry.delivery, Math.max(0, entry.notBeforeMs - this.setup.clock.nowMs()));
     }
   }
 
@@ -152,40 +152,40 @@ export class Lanes {
   /**
    * Its turn comes after its ack wait is over: the server is about to send it again, or has sent it to another member.
    */
-  private awaitRenewal(place: LanePlace): void {
-    if (place.cancelPatience !== undefined) return;
-    place.cancelPatience = this.setup.clock.after(this.setup.ackWaitMs, () => this.setup.expire(place.delivery));
-    place.delivery.whenRenewed = () => this.giveTurn(place.lane);
+  private awaitRenewal(entry: LaneEntry): void {
+    if (entry.cancelTimeout !== undefined) return;
+    entry.cancelTimeout = this.setup.clock.after(this.setup.ackWaitMs, () => this.setup.expire(entry.delivery));
+    entry.delivery.whenRenewed = () => this.startHead(entry.lane);
   }
 
-  private await(place: LanePlace, failure: Failure | undefined): void {
-    place.state = 'awaited';
-    this.awaited.set(place.delivery.message.sequence, place);
-    const patienceMs = (failure?.laterMs ?? 0) + patienceInAckWaits * this.setup.ackWaitMs;
-    place.cancelPatience = this.setup.clock.after(Math.min(patienceMs, maxTimerMs), () => this.remove(place));
+  private await(entry: LaneEntry, failure: Failure | undefined): void {
+    entry.state = 'awaited';
+    this.awaited.set(entry.delivery.message.sequence, entry);
+    const timeoutMs = (failure?.laterMs ?? 0) + timeoutInAckWaits * this.setup.ackWaitMs;
+    entry.cancelTimeout = this.setup.clock.after(Math.min(timeoutMs, maxTimerMs), () => this.remove(entry));
   }
 
-  private remove(place: LanePlace): void {
-    place.stopWaiting();
-    const { lane, delivery } = place;
+  private remove(entry: LaneEntry): void {
+    entry.stopWaiting();
+    const { lane, delivery } = entry;
     const { sequence } = delivery.message;
-    if (this.awaited.get(sequence) === place) this.awaited.delete(sequence);
-    this.places.delete(delivery);
-    const hadTurn = lane.first === place;
-    lane.remove(place);
-    if (hadTurn) this.giveTurn(lane);
+    if (this.awaited.get(sequence) === entry) this.awaited.delete(sequence);
+    this.entries.delete(delivery);
+    const wasHead = lane.first === entry;
+    lane.remove(entry);
+    if (wasHead) this.startHead(lane);
   }
 }
 
 /** After so many ack waits without a redelivery, another member must have the event. */
-const patienceInAckWaits = 2;
+const timeoutInAckWaits = 2;
 
 interface LanesSetup extends LaneReaderSetup {
   readonly clock: Clock;
   /** Whether a delivery may still begin here, as far as its ack wait is concerned. */
   readonly isInTime: (delivery: Delivery) => boolean;
   /** What is remembered of an event whose handler has failed. */
-  readonly failureOf: (message: DriverMessage) => Failure | undefined;
+  readonly getFailure: (message: DriverMessage) => Failure | undefined;
   /** Starts a delivery after a wait, as soon as there is a free place. */
   readonly begin: (delivery: Delivery, afterMs: number) => void;
   /** Drops a delivery that has waited past its ack wait and was not sent again. */
@@ -196,15 +196,15 @@ interface LanesSetup extends LaneReaderSetup {
  * `waiting` for its turn; `begun`: the pipeline has it; `awaited`: it still has its turn, and the server must send it
  * again.
  */
-type PlaceState = 'waiting' | 'begun' | 'awaited';
+type EntryState = 'waiting' | 'begun' | 'awaited';
 
 /** The place of one event in its lane. An event that fails keeps its place from delivery to delivery. */
-class LanePlace {
-  state: PlaceState = 'waiting';
-  previous: LanePlace | undefined;
-  next: LanePlace | undefined;
+class LaneEntry {
+  state: EntryState = 'waiting';
+  previous: LaneEntry | undefined;
+  next: LaneEntry | undefined;
   /** Ends the wait for the server to send it again. */
-  cancelPatience: (() => void) | undefined;
+  cancelTimeout: (() => void) | undefined;
 
   constructor(
     readonly lane: Lane,
@@ -216,40 +216,40 @@ class LanePlace {
 
   /** Cancels its timers. */
   stopWaiting(): void {
-    this.cancelPatience?.();
-    this.cancelPatience = undefined;
+    this.cancelTimeout?.();
+    this.cancelTimeout = undefined;
     this.delivery.whenRenewed = undefined;
   }
 }
 
 /** The events of one key, in the order in which the server has stored them. The first one has its turn. */
 class Lane {
-  private head: LanePlace | undefined;
-  private tail: LanePlace | undefined;
+  private head: LaneEntry | undefined;
+  private tail: LaneEntry | undefined;
 
   constructor(readonly key: string) {}
 
   /** Whose turn it is. */
-  get first(): LanePlace | undefined {
+  get first(): LaneEntry | undefined {
     return this.head;
   }
 
   /** Inserts an event behind those that were stored before it, and behind a running one. */
-  insert(place: LanePlace): void {
+  insert(entry: LaneEntry): void {
     let before = this.tail;
-    while (before !== undefined && before.state !== 'begun' && byTime(before.delivery, place.delivery) > 0) {
+    while (before !== undefined && before.state !== 'begun' && byTime(before.delivery, entry.delivery) > 0) {
       before = before.previous;
     }
     const after = before === undefined ? this.head : before.next;
-    place.previous = before;
-    place.next = after;
-    if (before === undefined) this.head = place;
-    else before.next = place;
-    if (after === undefined) this.tail = place;
-    else after.previous = place;
+    entry.previous = before;
+    entry.next = after;
+    if (before === undefined) this.head = entry;
+    else before.next = entry;
+    if (after === undefined) this.tail = entry;
+    else after.previous = entry;
   }
 
-  remove({ previous, next }: LanePlace): void {
+  remove({ previous, next }: LaneEntry): void {
     if (previous === undefined) this.head = next;
     else previous.next = next;
     if (next === undefined) this.tail = previous;

@@ -16,22 +16,22 @@ export interface EventsLostEvent {
 }
 
 /** What a loss is read from. */
-export type LossFacts = LagOf & Pick<SubscriptionLag, 'subject' | 'lost' | 'lastSent'>;
+export type LossInfo = LagOf & Pick<SubscriptionLag, 'subject' | 'lost' | 'lastSent'>;
 
 /** Reports each lost event once. The server shows a loss only until the service reads on, and to every process that asks. */
 export class LostEvents {
-  private readonly toldUpTo = new Map<string, number>();
+  private readonly reportedUpTo = new Map<string, number>();
 
-  constructor(private readonly tell: (event: EventsLostEvent) => void) {}
+  constructor(private readonly report: (event: EventsLostEvent) => void) {}
 
-  see({ subject, queueGroup, durableName, clientId, lost, lastSent }: LossFacts): void {
+  observe({ subject, queueGroup, durableName, clientId, lost, lastSent }: LossInfo): void {
     // An application's own source of the lag may not know which events it were.
     if (lost <= 0 || lastSent === undefined) return;
     const key = JSON.stringify([subject, queueGroup, durableName, clientId]);
     const to = lastSent + lost;
-    const from = Math.max(lastSent, this.toldUpTo.get(key) ?? 0) + 1;
+    const from = Math.max(lastSent, this.reportedUpTo.get(key) ?? 0) + 1;
     if (from > to) return;
-    this.toldUpTo.set(key, to);
-    this.tell({ type: 'eventsLost', subject, queueGroup, durableName, from, to, count: to - from + 1 });
+    this.reportedUpTo.set(key, to);
+    this.report({ type: 'eventsLost', subject, queueGroup, durableName, from, to, count: to - from + 1 });
   }
 }

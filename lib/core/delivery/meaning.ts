@@ -1,6 +1,6 @@
 import { NewerEventVersionError, UnusableKeyError } from '../errors/delivery.js';
 import { ignoreRejection, isError } from '../errors/describe.js';
-import { isAboutTransaction, isStoreAway } from '../errors/stores-and-tools.js';
+import { isTransactionError, isStoreUnavailable } from '../errors/stores-and-tools.js';
 
 /**
  * What an error says about the event whose handling it has ended, on every road by which an event comes to its handler.
@@ -10,23 +10,23 @@ import { isAboutTransaction, isStoreAway } from '../errors/stores-and-tools.js';
  * - `later`: the handler asks for a later run.
  * - `again`: it may pass, so the event is tried again, up to `maxDeliveries`.
  */
-export type Meaning =
+export type ClassifiedFailure =
   { readonly is: 'badBytes' | 'storeAway' | 'final' | 'again' } | { readonly is: 'later'; readonly afterMs: number };
 
 /**
  * The meaning of a failure. What an exception filter or an interceptor answers comes first; if that says nothing about the next
  * run, as a text does, the error that it has replaced decides.
  */
-export function meaningOf(
+export function classifyFailure(
   { error, replaced = [], isDecoding = false }: Thrown,
   classifier: FailureClassifier,
-): Meaning {
-  if (isDecoding && isAboutBytes(error, classifier)) return { is: 'badBytes' };
-  const reported = isAboutTransaction(error) ? [error.cause] : [];
+): ClassifiedFailure {
+  if (isDecoding && isUndecodable(error, classifier)) return { is: 'badBytes' };
+  const reported = isTransactionError(error) ? [error.cause] : [];
   // The errors that were replaced last are nearest to the answer.
   for (const thrown of [error, ...reported, ...[...replaced].reverse()]) {
-    const meaning = ownMeaningOf(thrown, classifier);
-    if (meaning !== undefined) return meaning;
+    const classified = classifyError(thrown, classifier);
+    if (classified !== undefined) return classified;
   }
   return { is: 'again' };
 }
@@ -52,22 +52,22 @@ export interface FailureClassifier {
  * Whether an error from decoding means that the bytes are bad. They are not if another member or the next release knows a newer
  * version, or if the deserializer asks for a later try; a missing key is found only in bytes that could be read.
  */
-function isAboutBytes(error: unknown, classifier: FailureClassifier): boolean {
+function isUndecodable(error: unknown, classifier: FailureClassifier): boolean {
   if (isError(error) && (error instanceof NewerEventVersionError || error instanceof UnusableKeyError)) return false;
-  return ask(() => classifier.retryLaterMs(error)) === undefined;
+  return tryInspect(() => classifier.retryLaterMs(error)) === undefined;
 }
 
-function ownMeaningOf(error: unknown, classifier: FailureClassifier): Meaning | undefined {
-  if (ask(() => classifier.isFinal(error)) === true) return { is: 'final' };
-  const afterMs = ask(() => classifier.retryLaterMs(error));
+function classifyError(error: unknown, classifier: FailureClassifier): ClassifiedFailure | undefined {
+  if (tryInspect(() => classifier.isFinal(error)) === true) return { is: 'final' };
+  const afterMs = tryInspect(() => classifier.retryLaterMs(error));
   if (afterMs !== undefined) return { is: 'later', afterMs };
-  return isStoreAway(error) ? { is: 'storeAway' } : undefined;
+  return isStoreUnavailable(error) ? { is: 'storeAway' } : undefined;
 }
 
 /** Calls a function that examines what a handler has thrown, which may be anything: a getter of it may throw. */
-export function ask<T>(question: () => T): T | undefined {
+export function tryInspect<T>(inspect: () => T): T | undefined {
   try {
-    return question();
+    return inspect();
   } catch (thrown) {
     ignoreRejection(thrown);
     return undefined;

@@ -2,8 +2,8 @@ import type { DriverMessage } from '../driver/driver.js';
 import { DeadLetterFailedError } from '../errors/delivery.js';
 import { shortDescription } from '../errors/describe.js';
 import { PayloadTooLargeError } from '../errors/publish.js';
-import { deadLetterOf } from './dead-letter.js';
-import type { DeadLetter, DeadLetterFacts } from './dead-letter.js';
+import { createDeadLetter } from './dead-letter.js';
+import type { DeadLetter, DeadLetterInfo } from './dead-letter.js';
 import type { DeliveryEvent, DeliveryPipelineSetup, DeliverySkippedEvent } from './delivery-event.js';
 
 /**
@@ -12,18 +12,18 @@ import type { DeliveryEvent, DeliveryPipelineSetup, DeliverySkippedEvent } from 
  */
 export async function moveToDeadLetters(
   { storeDeadLetter, emit }: Pick<DeliveryPipelineSetup, 'storeDeadLetter' | 'emit'>,
-  { message, deadLetterSubject, about, facts, remove }: GivenUpEvent,
+  { message, deadLetterSubject, attributes, info, remove }: GivenUpEvent,
 ): Promise<boolean> {
   try {
-    await storeFitting(storeDeadLetter, deadLetterSubject, deadLetterOf(message, facts));
+    await storeFitting(storeDeadLetter, deadLetterSubject, createDeadLetter(message, info));
   } catch (cause) {
     const error = new DeadLetterFailedError(message.subject, message.sequence, deadLetterSubject, { cause });
-    emit({ type: 'deadLetterFailed', ...about, error });
+    emit({ type: 'deadLetterFailed', ...attributes, error });
     return false;
   }
   await remove();
-  const { deliveries, error } = facts;
-  emit({ type: 'deadLettered', ...about, deadLetterSubject, deliveries, error } satisfies DeliveryEvent);
+  const { deliveries, error } = info;
+  emit({ type: 'deadLettered', ...attributes, deadLetterSubject, deliveries, error } satisfies DeliveryEvent);
   return true;
 }
 
@@ -31,8 +31,8 @@ interface GivenUpEvent {
   readonly message: Omit<DriverMessage, 'ack'>;
   readonly deadLetterSubject: string;
   /** What every event about the delivery says. */
-  readonly about: Pick<DeliverySkippedEvent, 'subject' | 'sequence' | 'handler' | 'traceId'>;
-  readonly facts: DeadLetterFacts;
+  readonly attributes: Pick<DeliverySkippedEvent, 'subject' | 'sequence' | 'handler' | 'traceId'>;
+  readonly info: DeadLetterInfo;
   /** Acks the event, or deletes it from the event store. */
   readonly remove: () => void | Promise<void>;
 }
@@ -41,12 +41,12 @@ interface GivenUpEvent {
 async function storeFitting(
   store: DeliveryPipelineSetup['storeDeadLetter'],
   subject: string,
-  letter: DeadLetter,
+  deadLetter: DeadLetter,
 ): Promise<void> {
   try {
-    await store(subject, letter);
+    await store(subject, deadLetter);
   } catch (error) {
     if (!(error instanceof PayloadTooLargeError)) throw error;
-    await store(subject, { ...letter, error: shortDescription(letter.error) });
+    await store(subject, { ...deadLetter, error: shortDescription(deadLetter.error) });
   }
 }

@@ -4,7 +4,7 @@ import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
  * Tells an event that always fails from an outage of something that its handler needs, in which every event fails. Only
  * failures of an event between which others pass speak against the event itself.
  */
-export class OutageWatch {
+export class OutageDetector {
   private passedCount = 0;
   private recoveries = 0;
   private failedInARow = 0;
@@ -30,7 +30,7 @@ export class OutageWatch {
    * @param failedBefore - how often it had failed before. If that is often, the event was not the reason, and what failed
    *   beside it may have been in the same outage: nothing speaks against those events yet.
    */
-  passed(failedBefore = 0): void {
+  succeeded(failedBefore = 0): void {
     this.passedCount += 1;
     if (failedBefore >= this.failuresOfOutage) this.recoveries += 1;
     this.failedInARow = 0;

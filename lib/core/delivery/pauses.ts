@@ -74,7 +74,7 @@ export function withoutPause(paused: readonly StanPause[], subject: string): rea
 const changedHeader = 'changed';
 
 /** The headers of an event that changes the pause of this subject. */
-export function changeOf(control: string, subject: string): string {
+export function encodeChangeHeader(control: string, subject: string): string {
   return encodeHeaders(control, new Map([[changedHeader, subject]]));
 }
 

@@ -4,7 +4,7 @@ import type { Clock } from '../clock.js';
 import type { DeliverySkippedEvent } from './delivery-event.js';
 import { Delivery } from './delivery.js';
 import type { Origin } from './delivery.js';
-import { comesAgainWithinMs, leavesTimeToRun } from './failure-policy.js';
+import { redeliveryTimeoutMs, leavesTimeToRun } from './failure-policy.js';
 import type { FailureMemory } from './failure-policy.js';
 import { HandledMemory, SequenceMap } from './settled-memory.js';
 import { ResumePosition } from './resume-position.js';
@@ -13,7 +13,7 @@ import { ResumePosition } from './resume-position.js';
  * Decides which arrivals need a run. STAN sends a message again if its ack does not come in time, even while its
  * handler still runs, so the guard knows which messages are here, were handled here or failed here.
  */
-export class DeliveryGuard {
+export class RedeliveryGuard {
   private readonly open = new SequenceMap<Delivery>();
   /**
    * Deliveries that no arrival renews: parked and replayed events, and those whose sequence a server that lost its state has
@@ -52,13 +52,13 @@ export class DeliveryGuard {
     const known = this.open.get(message.sequence);
     if (known?.isSameMessage(message)) {
       // Forgotten at the server's restart: record it again.
-      if (known.isSettled()) this.position?.passed(message);
+      if (known.isSettled()) this.position?.skipped(message);
       else this.position?.received(message);
       known.renew(message, this.arrivedAtMs());
       return { action: 'skip', reason: known.state === 'running' ? 'running' : 'waiting' };
     }
     if (this.isHandled(message)) {
-      this.position?.passed(message);
+      this.position?.skipped(message);
       message.ack();
       return skipHandled;
     }
@@ -88,11 +88,11 @@ export class DeliveryGuard {
    */
   admitSettled(message: DriverMessage): Delivery | undefined {
     if (this.isHandled(message)) {
-      this.position?.passed(message);
+      this.position?.skipped(message);
       return undefined;
     }
     this.position?.received(message);
-    this.noteHandled(message);
+    this.markHandled(message);
     const delivery = new Delivery(message, this.arrivedAtMs(), this.rememberHandled);
     delivery.markSettled();
     return delivery;
@@ -111,17 +111,17 @@ export class DeliveryGuard {
   }
 
   private isHandled(message: DriverMessage): boolean {
-    const isHandled = this.position?.isPassedOver(message) ?? this.handled.has(message.sequence, message.timestampNs);
+    const isHandled = this.position?.shouldSkip(message) ?? this.handled.has(message.sequence, message.timestampNs);
     return isHandled && message.isWantedAgain?.() !== true;
   }
 
-  private noteHandled(message: DriverMessage): void {
+  private markHandled(message: DriverMessage): void {
     if (this.position === undefined) this.handled.remember(message.sequence, message.timestampNs);
     else this.position.settled(message);
   }
 
   private readonly rememberHandled = (delivery: Delivery): void => {
-    this.noteHandled(delivery.message);
+    this.markHandled(delivery.message);
     this.forgetFailures(delivery);
   };
 
@@ -133,7 +133,7 @@ export class DeliveryGuard {
   private judgeByFailure({ sequence, timestampNs }: DriverMessage): GuardVerdict {
     const failure = this.failures.get(sequence, timestampNs);
     if (failure === undefined) return start;
-    failure.openUntilMs = this.clock.nowMs() + comesAgainWithinMs(this.options.ackWaitMs, failure.laterMs);
+    failure.openUntilMs = this.clock.nowMs() + redeliveryTimeoutMs(this.options.ackWaitMs, failure.laterMs);
     if (failure.givenUp) return { action: 'skip', reason: 'givenUp', error: failure.error };
     const forMs = (failure.notBeforeMs ?? 0) - this.clock.nowMs();
     if (forMs <= 0) return start;

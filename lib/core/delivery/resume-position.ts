@@ -27,7 +27,7 @@ export class ResumePosition {
   private first: KnownMessage | undefined;
   /** The lowest sequence of this session, and when the session's first message came. */
   private sessionStart: { sequence: number; readonly atMs: number } | undefined;
-  private passedOverBefore: KnownMessage | undefined;
+  private skipBefore: KnownMessage | undefined;
 
   constructor(
     startAt: StartAt,
@@ -37,19 +37,19 @@ export class ResumePosition {
     this.startAt = startAt;
     this.setup = {
       isGroupMember: false,
-      maxInFlight: fewestRanges,
+      maxInFlight: minRanges,
       ackWaitMs: Infinity,
       handled: new HandledMemory(defaultHandledCapacity),
       ...setup,
     };
-    this.ranges = new SettledRanges(Math.max(fewestRanges, this.setup.maxInFlight * 2));
-    this.base = baseOf(startAt);
+    this.ranges = new SettledRanges(Math.max(minRanges, this.setup.maxInFlight * 2));
+    this.base = getBaseSequence(startAt);
     this.subscribedAtMs = nowMs();
   }
 
   /** True if a message needs no run here: it was settled, or stored before the subscription began. */
-  isPassedOver(message: KnownMessage): boolean {
-    const { passedOverBefore: before } = this;
+  shouldSkip(message: KnownMessage): boolean {
+    const { skipBefore: before } = this;
     return (
       this.setup.handled.has(message.sequence, message.timestampNs) ||
       this.ranges.has(message) ||
@@ -59,7 +59,7 @@ export class ResumePosition {
 
   received(message: KnownMessage): void {
     const { sequence, timestampNs } = message;
-    this.note(message);
+    this.track(message);
     this.unsettled.delete(sequence);
     // The server keeps no more of them open for us; twice the limit, since redeliveries may exceed it.
     if (this.unsettled.size >= this.setup.maxInFlight * 2) {
@@ -79,8 +79,8 @@ export class ResumePosition {
   }
 
   /** A message that was skipped is settled for this server process too. */
-  passed(message: KnownMessage): void {
-    this.note(message);
+  skipped(message: KnownMessage): void {
+    this.track(message);
     this.unsettled.delete(message.sequence);
     if (!this.setup.isGroupMember) this.ranges.add(message);
   }
@@ -88,21 +88,21 @@ export class ResumePosition {
   resumeAt(serverChanged: boolean): StartAt {
     if (this.first === undefined) return this.startOver();
     this.sessionStart = undefined;
-    return serverChanged ? this.beginAnew() : { sequence: this.firstUnsettled() };
+    return serverChanged ? this.restartFromFirst() : { sequence: this.firstUnsettled() };
   }
 
-  private note(message: KnownMessage): void {
+  private track(message: KnownMessage): void {
     this.first ??= { sequence: message.sequence, timestampNs: message.timestampNs };
     this.base ??= message.sequence - 1;
     if (message.sequence > this.lastSequence) this.lastSequence = message.sequence;
-    if (!this.setup.isGroupMember) this.watchSessionStart(message.sequence);
+    if (!this.setup.isGroupMember) this.trackSessionStart(message.sequence);
   }
 
   /**
    * A channel with limits drops its oldest events. If a session starts later than it asked for, they are gone, or its
    * first deliveries were lost; lost ones come again.
    */
-  private watchSessionStart(sequence: number): void {
+  private trackSessionStart(sequence: number): void {
     const start = this.sessionStart;
     if (start === undefined) {
       this.sessionStart = { sequence, atMs: this.nowMs() };
@@ -121,8 +121,8 @@ export class ResumePosition {
     return end === undefined ? next : end.sequence + 1;
   }
 
-  private beginAnew(): StartAt {
-    this.passedOverBefore = this.nextPassedOver();
+  private restartFromFirst(): StartAt {
+    this.skipBefore = this.nextSkipBefore();
     this.unsettled.clear();
     this.ranges.clear();
     this.lastSequence = 0;
@@ -136,8 +136,8 @@ export class ResumePosition {
    * The end of the messages that need no run and are not remembered one by one: they were stored before the
    * subscription began, or settled long ago.
    */
-  private nextPassedOver(): KnownMessage | undefined {
-    const before = this.passedOverBefore;
+  private nextSkipBefore(): KnownMessage | undefined {
+    const before = this.skipBefore;
     const unsettledFrom = this.firstUnsettled();
     // The server changed again before all of them were sent.
     if (before !== undefined && unsettledFrom < before.sequence) return before;
@@ -176,7 +176,7 @@ export class ResumePosition {
 const ackWaitsUntilGone = 4;
 
 /** Usually a subscription has at most as many gaps as open deliveries; more only if its channel loses events. */
-const fewestRanges = 1_000;
+const minRanges = 1_000;
 
 const defaultHandledCapacity = 65_536;
 
@@ -191,7 +191,7 @@ interface ResumePositionSetup {
 }
 
 /** The base for a start by sequence; with a start by time it is known only with the first message. */
-function baseOf(startAt: StartAt): number | undefined {
+function getBaseSequence(startAt: StartAt): number | undefined {
   if (startAt === 'first') return 0;
   if (typeof startAt === 'object' && 'sequence' in startAt) return startAt.sequence - 1;
   return undefined;

@@ -12,35 +12,35 @@ const chunkLength = 32;
 export class HandledMemory {
   /** Time stamps by place in the chunk; NaN, which equals nothing, if none is remembered. */
   private readonly chunks = new Map<number, number[]>();
-  private readonly mostChunks: number;
+  private readonly maxChunks: number;
   // The chunk used last, which saves a lookup: sequences come in order.
   private lastNumber = -1;
   private lastChunk: number[] | undefined;
 
   constructor(capacity: number) {
-    this.mostChunks = Math.max(2, Math.ceil(capacity / chunkLength) * 2);
+    this.maxChunks = Math.max(2, Math.ceil(capacity / chunkLength) * 2);
   }
 
   remember(sequence: number, timestampNs: number): void {
     const number = Math.floor(sequence / chunkLength);
-    const chunk = this.chunkOf(number) ?? this.addChunk(number);
+    const chunk = this.getChunk(number) ?? this.addChunk(number);
     chunk[sequence % chunkLength] = timestampNs;
   }
 
   has(sequence: number, timestampNs: number): boolean {
-    return this.chunkOf(Math.floor(sequence / chunkLength))?.[sequence % chunkLength] === timestampNs;
+    return this.getChunk(Math.floor(sequence / chunkLength))?.[sequence % chunkLength] === timestampNs;
   }
 
   /** The lowest sequence that is remembered. Slow: it searches all chunks. */
   lowest(): KnownMessage | undefined {
     const number = Math.min(...this.chunks.keys());
-    for (const [place, timestampNs] of this.chunks.get(number)?.entries() ?? []) {
-      if (!Number.isNaN(timestampNs)) return { sequence: number * chunkLength + place, timestampNs };
+    for (const [index, timestampNs] of this.chunks.get(number)?.entries() ?? []) {
+      if (!Number.isNaN(timestampNs)) return { sequence: number * chunkLength + index, timestampNs };
     }
     return undefined;
   }
 
-  private chunkOf(number: number): number[] | undefined {
+  private getChunk(number: number): number[] | undefined {
     if (number !== this.lastNumber) {
       this.lastNumber = number;
       this.lastChunk = this.chunks.get(number);
@@ -49,7 +49,7 @@ export class HandledMemory {
   }
 
   private addChunk(number: number): number[] {
-    if (this.chunks.size >= this.mostChunks) this.forgetOlderHalf();
+    if (this.chunks.size >= this.maxChunks) this.forgetOlderHalf();
     const chunk = new Array<number>(chunkLength).fill(NaN);
     this.chunks.set(number, chunk);
     this.lastNumber = number;
@@ -87,7 +87,7 @@ export class SettledRanges {
   /** In order; they never touch. */
   private readonly ranges: Range[] = [];
 
-  constructor(private readonly mostRanges: number) {}
+  constructor(private readonly maxRanges: number) {}
 
   add({ sequence, timestampNs }: KnownMessage): void {
     const { ranges } = this;
@@ -97,13 +97,13 @@ export class SettledRanges {
       last.toNs = timestampNs;
       return;
     }
-    const place = this.placeOf(sequence);
-    if ((ranges[place]?.from ?? Infinity) <= sequence) return;
-    this.insert(place, sequence, timestampNs);
+    const index = this.findIndex(sequence);
+    if ((ranges[index]?.from ?? Infinity) <= sequence) return;
+    this.insert(index, sequence, timestampNs);
   }
 
   has({ sequence, timestampNs }: KnownMessage): boolean {
-    const range = this.ranges[this.placeOf(sequence)];
+    const range = this.ranges[this.findIndex(sequence)];
     return range !== undefined && range.from <= sequence && range.fromNs <= timestampNs && timestampNs <= range.toNs;
   }
 
@@ -112,7 +112,7 @@ export class SettledRanges {
    * not settled.
    */
   endOfRun(sequence: number): KnownMessage | undefined {
-    const range = this.ranges[this.placeOf(sequence)];
+    const range = this.ranges[this.findIndex(sequence)];
     if (range === undefined || range.from > sequence) return undefined;
     return { sequence: range.to, timestampNs: range.toNs };
   }
@@ -122,7 +122,7 @@ export class SettledRanges {
   }
 
   /** The first range that ends at the sequence or after it. */
-  private placeOf(sequence: number): number {
+  private findIndex(sequence: number): number {
     const { ranges } = this;
     let low = 0;
     let high = ranges.length;
@@ -134,16 +134,16 @@ export class SettledRanges {
     return low;
   }
 
-  private insert(place: number, sequence: number, timestampNs: number): void {
+  private insert(index: number, sequence: number, timestampNs: number): void {
     const { ranges } = this;
-    const before = ranges[place - 1];
-    const after = ranges[place];
+    const before = ranges[index - 1];
+    const after = ranges[index];
     const joinsBefore = before?.to === sequence - 1;
     const joinsAfter = after?.from === sequence + 1;
     if (joinsBefore && joinsAfter) {
       before.to = after.to;
       before.toNs = after.toNs;
-      ranges.splice(place, 1);
+      ranges.splice(index, 1);
     } else if (joinsBefore) {
       before.to = sequence;
       before.toNs = timestampNs;
@@ -151,14 +151,14 @@ export class SettledRanges {
       after.from = sequence;
       after.fromNs = timestampNs;
     } else {
-      ranges.splice(place, 0, { from: sequence, to: sequence, fromNs: timestampNs, toNs: timestampNs });
+      ranges.splice(index, 0, { from: sequence, to: sequence, fromNs: timestampNs, toNs: timestampNs });
       this.keepBound();
     }
   }
 
   /** Forgetting a range is safe: its messages are requested again, and HandledMemory knows them. */
   private keepBound(): void {
-    if (this.ranges.length > this.mostRanges) this.ranges.splice(-2, 1);
+    if (this.ranges.length > this.maxRanges) this.ranges.splice(-2, 1);
   }
 }
 

@@ -1,6 +1,6 @@
 import type { Clock } from '../clock.js';
 import type { StanError } from '../errors/base.js';
-import { driverMakerKey } from '../options/connection.js';
+import { driverFactoryKey } from '../options/connection.js';
 import type { ResolvedConnectionOptions, StanDriverChoice } from '../options/connection.js';
 import type { StartAt } from '../options/subscription.js';
 import type { EncodedData } from '../encoded-data.js';
@@ -62,7 +62,7 @@ export interface Driver {
     headerText: string,
     id: number,
     isRepeated?: boolean,
-    terms?: PublishTerms,
+    schedule?: PublishSchedule,
   ): void;
 
   /**
@@ -96,10 +96,10 @@ export interface Driver {
    * is neither said nor heard, without a word. `onMessage` also gets what this client says. Returns the function that says
    * something. To be called once connected.
    */
-  talk(subject: string, onMessage: (data: Uint8Array) => void): (data: Buffer) => void;
+  openDiscovery(subject: string, onMessage: (data: Uint8Array) => void): (data: Buffer) => void;
 
   /** Makes the channel of a subject if there is none, as its first subscription would. Rejects as `subscribe()` does. */
-  makeChannel(subject: string): Promise<void>;
+  ensureChannel(subject: string): Promise<void>;
 
   /**
    * Closes every subscription (close, never unsubscribe: a durable survives), then the session, then the transport.
@@ -119,7 +119,7 @@ export interface Driver {
    * The stream that answers requests to a subject, by the ack of what it stores; `undefined` for none. Left out by a broker
    * that stores nothing of other clients. Rejects if the server does not tell.
    */
-  answererOf?(subject: string): Promise<string | undefined>;
+  findRespondingStream?(subject: string): Promise<string | undefined>;
 
   /**
    * What keeps events from being handled or stored although the connection works: a sentence with its remedy for each
@@ -128,7 +128,7 @@ export interface Driver {
   problems?(): readonly string[];
 
   /** The broker in words, for what a person reads about it. */
-  describe(): BrokerWords;
+  describe(): BrokerDescription;
 
   /** Adds a listener for everything that happens to the connection; returns the function that removes it. */
   on(listener: DriverEventListener): () => void;
@@ -151,13 +151,13 @@ export interface BrokerNames {
 }
 
 /** What is said about a broker in logs. */
-export interface BrokerWords extends Pick<BrokerNames, 'broker'> {
+export interface BrokerDescription extends Pick<BrokerNames, 'broker'> {
   /** What a lost connection means for the client's registration with the broker; the end of a sentence. */
   readonly afterTransportLost: string;
 }
 
 /** What a publisher asks of the broker besides storing the event. */
-export interface PublishTerms {
+export interface PublishSchedule {
   /** When it goes out, in milliseconds since 1970; left out: at once. */
   readonly atMs?: number;
   /** Of an event that goes out later: the one that waits under the same id is replaced. */
@@ -191,7 +191,7 @@ export interface DriverSubscriptionRequest {
   /** Only one member of the queue group gets events at a time, in the order of the channel, also after a change of the member. */
   readonly singleActive?: boolean;
   /** Called when another member gets the events: what has not begun here is to be given back. */
-  onTurnLost?(): void;
+  onPinLost?(): void;
   /** False: the client acks on arrival, before the handler has run. */
   readonly manualAck: boolean;
   /**
@@ -243,7 +243,7 @@ export interface DriverMessage {
    */
   extend?(): Promise<boolean>;
   /** Has the server send the event to another member at once. Present if only one member gets events at a time. */
-  giveBack?(): boolean;
+  release?(): boolean;
 }
 
 /** A subscription that lives across sessions. */
@@ -339,9 +339,9 @@ export class DriverEvents {
 }
 
 /** Without a clock the driver follows that of the process. */
-export type DriverMaker = (options: ResolvedConnectionOptions, clock?: Clock) => Driver;
+export type DriverFactory = (options: ResolvedConnectionOptions, clock?: Clock) => Driver;
 
 /** A choice that a user can hand over without seeing into it. */
-export function driverChoice(names: BrokerNames, make: DriverMaker): StanDriverChoice {
-  return Object.freeze({ ...names, [driverMakerKey]: make });
+export function driverChoice(names: BrokerNames, make: DriverFactory): StanDriverChoice {
+  return Object.freeze({ ...names, [driverFactoryKey]: make });
 }

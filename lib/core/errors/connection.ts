@@ -20,7 +20,7 @@ export class ConnectFailedError extends StanError {
     options: ConnectFailedDetails = {},
   ) {
     const shown = servers.map(redactServerUrl);
-    const { retryable = true, advice = adviceFor(retryable), ...errorOptions } = options;
+    const { retryable = true, advice = getAdvice(retryable), ...errorOptions } = options;
     super(`could not connect to ${shown.join(', ')}: ${reason}; ${advice}`, errorOptions);
     this.servers = Object.freeze(shown);
     this.retryable = retryable;
@@ -37,7 +37,7 @@ export interface ConnectFailedDetails extends ErrorOptions {
   readonly advice?: string;
 }
 
-function adviceFor(retryable: boolean): string {
+function getAdvice(retryable: boolean): string {
   return retryable ? 'check servers, clusterId and the network' : 'check credentials and clusterId';
 }
 

@@ -14,14 +14,14 @@ export class UndecodablePayloadError extends StanError {
     options?: ErrorOptions,
   ) {
     super(
-      `event ${sequence} of "${subject}" cannot be decoded${reasonOf(options)}; ` +
+      `event ${sequence} of "${subject}" cannot be decoded${describeCause(options)}; ` +
         `it never reached the handler: see the option onUndecodable, or plug in the deserializer of its publisher`,
       options,
     );
   }
 }
 
-function reasonOf(options: ErrorOptions | undefined): string {
+function describeCause(options: ErrorOptions | undefined): string {
   return options?.cause === undefined ? '' : ` (${errorText(options.cause)})`;
 }
 
@@ -147,7 +147,7 @@ export class UnfinishedHandlerError extends StanError {
   ) {
     super(
       `the handler of "${subject}" still works on event ${sequence}, ${waitedMs} ms after an interceptor has ` +
-        `answered${reasonOf(options)}; its transaction was rolled back: end its requests by a timeout of their own`,
+        `answered${describeCause(options)}; its transaction was rolled back: end its requests by a timeout of their own`,
       options,
     );
   }

@@ -10,15 +10,15 @@ export interface ErrorDescription {
 }
 
 /** What describes a failure is cut here, so that the letter fits beside its event. */
-const longest = { name: 200, message: 8_192, stack: 16_384 } as const;
+const maxLengths = { name: 200, message: 8_192, stack: 16_384 } as const;
 
 /** Says what a handler has thrown, whatever it is. Never throws, and is never long. */
 export function describeError(error: unknown): ErrorDescription {
-  const message = errorText(error, longest.message);
+  const message = errorText(error, maxLengths.message);
   if (!isError(error)) return { name: typeof error, message };
-  const name = cut(propertyText(error, 'name') ?? 'Error', longest.name);
+  const name = truncate(propertyText(error, 'name') ?? 'Error', maxLengths.name);
   const stack = ownText(error, 'stack');
-  return stack === undefined ? { name, message } : { name, message, stack: cut(stack, longest.stack) };
+  return stack === undefined ? { name, message } : { name, message, stack: truncate(stack, maxLengths.stack) };
 }
 
 /**
@@ -27,12 +27,12 @@ export function describeError(error: unknown): ErrorDescription {
  */
 export function errorText(error: unknown, maxLength = 2_000): string {
   ignoreRejection(error);
-  return cut(isError(error) ? (errorDetail(error) ?? messageOf(error)) : textOf(error), maxLength);
+  return truncate(isError(error) ? (errorDetail(error) ?? getMessage(error)) : toText(error), maxLength);
 }
 
 /** The same in a few words, for a letter that would not fit otherwise. */
 export function shortDescription({ name, message }: ErrorDescription): ErrorDescription {
-  return { name: cut(name, 80), message: cut(message, 160) };
+  return { name: truncate(name, 80), message: truncate(message, 160) };
 }
 
 /**
@@ -58,15 +58,15 @@ const maxReasonDepth = 3;
  * The text of an error. If it says nothing, the reason is in the errors that it holds: for a host with several addresses, such
  * as localhost, Node leaves the text empty.
  */
-function messageOf(error: Error, depth = 0): string {
+function getMessage(error: Error, depth = 0): string {
   const own = propertyText(error, 'message') ?? '';
   if ((own !== '' && own !== fetchFailed) || depth === maxReasonDepth) return own;
-  const reasons = heldErrors(error).map((held) => messageOf(held, depth + 1));
+  const reasons = getNestedErrors(error).map((held) => getMessage(held, depth + 1));
   const reason = [...new Set(reasons)].filter((text) => text !== '').join('; ');
   return own === '' || reason === '' ? own + reason : `${own}: ${reason}`;
 }
 
-function heldErrors(error: Error): Error[] {
+function getNestedErrors(error: Error): Error[] {
   try {
     const { errors, cause } = error as { readonly errors?: unknown; readonly cause?: unknown };
     return [...(Array.isArray(errors) ? (errors as unknown[]) : []), cause].filter(isError);
@@ -80,7 +80,7 @@ function heldErrors(error: Error): Error[] {
 function propertyText(error: Error, property: 'name' | 'message'): string | undefined {
   try {
     const value: unknown = error[property];
-    return value === undefined ? undefined : textOf(value);
+    return value === undefined ? undefined : toText(value);
   } catch {
     return `(reading its ${property} failed)`;
   }
@@ -95,14 +95,14 @@ function ownText(error: Error, property: 'stack'): string | undefined {
   }
 }
 
-function cut(text: string, length: number): string {
+function truncate(text: string, length: number): string {
   return text.length <= length ? text : `${text.slice(0, length)}… (${text.length} characters)`;
 }
 
 /** A function, a symbol and nothing have no JSON, which the declared type does not say. */
 const toJson: (value: unknown) => string | undefined = JSON.stringify;
 
-function textOf(value: unknown): string {
+function toText(value: unknown): string {
   if (typeof value === 'string') return value;
   if (types.isPromise(value)) return describeValue(value);
   try {
@@ -178,8 +178,8 @@ function shorten(text: string, maxLength = maxShownLength): string {
 /** Names in a message that a person reads: the first ones, and the number of the rest. */
 export function listed(names: Iterable<string>): string {
   const all = [...new Set(names)];
-  const rest = all.length - mostNames;
-  return rest > 0 ? `${all.slice(0, mostNames).join(', ')} and ${rest} more` : all.join(', ');
+  const rest = all.length - maxNames;
+  return rest > 0 ? `${all.slice(0, maxNames).join(', ')} and ${rest} more` : all.join(', ');
 }
 
-const mostNames = 20;
+const maxNames = 20;

@@ -15,16 +15,16 @@ export function nearestName(name: string, known: readonly string[]): string | un
   });
   candidates.sort((a, b) => a.letters - b.letters);
   const [nearest] = candidates;
-  if (nearest !== undefined && nearest.letters <= tolerated(name)) return nearest.candidate;
-  return candidates.find(({ other }) => isPartOf(folded, other) || isPartOf(other, folded))?.candidate;
+  if (nearest !== undefined && nearest.letters <= maxEdits(name)) return nearest.candidate;
+  return candidates.find(({ other }) => isSubstring(folded, other) || isSubstring(other, folded))?.candidate;
 }
 
 /** How many letters may differ: two of four are a swap, of three they are another word. */
-function tolerated({ length }: string): number {
+function maxEdits({ length }: string): number {
   if (length < minPartLength) return 1;
   return Math.max(2, Math.floor(length * 0.3));
 }
 
-function isPartOf(short: string, long: string): boolean {
+function isSubstring(short: string, long: string): boolean {
   return short.length >= minPartLength && long.includes(short);
 }

@@ -24,7 +24,7 @@ export class InvalidOptionError extends StanError {
   ) {
     const { nearest, owner, cause } = details;
     const shown = describeValue(received);
-    super(messageOf({ option, expected, shown, nearest, owner }), cause === undefined ? undefined : { cause });
+    super(formatMessage({ option, expected, shown, nearest, owner }), cause === undefined ? undefined : { cause });
     this.received = shown;
     this.nearest = nearest;
     this.owner = owner;
@@ -48,7 +48,7 @@ interface MessageParts {
   readonly owner: string | undefined;
 }
 
-function messageOf({ option, expected, shown, nearest, owner }: MessageParts): string {
+function formatMessage({ option, expected, shown, nearest, owner }: MessageParts): string {
   const of = owner === undefined ? '' : ` of ${owner}`;
   const hint = nearest === undefined ? '' : `; did you mean ${JSON.stringify(nearest)}?`;
   return `option "${option}"${of}: expected ${expected}, got ${shown}${hint}`;
@@ -117,7 +117,7 @@ function named(name: string | undefined): string {
   return name === undefined ? '(none)' : `"${name}"`;
 }
 
-const insteadOf = {
+const alternatives = {
   // A decorator that refuses a pattern puts its method before it: `Orders.created: get_order`.
   '@MessagePattern': (pattern: string) =>
     `if another transport of this app answers it, name that: @MessagePattern('${pattern.replace(/^\S+: /, '')}', Transport.TCP); ` +
@@ -137,7 +137,7 @@ export class MessagePatternUnsupportedError extends StanError {
     readonly pattern: string,
     options?: ErrorOptions,
   ) {
-    super(`${usage} with "${pattern}": events are one-way and carry no replies; ${insteadOf[usage](pattern)}`, options);
+    super(`${usage} with "${pattern}": events are one-way and carry no replies; ${alternatives[usage](pattern)}`, options);
   }
 }
 

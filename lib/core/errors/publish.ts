@@ -37,7 +37,7 @@ export class PublishTimeoutError extends StanError {
     if (cause instanceof PublishRefusedError) reason = `; the server's last answer: ${cause.reason}`;
     else if (cause instanceof StanError) reason = `; ${cause.message}`;
     super(
-      `no ack for the event on "${subject}" within ${timeoutMs} ms (sent ${timesOf(attempts)}${reason}); ${advice}`,
+      `no ack for the event on "${subject}" within ${timeoutMs} ms (sent ${formatTimes(attempts)}${reason}); ${advice}`,
       options,
     );
     this.subject = subject;
@@ -47,7 +47,7 @@ export class PublishTimeoutError extends StanError {
   }
 }
 
-const timesOf = (count: number): string => (count === 1 ? 'once' : `${count} times`);
+const formatTimes = (count: number): string => (count === 1 ? 'once' : `${count} times`);
 
 export interface PublishRefusedDetails extends PublishFailureDetails {
   readonly retryable?: boolean;
@@ -72,14 +72,14 @@ export class PublishRefusedError extends StanError {
     readonly reason: string,
     options: PublishRefusedDetails = {},
   ) {
-    const { mayBeStored = false, retryable = false, advice = adviceFor(retryable), ...errorOptions } = options;
+    const { mayBeStored = false, retryable = false, advice = getAdvice(retryable), ...errorOptions } = options;
     super(`the server refused to store the event for "${subject}": ${reason}; ${advice}`, errorOptions);
     this.mayBeStored = mayBeStored;
     this.retryable = retryable;
   }
 }
 
-function adviceFor(retryable: boolean): string {
+function getAdvice(retryable: boolean): string {
   return retryable ? 'it is tried again' : "check the server's limits and its log";
 }
 

@@ -70,12 +70,12 @@ export class TransactionTimeoutError extends StanError {
 }
 
 /** Whether the event store reports what became of a handler's transaction. What the handler has thrown is the cause. */
-export function isAboutTransaction(error: unknown): error is EarlyCommitError | TransactionTimeoutError {
+export function isTransactionError(error: unknown): error is EarlyCommitError | TransactionTimeoutError {
   return isError(error) && (error instanceof EarlyCommitError || error instanceof TransactionTimeoutError);
 }
 
 /** Whether the event store failed before the handler began, so that the event is not the reason. */
-export function isStoreAway(error: unknown): error is EventStoreError {
+export function isStoreUnavailable(error: unknown): error is EventStoreError {
   return isError(error) && error instanceof EventStoreError && !error.hasBegun;
 }
 

@@ -8,14 +8,14 @@ import { callWithPayload, isKey, keyExpected, unusableKey } from '../delivery/la
 import type { HandlerDelivery, Origin } from '../delivery/delivery.js';
 import type { DriverMessage } from '../driver/driver.js';
 import { MissingEventIdError } from '../errors/delivery.js';
-import { EventStoreError, isAboutTransaction } from '../errors/stores-and-tools.js';
+import { EventStoreError, isTransactionError } from '../errors/stores-and-tools.js';
 import type { EntityVersion, StanEventStore, VersionedEntity } from '../event-store.js';
 import type { InboxOptions, ResolvedVersionOptions } from '../options/counting.js';
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
-import { headersOf } from '../payload/codec.js';
+import { mergeHeaders } from '../payload/codec.js';
 
 /** A handler whose events count once. */
-export interface CountedHandler {
+export interface GatedHandler {
   readonly name: string;
   /** The consumer under which versions and ids are counted. */
   readonly service: string;
@@ -31,7 +31,7 @@ export interface CountedHandler {
 export type Gate = (data: unknown, delivery: HandlerDelivery) => Promise<'skipped' | undefined>;
 
 /** What all gates of a server share. */
-export interface CountingSetup {
+export interface GateSetup {
   readonly store: StanEventStore;
   readonly clientId: string;
   readonly clock: Clock;
@@ -41,7 +41,7 @@ export interface CountingSetup {
 }
 
 /** The event, the handler and the version that it is about. */
-interface AboutVersion {
+interface VersionAttributes {
   readonly subject: string;
   /** The subject of the handler, if it is a pattern: it stays the same for all events, as labels of metrics must. */
   readonly pattern?: string;
@@ -57,7 +57,7 @@ interface AboutVersion {
  * An event came before its predecessor: it was kept in the event store and acked.
  * @publicApi
  */
-export interface EventParkedEvent extends AboutVersion {
+export interface EventParkedEvent extends VersionAttributes {
   readonly type: 'parked';
 }
 
@@ -65,7 +65,7 @@ export interface EventParkedEvent extends AboutVersion {
  * A parked event left the event store: it was `counted` after its predecessor, or was `stale` by then.
  * @publicApi
  */
-export interface EventUnparkedEvent extends AboutVersion {
+export interface EventUnparkedEvent extends VersionAttributes {
   readonly type: 'unparked';
   readonly outcome: 'counted' | 'stale';
 }
@@ -96,10 +96,10 @@ export interface GapOpenEvent {
 export type CountingEvent = EventParkedEvent | EventUnparkedEvent | GapOpenEvent;
 
 /** After so many conflicts with other transactions, one counts as a failure of the store. */
-const conflictRuns = 6;
+const maxConflictAttempts = 6;
 
 /** Of a random length, so that conflicting transactions do not start together again. */
-const conflictPauses = { delayMs: 50, maxDelayMs: 1_600, jitter: 1 };
+const conflictBackoff = { delayMs: 50, maxDelayMs: 1_600, jitter: 1 };
 
 /**
  * The work of a transaction. It calls the handler through `run`, which tells a failure of the handler from one of the
@@ -137,11 +137,11 @@ export async function inTransaction<T>(
       });
     } catch (error) {
       const isConflict = store.isConflict(error) || (failure !== undefined && store.isConflict(failure.error));
-      if (isConflict && runs < conflictRuns) {
+      if (isConflict && runs < maxConflictAttempts) {
         await conflictPause(runs, clock);
         continue;
       }
-      if (hasBegun && isAboutTransaction(error)) throw error;
+      if (hasBegun && isTransactionError(error)) throw error;
       // The original: a store's adapter may have wrapped it.
       if (failure !== undefined) throw failure.error;
       throw new EventStoreError(action, { cause: error }, hasBegun);
@@ -150,7 +150,7 @@ export async function inTransaction<T>(
 }
 
 function conflictPause(runs: number, clock: Pick<Clock, 'after'>): Promise<void> {
-  const pauseMs = backoffDelayMs(conflictPauses, runs);
+  const pauseMs = backoffDelayMs(conflictBackoff, runs);
   return new Promise((resolve) => void clock.after(pauseMs, resolve));
 }
 
@@ -160,7 +160,7 @@ type Message = HandlerDelivery['message'];
  * The entity and version that an event is about.
  * @throws UnusableKeyError (STAN_UNUSABLE_KEY)
  */
-export function entityOf(
+export function getEntity(
   options: ResolvedVersionOptions,
   consumer: string,
   data: unknown,
@@ -179,23 +179,23 @@ export function entityOf(
  * The id under which an event is recorded.
  * @throws MissingEventIdError (STAN_MISSING_EVENT_ID), UnusableKeyError (STAN_UNUSABLE_KEY)
  */
-export function messageIdOf({ id }: InboxOptions, data: unknown, { message, headers }: HandlerDelivery): string {
+export function getMessageId({ id }: InboxOptions, data: unknown, { message, headers }: HandlerDelivery): string {
   const { subject, sequence } = message;
-  if (id === 'delivery') return deliveryIdOf(message);
+  if (id === 'delivery') return getDeliveryId(message);
   if (id !== 'header') {
     const rule = { option: 'inbox.id', expected: keyExpected };
     const given = callWithPayload(id, data, message, rule);
     if (!isKey(given)) throw unusableKey(message, rule, given);
     return given;
   }
-  const header = headersOf(message.headerText, headers).get('id');
+  const header = mergeHeaders(message.headerText, headers).get('id');
   if (header === undefined) throw new MissingEventIdError(subject, sequence);
   if (!isKey(header)) throw unusableKey(message, { option: 'the header id', expected: keyExpected }, header);
   return header;
 }
 
 /** The id of what was stored once. The time is part of it, since a server that lost its store starts its sequences again. */
-export function deliveryIdOf({
+export function getDeliveryId({
   subject,
   sequence,
   timestampNs,
@@ -210,8 +210,8 @@ export class EarlyEvents {
   constructor(private readonly clock: Pick<Clock, 'after'>) {}
 
   /** Resolves when a version of the entity was counted here, or after `ms` (another process may have counted it). */
-  async untilCounted(entity: EntityVersion, ms: number): Promise<void> {
-    const key = keyOf(entity);
+  async untilApplied(entity: EntityVersion, ms: number): Promise<void> {
+    const key = toEntityKey(entity);
     let wake: () => void = () => undefined;
     const woken = new Promise<void>((resolve) => (wake = resolve));
     const waiters = this.waiting.get(key) ?? new Set();
@@ -223,9 +223,9 @@ export class EarlyEvents {
     if (waiters.size === 0 && this.waiting.get(key) === waiters) this.waiting.delete(key);
   }
 
-  counted(entity: EntityVersion): void {
+  applied(entity: EntityVersion): void {
     if (this.waiting.size === 0) return;
-    for (const wake of this.waiting.get(keyOf(entity)) ?? []) wake();
+    for (const wake of this.waiting.get(toEntityKey(entity)) ?? []) wake();
   }
 
   /** Ends all waits, for a stop. */
@@ -234,6 +234,6 @@ export class EarlyEvents {
   }
 }
 
-function keyOf({ consumer, stream, key }: EntityVersion): string {
+function toEntityKey({ consumer, stream, key }: EntityVersion): string {
   return JSON.stringify([consumer, stream, key]);
 }

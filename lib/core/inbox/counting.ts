@@ -1,6 +1,6 @@
 import type { HandlerDelivery } from '../delivery/delivery.js';
-import { isStoreAway } from '../errors/stores-and-tools.js';
-import type { CountedHandler, CountingSetup, Gate } from './counted-handler.js';
+import { isStoreUnavailable } from '../errors/stores-and-tools.js';
+import type { GatedHandler, GateSetup, Gate } from './counted-handler.js';
 import { EarlyEvents } from './counted-handler.js';
 import type { ParkedStream } from '../event-store.js';
 import { InboxGate } from './inbox-gate.js';
@@ -10,23 +10,23 @@ import { RunCount } from './run-count.js';
 import { VersionGate } from './version-gate.js';
 
 /** The gates of one server's handlers, from `start()` to `stop()`. */
-export class Counting {
+export class Gates {
   private readonly early: EarlyEvents;
   private readonly parked: ParkedEvents;
   private readonly sweeper: ParkedSweeper;
-  private readonly gates = new Map<CountedHandler, VersionGate>();
+  private readonly gates = new Map<GatedHandler, VersionGate>();
   /** Since when events from the server wait for their handler to begin, in the order in which they came. */
   private readonly waiting = new Map<HandlerDelivery, number>();
   private outage: { readonly reason: string; readonly overAtMs: number } | undefined;
 
   constructor(
-    private readonly setup: CountingSetup,
-    handlers: readonly CountedHandler[],
+    private readonly setup: GateSetup,
+    handlers: readonly GatedHandler[],
     onStoreFailure: (error: unknown) => void,
   ) {
     this.early = new EarlyEvents(setup.clock);
     this.parked = new ParkedEvents(setup, handlers, onStoreFailure);
-    this.sweeper = new ParkedSweeper(setup, this.parked, gapWarnMsOf(handlers), onStoreFailure);
+    this.sweeper = new ParkedSweeper(setup, this.parked, collectGapWarnMs(handlers), onStoreFailure);
     for (const handler of handlers) {
       const { version } = handler.options;
       if (version === undefined) continue;
@@ -68,7 +68,7 @@ export class Counting {
   }
 
   /** The gate for a handler with the option `version` or `inbox`. */
-  gateOf(handler: CountedHandler): Gate {
+  createGate(handler: GatedHandler): Gate {
     const gate = this.makeGate(handler);
     const { waiting } = this;
     const { maxDeliveries } = handler.options;
@@ -78,21 +78,21 @@ export class Counting {
       const isFirst = message.redeliveryCount === 0;
       if (origin === undefined) waiting.set(delivery, this.setup.clock.nowMs());
       try {
-        if (runs !== undefined && !isFirst && origin === undefined) delivery.noteRuns?.(await runs.begin(message));
+        if (runs !== undefined && !isFirst && origin === undefined) delivery.setRunCount?.(await runs.begin(message));
         const outcome = await gate(data, delivery);
         this.outage = undefined;
         this.sweeper.hasWritten();
         return outcome;
       } catch (error) {
-        if (!isStoreAway(error)) {
+        if (!isStoreUnavailable(error)) {
           if (isFirst && origin === undefined) {
             // Whatever the server has counted since, it has sent the event again only because this run took long.
-            delivery.noteRuns?.(0);
+            delivery.setRunCount?.(0);
             void runs?.firstFailed(message);
           }
           throw error;
         }
-        this.noteOutage(error.message, handler);
+        this.recordOutage(error.message, handler);
         if (!(delivery.origin instanceof ParkedOrigin)) throw error;
         // It stays parked, and the sweeper comes back to it every second.
         this.parked.storeFailed(error);
@@ -115,21 +115,21 @@ export class Counting {
     await this.sweeper.stop();
   }
 
-  private noteOutage(reason: string, { options }: CountedHandler): void {
+  private recordOutage(reason: string, { options }: GatedHandler): void {
     // Another member may get the event next, and then this one does not hear that the store works again.
     const overAtMs = this.setup.clock.nowMs() + options.ackWaitMs * 2;
     this.outage = { reason, overAtMs };
   }
 
-  private watched(handler: CountedHandler): CountedHandler {
-    const run: CountedHandler['run'] = (data, delivery, transaction) => {
+  private watched(handler: GatedHandler): GatedHandler {
+    const run: GatedHandler['run'] = (data, delivery, transaction) => {
       this.waiting.delete(delivery);
       return handler.run(data, delivery, transaction);
     };
     return { ...handler, run };
   }
 
-  private makeGate(handler: CountedHandler): Gate {
+  private makeGate(handler: GatedHandler): Gate {
     const versions = this.gates.get(handler);
     if (versions !== undefined) return (data, delivery) => versions.handle(data, delivery);
     const { inbox } = handler.options;
@@ -142,7 +142,7 @@ export class Counting {
 /** How long an event waits for its handler to begin before health says so. Unit: milliseconds. */
 const lockedOutAfterMs = 120_000;
 
-function gapWarnMsOf(handlers: readonly CountedHandler[]): Map<string, number> {
+function collectGapWarnMs(handlers: readonly GatedHandler[]): Map<string, number> {
   const found = new Map<string, number>();
   for (const { service, options } of handlers) {
     if (options.version === undefined) continue;

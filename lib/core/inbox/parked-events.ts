@@ -8,12 +8,12 @@ import { describeError } from '../errors/describe.js';
 import { printableLines } from '../errors/printable.js';
 import type { EntityVersion, ParkedEvent, StanEventStore } from '../event-store.js';
 import { inParallel } from '../in-parallel.js';
-import { defaultsOf } from '../options/rules.js';
+import { getDefaults } from '../options/rules.js';
 import { covers } from '../options/subject-patterns.js';
 import { RetryOptions } from '../options/subscription.js';
 import type { ResolvedRetryOptions } from '../options/subscription.js';
 import { inTransaction } from './counted-handler.js';
-import type { CountedHandler, CountingSetup } from './counted-handler.js';
+import type { GatedHandler, GateSetup } from './counted-handler.js';
 
 /**
  * Gives parked events to their handlers once their predecessor has counted: right after its commit, or by the sweeper if that
@@ -28,8 +28,8 @@ export class ParkedEvents {
   private readonly atHandler = new Map<string, { count: number; readonly enough: number }>();
 
   constructor(
-    private readonly setup: CountingSetup,
-    private readonly handlers: readonly CountedHandler[],
+    private readonly setup: GateSetup,
+    private readonly handlers: readonly GatedHandler[],
     private readonly onStoreFailure: (error: unknown) => void,
   ) {}
 
@@ -40,7 +40,7 @@ export class ParkedEvents {
 
   /** Whether an event of the entity is here. */
   has(entity: EntityVersion): boolean {
-    return this.here.has(nameOf(entity));
+    return this.here.has(toEntityKey(entity));
   }
 
   /** Subjects whose handlers have enough to do, as during a pause: more of their events would only take memory. */
@@ -50,35 +50,35 @@ export class ParkedEvents {
 
   /** Gives the first parked event of an entity to its handler if it is not newer than `due`. Never rejects. */
   async resume(due: EntityVersion): Promise<void> {
-    const name = nameOf(due);
+    const name = toEntityKey(due);
     const known = this.here.get(name);
     this.here.set(name, Math.max(known ?? due.version, due.version));
     // If one is here, the next one follows it.
-    if (known === undefined) await this.giveNext(due);
+    if (known === undefined) await this.dispatchNext(due);
   }
 
   /** As `resume()`, with one read of the store for all of them. */
   async resumeAll(due: readonly EntityVersion[]): Promise<void> {
     const { store } = this.setup;
     if (store.listParkedVersions === undefined) {
-      await inParallel(due, readsAtOnce, (entity) => this.resume(entity));
+      await inParallel(due, maxConcurrentReads, (entity) => this.resume(entity));
       return;
     }
     const begun: EntityVersion[] = [];
     for (const entity of due) {
       if (this.has(entity)) continue;
-      this.here.set(nameOf(entity), entity.version);
+      this.here.set(toEntityKey(entity), entity.version);
       begun.push(entity);
     }
     const found = await store.listParkedVersions(begun).catch((error: unknown) => {
       this.storeFailed(error);
       return [];
     });
-    const byName = new Map(found.map((parked) => [nameOf(parked), parked]));
+    const byName = new Map(found.map((parked) => [toEntityKey(parked), parked]));
     for (const entity of begun) {
-      const parked = byName.get(nameOf(entity));
-      if (parked === undefined || this.stopped) this.goOn(entity, false);
-      else this.give(parked);
+      const parked = byName.get(toEntityKey(entity));
+      if (parked === undefined || this.stopped) this.advance(entity, false);
+      else this.dispatch(parked);
     }
   }
 
@@ -87,7 +87,7 @@ export class ParkedEvents {
   }
 
   /** The transaction in which a parked event has counted is committed. */
-  hasCounted(parked: ParkedEvent, mayHaveNext: boolean): void {
+  applied(parked: ParkedEvent, mayHaveNext: boolean): void {
     this.isStoreFailing = false;
     if (mayHaveNext) void this.resume({ ...parked, version: parked.version + 1 });
   }
@@ -96,7 +96,7 @@ export class ParkedEvents {
   left(parked: ParkedEvent, isStillParked: boolean): void {
     const atHandler = this.atHandler.get(parked.subject);
     if (atHandler !== undefined && (atHandler.count -= 1) === 0) this.atHandler.delete(parked.subject);
-    this.goOn(parked, isStillParked);
+    this.advance(parked, isStillParked);
   }
 
   /** Changes a parked event. If that fails, it is unchanged in the store, and the sweeper comes back to it. */
@@ -115,28 +115,28 @@ export class ParkedEvents {
     this.isStoreFailing = true;
   }
 
-  private goOn(entity: EntityVersion, isStillParked: boolean): void {
-    const due = this.here.get(nameOf(entity)) ?? 0;
-    if (!isStillParked && due > entity.version) void this.giveNext(entity);
-    else this.here.delete(nameOf(entity));
+  private advance(entity: EntityVersion, isStillParked: boolean): void {
+    const due = this.here.get(toEntityKey(entity)) ?? 0;
+    if (!isStillParked && due > entity.version) void this.dispatchNext(entity);
+    else this.here.delete(toEntityKey(entity));
   }
 
   /** Gives the first parked event of an entity to its handler if it is due. Never rejects. */
-  private async giveNext(entity: EntityVersion): Promise<void> {
-    const name = nameOf(entity);
+  private async dispatchNext(entity: EntityVersion): Promise<void> {
+    const name = toEntityKey(entity);
     let due: number | undefined;
     // While the store is read, a version may count whose successor is parked: then it is read again.
     while (due !== this.here.get(name) && !this.stopped) {
       due = this.here.get(name) ?? 0;
-      const parked = await this.firstOf(entity);
+      const parked = await this.readFirst(entity);
       if (parked === undefined || parked.version > due || parked.notBeforeMs > Date.now()) continue;
-      this.give(parked);
+      this.dispatch(parked);
       return;
     }
     this.here.delete(name);
   }
 
-  private async firstOf({ consumer, stream, key }: EntityVersion): Promise<ParkedEvent | undefined> {
+  private async readFirst({ consumer, stream, key }: EntityVersion): Promise<ParkedEvent | undefined> {
     try {
       const [first] = await this.setup.store.listParked(consumer, { stream, key, limit: 1 });
       return first;
@@ -146,12 +146,12 @@ export class ParkedEvents {
     }
   }
 
-  private give(parked: ParkedEvent): void {
-    const handler = this.handlerOf(parked);
+  private dispatch(parked: ParkedEvent): void {
+    const handler = this.findHandler(parked);
     const sibling = this.handlers.find(({ service }) => service === parked.consumer);
     const origin = new ParkedOrigin(parked, this, (handler ?? sibling)?.options.retry);
-    const message = messageOf(parked);
-    const atHandler = this.atHandler.get(parked.subject) ?? { count: 0, enough: enoughFor(handler ?? sibling) };
+    const message = toMessage(parked);
+    const atHandler = this.atHandler.get(parked.subject) ?? { count: 0, enough: getQueueLimit(handler ?? sibling) };
     atHandler.count += 1;
     this.atHandler.set(parked.subject, atHandler);
     if (handler !== undefined) handler.take(message, origin);
@@ -160,20 +160,20 @@ export class ParkedEvents {
   }
 
   /** The handler is gone: the options of another one of the service say what becomes of its events. */
-  private async giveUp(delivery: Delivery, parked: ParkedEvent, { options }: CountedHandler): Promise<void> {
+  private async giveUp(delivery: Delivery, parked: ParkedEvent, { options }: GatedHandler): Promise<void> {
     const { consumer: service, handler: handlerName } = parked;
     // The subscription of its dead letter is not known: that of the other handler would take the event at a replay.
     const own = { ...options, queueGroup: undefined, durableName: undefined };
-    const setup = { ...this.setup, options: own, service, handlerName, traceIdOf: () => undefined };
+    const setup = { ...this.setup, options: own, service, handlerName, getTraceId: () => undefined };
     const error = new Error(`service "${service}" has no handler "${handlerName}" any more`);
     delivery.tries = 1;
-    const circumstances = { ackWaitLeftMs: Infinity, mayRetryHere: false };
-    await new FailureHandler(setup, new FailureMemory(1), undefined).handlerFailed(delivery, error, circumstances);
+    const failureContext = { ackWaitLeftMs: Infinity, mayRetryHere: false };
+    await new FailureHandler(setup, new FailureMemory(1), undefined).handlerFailed(delivery, error, failureContext);
     delivery.origin?.left(delivery.isSettled());
   }
 
   /** By what is counted, which belongs to one handler; by its name if the subject has no handler. */
-  private handlerOf({ consumer, stream, handler, subject }: ParkedEvent): CountedHandler | undefined {
+  private findHandler({ consumer, stream, handler, subject }: ParkedEvent): GatedHandler | undefined {
     const own = this.handlers.filter(
       ({ service, options }) => service === consumer && options.version?.stream === stream,
     );
@@ -199,13 +199,13 @@ export class ParkedOrigin implements Origin {
   }
 
   /** The transaction in which it has left the store is committed. */
-  hasCounted(mayHaveNext: boolean): void {
+  applied(mayHaveNext: boolean): void {
     this.isStillParked = false;
-    this.events.hasCounted(this.parked, mayHaveNext);
+    this.events.applied(this.parked, mayHaveNext);
   }
 
   async postpone(error: unknown, deliveries: number, laterMs: number | undefined): Promise<void> {
-    const waitMs = laterMs ?? backoffDelayMs(this.retry ?? defaultsOf(RetryOptions), deliveries);
+    const waitMs = laterMs ?? backoffDelayMs(this.retry ?? getDefaults(RetryOptions), deliveries);
     const { name, message } = describeError(error);
     // Databases refuse some control characters, and commands print the text.
     const lastError = printableLines(`${name}: ${message}`).slice(0, 1_000);
@@ -228,14 +228,14 @@ export class ParkedOrigin implements Origin {
 }
 
 /** Events that are read at the same time, each over a connection of the pool that handlers use too. */
-const readsAtOnce = 4;
+const maxConcurrentReads = 4;
 
 /** So many that none of its places stays free before the next look for due events. */
-function enoughFor(handler: CountedHandler | undefined): number {
+function getQueueLimit(handler: GatedHandler | undefined): number {
   return Math.max(100, (handler?.options.concurrency ?? 0) * 2);
 }
 
-function messageOf({ subject, sequence, timestampNs, headerText, payload, attempts }: ParkedEvent): DriverMessage {
+function toMessage({ subject, sequence, timestampNs, headerText, payload, attempts }: ParkedEvent): DriverMessage {
   return {
     subject,
     sequence,
@@ -250,6 +250,6 @@ function messageOf({ subject, sequence, timestampNs, headerText, payload, attemp
   };
 }
 
-function nameOf({ consumer, stream, key }: EntityVersion): string {
+function toEntityKey({ consumer, stream, key }: EntityVersion): string {
   return JSON.stringify([consumer, stream, key]);
 }

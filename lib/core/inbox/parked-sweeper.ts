@@ -1,6 +1,6 @@
 import { describeError } from '../errors/describe.js';
 import type { ParkedGap } from '../event-store.js';
-import type { CountingSetup } from './counted-handler.js';
+import type { GateSetup } from './counted-handler.js';
 import type { ParkedEvents } from './parked-events.js';
 
 /** Every `store.sweepMs` it has parked events run that are due, reports gaps that stay open, and removes old ids. */
@@ -10,7 +10,7 @@ export class ParkedSweeper {
   private stopped = false;
   private failing = false;
   /** Whether a sweep waits for the store for longer than it should. */
-  private isSilent = false;
+  private isUnresponsive = false;
   private reason: string | undefined;
   private writtenAtMs = -Infinity;
   private prunedAtMs = -Infinity;
@@ -20,12 +20,12 @@ export class ParkedSweeper {
   private openGaps = 0;
   private nextGapsAtMs = -Infinity;
   private pauseMs: number;
-  private readonly paceOfDue = new Pace();
-  private readonly paceOfGaps = new Pace();
+  private readonly duePace = new Pace();
+  private readonly gapsPace = new Pace();
   private countAfterSweep = 0;
 
   constructor(
-    private readonly setup: CountingSetup,
+    private readonly setup: GateSetup,
     private readonly parked: ParkedEvents,
     /** The age at which a gap is reported, by consumer; empty if no handler parks events. */
     private readonly gapWarnMs: ReadonlyMap<string, number>,
@@ -60,41 +60,41 @@ export class ParkedSweeper {
   async stop(): Promise<void> {
     this.stopped = true;
     this.cancel?.();
-    if (this.isSilent) return;
+    if (this.isUnresponsive) return;
     await this.sweeping;
     await this.pruning;
   }
 
   /** Never rejects. */
   private async sweep(): Promise<void> {
-    let cancelWatch = this.watchFor(patienceMs);
+    let cancelTimeout = this.startTimeout(storeTimeoutMs);
     try {
       await this.assertWritable();
       await this.resumeDue();
-      cancelWatch();
-      cancelWatch = this.watchFor(patienceForGapsMs);
-      await this.lookForGaps();
+      cancelTimeout();
+      cancelTimeout = this.startTimeout(gapsTimeoutMs);
+      await this.checkGaps();
       this.failing = false;
       this.reason = undefined;
     } catch (error) {
       this.reason = describeError(error).message;
       this.failed(error);
     }
-    cancelWatch();
-    this.isSilent = false;
+    cancelTimeout();
+    this.isUnresponsive = false;
     this.startPruning();
   }
 
-  private watchFor(ms: number): () => void {
+  private startTimeout(ms: number): () => void {
     return this.setup.clock.after(ms, () => {
-      this.isSilent = true;
-      this.reason ??= silence;
+      this.isUnresponsive = true;
+      this.reason ??= unresponsiveReason;
     });
   }
 
   private async assertWritable(): Promise<void> {
     const { store, clock } = this.setup;
-    if (this.reason === undefined && clock.nowMs() - this.writtenAtMs < trustMs) return;
+    if (this.reason === undefined && clock.nowMs() - this.writtenAtMs < writableCheckIntervalMs) return;
     await store.assertWritable?.();
     this.hasWritten();
   }
@@ -110,29 +110,29 @@ export class ParkedSweeper {
     this.pauseMs = store.sweepMs;
     const consumers = [...this.gapWarnMs.keys()];
     const { parked } = this;
-    if (consumers.length === 0 || parked.count >= mostWaiting) return;
+    if (consumers.length === 0 || parked.count >= maxWaiting) return;
     const full = parked.fullSubjects();
     const isMoving = full.length > 0 && parked.count !== this.countAfterSweep;
     // Those that wait for their handler are due as well, and must not hide the others.
     const limit = sweepLimit * 5 + parked.count;
     const begunAtMs = clock.nowMs();
     const due = await store.dueParked(consumers, Date.now(), limit, full);
-    const pauseMs = this.paceOfDue.pauseAfter(clock.nowMs() - begunAtMs);
-    this.pauseMs = Math.max(store.sweepMs, Math.min(pauseMs, longestPauseMs));
+    const pauseMs = this.duePace.pauseAfter(clock.nowMs() - begunAtMs);
+    this.pauseMs = Math.max(store.sweepMs, Math.min(pauseMs, maxPauseMs));
     const found = due.filter((entity) => !parked.has(entity));
     // More than are taken now, or handlers that soon have a free place.
     if (isMoving || found.length > sweepLimit) this.pauseMs = Math.min(store.sweepMs, soonMs);
-    if (!this.stopped) await parked.resumeAll(someOf(found, sweepLimit));
+    if (!this.stopped) await parked.resumeAll(randomSlice(found, sweepLimit));
     this.countAfterSweep = parked.count;
   }
 
   /** It takes the store longer the more events are parked, and nothing waits for it. */
-  private async lookForGaps(): Promise<void> {
+  private async checkGaps(): Promise<void> {
     const { clock } = this.setup;
     const begunAtMs = clock.nowMs();
     if (begunAtMs < this.nextGapsAtMs) return;
     await this.reportGaps();
-    this.nextGapsAtMs = clock.nowMs() + this.paceOfGaps.pauseAfter(clock.nowMs() - begunAtMs);
+    this.nextGapsAtMs = clock.nowMs() + this.gapsPace.pauseAfter(clock.nowMs() - begunAtMs);
   }
 
   private async reportGaps(): Promise<void> {
@@ -140,7 +140,7 @@ export class ParkedSweeper {
     const now = Date.now();
     const youngest = Math.min(...this.gapWarnMs.values());
     const gaps = await this.setup.store.gaps([...this.gapWarnMs.keys()], now - youngest);
-    const open = gaps.filter((gap) => now - gap.sinceMs >= this.warnMsOf(gap));
+    const open = gaps.filter((gap) => now - gap.sinceMs >= this.getWarnMs(gap));
     this.openGaps = open.length;
     const names = new Set(open.map((gap) => gapName(gap)));
     for (const name of this.reported.keys()) if (!names.has(name)) this.reported.delete(name);
@@ -150,14 +150,14 @@ export class ParkedSweeper {
   private reportGap(gap: ParkedGap, ageMs: number): void {
     const name = gapName(gap);
     if (ageMs < (this.reported.get(name) ?? 0)) return;
-    let nextMs = this.warnMsOf(gap);
+    let nextMs = this.getWarnMs(gap);
     while (nextMs <= ageMs) nextMs *= 2;
     this.reported.set(name, nextMs);
     const { consumer, stream, key, expected, parked, sinceMs } = gap;
     this.setup.emit({ type: 'gapOpen', consumer, stream, key, expected, parked, since: new Date(sinceMs) });
   }
 
-  private warnMsOf({ consumer }: ParkedGap): number {
+  private getWarnMs({ consumer }: ParkedGap): number {
     return this.gapWarnMs.get(consumer) ?? Infinity;
   }
 
@@ -180,13 +180,13 @@ export class ParkedSweeper {
 }
 
 /** How long after a write the store is not asked whether it takes some. Unit: milliseconds. */
-const trustMs = 5_000;
+const writableCheckIntervalMs = 5_000;
 
 /** How long the store may take to answer before health names it; longer for gaps among very many events. Unit: milliseconds. */
-const patienceMs = 10_000;
-const patienceForGapsMs = 60_000;
+const storeTimeoutMs = 10_000;
+const gapsTimeoutMs = 60_000;
 
-const silence = 'the database does not answer, or handlers hold all connections of its pool and wait for another one';
+const unresponsiveReason = 'the database does not answer, or handlers hold all connections of its pool and wait for another one';
 
 /** Lets looks that take the store long have a twentieth of the time. */
 class Pace {
@@ -196,14 +196,14 @@ class Pace {
     // If there is much to read, the look before took long as well; one that waited for a store that was away says nothing.
     const usualMs = Math.min(tookMs, this.lastMs);
     this.lastMs = tookMs;
-    return usualMs * pausesPerLook;
+    return usualMs * pauseFactor;
   }
 }
 
-const pausesPerLook = 20;
+const pauseFactor = 20;
 
 /** How long a due event may lie in the store if the process that had to run it has died. Unit: milliseconds. */
-const longestPauseMs = 10_000;
+const maxPauseMs = 10_000;
 
 /** Due events that a sweep gives to their handlers; the next one finds the rest. */
 const sweepLimit = 100;
@@ -212,13 +212,13 @@ const sweepLimit = 100;
 const soonMs = 50;
 
 /** Parked events that wait for their handlers in this process at most, since each is in memory. */
-const mostWaiting = 10_000;
+const maxWaiting = 10_000;
 
 /** How often ids are removed whose retention has ended. Unit: milliseconds. */
 const pruneEveryMs = 60_000;
 
 /** Every process finds the same events: each begins with others, so that they do not all try the same ones. */
-function someOf<Item>(items: readonly Item[], count: number): readonly Item[] {
+function randomSlice<Item>(items: readonly Item[], count: number): readonly Item[] {
   if (items.length <= count) return items;
   const from = Math.floor(Math.random() * (items.length - count));
   return items.slice(from, from + count);

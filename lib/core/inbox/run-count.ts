@@ -1,6 +1,6 @@
 import type { DriverMessage } from '../driver/driver.js';
-import type { CountedHandler, CountingSetup } from './counted-handler.js';
-import { deliveryIdOf, inTransaction } from './counted-handler.js';
+import type { GatedHandler, GateSetup } from './counted-handler.js';
+import { getDeliveryId, inTransaction } from './counted-handler.js';
 
 /**
  * Counts in the event store how often the handler of an event has begun. The server's count has deliveries too that no handler
@@ -11,8 +11,8 @@ export class RunCount {
   private readonly consumer: string;
 
   constructor(
-    private readonly setup: Pick<CountingSetup, 'store'>,
-    { service, subject }: Pick<CountedHandler, 'service' | 'subject'>,
+    private readonly setup: Pick<GateSetup, 'store'>,
+    { service, subject }: Pick<GatedHandler, 'service' | 'subject'>,
     private readonly maxDeliveries: number,
   ) {
     this.consumer = `${service}/${subject}#runs`;
@@ -24,7 +24,7 @@ export class RunCount {
     return inTransaction(store, 'count a run', async (tx) => {
       // Ids are all that a store records, so each run has one. More runs than the limit make no difference.
       for (let runs = 0; runs < this.maxDeliveries; runs += 1)
-        if (await store.recordInbox(tx, this.consumer, idOf(message, runs + 1), Date.now())) return runs;
+        if (await store.recordInbox(tx, this.consumer, getRunId(message, runs + 1), Date.now())) return runs;
       return this.maxDeliveries;
     });
   }
@@ -33,13 +33,13 @@ export class RunCount {
   async firstFailed(message: Sent): Promise<void> {
     const { store } = this.setup;
     const record = (tx: unknown): Promise<boolean> =>
-      store.recordInbox(tx, this.consumer, idOf(message, 1), Date.now());
+      store.recordInbox(tx, this.consumer, getRunId(message, 1), Date.now());
     await inTransaction(store, 'count a run', record).catch(() => undefined);
   }
 }
 
 type Sent = Omit<DriverMessage, 'ack'>;
 
-function idOf(message: Sent, run: number): string {
-  return `${deliveryIdOf(message)}#${run}`;
+function getRunId(message: Sent, run: number): string {
+  return `${getDeliveryId(message)}#${run}`;
 }

@@ -1,13 +1,13 @@
 import type { StanEventStore } from '../event-store.js';
-import type { CountedHandler } from './counted-handler.js';
+import type { GatedHandler } from './counted-handler.js';
 
 /**
  * What to warn of at the start, if a handler may run for longer than the database lets its transaction live. Never rejects: a
  * database that does not answer is reported once events come.
  */
-export async function warningOfTransactionLimit(
+export async function checkTransactionLimit(
   store: StanEventStore,
-  handlers: readonly Pick<CountedHandler, 'name' | 'options'>[],
+  handlers: readonly Pick<GatedHandler, 'name' | 'options'>[],
 ): Promise<string | undefined> {
   const limit = await Promise.resolve(store.transactionLimit?.()).catch(() => undefined);
   if (limit === undefined) return undefined;

@@ -1,7 +1,7 @@
 import type { ResolvedVersionOptions } from '../options/counting.js';
 import type { HandlerDelivery } from '../delivery/delivery.js';
-import type { CountedHandler, CountingSetup, EarlyEvents } from './counted-handler.js';
-import { entityOf, inTransaction } from './counted-handler.js';
+import type { GatedHandler, GateSetup, EarlyEvents } from './counted-handler.js';
+import { getEntity, inTransaction } from './counted-handler.js';
 import type { Advance, ParkedEvent, VersionedEntity } from '../event-store.js';
 import { ParkedOrigin } from './parked-events.js';
 import type { ParkedEvents } from './parked-events.js';
@@ -14,8 +14,8 @@ export class VersionGate {
   private stopped = false;
 
   constructor(
-    private readonly setup: CountingSetup,
-    private readonly handler: CountedHandler,
+    private readonly setup: GateSetup,
+    private readonly handler: GatedHandler,
     private readonly options: ResolvedVersionOptions,
     private readonly early: EarlyEvents,
     private readonly parked: ParkedEvents,
@@ -25,8 +25,8 @@ export class VersionGate {
   async handle(data: unknown, delivery: HandlerDelivery): Promise<'skipped' | undefined> {
     const { origin } = delivery;
     if (origin instanceof ParkedOrigin) return this.handleParked(origin, data, delivery);
-    const entity = entityOf(this.options, this.handler.service, data, delivery.message);
-    const outcome = await this.passInTime(entity, data, delivery);
+    const entity = getEntity(this.options, this.handler.service, data, delivery.message);
+    const outcome = await this.applyOrPark(entity, data, delivery);
     if (outcome === 'parked') return 'skipped';
     if (outcome === 'stale') {
       this.skipStale(entity, delivery.message);
@@ -34,7 +34,7 @@ export class VersionGate {
     }
     // Committed: if the process dies now, only the ack has to be sent again.
     delivery.ack();
-    this.early.counted(entity);
+    this.early.applied(entity);
     if (outcome === 'nextAndParked') void this.parked.resume({ ...entity, version: entity.version + 1 });
     return undefined;
   }
@@ -47,17 +47,17 @@ export class VersionGate {
   ): Promise<'skipped' | undefined> {
     const { consumer, stream, key, version, subject, sequence } = origin.parked;
     const { first, mode, unknownKey } = this.options;
-    const outcome = await this.passParked({ consumer, stream, key, version, first, mode, unknownKey }, data, delivery);
+    const outcome = await this.applyParked({ consumer, stream, key, version, first, mode, unknownKey }, data, delivery);
     if (outcome === 'early' || outcome === 'elsewhere') return 'skipped';
-    const about = { subject, sequence, handler: this.handler.name, stream, key, version };
-    this.setup.emit({ type: 'unparked', ...about, outcome: isNext(outcome) ? 'counted' : 'stale' });
-    this.early.counted(origin.parked);
-    origin.hasCounted(outcome !== 'next');
+    const attributes = { subject, sequence, handler: this.handler.name, stream, key, version };
+    this.setup.emit({ type: 'unparked', ...attributes, outcome: isNext(outcome) ? 'counted' : 'stale' });
+    this.early.applied(origin.parked);
+    origin.applied(outcome !== 'next');
     return isNext(outcome) ? undefined : 'skipped';
   }
 
   /** Resolves with `elsewhere` if another process runs it or has run it. */
-  private async passParked(
+  private async applyParked(
     entity: VersionedEntity,
     data: unknown,
     delivery: HandlerDelivery,
@@ -84,7 +84,7 @@ export class VersionGate {
     this.stopped = true;
   }
 
-  private async passInTime(
+  private async applyOrPark(
     entity: VersionedEntity,
     data: unknown,
     delivery: HandlerDelivery,
@@ -92,17 +92,17 @@ export class VersionGate {
     const { clock } = this.setup;
     const parkAtMs = clock.nowMs() + this.options.waitMs;
     let isRefused = false;
-    for (let nextLookMs = lookMs; ;) {
-      const outcome = await this.pass(entity, data, delivery);
+    for (let nextPollMs = pollMs; ;) {
+      const outcome = await this.apply(entity, data, delivery);
       if (outcome !== 'early') return outcome;
       const leftMs = this.stopped ? 0 : parkAtMs - clock.nowMs();
       if (leftMs > 0) {
-        await this.early.untilCounted(entity, Math.min(leftMs, lookMs));
+        await this.early.untilApplied(entity, Math.min(leftMs, pollMs));
       } else if (isRefused) {
         // Its predecessor's transaction is still open. The wait holds no connection, and a commit in this process ends
         // it.
-        await this.early.untilCounted(entity, nextLookMs);
-        nextLookMs = Math.min(nextLookMs * 2, maxLookMs);
+        await this.early.untilApplied(entity, nextPollMs);
+        nextPollMs = Math.min(nextPollMs * 2, maxPollMs);
         isRefused = false;
       } else {
         if (await this.park(entity, delivery.message)) return 'parked';
@@ -111,7 +111,7 @@ export class VersionGate {
     }
   }
 
-  private pass(entity: VersionedEntity, data: unknown, delivery: HandlerDelivery): Promise<Advance> {
+  private apply(entity: VersionedEntity, data: unknown, delivery: HandlerDelivery): Promise<Advance> {
     const { store } = this.setup;
     return inTransaction(store, 'count an event', async (tx, run) => {
       const outcome = await store.advance(tx, entity);
@@ -158,8 +158,8 @@ export class VersionGate {
     { stream, key, version }: VersionedEntity,
     { subject, sequence, redeliveryCount }: HandlerDelivery['message'],
   ): void {
-    const about = { subject, sequence, handler: this.handler.name, deliveries: redeliveryCount + 1 };
-    this.setup.emit({ type: 'deliverySkipped', ...about, reason: 'stale', counted: { stream, key, version } });
+    const attributes = { subject, sequence, handler: this.handler.name, deliveries: redeliveryCount + 1 };
+    this.setup.emit({ type: 'deliverySkipped', ...attributes, reason: 'stale', counted: { stream, key, version } });
   }
 }
 
@@ -178,9 +178,9 @@ function ackedBefore(delivery: HandlerDelivery): HandlerDelivery {
 }
 
 /** How often an early event checks whether another process has counted its predecessor. Unit: milliseconds. */
-const lookMs = 30;
+const pollMs = 30;
 
 /**
  * The longest wait between two checks if an event cannot be parked because its predecessor runs. Unit: milliseconds.
  */
-const maxLookMs = 500;
+const maxPollMs = 500;

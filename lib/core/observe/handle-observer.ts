@@ -21,37 +21,37 @@ export class HandleObserver {
   }
 
   /** Calls `run` once, immediately, and settles as it does. `sequence` is that of the delivery, for a replay too. */
-  observe(sequence: number, about: HandleAbout, run: () => Promise<void>): Promise<void> {
+  observe(sequence: number, attributes: HandleAbout, run: () => Promise<void>): Promise<void> {
     const { telemetry } = this;
-    if (telemetry === undefined) return handleChannel.tracePromise(run, about);
+    if (telemetry === undefined) return handleChannel.tracePromise(run, attributes);
     this.end(sequence, 'redelivery');
-    this.open.set(sequence, about);
-    const traced = (): Promise<void> => telemetry.handle(about, run);
-    return handleChannel.hasSubscribers ? handleChannel.tracePromise(traced, about) : traced();
+    this.open.set(sequence, attributes);
+    const traced = (): Promise<void> => telemetry.handle(attributes, run);
+    return handleChannel.hasSubscribers ? handleChannel.tracePromise(traced, attributes) : traced();
   }
 
   /** The trace of a delivery whose outcome is not known yet. */
-  traceIdOf(sequence: number): string | undefined {
+  getTraceId(sequence: number): string | undefined {
     return this.open.get(sequence)?.traceId;
   }
 
   /** Takes an event about a delivery, which may be the outcome of its run. */
-  hear(event: DeliveryEvent): void {
+  onDeliveryEvent(event: DeliveryEvent): void {
     if (this.open.size === 0) return;
-    const outcome = outcomeOf(event);
+    const outcome = toOutcome(event);
     if (outcome !== undefined) this.end(event.sequence, outcome);
   }
 
   /** Sets the outcome of a run for which there is no event. */
   end(sequence: number, outcome: HandleOutcome): void {
-    const about = this.open.get(sequence);
-    if (about === undefined) return;
+    const attributes = this.open.get(sequence);
+    if (attributes === undefined) return;
     this.open.delete(sequence);
-    this.telemetry?.settled(about, outcome);
+    this.telemetry?.settled(attributes, outcome);
   }
 }
 
-function outcomeOf(event: DeliveryEvent): HandleOutcome | undefined {
+function toOutcome(event: DeliveryEvent): HandleOutcome | undefined {
   switch (event.type) {
     case 'handled':
       return event.isAcked ? 'acked' : 'unacked';

@@ -17,12 +17,12 @@ export class PublishObserver {
    * Calls `send` once, immediately, after telemetry may have added headers. `send` calls back once with the outcome,
    * which is passed to `done`.
    */
-  observe(about: PublishAbout, send: (done: ObservedPublishDone) => void, done: ObservedPublishDone): void {
+  observe(attributes: PublishAbout, send: (done: ObservedPublishDone) => void, done: ObservedPublishDone): void {
     const startedAt = systemClock.nowMs();
     const run = (): Promise<PublishReceipt | undefined> =>
       new Promise((resolve, reject) => {
         send((error, receipt) => {
-          this.report(about, systemClock.nowMs() - startedAt, { error, receipt });
+          this.report(attributes, systemClock.nowMs() - startedAt, { error, receipt });
           // Telemetry first, so that the span has ended when the publisher's `await` returns.
           if (error === undefined) resolve(receipt);
           else reject(error);
@@ -30,27 +30,27 @@ export class PublishObserver {
         });
       });
     const { telemetry } = this.setup;
-    publishChannel.start.runStores(about, () => {
+    publishChannel.start.runStores(attributes, () => {
       if (telemetry === undefined) run().catch(() => undefined);
-      else telemetry.publish(about, run);
+      else telemetry.publish(attributes, run);
     });
-    publishChannel.end.publish(about);
+    publishChannel.end.publish(attributes);
   }
 
   private report(
-    about: PublishAbout,
+    attributes: PublishAbout,
     tookMs: number,
     { error, receipt }: { error: Error | undefined; receipt: PublishReceipt | undefined },
   ): void {
-    if (receipt !== undefined) about.receipt = receipt;
+    if (receipt !== undefined) attributes.receipt = receipt;
     if (error !== undefined) {
-      about.error = error;
-      publishChannel.error.publish(about);
+      attributes.error = error;
+      publishChannel.error.publish(attributes);
     }
-    publishChannel.asyncStart.publish(about);
-    publishChannel.asyncEnd.publish(about);
+    publishChannel.asyncStart.publish(attributes);
+    publishChannel.asyncEnd.publish(attributes);
     if (!this.setup.hasListeners()) return;
-    const { subject, bytes, headers } = about;
+    const { subject, bytes, headers } = attributes;
     const outcome = { ...(receipt !== undefined && { receipt }), ...(error !== undefined && { error }) };
     this.setup.emit({ type: 'publishSettled', subject, bytes, tookMs, headers, ...outcome });
   }

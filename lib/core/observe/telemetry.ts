@@ -18,19 +18,19 @@ export class GuardedTelemetry {
     private readonly onError: (error: unknown) => void,
   ) {}
 
-  publish(about: PublishAbout, run: () => Promise<unknown>): void {
-    const outcome = this.around(run, (once) => this.telemetry.publish(about, about.headers, once));
+  publish(attributes: PublishAbout, run: () => Promise<unknown>): void {
+    const outcome = this.around(run, (once) => this.telemetry.publish(attributes, attributes.headers, once));
     // The publisher gets the failure by a callback.
     outcome.catch(() => undefined);
   }
 
-  handle(about: HandleAbout, run: () => Promise<void>): Promise<void> {
-    return this.around(run, (once) => this.telemetry.handle(about, about.headers, once));
+  handle(attributes: HandleAbout, run: () => Promise<void>): Promise<void> {
+    return this.around(run, (once) => this.telemetry.handle(attributes, attributes.headers, once));
   }
 
-  settled(about: HandleAbout, outcome: HandleOutcome): void {
+  settled(attributes: HandleAbout, outcome: HandleOutcome): void {
     try {
-      this.telemetry.settled?.(about, outcome);
+      this.telemetry.settled?.(attributes, outcome);
     } catch (error) {
       this.onError(error);
     }
@@ -98,7 +98,7 @@ interface ServerAddress {
   readonly serverPort: number | undefined;
 }
 
-export function serverAddressOf(servers: readonly string[]): ServerAddress {
+export function getServerAddress(servers: readonly string[]): ServerAddress {
   const [url] = servers;
   if (url === undefined || servers.length > 1 || !URL.canParse(url))
     return { serverAddress: undefined, serverPort: undefined };
@@ -110,7 +110,7 @@ export function serverAddressOf(servers: readonly string[]): ServerAddress {
 const traceparent = /^[0-9a-f]{2}-(?!0{32})([0-9a-f]{32})-[0-9a-f]{16}-[0-9a-f]{2}/;
 
 /** The trace that an event's publisher has put into its headers, or `undefined`. */
-export function traceIdIn(headerText: string): string | undefined {
+export function parseTraceId(headerText: string): string | undefined {
   if (!headerText.includes('traceparent=')) return undefined;
   return traceparent.exec(decodeHeaders(headerText).get('traceparent') ?? '')?.[1];
 }

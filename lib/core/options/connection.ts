@@ -14,8 +14,8 @@ import {
   ExpectWholeSecondsMs,
   optionName,
 } from './rules.js';
-import type { OptionPlace, Resolved } from './rules.js';
-import { entriesOf } from './typed-texts.js';
+import type { OptionLocation, Resolved } from './rules.js';
+import { parseList } from './typed-texts.js';
 import { subjectProblem } from './subscription.js';
 
 export const clusterIdExpected = 'the cluster id of the server (a legal subject)';
@@ -111,7 +111,7 @@ export class StanConnectionOptions {
    * Source: nats 1.4.12 lib/nats.js (parseOptions, sanitizeUrl).
    * @defaultValue 'nats://127.0.0.1:4222'
    */
-  @Expect('a server URL or a non-empty array of them', isTextOrTexts)
+  @Expect('a server URL or a non-empty array of them', isStringOrStrings)
   readonly servers?: string | readonly string[] = 'nats://127.0.0.1:4222';
   /**
    * Time the server may take to answer a connect, subscribe or close request.
@@ -173,7 +173,7 @@ interface ResolvedParts {
 
 export type ResolvedConnectionOptions = Resolved<StanConnectionOptions, ResolvedParts>;
 
-function isTextOrTexts(value: unknown): boolean {
+function isStringOrStrings(value: unknown): boolean {
   if (typeof value === 'string') return true;
   return Array.isArray(value) && value.length > 0 && value.every((item) => typeof item === 'string');
 }
@@ -188,26 +188,26 @@ const schemes: readonly string[] = ['nats:', 'tls:'];
  * and the port 4222 by default.
  * @throws InvalidOptionError (STAN_INVALID_OPTION); never shows user, password or token
  */
-export function parseServerUrls(servers: string | readonly string[], place: OptionPlace): readonly string[] {
-  const entries = entriesOf(servers);
+export function parseServerUrls(servers: string | readonly string[], location: OptionLocation): readonly string[] {
+  const entries = parseList(servers);
   // A list of nothing but empty places is refused as an empty address is.
   const texts = entries.length === 0 && (typeof servers === 'string' || servers.length > 0) ? [''] : entries;
-  return Object.freeze(texts.map((text) => parseServerUrl(text, place)));
+  return Object.freeze(texts.map((text) => parseServerUrl(text, location)));
 }
 
 /** node-nats-streaming takes any scheme, and many programs for it say `http://`. */
 const webScheme = /^http:(?=\/\/)/i;
 const monitoringPages = /^http:\/\/[^/]*:8222\/?$/i;
 
-function parseServerUrl(given: string, place: OptionPlace): string {
+function parseServerUrl(given: string, location: OptionLocation): string {
   const text = given.replace(webScheme, 'nats:');
   const url = toUrl(text.replace(userInfo, literalPercents));
   const problem =
     unreadableSecret(text) ??
-    (monitoringPages.test(given) ? clientAddress : url === undefined ? anyUrl : expectedOf(url));
+    (monitoringPages.test(given) ? clientAddress : url === undefined ? anyUrl : findUrlProblem(url));
   if (url === undefined || problem !== undefined) {
-    throw new InvalidOptionError(optionName(place, 'servers'), problem ?? '', redactServerUrl(given), {
-      owner: place.owner,
+    throw new InvalidOptionError(optionName(location, 'servers'), problem ?? '', redactServerUrl(given), {
+      owner: location.owner,
     });
   }
   const secret = url.password === '' ? '' : `:${url.password}`;
@@ -251,7 +251,7 @@ function toUrl(text: string): URL | undefined {
   }
 }
 
-function expectedOf(url: URL): string | undefined {
+function findUrlProblem(url: URL): string | undefined {
   if (!schemes.includes(url.protocol)) return 'a URL with the scheme nats:// or tls://';
   // A port alone, or a variable that nothing has replaced.
   if (/^\d*$|[${}]/.test(url.hostname)) return 'a URL with a host name';
@@ -300,7 +300,7 @@ function hostPart(): string {
  * The property of a choice that holds its driver. Registered, since each entry point of the package may be loaded as an ES
  * module and as CommonJS.
  */
-export const driverMakerKey = Symbol.for('nestjs-stan.driver');
+export const driverFactoryKey = Symbol.for('nestjs-stan.driver');
 
 /**
  * Another broker than NATS Streaming, as `jetstream()` of `nestjs-stan/jetstream` makes it. Opaque.
@@ -316,7 +316,7 @@ export interface StanDriverChoice {
 }
 
 export function isDriverChoice(value: unknown): value is StanDriverChoice {
-  return typeof value === 'object' && value !== null && driverMakerKey in value;
+  return typeof value === 'object' && value !== null && driverFactoryKey in value;
 }
 
 /**

@@ -13,16 +13,16 @@ import { StanPublishOptions } from './publish.js';
 import type { ResolvedPublishOptions } from './publish.js';
 import { readSubscriptionOptions } from './resolve-subscription.js';
 import {
-  defaultsOf,
+  getDefaults,
   namesByPath,
   optionName,
   readKnownOptions,
   readOptionGroup,
-  refuseMaxBelowInitial,
-  refuseUnknownNames,
+  assertMaxDelay,
+  assertKnownOptions,
 } from './rules.js';
-import type { OptionPlace } from './rules.js';
-import { controlOf } from './service.js';
+import type { OptionLocation } from './rules.js';
+import { getControlSubject } from './service.js';
 import {
   OwnClientOptions,
   OwnServerOptions,
@@ -45,18 +45,18 @@ import { StanSubscriptionOptions } from './subscription.js';
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function resolveServerOptions(input: StanServerOptions, names: DriverOptionNames): ResolvedServerOptions {
-  const place = placeOf('server', 'ServerStan', names);
-  refuseUnknownNames(serverOptionGroups, input, place);
-  const given = readKnownOptions(OwnServerOptions, input, place);
+  const location = createOptionLocation('server', 'ServerStan', names);
+  assertKnownOptions(serverOptionGroups, input, location);
+  const given = readKnownOptions(OwnServerOptions, input, location);
   const { service, subscription = {}, deserializer, store, lag, control } = given;
   return Object.freeze({
-    ...resolveSharedParts(input, names, place),
-    subscription: readSubscriptionOptions(subscription, { ...place, path: 'subscription' }),
+    ...resolveSharedParts(input, names, location),
+    subscription: readSubscriptionOptions(subscription, { ...location, path: 'subscription' }),
     deserializer,
     store,
     lag,
     service,
-    control: control ?? (service === undefined ? undefined : controlOf(service)),
+    control: control ?? (service === undefined ? undefined : getControlSubject(service)),
   });
 }
 
@@ -66,19 +66,19 @@ export function resolveServerOptions(input: StanServerOptions, names: DriverOpti
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function resolveClientOptions(input: StanClientOptions, names: DriverOptionNames): ResolvedClientOptions {
-  const place = placeOf('client', 'ClientStan', names);
-  refuseUnknownNames(clientOptionGroups, input, place);
-  const { serializer, contract } = readKnownOptions(OwnClientOptions, input, place);
-  return Object.freeze({ ...resolveSharedParts(input, names, place), serializer, contract });
+  const location = createOptionLocation('client', 'ClientStan', names);
+  assertKnownOptions(clientOptionGroups, input, location);
+  const { serializer, contract } = readKnownOptions(OwnClientOptions, input, location);
+  return Object.freeze({ ...resolveSharedParts(input, names, location), serializer, contract });
 }
 
-function resolveSharedParts(input: object, names: DriverOptionNames, place: OptionPlace) {
-  const { telemetry, logFields } = readKnownOptions(StanTelemetryOptions, input, place);
+function resolveSharedParts(input: object, names: DriverOptionNames, location: OptionLocation) {
+  const { telemetry, logFields } = readKnownOptions(StanTelemetryOptions, input, location);
   return {
-    connection: resolveConnectionPart(input, names, place),
-    publish: resolvePublishPart(input, place),
-    ...defaultsOf(StanDrainOptions),
-    ...readKnownOptions(StanDrainOptions, input, place),
+    connection: resolveConnectionPart(input, names, location),
+    publish: resolvePublishPart(input, location),
+    ...getDefaults(StanDrainOptions),
+    ...readKnownOptions(StanDrainOptions, input, location),
     telemetry,
     logFields,
   };
@@ -93,7 +93,7 @@ export function resolveConnectionOptions(
   input: StanConnectionOptions,
   names: DriverOptionNames,
 ): ResolvedConnectionOptions {
-  refuseUnknownNames([StanConnectionOptions], input, {});
+  assertKnownOptions([StanConnectionOptions], input, {});
   return resolveConnectionPart(input, names, {});
 }
 
@@ -101,60 +101,60 @@ export function resolveConnectionOptions(
 export function resolveConnectionPart(
   input: object,
   names: DriverOptionNames,
-  place: OptionPlace,
+  location: OptionLocation,
 ): ResolvedConnectionOptions {
   // The rules demand clientId.
-  const given = readKnownOptions(StanConnectionOptions, input, place) as StanConnectionOptions;
-  const defaults = defaultsOf<StanConnectionOptions, 'clusterId' | 'clientId' | 'reconnect' | 'connection'>(
+  const given = readKnownOptions(StanConnectionOptions, input, location) as StanConnectionOptions;
+  const defaults = getDefaults<StanConnectionOptions, 'clusterId' | 'clientId' | 'reconnect' | 'connection'>(
     StanConnectionOptions,
   );
   const { reconnect, connection, ...complete } = { ...defaults, ...given };
   return Object.freeze({
     ...complete,
-    clusterId: clusterIdOf(given, place),
-    clientId: callClientId(given.clientId, place),
+    clusterId: resolveClusterId(given, location),
+    clientId: callClientId(given.clientId, location),
     clientIdIsGenerated: typeof given.clientId === 'function',
-    servers: parseServerUrls(complete.servers, place),
-    reconnect: resolveReconnectOptions(reconnect, place),
-    connection: copyClientOptions(connection, names, place),
+    servers: parseServerUrls(complete.servers, location),
+    reconnect: resolveReconnectOptions(reconnect, location),
+    connection: copyClientOptions(connection, names, location),
   });
 }
 
-function clusterIdOf({ clusterId, driver }: StanConnectionOptions, { owner, ...place }: OptionPlace): string {
+function resolveClusterId({ clusterId, driver }: StanConnectionOptions, { owner, ...location }: OptionLocation): string {
   if (clusterId === undefined && driver === undefined) {
-    throw new InvalidOptionError(optionName(place, 'clusterId'), clusterIdExpected, clusterId, { owner });
+    throw new InvalidOptionError(optionName(location, 'clusterId'), clusterIdExpected, clusterId, { owner });
   }
   return (clusterId as string | undefined) ?? '';
 }
 
-function callClientId(clientId: string | (() => string), { owner, ...place }: OptionPlace): string {
+function callClientId(clientId: string | (() => string), { owner, ...location }: OptionLocation): string {
   if (typeof clientId === 'string') return clientId;
   const made: unknown = clientId();
   if (isLegalClientId(made)) return made;
   const expected = `a function that returns ${clientIdExpected}`;
-  throw new InvalidOptionError(optionName(place, 'clientId'), expected, made, { owner });
+  throw new InvalidOptionError(optionName(location, 'clientId'), expected, made, { owner });
 }
 
-function resolveReconnectOptions(input: ReconnectOptions | undefined, place: OptionPlace): ResolvedReconnectOptions {
-  const inner = { ...place, path: optionName(place, 'reconnect') };
+function resolveReconnectOptions(input: ReconnectOptions | undefined, location: OptionLocation): ResolvedReconnectOptions {
+  const inner = { ...location, path: optionName(location, 'reconnect') };
   const given = readOptionGroup(ReconnectOptions, input ?? {}, inner);
-  const resolved = { ...defaultsOf(ReconnectOptions), ...given };
-  refuseMaxBelowInitial(given.maxDelayMs, { name: 'initialDelayMs', value: resolved.initialDelayMs }, inner);
+  const resolved = { ...getDefaults(ReconnectOptions), ...given };
+  assertMaxDelay(given.maxDelayMs, { name: 'initialDelayMs', value: resolved.initialDelayMs }, inner);
   return Object.freeze({ ...resolved, maxDelayMs: Math.max(resolved.maxDelayMs, resolved.initialDelayMs) });
 }
 
 function copyClientOptions(
   input: object | undefined,
   names: DriverOptionNames,
-  place: OptionPlace,
+  location: OptionLocation,
 ): Readonly<Record<string, unknown>> {
   const copy: Record<string, unknown> = { ...input };
   for (const name of Object.keys(copy)) {
-    const nearest = placeOfOurs(name, names);
+    const nearest = findOwnOptionPath(name, names);
     if (nearest === undefined && !names.setByDriver.includes(name)) continue;
-    const option = `${optionName(place, 'connection')}.${name}`;
+    const option = `${optionName(location, 'connection')}.${name}`;
     throw new InvalidOptionError(option, 'nothing, since this package sets it', copy[name], {
-      owner: place.owner,
+      owner: location.owner,
       nearest,
     });
   }
@@ -165,14 +165,14 @@ function copyClientOptions(
  * Makes publish options complete: validated, with defaults, frozen. The input is neither changed nor kept.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
-export function resolvePublishOptions(input: StanPublishOptions = {}, place: OptionPlace = {}): ResolvedPublishOptions {
-  refuseUnknownNames([StanPublishOptions], input, place);
-  return resolvePublishPart(input, place);
+export function resolvePublishOptions(input: StanPublishOptions = {}, location: OptionLocation = {}): ResolvedPublishOptions {
+  assertKnownOptions([StanPublishOptions], input, location);
+  return resolvePublishPart(input, location);
 }
 
 /** Like {@link resolvePublishOptions}, for an object that holds other groups of options too. */
-export function resolvePublishPart(input: object, place: OptionPlace): ResolvedPublishOptions {
-  return Object.freeze({ ...defaultsOf(StanPublishOptions), ...readKnownOptions(StanPublishOptions, input, place) });
+export function resolvePublishPart(input: object, location: OptionLocation): ResolvedPublishOptions {
+  return Object.freeze({ ...getDefaults(StanPublishOptions), ...readKnownOptions(StanPublishOptions, input, location) });
 }
 
 /** Whose options are read; a handler's are subscription options without a name of their own before them. */
@@ -186,12 +186,12 @@ const clientGroups: Groups = namesByPath(clientOptionGroups);
 const handlerGroups: Groups = namesByPath([StanSubscriptionOptions]);
 
 /** The place of the options of one role, which also finds the right place of an option that is unknown there. */
-export function placeOf(role: OptionRole, owner: string, names: DriverOptionNames): OptionPlace {
-  return { owner, elsewhere: (name, path) => placeElsewhere(groupsOf(role, names), names, { name, path: path ?? '' }) };
+export function createOptionLocation(role: OptionRole, owner: string, names: DriverOptionNames): OptionLocation {
+  return { owner, findElsewhere: (name, path) => findOptionPath(getGroups(role, names), names, { name, path: path ?? '' }) };
 }
 
 /** The right place of one of our options that was given in `connection`, whose client does not know it. */
-export function placeOfOurs(name: string, names: DriverOptionNames): string | undefined {
+export function findOwnOptionPath(name: string, names: DriverOptionNames): string | undefined {
   if (names.passedOn.includes(name)) return undefined;
   return find(serverGroups, name, undefined) ?? find(serverGroups, ourName(name, names), undefined);
 }
@@ -206,13 +206,13 @@ interface UnknownOption {
  * The right place of an option that was given at the wrong one, or under the name that another client has for it; `undefined`
  * if there is none.
  */
-function placeElsewhere(
+function findOptionPath(
   { own, others }: GroupsOfRole,
   names: DriverOptionNames,
   { name, path }: UnknownOption,
 ): string | undefined {
   const wanted = ourName(name, names);
-  return find(own, wanted, path) ?? ofServer(find(others, wanted, undefined)) ?? misspelt(own, wanted, path);
+  return find(own, wanted, path) ?? describeServerOption(find(others, wanted, undefined)) ?? findMisspelled(own, wanted, path);
 }
 
 function ourName(name: string, { otherNames }: DriverOptionNames): string {
@@ -225,7 +225,7 @@ interface GroupsOfRole {
   readonly others: Groups;
 }
 
-function groupsOf(role: OptionRole, { passedOn }: DriverOptionNames): GroupsOfRole {
+function getGroups(role: OptionRole, { passedOn }: DriverOptionNames): GroupsOfRole {
   const connection = ['connection', passedOn] as const;
   const server = [...serverGroups, connection];
   if (role === 'server') return { own: server, others: [] };
@@ -239,7 +239,7 @@ function find(groups: Groups, name: string, foundIn: string | undefined): string
   return group === undefined ? undefined : pathTo(group[0], name);
 }
 
-function misspelt(groups: Groups, name: string, foundIn: string): string | undefined {
+function findMisspelled(groups: Groups, name: string, foundIn: string): string | undefined {
   const here = groups.find(([path]) => path === foundIn)?.[1] ?? [];
   if (nearestName(name, here) !== undefined) return undefined;
   for (const [path, names] of groups) {
@@ -253,6 +253,6 @@ function pathTo(path: string, name: string): string {
   return path === '' ? name : `${path}.${name}`;
 }
 
-function ofServer(place: string | undefined): string | undefined {
-  return place === undefined ? undefined : `${place} of ServerStan`;
+function describeServerOption(location: string | undefined): string | undefined {
+  return location === undefined ? undefined : `${location} of ServerStan`;
 }

@@ -3,8 +3,8 @@ import { InvalidOptionError, InvalidSubjectError } from '../errors/options.js';
 import type { ResolvedConnectionOptions } from './connection.js';
 import { InboxOptions, VersionOptions } from './counting.js';
 import type { ResolvedVersionOptions } from './counting.js';
-import { defaultsOf, optionName, readOptionGroup, refuseMaxBelowInitial } from './rules.js';
-import type { OptionPlace, ResolvedSwitches } from './rules.js';
+import { getDefaults, optionName, readOptionGroup, assertMaxDelay } from './rules.js';
+import type { OptionLocation, ResolvedSwitches } from './rules.js';
 import {
   DeadLetterOptions,
   RetryOptions,
@@ -20,26 +20,26 @@ import { covers } from './subject-patterns.js';
 /**
  * Makes the subscription options of one handler complete: the handler's own over the server's defaults over ours;
  * validated, also in what they say together, and frozen. Neither input is changed or kept.
- * @param place - whose options these are, for the error: `Class.method`
+ * @param location - whose options these are, for the error: `Class.method`
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function resolveSubscriptionOptions(
   handlerOptions: StanSubscriptionOptions | undefined,
   serverDefaults: StanSubscriptionOptions | undefined,
-  place: OptionPlace = {},
+  location: OptionLocation = {},
 ): ResolvedSubscriptionOptions {
-  const own = readSubscriptionOptions(handlerOptions ?? {}, place);
+  const own = readSubscriptionOptions(handlerOptions ?? {}, location);
   const inherited = readSubscriptionOptions(serverDefaults ?? {}, { path: 'subscription' });
-  const merged = { ...defaultsOf<StanSubscriptionOptions, Computed>(StanSubscriptionOptions), ...inherited, ...own };
+  const merged = { ...getDefaults<StanSubscriptionOptions, Computed>(StanSubscriptionOptions), ...inherited, ...own };
   const switches = undefinedWhereOff(merged);
   const resolved = Object.freeze({
     ...switches,
-    concurrency: concurrencyOf(own, inherited, merged.maxInFlight, place),
-    retry: resolveRetry(mergeRetry(inherited.retry, own.retry) ?? merged.retry, place),
+    concurrency: resolveConcurrency(own, inherited, merged.maxInFlight, location),
+    retry: resolveRetry(mergeRetry(inherited.retry, own.retry) ?? merged.retry, location),
     version: resolveVersion(merged.version),
     onUndecodable: merged.onUndecodable ?? (switches.deadLetter === undefined ? 'leave' : 'deadLetter'),
   });
-  refuseContradictions(resolved, place);
+  assertConsistent(resolved, location);
   return resolved;
 }
 
@@ -50,30 +50,30 @@ type Computed = 'concurrency' | 'onUndecodable';
  * Validates subscription options one by one and copies them, without defaults, so that they can be laid over each other.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
-export function readSubscriptionOptions(input: unknown, place: OptionPlace): StanSubscriptionOptions {
+export function readSubscriptionOptions(input: unknown, location: OptionLocation): StanSubscriptionOptions {
   const { startAt, retry, deadLetter, version, inbox, ...plain } = readOptionGroup(
     StanSubscriptionOptions,
     input,
-    place,
+    location,
   );
   return Object.freeze({
     ...plain,
     ...(startAt === undefined ? {} : { startAt: copyStartAt(startAt) }),
-    ...(retry === undefined ? {} : { retry: readRetry(retry, place) }),
-    ...(deadLetter === undefined ? {} : { deadLetter: readDeadLetter(deadLetter, place) }),
-    ...(version === undefined ? {} : { version: readVersion(version, place) }),
-    ...(inbox === undefined ? {} : { inbox: readInbox(inbox, place) }),
+    ...(retry === undefined ? {} : { retry: readRetry(retry, location) }),
+    ...(deadLetter === undefined ? {} : { deadLetter: readDeadLetter(deadLetter, location) }),
+    ...(version === undefined ? {} : { version: readVersion(version, location) }),
+    ...(inbox === undefined ? {} : { inbox: readInbox(inbox, location) }),
   });
 }
 
-function readRetry(input: RetryOptions | false, place: OptionPlace): RetryOptions | false {
+function readRetry(input: RetryOptions | false, location: OptionLocation): RetryOptions | false {
   if (input === false) return false;
-  return Object.freeze(readOptionGroup(RetryOptions, input, { ...place, path: optionName(place, 'retry') }));
+  return Object.freeze(readOptionGroup(RetryOptions, input, { ...location, path: optionName(location, 'retry') }));
 }
 
-function readDeadLetter(input: DeadLetterOptions | false, place: OptionPlace): DeadLetterOptions | false {
+function readDeadLetter(input: DeadLetterOptions | false, location: OptionLocation): DeadLetterOptions | false {
   if (input === false) return false;
-  const inner = { ...place, path: optionName(place, 'deadLetter') };
+  const inner = { ...location, path: optionName(location, 'deadLetter') };
   // The rules demand the subject.
   return Object.freeze(readOptionGroup(DeadLetterOptions, input, inner)) as DeadLetterOptions;
 }
@@ -93,19 +93,19 @@ function undefinedWhereOff<Options extends object>(options: Options): ResolvedSw
   return Object.fromEntries(entries) as ResolvedSwitches<Options>;
 }
 
-function resolveRetry(merged: RetryOptions | false, place: OptionPlace): ResolvedRetryOptions | undefined {
+function resolveRetry(merged: RetryOptions | false, location: OptionLocation): ResolvedRetryOptions | undefined {
   if (merged === false) return undefined;
-  const resolved = { ...defaultsOf(RetryOptions), ...merged };
-  refuseMaxBelowInitial(merged.maxDelayMs, { name: 'delayMs', value: resolved.delayMs }, { ...place, path: 'retry' });
+  const resolved = { ...getDefaults(RetryOptions), ...merged };
+  assertMaxDelay(merged.maxDelayMs, { name: 'delayMs', value: resolved.delayMs }, { ...location, path: 'retry' });
   return Object.freeze({ ...resolved, maxDelayMs: Math.max(resolved.maxDelayMs, resolved.delayMs) });
 }
 
 /** An inherited concurrency gives way to the handler's own, smaller maxInFlight; any other that is too large is refused. */
-function concurrencyOf(
+function resolveConcurrency(
   own: StanSubscriptionOptions,
   inherited: StanSubscriptionOptions,
   maxInFlight: number,
-  { owner }: OptionPlace,
+  { owner }: OptionLocation,
 ): number {
   const concurrency = own.concurrency ?? inherited.concurrency ?? maxInFlight;
   if (concurrency <= maxInFlight) return concurrency;
@@ -121,22 +121,22 @@ const failureOptions = ['retry', 'maxDeliveries', 'deadLetter'] as const;
  * Refuses options of one subscription that are legal one by one and make no sense together.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
-export function refuseContradictions(options: ResolvedSubscriptionOptions, { owner }: OptionPlace): void {
+export function assertConsistent(options: ResolvedSubscriptionOptions, { owner }: OptionLocation): void {
   const { queueGroup, durableName, ackMode, deadLetter, onUndecodable } = options;
   if (queueGroup !== undefined && durableName !== undefined && !isDurableQueueName(durableName)) {
     const expected = `${durableQueueNameExpected}, beside a queueGroup`;
     throw new InvalidOptionError('durableName', expected, durableName, { owner });
   }
-  if (ackMode === 'onDelivery') refuseFailureOptions(options, owner);
-  refuseCountingContradictions(options, owner);
-  refuseUnorderedTurns(options, owner);
+  if (ackMode === 'onDelivery') assertNoFailureOptions(options, owner);
+  assertExactlyOnceOptions(options, owner);
+  assertSingleActiveOptions(options, owner);
   if (onUndecodable === 'deadLetter' && deadLetter === undefined) {
     const expected = '"leave" or "ack", or deadLetter: { subject } beside it';
     throw new InvalidOptionError('onUndecodable', expected, onUndecodable, { owner });
   }
 }
 
-function refuseUnorderedTurns(options: ResolvedSubscriptionOptions, owner: string | undefined): void {
+function assertSingleActiveOptions(options: ResolvedSubscriptionOptions, owner: string | undefined): void {
   const { singleActive, queueGroup, durableName, lane, concurrency, ackMode } = options;
   if (singleActive === undefined) return;
   let expected: string | undefined;
@@ -147,7 +147,7 @@ function refuseUnorderedTurns(options: ResolvedSubscriptionOptions, owner: strin
   if (expected !== undefined) throw new InvalidOptionError('singleActive', expected, true, { owner });
 }
 
-function refuseFailureOptions(options: ResolvedSubscriptionOptions, owner: string | undefined): void {
+function assertNoFailureOptions(options: ResolvedSubscriptionOptions, owner: string | undefined): void {
   for (const name of failureOptions) {
     if (options[name] === undefined) continue;
     const expected =
@@ -156,7 +156,7 @@ function refuseFailureOptions(options: ResolvedSubscriptionOptions, owner: strin
   }
 }
 
-function refuseCountingContradictions(options: ResolvedSubscriptionOptions, owner: string | undefined): void {
+function assertExactlyOnceOptions(options: ResolvedSubscriptionOptions, owner: string | undefined): void {
   const { version, inbox, ackMode, ackWaitMs } = options;
   const name = version === undefined ? 'inbox' : 'version';
   if (version === undefined && inbox === undefined) return;
@@ -243,21 +243,21 @@ export interface DurableQueueOptions extends Pick<StanSubscriptionOptions, 'star
   readonly startAt: 'first';
 }
 
-export function readVersion(input: VersionOptions | false, place: OptionPlace): VersionOptions | false {
+export function readVersion(input: VersionOptions | false, location: OptionLocation): VersionOptions | false {
   if (input === false) return false;
-  const inner = { ...place, path: optionName(place, 'version') };
+  const inner = { ...location, path: optionName(location, 'version') };
   // The rules demand stream, key and version.
   return Object.freeze(readOptionGroup(VersionOptions, input, inner)) as VersionOptions;
 }
 
-export function readInbox(input: InboxOptions | false, place: OptionPlace): InboxOptions | false {
+export function readInbox(input: InboxOptions | false, location: OptionLocation): InboxOptions | false {
   if (input === false) return false;
-  const inner = { ...place, path: optionName(place, 'inbox') };
+  const inner = { ...location, path: optionName(location, 'inbox') };
   // The rules demand the id.
   return Object.freeze(readOptionGroup(InboxOptions, input, inner)) as InboxOptions;
 }
 
 export function resolveVersion(merged: VersionOptions | false): ResolvedVersionOptions | undefined {
   if (merged === false) return undefined;
-  return Object.freeze({ ...defaultsOf(VersionOptions), ...merged });
+  return Object.freeze({ ...getDefaults(VersionOptions), ...merged });
 }

@@ -13,37 +13,37 @@ export type WithDefaults<Options, Computed extends keyof Options> = Required<Omi
   Pick<Options, Computed>;
 
 /** The values that the options of a group have when they are not given. */
-export function defaultsOf<Options extends object>(group: OptionClass<Options>): Required<Options>;
+export function getDefaults<Options extends object>(group: OptionClass<Options>): Required<Options>;
 
-export function defaultsOf<Options extends object, Computed extends keyof Options>(
+export function getDefaults<Options extends object, Computed extends keyof Options>(
   group: OptionClass<Options>,
 ): WithDefaults<Options, Computed>;
 
-export function defaultsOf<Options extends object, Computed extends keyof Options>(
+export function getDefaults<Options extends object, Computed extends keyof Options>(
   group: OptionClass<Options>,
 ): WithDefaults<Options, Computed> {
   return { ...new group() } as unknown as WithDefaults<Options, Computed>;
 }
 
 /** Where a group of options stands, for error messages: in whose options, and under which name in them. */
-export interface OptionPlace {
+export interface OptionLocation {
   readonly owner?: string | undefined;
   /** The group's own name, such as `reconnect`; `undefined` for the outermost group. */
   readonly path?: string | undefined;
   /** Finds the right place of an option that is unknown in the group of this path. */
-  readonly elsewhere?: ((name: string, path: string | undefined) => string | undefined) | undefined;
+  readonly findElsewhere?: ((name: string, path: string | undefined) => string | undefined) | undefined;
   /** Makes the error that refuses an option; an `InvalidOptionError` by default. */
-  readonly refuse?: (refusal: OptionRefusal) => InvalidOptionError;
+  readonly createError?: (createOptionError: OptionViolation) => InvalidOptionError;
 }
 
-export interface OptionRefusal {
+export interface OptionViolation {
   readonly option: string;
   readonly expected: string;
   readonly received: unknown;
   readonly details: InvalidOptionDetails;
 }
 
-export function optionName({ path }: OptionPlace, name: string): string {
+export function optionName({ path }: OptionLocation, name: string): string {
   return path === undefined ? name : `${path}.${name}`;
 }
 
@@ -55,28 +55,28 @@ export function optionName({ path }: OptionPlace, name: string): string {
 export function readOptionGroup<Options extends object>(
   group: OptionClass<Options>,
   input: unknown,
-  place: OptionPlace = {},
+  location: OptionLocation = {},
 ): Partial<Options> {
-  refuseUnknownNames([group], input, place);
-  return readKnownOptions(group, input, place);
+  assertKnownOptions([group], input, location);
+  return readKnownOptions(group, input, location);
 }
 
 /** Like {@link readOptionGroup}, for one of several groups that share an object: names of the others are left alone. */
 export function readKnownOptions<Options extends object>(
   group: OptionClass<Options>,
   input: object,
-  place: OptionPlace = {},
+  location: OptionLocation = {},
 ): Partial<Options> {
   const candidate = new group() as Record<string, unknown>;
   const given: Record<string, unknown> = {};
-  for (const name of namesOf(group)) {
+  for (const name of getOptionNames(group)) {
     // Read by name, so that getters and prototypes (a configuration class) work as plain objects do.
     const value = (input as Record<string, unknown>)[name];
     if (value === undefined) continue;
     candidate[name] = value;
     given[name] = value;
   }
-  refuseIllegalValues(group, candidate, place);
+  assertValidValues(group, candidate, location);
   // The rules have just proven it, property by property.
   return given as Partial<Options>;
 }
@@ -85,42 +85,42 @@ export function readKnownOptions<Options extends object>(
  * Refuses a value that is not an object, and every name that is not in any of the groups; the error suggests the nearest known name.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
-export function refuseUnknownNames(
+export function assertKnownOptions(
   groups: readonly (new () => object)[],
   input: unknown,
-  place: OptionPlace,
+  location: OptionLocation,
 ): asserts input is object {
-  refuseNamesBeside(groups.flatMap(namesOf), input, place);
+  assertKnownNames(groups.flatMap(getOptionNames), input, location);
 }
 
 /**
- * {@link refuseUnknownNames} for names that no group declares.
+ * {@link assertKnownOptions} for names that no group declares.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
-export function refuseNamesBeside(
+export function assertKnownNames(
   known: readonly string[],
   input: unknown,
-  place: OptionPlace,
+  location: OptionLocation,
 ): asserts input is object {
-  if (!isObject(input)) throw refusal(place, place.path ?? 'options', { expected: 'an object', received: input });
+  if (!isObject(input)) throw createOptionError(location, location.path ?? 'options', { expected: 'an object', received: input });
   for (const [name, value] of Object.entries(input)) {
     if (known.includes(name)) continue;
     // A string under an unknown name may be a password: of its group only the names are shown.
     const received: unknown = typeof value === 'string' ? input : value;
-    const nearest = place.elsewhere?.(name, place.path) ?? nearestName(name, known);
-    throw refusal(place, optionName(place, name), { expected: 'a known option', received, nearest });
+    const nearest = location.findElsewhere?.(name, location.path) ?? nearestName(name, known);
+    throw createOptionError(location, optionName(location, name), { expected: 'a known option', received, nearest });
   }
 }
 
-function refuseIllegalValues(
+function assertValidValues(
   group: new () => object,
   candidate: Readonly<Record<string, unknown>>,
-  place: OptionPlace,
+  location: OptionLocation,
 ): void {
-  for (const { option, expected, isRequired, accepts } of rulesOf(group)) {
+  for (const { option, expected, isRequired, accepts } of getRules(group)) {
     const value = candidate[option];
     const isAsked = isRequired || value !== undefined;
-    if (isAsked && !accepts(value)) throw refusal(place, optionName(place, option), { expected, received: value });
+    if (isAsked && !accepts(value)) throw createOptionError(location, optionName(location, option), { expected, received: value });
   }
 }
 
@@ -130,7 +130,7 @@ interface Finding {
   readonly nearest?: string | undefined;
 }
 
-function refusal({ owner, refuse }: OptionPlace, option: string, finding: Finding): InvalidOptionError {
+function createOptionError({ owner, createError: refuse }: OptionLocation, option: string, finding: Finding): InvalidOptionError {
   const { expected, received, nearest } = finding;
   const details = { nearest, owner };
   if (refuse !== undefined) return refuse({ option, expected, received, details });
@@ -138,15 +138,15 @@ function refusal({ owner, refuse }: OptionPlace, option: string, finding: Findin
 }
 
 /** The names of a group's options, in the order in which they are declared. */
-export function namesOf(group: new () => object): string[] {
-  return [...new Set(rulesOf(group).map(({ option }) => option))];
+export function getOptionNames(group: new () => object): string[] {
+  return [...new Set(getRules(group).map(({ option }) => option))];
 }
 
 /** The names in some groups that share an object, and in the groups that their options hold, by the path to each. */
 export function namesByPath(groups: readonly (new () => object)[], path = ''): [path: string, names: string[]][] {
-  const held = groups.flatMap(rulesOf).flatMap(({ option, group }) => (group === undefined ? [] : [{ option, group }]));
+  const held = groups.flatMap(getRules).flatMap(({ option, group }) => (group === undefined ? [] : [{ option, group }]));
   const within = held.flatMap(({ option, group }) => namesByPath([group], path === '' ? option : `${path}.${option}`));
-  return [[path, groups.flatMap(namesOf)], ...within];
+  return [[path, groups.flatMap(getOptionNames)], ...within];
 }
 
 /** A rule for one option. */
@@ -191,7 +191,7 @@ function addRule(rule: Omit<OptionRule, 'option'>): PropertyDecorator {
 }
 
 /** The rules of a group's options, in the order in which the options are declared. */
-export function rulesOf(group: new () => object): readonly OptionRule[] {
+export function getRules(group: new () => object): readonly OptionRule[] {
   return (group.prototype as GroupWithRules)[rules] ?? [];
 }
 
@@ -257,7 +257,7 @@ function isWithin(value: unknown, min: number, max: number): value is number {
 export type FlagKind = 'text' | 'secret' | 'file' | 'number' | 'duration' | 'size' | 'switch';
 
 /** The flag that sets an option from the command line. */
-export interface FlagFacts {
+export interface FlagDefinition {
   readonly kind: FlagKind;
   /** Every name that it goes by. */
   readonly names: readonly [string, ...string[]];
@@ -268,7 +268,7 @@ export interface FlagFacts {
   readonly help: string;
 }
 
-export interface DeclaredFlag extends FlagFacts {
+export interface DeclaredFlag extends FlagDefinition {
   /** The name of the option. */
   readonly option: string;
 }
@@ -280,15 +280,15 @@ interface GroupWithFlags {
 }
 
 /** Lets a flag of the `nestjs-stan server` command set this option. */
-export function Flag(facts: FlagFacts): PropertyDecorator {
+export function Flag(definition: FlagDefinition): PropertyDecorator {
   return (prototype: GroupWithFlags, option) => {
     // On a subclass this begins a list of its own, after what it inherits.
-    prototype[declaredFlags] = [...(prototype[declaredFlags] ?? []), { ...facts, option: String(option) }];
+    prototype[declaredFlags] = [...(prototype[declaredFlags] ?? []), { ...definition, option: String(option) }];
   };
 }
 
 /** The flags of a group's options, in the order in which they are declared. */
-export function flagsOf(group: new () => object): readonly DeclaredFlag[] {
+export function getFlags(group: new () => object): readonly DeclaredFlag[] {
   return (group.prototype as GroupWithFlags)[declaredFlags] ?? [];
 }
 
@@ -327,12 +327,12 @@ export type ResolvedSwitches<Options> = {
  * Refuses a longest delay that was given below the first one.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
-export function refuseMaxBelowInitial(
+export function assertMaxDelay(
   maxDelayMs: number | undefined,
   initial: { readonly name: string; readonly value: number },
-  place: OptionPlace,
+  location: OptionLocation,
 ): void {
   if (maxDelayMs === undefined || maxDelayMs >= initial.value) return;
   const expected = `at least ${initial.name} (${initial.value})`;
-  throw new InvalidOptionError(optionName(place, 'maxDelayMs'), expected, maxDelayMs, { owner: place.owner });
+  throw new InvalidOptionError(optionName(location, 'maxDelayMs'), expected, maxDelayMs, { owner: location.owner });
 }

@@ -10,12 +10,12 @@ export function isServiceName(value: unknown): value is string {
 }
 
 /** The channel on which a service keeps its pauses, where `nestjs-stan pause` looks for it. */
-export function controlOf(service: string): string {
+export function getControlSubject(service: string): string {
   return `${service}:control`;
 }
 
 /** Where the events go that a service has given up. */
-export function deadLettersOf(service: string): string {
+export function getDeadLetterSubject(service: string): string {
   return `${service}:dead`;
 }
 
@@ -32,7 +32,7 @@ export function serviceDefaults(
   const queue = { queueGroup: service, durableName: service, startAt: 'first' } as const;
   // With acks on delivery the server has forgotten an event before it fails.
   if (ackMode === 'onDelivery') return queue;
-  const deadLetters = deadLettersOf(service);
+  const deadLetters = getDeadLetterSubject(service);
   // A handler of dead letters would get its own dead letters again.
   if (subject === deadLetters) return { ...queue, retry: {} };
   return { ...queue, retry: {}, maxDeliveries: 10, sparesOutages: true, deadLetter: { subject: deadLetters } };

@@ -30,7 +30,7 @@ const classPackages = {
   },
 
   /** class-transformer, and what its decorators have noted, by kind and class. Empty if that cannot be read. */
-  transformerWithNotes(): { transformer?: ClassTransformer; notes?: Readonly<Record<string, unknown>> } {
+  transformerWithMetadata(): { transformer?: ClassTransformer; notes?: Readonly<Record<string, unknown>> } {
     try {
       const transformer = require('class-transformer') as ClassTransformer;
       const storage = require('class-transformer/cjs/storage') as { defaultMetadataStorage: Record<string, unknown> };

@@ -7,7 +7,7 @@ import type { StanDeserializer, StanSerializer } from '../options/server-and-cli
 import { encodeText } from '../encoded-data.js';
 import type { EncodedData } from '../encoded-data.js';
 import { decodeHeaders, isHeaderName } from './headers.js';
-import { findLosses, noteLosses, pathOfRefused } from './json-limits.js';
+import { findLosses, recordLosses, findUnserializablePath } from './json-limits.js';
 import type { Loss } from './json-limits.js';
 import { stringifyLong } from './long-strings.js';
 
@@ -49,9 +49,9 @@ export const jsonCodec: Codec = Object.freeze({
  * What a client encodes with: the user's serializer if there is one, else JSON. `warn` gets a line for each property that
  * JSON stores as `{}` although it is more than that, once per subject and property.
  */
-export function encoderOf(serializer: StanSerializer | undefined, warn?: (text: string) => void): Encoder {
+export function createEncoder(serializer: StanSerializer | undefined, warn?: (text: string) => void): Encoder {
   const onLoss = warn === undefined ? undefined : oncePerProperty(warn);
-  if (serializer !== undefined) return new PluggedEncoder(serializer, onLoss);
+  if (serializer !== undefined) return new CustomEncoder(serializer, onLoss);
   if (onLoss === undefined) return jsonCodec;
   return { encode: (subject, data) => encodeJson(data, onLoss, subject) };
 }
@@ -73,8 +73,8 @@ function oncePerProperty(warn: (text: string) => void): OnLoss {
 }
 
 /** What a server decodes with: the user's deserializer if there is one, else JSON. */
-export function decoderOf(deserializer: StanDeserializer | undefined): Decoder {
-  return deserializer === undefined ? jsonCodec : new PluggedDecoder(deserializer);
+export function createDecoder(deserializer: StanDeserializer | undefined): Decoder {
+  return deserializer === undefined ? jsonCodec : new CustomDecoder(deserializer);
 }
 
 /** Tells a promise (any thenable) from a value. Data decoded from JSON never is one, since JSON has no functions. */
@@ -82,7 +82,7 @@ export function isPromise(value: unknown): value is Promise<unknown> {
   return typeof value === 'object' && value !== null && typeof (value as { then?: unknown }).then === 'function';
 }
 
-class PluggedEncoder implements Encoder {
+class CustomEncoder implements Encoder {
   constructor(
     private readonly serializer: StanSerializer,
     private readonly onLoss: OnLoss | undefined,
@@ -96,7 +96,7 @@ class PluggedEncoder implements Encoder {
     } catch (error) {
       throw serializerFailed(error);
     }
-    return isPromise(output) ? this.awaitOutput(subject, output) : this.bytesOf(subject, output);
+    return isPromise(output) ? this.awaitOutput(subject, output) : this.toBytes(subject, output);
   }
 
   private async awaitOutput(subject: string, output: PromiseLike<unknown>): Promise<EncodedData> {
@@ -106,28 +106,28 @@ class PluggedEncoder implements Encoder {
     } catch (error) {
       throw serializerFailed(error);
     }
-    return this.bytesOf(subject, settled);
+    return this.toBytes(subject, settled);
   }
 
   /** Bytes and text are the payload itself; a packet, as Nest's own serializers return it, holds the data to send. */
-  private bytesOf(subject: string, output: unknown): EncodedData {
+  private toBytes(subject: string, output: unknown): EncodedData {
     if (output instanceof Uint8Array) return output;
     if (typeof output === 'string') return encodeText(output);
     return encodeJson(isPacket(output) ? output.data : output, this.onLoss, subject);
   }
 }
 
-class PluggedDecoder implements Decoder {
+class CustomDecoder implements Decoder {
   constructor(private readonly deserializer: StanDeserializer) {}
 
   decode(subject: string, bytes: Buffer): unknown {
     const output = this.deserializer.deserialize(bytes, { channel: subject });
-    return isPromise(output) ? Promise.resolve(output).then(dataOf) : dataOf(output);
+    return isPromise(output) ? Promise.resolve(output).then(unwrapPacket) : unwrapPacket(output);
   }
 }
 
 /** A packet is what Nest's own deserializers return; anything else is the data itself, bytes included. */
-function dataOf(output: unknown): unknown {
+function unwrapPacket(output: unknown): unknown {
   if (!isPacket(output)) return output;
   const headers = headersInMetadata(output.metadata);
   return headers === undefined ? output.data : new DecodedEvent(output.data, headers);
@@ -140,7 +140,7 @@ function isPacket(
 }
 
 function serializerFailed(error: unknown): SerializationFailedError {
-  if (isRefusal(error)) return error;
+  if (isSerializationError(error)) return error;
   return new SerializationFailedError(`the serializer failed: ${errorText(error)}`, { cause: error });
 }
 
@@ -172,29 +172,29 @@ export function encodeJson(data: unknown, onLoss?: OnLoss, subject = ''): Encode
     // Most events have no `{}`, so looking into every value of the others costs little.
     if (text?.includes('{}')) losses = findLosses(data);
   } catch (error) {
-    throw toRefusal(data, error);
+    throw toSerializationError(data, error);
   }
   if (text === undefined)
     throw new SerializationFailedError(`it is ${data === undefined ? 'undefined' : `a ${typeof data}`}`);
   lastLength = text.length;
   if (losses.length === 0) return encodeText(text);
   const bytes = Buffer.from(text);
-  noteLosses(bytes, losses);
+  recordLosses(bytes, losses);
   for (const { name, reason } of losses) onLoss?.(subject, name, reason);
   return bytes;
 }
 
 const noLosses: readonly Loss[] = [];
 
-function toRefusal(data: unknown, error: unknown): SerializationFailedError {
-  if (isRefusal(error)) return error;
-  const path = pathOfRefused(data);
-  const place = path === '' ? '' : `${describeValue(path)}: `;
-  return new SerializationFailedError(place + firstLine(errorText(error)), { cause: error });
+function toSerializationError(data: unknown, error: unknown): SerializationFailedError {
+  if (isSerializationError(error)) return error;
+  const path = findUnserializablePath(data);
+  const prefix = path === '' ? '' : `${describeValue(path)}: `;
+  return new SerializationFailedError(prefix + firstLine(errorText(error)), { cause: error });
 }
 
 /** What a `toJSON` throws may be anything, a proxy that was revoked too. */
-function isRefusal(error: unknown): error is SerializationFailedError {
+function isSerializationError(error: unknown): error is SerializationFailedError {
   return types.isNativeError(error) && error instanceof SerializationFailedError;
 }
 
@@ -255,7 +255,7 @@ export function headersInMetadata(metadata: unknown): ReadonlyMap<string, string
     readonly headers?: unknown;
   };
   const all = new Map<string, string>();
-  for (const [name, value] of entriesOf(headers)) {
+  for (const [name, value] of toEntries(headers)) {
     const lower = typeof name === 'string' ? name.toLowerCase() : name;
     if (isHeaderName(lower) && typeof value === 'string') all.set(lower, value);
   }
@@ -265,7 +265,7 @@ export function headersInMetadata(metadata: unknown): ReadonlyMap<string, string
 }
 
 /** All headers of an event: those beside its payload, and over them what its deserializer has read in it. */
-export function headersOf(
+export function mergeHeaders(
   headerText: string,
   decoded: ReadonlyMap<string, string> | undefined,
 ): ReadonlyMap<string, string> {
@@ -274,7 +274,7 @@ export function headersOf(
   return beside.size === 0 ? decoded : new Map([...beside, ...decoded]);
 }
 
-function entriesOf(headers: unknown): Iterable<readonly [unknown, unknown]> {
+function toEntries(headers: unknown): Iterable<readonly [unknown, unknown]> {
   if (headers instanceof Map) return headers;
   return typeof headers === 'object' && headers !== null ? Object.entries(headers) : [];
 }

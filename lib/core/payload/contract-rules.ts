@@ -36,7 +36,7 @@ export class ContractRules {
   }
 
   /** The versions of an event as they were defined, oldest first. */
-  versionsOf(subject: string): readonly PayloadVersion[] {
+  getVersions(subject: string): readonly PayloadVersion[] {
     return this.events.get(subject)?.versions ?? [];
   }
 
@@ -48,7 +48,7 @@ export class ContractRules {
 
   /** The same rules for some of the subjects. */
   pick(subjects: readonly string[]): ContractRules {
-    const picked = subjects.map((subject) => [subject, this.rulesOf(subject)] as const);
+    const picked = subjects.map((subject) => [subject, this.getRules(subject)] as const);
     return new ContractRules(new Map(picked), this.versionField);
   }
 
@@ -57,9 +57,9 @@ export class ContractRules {
    * @throws InvalidPayloadError, SubjectNotInContractError; rejects with them if the schema is asynchronous
    */
   toWire(subject: string, data: unknown): unknown {
-    const { checkers } = this.rulesOf(subject);
+    const { checkers } = this.getRules(subject);
     const version = checkers.length;
-    this.refuseVersionField(subject, version, data);
+    this.assertVersionable(subject, version, data);
     return after(run(checkers, version, data), (result) => {
       if (result.issues !== undefined)
         throw new InvalidPayloadError({ subject, direction: 'publish', version, issues: result.issues });
@@ -73,36 +73,36 @@ export class ContractRules {
    * @throws SubjectNotInContractError for an event that a handler by pattern gets
    */
   read({ subject, sequence }: Received, data: unknown): unknown {
-    const rules = this.rulesOf(subject, { isReceived: true });
+    const rules = this.getRules(subject, { isReceived: true });
     const received: Received = { subject, sequence };
-    const version = this.versionOf(received, rules, data);
+    const version = this.readVersion(received, rules, data);
     const plain = isRecord(data) && Object.hasOwn(data, this.versionField) ? without(data, this.versionField) : data;
     return this.advance(received, rules, version, plain);
   }
 
   private advance(received: Received, rules: EventRules, version: number, data: unknown): unknown {
     return after(run(rules.checkers, version, data), (result) => {
-      if (result.issues !== undefined) throw refused(received, version, result.issues);
+      if (result.issues !== undefined) throw createInvalidPayloadError(received, version, result.issues);
       const { upcast } = rules.versions[version] ?? {};
       if (upcast === undefined) return result.value;
-      const upcasted = upcastOf(received, version + 1, () => upcast(result.value as never));
+      const upcasted = runUpcast(received, version + 1, () => upcast(result.value as never));
       return this.advance(received, rules, version + 1, upcasted);
     });
   }
 
-  private versionOf(received: Received, { checkers }: EventRules, data: unknown): number {
+  private readVersion(received: Received, { checkers }: EventRules, data: unknown): number {
     if (!isRecord(data) || !Object.hasOwn(data, this.versionField)) return 1;
     const version = data[this.versionField];
     if (!Number.isSafeInteger(version) || (version as number) < 1) {
       const message = 'expected the number of a version, a whole number from 1 on';
-      throw refused(received, undefined, [{ path: this.versionField, message }]);
+      throw createInvalidPayloadError(received, undefined, [{ path: this.versionField, message }]);
     }
     if ((version as number) > checkers.length)
       throw new NewerEventVersionError(received.subject, received.sequence, version as number, checkers.length);
     return version as number;
   }
 
-  private refuseVersionField(subject: string, version: number, data: unknown): void {
+  private assertVersionable(subject: string, version: number, data: unknown): void {
     const problem = this.versionProblem(version, data);
     if (problem === undefined) return;
     throw new InvalidPayloadError({ subject, direction: 'publish', version, issues: [problem] });
@@ -119,7 +119,7 @@ export class ContractRules {
       : undefined;
   }
 
-  private rulesOf(subject: string, use?: { readonly isReceived: boolean }): EventRules {
+  private getRules(subject: string, use?: { readonly isReceived: boolean }): EventRules {
     const rules = this.events.get(subject);
     if (rules === undefined) throw new SubjectNotInContractError(subject, this.subjects, use);
     return rules;
@@ -185,7 +185,7 @@ function schemaFailed(error: unknown): CheckResult {
   return { issues: [{ path: '', message: `the schema itself failed: ${describeValue(error)}` }] };
 }
 
-function upcastOf({ subject, sequence }: Received, version: number, upcast: () => unknown): unknown {
+function runUpcast({ subject, sequence }: Received, version: number, upcast: () => unknown): unknown {
   try {
     return upcast();
   } catch (cause) {
@@ -194,7 +194,7 @@ function upcastOf({ subject, sequence }: Received, version: number, upcast: () =
   }
 }
 
-function refused(
+function createInvalidPayloadError(
   { subject, sequence }: Received,
   version: number | undefined,
   issues: readonly PayloadIssue[],

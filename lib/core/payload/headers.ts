@@ -182,7 +182,7 @@ export function encodeWithAdded(
 ): string {
   const all = new Map([...headers].filter(([name, value]) => isHeaderName(name) && typeof value === 'string'));
   const added = [...all.keys()].filter((name) => !ownNames.has(name));
-  const leaveOut = [...added].sort((a, b) => rankOf(a) - rankOf(b));
+  const leaveOut = [...added].sort((a, b) => getDropOrder(a) - getDropOrder(b));
   for (;;) {
     try {
       return encodeHeaders(subject, all);
@@ -195,6 +195,6 @@ export function encodeWithAdded(
 }
 
 /** Unknown names are left out before those of tracing. */
-function rankOf(name: string): number {
+function getDropOrder(name: string): number {
   return dispensable.indexOf(name);
 }

@@ -4,13 +4,13 @@ import { ignoreRejection } from '../errors/describe.js';
 import { SerializationFailedError } from '../errors/publish.js';
 import type { EncodedData } from '../encoded-data.js';
 
-const lossesOf = new WeakMap<Uint8Array, readonly Loss[]>();
+const lossesByPayload = new WeakMap<Uint8Array, readonly Loss[]>();
 /** Saves the lookup per event in a process without losses. */
 let hasLosses = false;
 
-export function noteLosses(payload: Uint8Array, losses: readonly Loss[]): void {
+export function recordLosses(payload: Uint8Array, losses: readonly Loss[]): void {
   hasLosses = true;
-  lossesOf.set(payload, losses);
+  lossesByPayload.set(payload, losses);
 }
 
 /** A property whose contents JSON loses: it becomes `{}`. */
@@ -23,7 +23,7 @@ export interface Loss {
 /** The paths of the properties that `encodeJson` has turned into `{}` in this payload; `undefined` if there are none. */
 export function emptiedIn(payload: EncodedData): readonly string[] | undefined {
   if (!hasLosses || typeof payload === 'string') return undefined;
-  return lossesOf.get(payload)?.map(({ path }) => path);
+  return lossesByPayload.get(payload)?.map(({ path }) => path);
 }
 
 /** Finds properties that JSON silently turns into `{}`; throws if that happens to the data as a whole. */
@@ -45,7 +45,7 @@ export function findLosses(data: unknown): readonly Loss[] {
  * The path of the property at which JSON.stringify threw: a BigInt, a circular reference, or one whose getter or `toJSON()` throws,
  * as an entity has whose relation is not loaded. Empty for the data itself.
  */
-export function pathOfRefused(data: unknown): string {
+export function findUnserializablePath(data: unknown): string {
   let last = { path: '', isRefused: false };
   try {
     walkJson(data, (path, _name, value, isSeen) => {

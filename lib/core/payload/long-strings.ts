@@ -31,12 +31,12 @@ export function stringifyLong(data: unknown): string | undefined {
   // The fields between two long strings, in their order.
   let between: Record<string, unknown> | undefined;
   const keys = Object.keys(data);
-  const leastLength = longLength + longerPerField * keys.length;
+  const minLength = longLength + longerPerField * keys.length;
   for (const key of keys) {
     const value = data[key];
-    if (typeof value === 'string' && value.length >= leastLength && isPlainText(value)) {
+    if (typeof value === 'string' && value.length >= minLength && isPlainText(value)) {
       hasLong = true;
-      text = joined(joined(text, fieldsOf(between)), `${JSON.stringify(key)}:"${value}"`);
+      text = joined(joined(text, stringifyFields(between)), `${JSON.stringify(key)}:"${value}"`);
       between = undefined;
     } else {
       if (key === '__proto__') return undefined;
@@ -45,10 +45,10 @@ export function stringifyLong(data: unknown): string | undefined {
     }
   }
   if (!hasLong) pause = pauseEvents;
-  return `{${joined(text, fieldsOf(between))}}`;
+  return `{${joined(text, stringifyFields(between))}}`;
 }
 
-function fieldsOf(data: object | undefined): string {
+function stringifyFields(data: object | undefined): string {
   return data === undefined ? '' : JSON.stringify(data).slice(1, -1);
 }
 

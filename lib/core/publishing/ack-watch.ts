@@ -8,10 +8,10 @@ const ticksPerTimeout = 4;
 const probeBackoff = [1, 1, 2, 4, 8] as const;
 
 /** While the whole server is silent, the wait is this many times longer. */
-const patience = 3;
+const silentServerFactor = 3;
 
 /** What the watch needs. */
-export interface AckWatchSetup {
+export interface AckMonitorSetup {
   readonly clock: Clock;
   readonly queue: PublishQueue;
   readonly ackTimeoutMs: number;
@@ -31,7 +31,7 @@ export interface AckWatchSetup {
  * and only the probe was sent twice. If it acks the probe first, the earlier attempts were lost. Probes without an answer
  * back off.
  */
-export class AckWatch {
+export class AckMonitor {
   private timer: ClockTimer | undefined;
   private probing = false;
   /** The number of the first probe; all other attempts in flight are older. */
@@ -40,9 +40,9 @@ export class AckWatch {
   private watched: PublishEntry | undefined;
   private quietTicks = 0;
   /** The last probe had an answer, so the next one finds out soon whether the server takes events again. */
-  private isRefused = false;
+  private wasProbeRejected = false;
 
-  constructor(private readonly setup: AckWatchSetup) {}
+  constructor(private readonly setup: AckMonitorSetup) {}
 
   /** True while only probes may be sent. */
   get isProbing(): boolean {
@@ -61,7 +61,7 @@ export class AckWatch {
 
   /** The server refused an attempt, but may accept a later one: probes after one tick, then once in each timeout. */
   suspect(): void {
-    this.isRefused = true;
+    this.wasProbeRejected = true;
     if (this.probing) return;
     this.probing = true;
     this.quietTicks = ticksPerTimeout - 1;
@@ -87,7 +87,7 @@ export class AckWatch {
   /** Starts over: after a reconnect, which sends everything again anyway, or if nothing is in flight. */
   reset(): void {
     this.probing = false;
-    this.isRefused = false;
+    this.wasProbeRejected = false;
     this.firstProbe = Infinity;
     this.probeCount = 0;
     this.quietTicks = 0;
@@ -115,7 +115,7 @@ export class AckWatch {
     this.startTimer();
     this.countQuiet();
     if (this.quietTicks < this.allowedTicks) return;
-    if (this.quietTicks >= this.allowedTicks * patience || this.setup.isSuspicious()) this.probe();
+    if (this.quietTicks >= this.allowedTicks * silentServerFactor || this.setup.isSuspicious()) this.probe();
   }
 
   private countQuiet(): void {
@@ -132,7 +132,7 @@ export class AckWatch {
   }
 
   private get allowedTicks(): number {
-    if (this.isRefused) return ticksPerTimeout;
+    if (this.wasProbeRejected) return ticksPerTimeout;
     const factor = probeBackoff[Math.min(this.probeCount, probeBackoff.length - 1)] ?? 1;
     return ticksPerTimeout * factor;
   }
@@ -140,7 +140,7 @@ export class AckWatch {
   private probe(): void {
     const isFirst = !this.probing;
     this.probing = true;
-    this.isRefused = false;
+    this.wasProbeRejected = false;
     const attemptNumber = this.setup.sendProbe();
     if (attemptNumber !== undefined) {
       this.firstProbe = Math.min(this.firstProbe, attemptNumber);

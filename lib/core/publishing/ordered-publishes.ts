@@ -5,7 +5,7 @@ import { PublishRefusedError, PublishTimeoutError } from '../errors/publish.js';
 import { StanClosedError } from '../errors/connection.js';
 import type { StanError } from '../errors/base.js';
 import type { ResolvedPublishOptions } from '../options/publish.js';
-import { AckWatch } from './ack-watch.js';
+import { AckMonitor } from './ack-watch.js';
 import { PublishDeadlines, causedBy, closedError, tooLarge, PublishQueue } from './publish-queue.js';
 import type { PublishEntry } from './publish-queue.js';
 
@@ -33,7 +33,7 @@ export interface OrderedPublishesHost {
   /** False if the whole server is silent, and not only about these publishes. */
   isSuspicious(publishes: OrderedPublishes): boolean;
   /** Why nothing can be sent now, if that is known. */
-  whyAway(): StanError | undefined;
+  getDisconnectCause(): StanError | undefined;
   /** Sends what could not be sent before. */
   pump(publishes: OrderedPublishes): void;
 }
@@ -42,7 +42,7 @@ export interface OrderedPublishesHost {
 export class OrderedPublishes {
   private readonly queue = new PublishQueue();
   private readonly deadlines: PublishDeadlines;
-  private readonly ackWatch: AckWatch;
+  private readonly ackMonitor: AckMonitor;
   /** Grows whenever everything has to be sent again; within one epoch each pending publish is sent once. */
   private epoch = 0;
   /** Numbers the attempts of all publishes, in order of sending. */
@@ -51,7 +51,7 @@ export class OrderedPublishes {
   constructor(private readonly host: OrderedPublishesHost) {
     const { clock, options } = host;
     this.deadlines = new PublishDeadlines(clock, this.queue, (entry) => this.expire(entry));
-    this.ackWatch = new AckWatch({
+    this.ackMonitor = new AckMonitor({
       clock,
       queue: this.queue,
       ackTimeoutMs: options.ackTimeoutMs,
@@ -72,12 +72,12 @@ export class OrderedPublishes {
 
   /** True while only probes may be sent. */
   get isProbing(): boolean {
-    return this.ackWatch.isProbing;
+    return this.ackMonitor.isProbing;
   }
 
   /** True if no ack has come for a moment. */
   get isQuiet(): boolean {
-    return this.ackWatch.isQuiet;
+    return this.ackMonitor.isQuiet;
   }
 
   /** Whether any publish waits to be sent for the first time. */
@@ -99,44 +99,44 @@ export class OrderedPublishes {
    * false if there is none, or none may be sent now.
    */
   sendNext(windowHasRoom: boolean): boolean {
-    if (this.ackWatch.isProbing) return false;
+    if (this.ackMonitor.isProbing) return false;
     const { queue } = this;
     const resend = queue.nextToResend(this.epoch);
     if (resend === undefined && !windowHasRoom) return false;
     const entry = resend ?? queue.nextToSend();
     if (entry === undefined) return false;
-    if (this.keepsLimit(entry)) this.send(entry);
+    if (this.checkSizeLimit(entry)) this.send(entry);
     return true;
   }
 
   /** After a reconnect: sends every unacked publish again. */
-  startOver(): void {
-    this.ackWatch.reset();
-    this.sendAllAgain();
+  resendAfterReconnect(): void {
+    this.ackMonitor.reset();
+    this.resendAll();
   }
 
   /** The server answers again after a silence. */
   probeNow(): void {
-    this.ackWatch.probeNow();
+    this.ackMonitor.probeNow();
   }
 
   /** Removes an entry; the caller settles it. */
   remove(entry: PublishEntry): void {
     this.queue.remove(entry);
     // Without attempts in flight no answer to a probe will come, so the others must not wait for one.
-    if (this.queue.sentCount === 0) this.ackWatch.reset();
-    if (this.queue.count === 0) this.deadlines.rest();
+    if (this.queue.sentCount === 0) this.ackMonitor.reset();
+    if (this.queue.count === 0) this.deadlines.idle();
     this.host.onRemoved(this, entry);
     entry.release();
   }
 
   stop(): void {
     this.deadlines.stop();
-    this.ackWatch.stop();
+    this.ackMonitor.stop();
   }
 
   /** Checked again before each attempt: the limit is unknown before the first session, and servers may differ. */
-  private keepsLimit(entry: PublishEntry): boolean {
+  private checkSizeLimit(entry: PublishEntry): boolean {
     const limitBytes = this.host.driver.maxDataBytes(entry.subject, entry.headerText.length);
     if (limitBytes === undefined || limitBytes === entry.checkedLimitBytes) return true;
     entry.checkedLimitBytes = limitBytes;
@@ -157,16 +157,16 @@ export class OrderedPublishes {
       if (error === undefined) this.onAck(entry, attemptNumber, guid, isDuplicate);
       else this.onAttemptFailed(entry, attempt, error);
     };
-    const { subject, data, headerText, id, terms } = entry;
-    this.host.driver.publish(subject, data, done, headerText, id, this.host.isRepeated, terms);
-    this.ackWatch.watch();
+    const { subject, data, headerText, id, terms: timing } = entry;
+    this.host.driver.publish(subject, data, done, headerText, id, this.host.isRepeated, timing);
+    this.ackMonitor.watch();
   }
 
   /** Sends the oldest publish again, even if the window is full, to find out whether earlier attempts were lost. */
   private sendProbe(): number | undefined {
     this.host.driver.checkServer?.();
     const { oldest } = this.queue;
-    if (oldest === undefined || !this.host.driver.isReady() || !this.keepsLimit(oldest)) return undefined;
+    if (oldest === undefined || !this.host.driver.isReady() || !this.checkSizeLimit(oldest)) return undefined;
     this.send(oldest);
     return this.attemptCount;
   }
@@ -174,8 +174,8 @@ export class OrderedPublishes {
   /** The ack of any attempt means that the event is stored, even a late one from an earlier session. */
   private onAck(entry: PublishEntry, attemptNumber: number, guid: string, isDuplicate: boolean | undefined): void {
     this.host.onAcked(entry);
-    const isLossProven = this.ackWatch.isProbing && this.ackWatch.provesLoss(attemptNumber);
-    if (isLossProven) this.sendAllAgain();
+    const isLossProven = this.ackMonitor.isProbing && this.ackMonitor.provesLoss(attemptNumber);
+    if (isLossProven) this.resendAll();
     if (!entry.isSettled) {
       this.remove(entry);
       const receipt = { guid, subject: entry.subject, attempts: entry.sentCount };
@@ -185,7 +185,7 @@ export class OrderedPublishes {
     this.host.pump(this);
   }
 
-  private sendAllAgain(): void {
+  private resendAll(): void {
     this.epoch += 1;
     this.queue.rewind();
   }
@@ -201,9 +201,9 @@ export class OrderedPublishes {
     if (outcome === 'not-sent') entry.unsentAttempts += 1;
     // A later attempt is in flight, and decides.
     if (attempt !== entry.attempts) return;
-    const error = finalErrorOf(entry, outcome, cause);
+    const error = toFinalError(entry, outcome, cause);
     if (error === undefined) {
-      if (cause instanceof PublishRefusedError) this.ackWatch.suspect();
+      if (cause instanceof PublishRefusedError) this.ackMonitor.suspect();
       return;
     }
     this.remove(entry);
@@ -215,13 +215,13 @@ export class OrderedPublishes {
     const { subject, sentCount, mayBeStored, lastFailure } = entry;
     const { publishTimeoutMs } = this.host.options;
     this.remove(entry);
-    const facts = { subject, timeoutMs: publishTimeoutMs, attempts: sentCount, mayBeStored };
-    entry.settle(new PublishTimeoutError(facts, causedBy(lastFailure ?? this.host.whyAway())), undefined);
+    const details = { subject, timeoutMs: publishTimeoutMs, attempts: sentCount, mayBeStored };
+    entry.settle(new PublishTimeoutError(details, causedBy(lastFailure ?? this.host.getDisconnectCause())), undefined);
     this.host.pump(this);
   }
 }
 
-function finalErrorOf(
+function toFinalError(
   entry: PublishEntry,
   outcome: PublishAttemptError['outcome'],
   cause: StanError,

@@ -55,7 +55,7 @@ export class PendingEncodings {
       this.remove(item);
       item.on.aborted();
     }
-    this.tellIfEmpty();
+    this.notifyIfEmpty();
   }
 
   private advance(): void {
@@ -64,7 +64,7 @@ export class PendingEncodings {
       this.remove(item);
       item.proceed();
     }
-    this.tellIfEmpty();
+    this.notifyIfEmpty();
   }
 
   private expireAt(deadline: number): () => void {
@@ -89,7 +89,7 @@ export class PendingEncodings {
     this.pendingBytes -= item.bytes;
   }
 
-  private tellIfEmpty(): void {
+  private notifyIfEmpty(): void {
     if (this.pending.size > 0) return;
     this.cancelTimer?.();
     this.cancelTimer = undefined;

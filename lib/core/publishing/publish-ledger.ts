@@ -1,6 +1,6 @@
 import { queueMicrotask, systemClock } from '../clock.js';
 import type { Clock } from '../clock.js';
-import type { DriverEvent, PublishTerms } from '../driver/driver.js';
+import type { DriverEvent, PublishSchedule } from '../driver/driver.js';
 import { InvalidSubjectError } from '../errors/options.js';
 import { PublishBufferFullError } from '../errors/publish.js';
 import type { StanError } from '../errors/base.js';
@@ -58,9 +58,9 @@ export class PublishLedger {
   private bytes = 0;
   private closed = false;
   /** Why the driver opens no further session. */
-  private gaveUpBy: StanError | undefined;
+  private fatalError: StanError | undefined;
   /** Why there is no session, as the last attempt to open one has found. */
-  private whyAway: StanError | undefined;
+  private disconnectCause: StanError | undefined;
   private whenEmpty: (() => void)[] = [];
 
   constructor({ driver, options, clock = systemClock, isRepeated = false }: PublishLedgerSetup) {
@@ -81,7 +81,7 @@ export class PublishLedger {
       onLossProven: (publishes) => this.onLossProven(publishes),
       isSuspicious: (publishes) => this.isSuspicious(publishes),
       pump: (publishes) => this.pump(publishes),
-      whyAway: () => this.whyAway,
+      getDisconnectCause: () => this.disconnectCause,
     };
     this.stopListening = driver.on((event) => this.onDriverEvent(event));
   }
@@ -112,20 +112,20 @@ export class PublishLedger {
     outcome: PublishOutcome,
     headerText = '',
     deadline = this.clock.nowMs() + this.options.publishTimeoutMs,
-    terms?: PublishTerms,
+    timing?: PublishSchedule,
   ): void {
     const limitBytes = this.driver.maxDataBytes(subject, headerText.length);
-    const refusal = this.refusalOf(subject, data, headerText, limitBytes);
+    const rejection = this.validate(subject, data, headerText, limitBytes);
     // Whole milliseconds: V8 allocates an object for a number with a fraction, one per pending publish.
-    const entry = new PublishEntry(subject, data, Math.ceil(deadline), outcome, headerText, terms);
-    if (refusal !== undefined) {
-      queueMicrotask(() => entry.settle(refusal, undefined));
+    const entry = new PublishEntry(subject, data, Math.ceil(deadline), outcome, headerText, timing);
+    if (rejection !== undefined) {
+      queueMicrotask(() => entry.settle(rejection, undefined));
       return;
     }
     entry.checkedLimitBytes = limitBytes;
-    this.bytes += costOf(data, headerText);
+    this.bytes += getBufferedBytes(data, headerText);
     this.count += 1;
-    const publishes = this.inOrderWith(entry);
+    const publishes = this.getQueue(entry);
     publishes.append(entry);
     this.pump(publishes);
   }
@@ -145,31 +145,31 @@ export class PublishLedger {
     for (const publishes of this.bySubject.values()) publishes.stop();
   }
 
-  private refusalOf(
+  private validate(
     subject: string,
     data: EncodedData,
     headerText: string,
     limitBytes: number | undefined,
   ): StanError | undefined {
     if (this.closed) return closedError(subject, false);
-    if (this.gaveUpBy !== undefined) return notConnected(subject, this.gaveUpBy, false);
+    if (this.fatalError !== undefined) return notConnected(subject, this.fatalError, false);
     const problem = subjectProblem(subject);
     if (problem !== undefined) return new InvalidSubjectError(subject, problem);
     if (limitBytes !== undefined && data.length > limitBytes) return tooLarge(subject, data, limitBytes);
     const { maxPendingPublishBytes } = this.options;
-    if (this.bytes + costOf(data, headerText) > maxPendingPublishBytes) {
+    if (this.bytes + getBufferedBytes(data, headerText) > maxPendingPublishBytes) {
       return new PublishBufferFullError(this.bytes, maxPendingPublishBytes);
     }
     return undefined;
   }
 
-  private inOrderWith(entry: PublishEntry): OrderedPublishes {
-    const order = orderOf(entry);
+  private getQueue(entry: PublishEntry): OrderedPublishes {
+    const order = getQueueKey(entry);
     const known = this.bySubject.get(order);
     if (known !== undefined) return known;
-    const made = new OrderedPublishes(this.host);
-    this.bySubject.set(order, made);
-    return made;
+    const created = new OrderedPublishes(this.host);
+    this.bySubject.set(order, created);
+    return created;
   }
 
   /** Sends as much as the window and the connection allow, these publishes first. */
@@ -226,10 +226,10 @@ export class PublishLedger {
   }
 
   private onRemoved(publishes: OrderedPublishes, entry: PublishEntry): void {
-    this.bytes -= costOf(entry.data, entry.headerText);
+    this.bytes -= getBufferedBytes(entry.data, entry.headerText);
     this.count -= 1;
     if (entry.attempts > 0) this.sentCount -= 1;
-    if (publishes.count === 0 && this.bySubject.size > maxIdleSubjects) this.forget(publishes, orderOf(entry));
+    if (publishes.count === 0 && this.bySubject.size > maxIdleSubjects) this.forget(publishes, getQueueKey(entry));
     if (this.count > 0) return;
     for (const resolve of this.whenEmpty.splice(0)) resolve();
   }
@@ -241,11 +241,11 @@ export class PublishLedger {
     this.probing.delete(publishes);
   }
 
-  private failAll(errorOf: (entry: PublishEntry) => StanError): void {
+  private failAll(createError: (entry: PublishEntry) => StanError): void {
     for (const publishes of [...this.bySubject.values()]) {
       // If a callback publishes again, that publish is refused and settled later.
       for (let entry = publishes.oldest; entry !== undefined; entry = publishes.oldest) {
-        const error = errorOf(entry);
+        const error = createError(entry);
         publishes.remove(entry);
         entry.settle(error, undefined);
       }
@@ -253,14 +253,14 @@ export class PublishLedger {
   }
 
   private onDriverEvent(event: DriverEvent): void {
-    if (event.type === 'connectAttemptFailed') this.whyAway = event.error;
-    else if (this.driver.isReady()) this.whyAway = undefined;
+    if (event.type === 'connectAttemptFailed') this.disconnectCause = event.error;
+    else if (this.driver.isReady()) this.disconnectCause = undefined;
     if (event.type === 'transportRestored' || event.type === 'sessionRestored') {
-      for (const publishes of this.bySubject.values()) publishes.startOver();
+      for (const publishes of this.bySubject.values()) publishes.resendAfterReconnect();
     } else if (event.type === 'serverAnswered') {
       for (const publishes of this.bySubject.values()) if (this.isSuspicious(publishes)) publishes.probeNow();
     } else if (event.type === 'gaveUp') {
-      this.gaveUpBy = event.error;
+      this.fatalError = event.error;
       this.failAll((entry) => notConnected(entry.subject, event.error, entry.mayBeStored));
     } else if (event.type === 'status' && event.status === 'closed') {
       this.close();
@@ -270,10 +270,10 @@ export class PublishLedger {
 }
 
 /** Whose acks come in one order: those of events that go out later come from another stream than those of their subject. */
-function orderOf({ subject, terms }: PublishEntry): string {
-  return terms?.atMs === undefined ? subject : `${subject} later`;
+function getQueueKey({ subject, terms: timing }: PublishEntry): string {
+  return timing?.atMs === undefined ? subject : `${subject} later`;
 }
 
-function costOf(data: EncodedData, headerText: string): number {
+function getBufferedBytes(data: EncodedData, headerText: string): number {
   return data.length + headerText.length + publishOverheadBytes;
 }

@@ -1,6 +1,6 @@
-import { keepShapeOf } from '../kept-shapes.js';
+import { retainShape } from '../kept-shapes.js';
 import type { Clock, ClockTimer } from '../clock.js';
-import type { PublishTerms } from '../driver/driver.js';
+import type { PublishSchedule } from '../driver/driver.js';
 import { NotConnectedError, StanClosedError } from '../errors/connection.js';
 import { PayloadTooLargeError } from '../errors/publish.js';
 import type { StanError } from '../errors/base.js';
@@ -88,7 +88,7 @@ export interface PublishOutcome {
   settle(error: StanError | undefined, receipt: PublishReceipt | undefined): void;
 }
 
-const nothing = new Uint8Array(0);
+const emptyPayload = new Uint8Array(0);
 
 let idCount = 0;
 
@@ -124,7 +124,7 @@ export class PublishEntry {
     private readonly outcome: PublishOutcome,
     /** Its headers as text; empty for none. */
     public headerText: string,
-    readonly terms?: PublishTerms,
+    readonly terms?: PublishSchedule,
   ) {}
 
   /** True if an attempt left the process, and the server has not said that it was not stored. */
@@ -144,12 +144,12 @@ export class PublishEntry {
   /** Frees the payload: the driver may keep the entry until the session ends, in case of a late answer. */
   release(): void {
     this.isSettled = true;
-    this.data = nothing;
+    this.data = emptyPayload;
     this.headerText = '';
   }
 }
 
-keepShapeOf(new PublishEntry('', nothing, 0, { settle: () => undefined }, ''));
+retainShape(new PublishEntry('', emptyPayload, 0, { settle: () => undefined }, ''));
 
 /**
  * Expires the entries of a queue at their deadlines. One timer is enough, since the deadlines are in the queue's order.
@@ -159,7 +159,7 @@ keepShapeOf(new PublishEntry('', nothing, 0, { settle: () => undefined }, ''));
  */
 export class PublishDeadlines {
   private timer: ClockTimer | undefined;
-  private isResting = false;
+  private isIdle = false;
 
   constructor(
     private readonly clock: Clock,
@@ -170,13 +170,13 @@ export class PublishDeadlines {
   /** Call it after an entry was added. */
   watch(): void {
     if (this.timer === undefined) this.start();
-    else if (this.isResting) this.timer.ref();
-    this.isResting = false;
+    else if (this.isIdle) this.timer.ref();
+    this.isIdle = false;
   }
 
   /** Call it when the queue is empty. The timer goes on, since that costs less than a new one. */
-  rest(): void {
-    this.isResting = true;
+  idle(): void {
+    this.isIdle = true;
     this.timer?.unref();
   }
 
@@ -207,12 +207,12 @@ export class PublishDeadlines {
 
 /** For a publish that was pending when the client was closed, or that came later. */
 export function closedError(subject: string, mayBeStored: boolean, cause?: StanError): StanClosedError {
-  return new StanClosedError(`publish to "${subject}"${doubt(mayBeStored)}`, { mayBeStored, ...causedBy(cause) });
+  return new StanClosedError(`publish to "${subject}"${describeUncertainty(mayBeStored)}`, { mayBeStored, ...causedBy(cause) });
 }
 
 /** For a publish after the driver has given up. */
 export function notConnected(subject: string, cause: StanError, mayBeStored: boolean): NotConnectedError {
-  return new NotConnectedError(`publish to "${subject}"${doubt(mayBeStored)}`, { mayBeStored, cause });
+  return new NotConnectedError(`publish to "${subject}"${describeUncertainty(mayBeStored)}`, { mayBeStored, cause });
 }
 
 /** For a payload that exceeds the server's limit. */
@@ -220,7 +220,7 @@ export function tooLarge(subject: string, { length }: EncodedData, limitBytes: n
   return new PayloadTooLargeError(subject, length, Math.max(0, limitBytes));
 }
 
-function doubt(mayBeStored: boolean): string {
+function describeUncertainty(mayBeStored: boolean): string {
   return mayBeStored ? ' (it was sent, and may be stored)' : '';
 }
 

@@ -1,28 +1,28 @@
 import { isDate } from 'node:util/types';
 
-import type { PublishTerms } from '../driver/driver.js';
+import type { PublishSchedule } from '../driver/driver.js';
 import { InvalidOptionError } from '../errors/options.js';
 import { jetStreamChoice } from '../options/subject-patterns.js';
 import { assertSubject } from '../options/subscription.js';
 import type { StanEmitOptions } from '../payload/headers.js';
 
 /** The server counts nanoseconds since 1970 in 64 bits. */
-const latestMs = Date.UTC(2262, 0);
-const shortestTtlMs = 1_000;
+const maxDueTimeMs = Date.UTC(2262, 0);
+const minTtlMs = 1_000;
 /** The server counts nanoseconds in 64 bits. */
-const longestTtlMs = 9_000_000_000_000;
+const maxTtlMs = 9_000_000_000_000;
 const owner = 'emitAsync()';
 
 /**
  * The terms among an event's options; `undefined` if there are none. `isStan`: NATS Streaming can keep none of them.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
-export function termsOf({ id, delayMs, at, ttlMs }: StanEmitOptions, isStan: boolean): PublishTerms | undefined {
+export function parseTiming({ id, delayMs, at, ttlMs }: StanEmitOptions, isStan: boolean): PublishSchedule | undefined {
   if (delayMs === undefined && at === undefined && ttlMs === undefined) return undefined;
-  if (isStan) refuseOnStan({ delayMs, at, ttlMs });
+  if (isStan) rejectOnStan({ delayMs, at, ttlMs });
   if (ttlMs !== undefined && !isTtl(ttlMs))
-    throw new InvalidOptionError('ttlMs', `milliseconds from ${shortestTtlMs} to ${longestTtlMs}`, ttlMs, { owner });
-  const atMs = timeOf(delayMs, at);
+    throw new InvalidOptionError('ttlMs', `milliseconds from ${minTtlMs} to ${maxTtlMs}`, ttlMs, { owner });
+  const atMs = resolveDueTime(delayMs, at);
   return {
     ...(atMs !== undefined && { atMs, ...(id !== undefined && { id }) }),
     ...(ttlMs !== undefined && { ttlMs }),
@@ -43,23 +43,23 @@ export function assertCancelable(subject: string, id: unknown, isStan: boolean):
 }
 
 function isTtl(value: unknown): boolean {
-  return typeof value === 'number' && value >= shortestTtlMs && value <= longestTtlMs;
+  return typeof value === 'number' && value >= minTtlMs && value <= maxTtlMs;
 }
 
-function timeOf(delayMs: unknown, at: unknown): number | undefined {
+function resolveDueTime(delayMs: unknown, at: unknown): number | undefined {
   if (delayMs !== undefined && at !== undefined)
     throw new InvalidOptionError('delayMs', 'to be left out beside at', delayMs, { owner });
   if (at !== undefined) {
-    if (isDate(at) && at.getTime() < latestMs) return at.getTime();
+    if (isDate(at) && at.getTime() < maxDueTimeMs) return at.getTime();
     throw new InvalidOptionError('at', 'a valid Date before the year 2262', at, { owner });
   }
   if (delayMs === undefined) return undefined;
   const atMs = typeof delayMs === 'number' && delayMs >= 0 ? Date.now() + delayMs : NaN;
-  if (atMs < latestMs) return Math.ceil(atMs);
+  if (atMs < maxDueTimeMs) return Math.ceil(atMs);
   throw new InvalidOptionError('delayMs', 'milliseconds from 0, to a time before the year 2262', delayMs, { owner });
 }
 
-function refuseOnStan({ delayMs, at, ttlMs }: StanEmitOptions): never {
+function rejectOnStan({ delayMs, at, ttlMs }: StanEmitOptions): never {
   if (delayMs === undefined && at === undefined) {
     const expected = `nothing on NATS Streaming, whose channels have limits of their own; it needs ${jetStreamChoice}`;
     throw new InvalidOptionError('ttlMs', expected, ttlMs, { owner });

@@ -1,5 +1,5 @@
 import { queueMicrotask, systemClock } from '../clock.js';
-import type { PublishTerms } from '../driver/driver.js';
+import type { PublishSchedule } from '../driver/driver.js';
 import type { EncodedData } from '../encoded-data.js';
 import { describeError, describeValue, isError } from '../errors/describe.js';
 import { PublishBufferFullError, PublishTimeoutError } from '../errors/publish.js';
@@ -13,10 +13,10 @@ import type { Encoder } from '../payload/codec.js';
 import type { PublishReceipt } from '../options/publish.js';
 import { isStanRecord, toGivenEvent, toOutgoingHeaders } from './outgoing-event.js';
 import { PendingEncodings } from './pending-encodings.js';
-import { termsOf } from './publish-terms.js';
+import { parseTiming } from './publish-terms.js';
 import { publishOverheadBytes } from './publish-ledger.js';
 import type { PublishLedger } from './publish-ledger.js';
-import { warnOfUnknownOptions } from './unknown-emit-options.js';
+import { createUnknownOptionCheck } from './unknown-emit-options.js';
 
 /** Checks, encodes and observes the events of a client, and passes them to its ledger in the order of the calls. */
 export class Publisher {
@@ -24,7 +24,7 @@ export class Publisher {
   private readonly checkNames: (options: unknown) => void;
 
   constructor(private readonly setup: PublisherSetup) {
-    this.checkNames = warnOfUnknownOptions(setup.warn);
+    this.checkNames = createUnknownOptionCheck(setup.warn);
   }
 
   /** Publishes an event. Never throws: whatever is wrong with the event becomes its outcome. */
@@ -40,10 +40,10 @@ export class Publisher {
       }
       const prepared = this.prepare(pattern, given, options);
       if (isObserved) this.dispatchObserved(prepared, outcome);
-      else this.dispatch(prepared.subject, prepared.bytes, prepared.headerText, outcome, prepared.terms);
+      else this.dispatch(prepared.subject, prepared.bytes, prepared.headerText, outcome, prepared.timing);
     } catch (error) {
       queueMicrotask(() => outcome.settle(asError(error), undefined));
-      if (isObserved) this.observeRefused(pattern, error);
+      if (isObserved) this.observeRejected(pattern, error);
     }
   }
 
@@ -67,16 +67,16 @@ export class Publisher {
     const subject = this.assertPublishable(pattern, data);
     if (options !== undefined) this.checkNames(options);
     const { dispatchHook } = this.setup;
-    const metadata = dispatchHook.isSet() ? dispatchHook.metadataOf(pattern, data) : undefined;
+    const metadata = dispatchHook.isSet() ? dispatchHook.getMetadata(pattern, data) : undefined;
     const headers = toOutgoingHeaders(subject, options, metadata);
     const headerText = encodeHeaders(subject, headers);
-    const terms = options === undefined ? undefined : termsOf(options, this.setup.isStan);
+    const timing = options === undefined ? undefined : parseTiming(options, this.setup.isStan);
     // The last step, since nothing handles the rejection of a serializer's promise if a later one throws.
-    return { subject, headers, headerText, terms, bytes: this.encode(subject, data, metadata) };
+    return { subject, headers, headerText, timing, bytes: this.encode(subject, data, metadata) };
   }
 
   private assertPublishable(pattern: unknown, data: unknown): string {
-    const subject = this.setup.subjectOf(pattern);
+    const subject = this.setup.toSubject(pattern);
     assertEmittable(data);
     if (this.setup.isClosed()) throw new StanClosedError(`publish to "${subject}"`);
     return subject;
@@ -96,10 +96,10 @@ export class Publisher {
     bytes: EncodedData | Promise<EncodedData>,
     headerText: string,
     outcome: EmitOutcome,
-    terms?: PublishTerms,
+    timing?: PublishSchedule,
   ): void {
-    if (isPromise(bytes) || this.encodings.count > 0) this.dispatchInTurn(subject, bytes, headerText, outcome, terms);
-    else this.toLedger(subject, bytes, headerText, outcome, undefined, terms);
+    if (isPromise(bytes) || this.encodings.count > 0) this.dispatchInOrder(subject, bytes, headerText, outcome, timing);
+    else this.toLedger(subject, bytes, headerText, outcome, undefined, timing);
   }
 
   private toLedger(
@@ -108,20 +108,20 @@ export class Publisher {
     headerText: string,
     outcome: EmitOutcome,
     deadline?: number,
-    terms?: PublishTerms,
+    timing?: PublishSchedule,
   ): void {
     const emptied = emptiedIn(bytes);
-    const told = emptied === undefined ? outcome : tellingEmptied(outcome, emptied);
-    this.setup.openLedger().publish(subject, bytes, told, headerText, deadline, terms);
+    const reported = emptied === undefined ? outcome : withEmptiedPaths(outcome, emptied);
+    this.setup.openLedger().publish(subject, bytes, reported, headerText, deadline, timing);
   }
 
   /** The time limit of an event begins now, and it takes room in the buffer, however long its serializer works. */
-  private dispatchInTurn(
+  private dispatchInOrder(
     subject: string,
     bytes: EncodedData | Promise<EncodedData>,
     headerText: string,
     outcome: EmitOutcome,
-    terms: PublishTerms | undefined,
+    timing: PublishSchedule | undefined,
   ): void {
     const { options, openLedger, ledger } = this.setup;
     // Connects meanwhile, unless a contract may still refuse the event: that must open no session.
@@ -137,7 +137,7 @@ export class Publisher {
     }
     const deadline = systemClock.nowMs() + timeoutMs;
     this.encodings.add(bytes, deadline, {
-      encoded: (encoded) => this.toLedger(subject, encoded, headerText, outcome, deadline, terms),
+      encoded: (encoded) => this.toLedger(subject, encoded, headerText, outcome, deadline, timing),
       failed: (error) => outcome.settle(asError(error), undefined),
       aborted: () => outcome.settle(new StanClosedError(`publish to "${subject}"`), undefined),
       expired: () =>
@@ -147,29 +147,29 @@ export class Publisher {
 
   /** Telemetry may add headers before the event goes out. */
   private dispatchObserved(prepared: PreparedEvent, outcome: EmitOutcome): void {
-    const { subject, bytes, headers = new Map<string, string>(), terms } = prepared;
+    const { subject, bytes, headers = new Map<string, string>(), timing } = prepared;
     const ownNames = new Set(headers.keys());
-    const about = this.aboutPublish(subject, headers);
+    const attributes = this.createAttributes(subject, headers);
     if (isPromise(bytes))
       bytes.then(
-        ({ length }) => (about.bytes = length),
+        ({ length }) => (attributes.bytes = length),
         () => undefined,
       );
-    else about.bytes = bytes.length;
+    else attributes.bytes = bytes.length;
     const send = (settle: EmitOutcome['settle']): void => {
-      this.dispatch(subject, bytes, encodeWithAdded(subject, headers, ownNames), { settle }, terms);
+      this.dispatch(subject, bytes, encodeWithAdded(subject, headers, ownNames), { settle }, timing);
     };
-    this.setup.observer.observe(about, send, (error, receipt) => outcome.settle(error, receipt));
+    this.setup.observer.observe(attributes, send, (error, receipt) => outcome.settle(error, receipt));
   }
 
   /** Observers also learn of an event that failed before anything could be sent. */
-  private observeRefused(pattern: unknown, error: unknown): void {
-    const about = this.aboutPublish(patternText(pattern), new Map());
+  private observeRejected(pattern: unknown, error: unknown): void {
+    const attributes = this.createAttributes(patternText(pattern), new Map());
     const fail = (done: EmitOutcome['settle']): void => queueMicrotask(() => done(asError(error), undefined));
-    this.setup.observer.observe(about, fail, () => undefined);
+    this.setup.observer.observe(attributes, fail, () => undefined);
   }
 
-  private aboutPublish(subject: string, headers: Map<string, string>): PublishAbout {
+  private createAttributes(subject: string, headers: Map<string, string>): PublishAbout {
     return { subject, bytes: undefined, headers, ...this.setup.connection };
   }
 }
@@ -179,7 +179,7 @@ export interface EmitOutcome {
   settle(error: Error | undefined, receipt: PublishReceipt | undefined): void;
 }
 
-function tellingEmptied(outcome: EmitOutcome, emptied: readonly string[]): EmitOutcome {
+function withEmptiedPaths(outcome: EmitOutcome, emptied: readonly string[]): EmitOutcome {
   return {
     settle: (error, receipt) => outcome.settle(error, receipt === undefined ? undefined : { ...receipt, emptied }),
   };
@@ -192,16 +192,16 @@ interface PublisherSetup {
   /** A `PublishObserver`; see there. */
   readonly observer: {
     isOn(): boolean;
-    observe(about: PublishAbout, send: (done: EmitOutcome['settle']) => void, done: EmitOutcome['settle']): void;
+    observe(attributes: PublishAbout, send: (done: EmitOutcome['settle']) => void, done: EmitOutcome['settle']): void;
   };
   /** What telemetry learns about the connection of a publish. */
   readonly connection: Omit<PublishAbout, 'subject' | 'bytes' | 'headers' | 'receipt' | 'error'>;
   /** The subject that a pattern stands for; throws if it is none. */
-  readonly subjectOf: (pattern: unknown) => string;
+  readonly toSubject: (pattern: unknown) => string;
   /** The framework's hook that puts metadata beside the data. */
   readonly dispatchHook: {
     readonly isSet: () => boolean;
-    readonly metadataOf: (pattern: unknown, data: unknown) => unknown;
+    readonly getMetadata: (pattern: unknown, data: unknown) => unknown;
   };
   readonly isClosed: () => boolean;
   readonly warn: (text: string) => void;
@@ -219,7 +219,7 @@ interface PreparedEvent {
   readonly bytes: EncodedData | Promise<EncodedData>;
   readonly headerText: string;
   readonly headers: Map<string, string> | undefined;
-  readonly terms: PublishTerms | undefined;
+  readonly timing: PublishSchedule | undefined;
 }
 
 /** A pattern as log lines and telemetry name it. */

@@ -16,28 +16,28 @@ const names = Object.keys(isOption);
 const known: ReadonlySet<string> = new Set(names);
 
 /** Names may come from data. */
-const mostWarnings = 100;
+const maxWarnings = 100;
 
 /**
  * Returns a check that warns once of each option that does nothing. It refuses none: programs pass whole objects of their own,
  * whose other properties say nothing about the event.
  */
-export function warnOfUnknownOptions(warn: (text: string) => void): (options: unknown) => void {
+export function createUnknownOptionCheck(warn: (text: string) => void): (options: unknown) => void {
   const warned = new Set<string>();
-  const tell = (about: string, text: () => string): void => {
-    if (warned.has(about) || warned.size >= mostWarnings) return;
-    warned.add(about);
+  const warnOnce = (name: string, text: () => string): void => {
+    if (warned.has(name) || warned.size >= maxWarnings) return;
+    warned.add(name);
     warn(text());
   };
   return (options) => {
     if (!isObject(options)) {
       const received = describeValue(options);
-      tell('', () => `the options of an event are an object, such as { id: '17' }: ${received} is ignored`);
+      warnOnce('', () => `the options of an event are an object, such as { id: '17' }: ${received} is ignored`);
       return;
     }
     for (const name in options) {
       if (known.has(name) || (options as Readonly<Record<string, unknown>>)[name] === undefined) continue;
-      tell(name, () => `events have no option ${describeValue(name)}, so it is ignored: ${hintFor(name)}`);
+      warnOnce(name, () => `events have no option ${describeValue(name)}, so it is ignored: ${hintFor(name)}`);
     }
   };
 }

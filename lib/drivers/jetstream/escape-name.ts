@@ -1,12 +1,12 @@
 import { createHash } from 'node:crypto';
 
 /** Source: nats-server 2.15.2 server/jetstream_api.go (JSMaxNameLen). */
-const longestName = 255;
+const maxNameLength = 255;
 
 /** A name for a stream or consumer. A long one is cut and ends with a hash of the whole text: different texts get different names. */
 export function escapeName(text: string): string {
   const name = text.replace(/[^A-Za-z0-9-]/gu, (character) => `_${(character.codePointAt(0) ?? 0).toString(16)}_`);
-  if (name.length <= longestName) return name;
+  if (name.length <= maxNameLength) return name;
   const hash = createHash('sha256').update(text).digest('hex');
-  return `${name.slice(0, longestName - hash.length - 1)}_${hash}`;
+  return `${name.slice(0, maxNameLength - hash.length - 1)}_${hash}`;
 }

@@ -2,7 +2,7 @@ import { UnusedStreamOptionsError } from '../../core/errors/options.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { holds } from './jetstream-api.js';
 import type { StreamConfig } from './jetstream-api.js';
-import { streamConfigOf } from './jetstream-options.js';
+import { createStreamConfig } from './jetstream-options.js';
 import type { JetStreamStreamOptions, ResolvedJetStreamOptions } from './jetstream-options.js';
 
 const nsPerMs = 1_000_000;
@@ -35,20 +35,20 @@ export interface StreamDifference {
 }
 
 /** Compares a stream with the options that were given for it; those with their defaults do not count. */
-export function differencesOf(
+export function findDifferences(
   options: ResolvedJetStreamOptions,
   subject: string,
   existing: StreamConfig,
 ): StreamDifference[] {
   const declared = options.declare.find((one) => holds(one, subject));
-  const wanted = streamConfigOf(options, subject);
+  const wanted = createStreamConfig(options, subject);
   const { given } = declared?.settings ?? options.stream;
-  const differences = given.flatMap((option) => differenceOf(option, wanted, existing) ?? []);
-  const missing = declared?.name === existing.name ? differenceOfSubjects(declared.subjects, existing) : undefined;
+  const differences = given.flatMap((option) => compareLimit(option, wanted, existing) ?? []);
+  const missing = declared?.name === existing.name ? compareSubjects(declared.subjects, existing) : undefined;
   return missing === undefined ? differences : [...differences, missing];
 }
 
-function differenceOf(
+function compareLimit(
   option: keyof JetStreamStreamOptions,
   { [limits[option].setting]: wanted }: StreamConfig,
   existing: StreamConfig,
@@ -66,7 +66,7 @@ function differenceOf(
   };
 }
 
-function differenceOfSubjects(
+function compareSubjects(
   declared: readonly string[],
   { subjects: existing = [] }: StreamConfig,
 ): StreamDifference | undefined {
@@ -85,7 +85,7 @@ export function toWarning(
   { existing }: Pick<ResolvedJetStreamOptions, 'existing'>,
   reason?: string,
 ): UnusedStreamOptionsError {
-  const of = (value: 'wanted' | 'existing'): object =>
+  const pick = (value: 'wanted' | 'existing'): object =>
     Object.fromEntries(differences.map((difference) => [difference.option, difference[value]]));
   const flags = differences.map(({ flag }) => flag);
   const deletes = differences.some(({ isRaise }) => !isRaise)
@@ -94,5 +94,5 @@ export function toWarning(
   const why = reason === undefined ? '' : `it could not be changed: ${reason}; `;
   const update = existing === 'keep' && deletes === '' ? "set existing: 'update', or " : '';
   const advice = `${why}${update}run "nats stream edit ${name} ${flags.join(' ')}"${deletes}, or leave the options out`;
-  return new UnusedStreamOptionsError(name, of('wanted'), { existing: of('existing'), advice });
+  return new UnusedStreamOptionsError(name, pick('wanted'), { existing: pick('existing'), advice });
 }

@@ -1,7 +1,7 @@
 import { errorText } from '../../core/errors/describe.js';
 import { covers } from '../../core/options/subject-patterns.js';
-import { answerOf } from './connection/answers.js';
-import type { ApiAnswer } from './connection/answers.js';
+import { classifyApiError } from './connection/answers.js';
+import type { ApiErrorClass } from './connection/answers.js';
 import type { NatsConnection, NatsMessage } from './connection/vendor-internals.js';
 import { escapeName } from './escape-name.js';
 
@@ -23,9 +23,9 @@ export class JetStreamApiError extends Error {
   }
 
   /** What it means, and what the user can do. */
-  get answer(): ApiAnswer {
-    const answer = answerOf(this.errorCode, this.status, this.message);
-    return this.advice === undefined ? answer : { ...answer, advice: this.advice };
+  get classification(): ApiErrorClass {
+    const response = classifyApiError(this.errorCode, this.status, this.message);
+    return this.advice === undefined ? response : { ...response, advice: this.advice };
   }
 
   /** True if no answer came in time: the request may have been carried out all the same. */
@@ -34,18 +34,18 @@ export class JetStreamApiError extends Error {
   }
 
   /** True if the request has no listener. */
-  get isNobodyThere(): boolean {
+  get isNoResponders(): boolean {
     return hasName(this.cause, 'NoResponders');
   }
 
   /** Whether a later attempt may succeed without a change. */
-  get isPassing(): boolean {
-    return this.answer.means === 'passes';
+  get isTransient(): boolean {
+    return this.classification.kind === 'passes';
   }
 }
 
 /** What cannot be done as things stand, and what the user can do about it. */
-export function refusal(message: string, advice: string): JetStreamApiError {
+export function configurationError(message: string, advice: string): JetStreamApiError {
   return new JetStreamApiError(message, 400, 0, { advice });
 }
 
@@ -56,7 +56,7 @@ const forbidden = 403;
 const listTimeoutMs = 6_000;
 
 /** For each subject the server adds a line to its answer. */
-const mostListedSubjects = 1_000;
+const maxListedSubjects = 1_000;
 
 /** The server answers at once if there is no listener. */
 const listenerTimeoutMs = 250;
@@ -69,19 +69,19 @@ function hasName(error: unknown, name: string): boolean {
 }
 
 export const isMissing = (error: unknown): boolean =>
-  error instanceof JetStreamApiError && error.answer.means === 'missing';
+  error instanceof JetStreamApiError && error.classification.kind === 'missing';
 
 /** What was asked for; `undefined` if the server says that it is missing. */
-export async function unlessMissing<Found>(asked: Promise<Found>): Promise<Found | undefined> {
+export async function unlessMissing<Found>(pending: Promise<Found>): Promise<Found | undefined> {
   try {
-    return await asked;
+    return await pending;
   } catch (error) {
     if (isMissing(error)) return undefined;
     throw error;
   }
 }
-export const isTaken = (error: unknown): boolean =>
-  error instanceof JetStreamApiError && error.answer.means === 'taken';
+export const isAlreadyExists = (error: unknown): boolean =>
+  error instanceof JetStreamApiError && error.classification.kind === 'taken';
 /** Another stream has some of the subjects. Source: nats-server 2.15.2 server/errors.json. */
 export const isOverlap = (error: unknown): boolean => error instanceof JetStreamApiError && error.errorCode === 10_065;
 /**
@@ -98,7 +98,7 @@ export const isForbidden = (error: unknown): boolean =>
  * The object that a message holds as JSON; `undefined` for anything else. Any client may send to an inbox or to
  * the subject of an advisory, and an error in a callback would end our connection.
  */
-export function objectIn<Content extends object>(message: NatsMessage): Content | undefined {
+export function parseJsonObject<Content extends object>(message: NatsMessage): Content | undefined {
   try {
     const content: unknown = message.json();
     return typeof content === 'object' && content !== null ? (content as Content) : undefined;
@@ -220,7 +220,7 @@ export interface ConsumerInfo {
  * The last event that was sent to a consumer. nats-server 2.10 moves `delivered` past events that a full stream has dropped
  * before they were sent, and not the ack floor.
  */
-export function lastSentTo({ delivered, ack_floor: ackFloor, num_ack_pending: unacked }: ConsumerInfo): number {
+export function getLastDelivered({ delivered, ack_floor: ackFloor, num_ack_pending: unacked }: ConsumerInfo): number {
   const isAllAcked = unacked === 0 && ackFloor !== undefined;
   return isAllAcked ? Math.min(delivered.stream_seq, ackFloor.stream_seq) : delivered.stream_seq;
 }
@@ -230,7 +230,7 @@ export interface StoredEvent {
   readonly message: { readonly seq: number; readonly time: string; readonly hdrs?: string };
 }
 
-export function headersOf({ message }: StoredEvent): string {
+export function decodeHeaders({ message }: StoredEvent): string {
   return Buffer.from(message.hdrs ?? '', 'base64').toString('latin1');
 }
 
@@ -276,9 +276,9 @@ export class JetStreamApi {
   }
 
   /** The same from the server; `undefined` if the user may not ask for it. */
-  async askDomain(): Promise<string | undefined> {
+  async requestDomain(): Promise<string | undefined> {
     try {
-      return (await this.ask<{ readonly domain?: string }>('INFO')).domain ?? '';
+      return (await this.request<{ readonly domain?: string }>('INFO')).domain ?? '';
     } catch (error) {
       if (isForbidden(error)) return undefined;
       throw error;
@@ -286,7 +286,7 @@ export class JetStreamApi {
   }
 
   /** The name of the stream that stores what is published to a subject. */
-  async streamOfSubject(subject: string): Promise<string | undefined> {
+  async findStreamName(subject: string): Promise<string | undefined> {
     return (await this.findStream(subject))?.config.name;
   }
 
@@ -309,7 +309,7 @@ export class JetStreamApi {
    * called like the subject, as a mirror may be.
    */
   async streamNames(subject: string): Promise<readonly string[]> {
-    return (await this.ask<{ streams?: readonly string[] | null }>('STREAM.NAMES', { subject })).streams ?? [];
+    return (await this.request<{ streams?: readonly string[] | null }>('STREAM.NAMES', { subject })).streams ?? [];
   }
 
   allStreamNames(): Promise<readonly string[]> {
@@ -324,7 +324,7 @@ export class JetStreamApi {
    * The subjects of which a stream has events, and takes no more. One that copies events, or stores them under other subjects,
    * has none. `>` if it has too many subjects to list them.
    */
-  async leftSubjects(stream: string): Promise<readonly string[]> {
+  async formerSubjects(stream: string): Promise<readonly string[]> {
     const { config, state } = await this.streamInfo(stream);
     const { mirror, sources, subject_transform: renamed, subjects: [subject = '', another] = [] } = config;
     if (mirror !== undefined || sources !== undefined || renamed !== undefined) return [];
@@ -332,24 +332,24 @@ export class JetStreamApi {
     // This package names a stream after its only subject.
     const isOwn = another === undefined && stream === escapeName(subject);
     if (count <= (isOwn ? 1 : 0)) return [];
-    if (count > mostListedSubjects) return ['>'];
-    type Answer = { readonly state: { readonly subjects?: object } };
-    const answer = await this.ask<Answer>(`STREAM.INFO.${stream}`, { subjects_filter: '>' });
-    return Object.keys(answer.state.subjects ?? {}).filter((name) => !holds(config, name));
+    if (count > maxListedSubjects) return ['>'];
+    type Response = { readonly state: { readonly subjects?: object } };
+    const response = await this.request<Response>(`STREAM.INFO.${stream}`, { subjects_filter: '>' });
+    return Object.keys(response.state.subjects ?? {}).filter((name) => !holds(config, name));
   }
 
   /** Whether a stream has events of a subject, which may be a pattern. */
   async hasEvents(stream: string, subject: string): Promise<boolean> {
-    const request = { subjects_filter: subject };
-    const { state } = await this.ask<{ readonly state: { readonly subjects?: Readonly<Record<string, number>> } }>(
+    const operation = { subjects_filter: subject };
+    const { state } = await this.request<{ readonly state: { readonly subjects?: Readonly<Record<string, number>> } }>(
       `STREAM.INFO.${stream}`,
-      request,
+      operation,
     );
     return Object.keys(state.subjects ?? {}).length > 0;
   }
 
   streamInfo(stream: string): Promise<StreamInfo> {
-    return this.ask(`STREAM.INFO.${stream}`);
+    return this.request(`STREAM.INFO.${stream}`);
   }
 
   /** All streams, page after page. */
@@ -360,27 +360,27 @@ export class JetStreamApi {
   /** All consumers of a stream, page after page. */
   listConsumers(stream: string): AsyncGenerator<ListPage<ConsumerInfo>, void, undefined> {
     // Of a consumer that is away only the configuration is known.
-    const nameOf = ({ name, config }: ConsumerInfo): string => (name === '' ? (config.name ?? '') : name);
-    return this.list(`CONSUMER.LIST.${stream}`, 'consumers', nameOf);
+    const getName = ({ name, config }: ConsumerInfo): string => (name === '' ? (config.name ?? '') : name);
+    return this.list(`CONSUMER.LIST.${stream}`, 'consumers', getName);
   }
 
   createStream(config: StreamConfig): Promise<StreamInfo> {
-    return this.ask(`STREAM.CREATE.${config.name}`, config);
+    return this.request(`STREAM.CREATE.${config.name}`, config);
   }
 
   /** Takes the whole configuration: what is left out gets its default. */
   updateStream(config: StreamConfig): Promise<StreamInfo> {
-    return this.ask(`STREAM.UPDATE.${config.name}`, config);
+    return this.request(`STREAM.UPDATE.${config.name}`, config);
   }
 
   consumerInfo(stream: string, consumer: string): Promise<ConsumerInfo> {
-    return this.ask(`CONSUMER.INFO.${stream}.${consumer}`);
+    return this.request(`CONSUMER.INFO.${stream}.${consumer}`);
   }
 
   /** `create` fails if there is one of another configuration; `update` if there is none. */
   putConsumer(stream: string, config: ConsumerConfig, action: 'create' | 'update'): Promise<ConsumerInfo> {
     const { durable_name: name, filter_subject: filter } = config;
-    return this.ask(`CONSUMER.CREATE.${stream}.${name}.${filter}`, {
+    return this.request(`CONSUMER.CREATE.${stream}.${name}.${filter}`, {
       stream_name: stream,
       config: { ...config, name },
       action,
@@ -388,14 +388,14 @@ export class JetStreamApi {
   }
 
   deleteConsumer(stream: string, consumer: string): Promise<unknown> {
-    return this.ask(`CONSUMER.DELETE.${stream}.${consumer}`);
+    return this.request(`CONSUMER.DELETE.${stream}.${consumer}`);
   }
 
   /** Until then it gets nothing; without a time it goes on. */
   async pauseConsumer(stream: string, consumer: string, until: Date | undefined): Promise<void> {
-    const request = until === undefined ? {} : { pause_until: until.toISOString() };
+    const operation = until === undefined ? {} : { pause_until: until.toISOString() };
     try {
-      await this.ask(`CONSUMER.PAUSE.${stream}.${consumer}`, request);
+      await this.request(`CONSUMER.PAUSE.${stream}.${consumer}`, operation);
     } catch (cause) {
       if (!(cause instanceof JetStreamApiError && cause.isTimeout)) throw cause;
       const advice = 'only nats-server 2.11 and later can pause a consumer; else give the service the option control';
@@ -415,42 +415,42 @@ export class JetStreamApi {
     }
   }
 
-  private async allNames<Key extends string>(request: string, key: Key): Promise<readonly string[]> {
-    type Answer = { readonly [name in Key]?: readonly string[] | null } & { readonly total?: number };
+  private async allNames<Key extends string>(operation: string, key: Key): Promise<readonly string[]> {
+    type Response = { readonly [name in Key]?: readonly string[] | null } & { readonly total?: number };
     const names: string[] = [];
     for (;;) {
-      const answer = await this.ask<Answer>(request, { offset: names.length });
-      const page = answer[key] ?? [];
+      const response = await this.request<Response>(operation, { offset: names.length });
+      const page = response[key] ?? [];
       names.push(...page);
-      if (page.length === 0 || names.length >= (answer.total ?? 0)) return names;
+      if (page.length === 0 || names.length >= (response.total ?? 0)) return names;
     }
   }
 
   private async *list<Item, Key extends string>(
-    request: string,
+    operation: string,
     key: Key,
-    nameOf: (item: Item) => string,
+    getName: (item: Item) => string,
   ): AsyncGenerator<ListPage<Item>, void, undefined> {
-    type Answer = { readonly [name in Key]?: readonly Item[] | null } & {
+    type Response = { readonly [name in Key]?: readonly Item[] | null } & {
       readonly missing?: readonly string[];
       readonly total?: number;
       readonly limit?: number;
     };
     for (let offset = 0; ;) {
       const timeoutMs = Math.max(this.timeoutMs, listTimeoutMs);
-      const answer = await this.ask<Answer>(request, { offset }, timeoutMs);
-      const { missing = [], total = 0, limit = 0 } = answer;
+      const response = await this.request<Response>(operation, { offset }, timeoutMs);
+      const { missing = [], total = 0, limit = 0 } = response;
       // Some of those that are missing are listed as empty, too.
-      yield { items: (answer[key] ?? []).filter((item) => !missing.includes(nameOf(item))), missing };
+      yield { items: (response[key] ?? []).filter((item) => !missing.includes(getName(item))), missing };
       offset += limit;
       if (limit === 0 || offset >= total) return;
     }
   }
 
   /** Any request, by its subject behind the prefix. Rejects with a `JetStreamApiError`. */
-  async ask<Answer>(subject: string, body?: unknown, timeoutMs = this.timeoutMs): Promise<Answer> {
+  async request<Response>(subject: string, body?: unknown, timeoutMs = this.timeoutMs): Promise<Response> {
     const payload = body === undefined ? '' : JSON.stringify(body);
-    const request = subject.split('.', 2).join('.');
+    const operation = subject.split('.', 2).join('.');
     let message: NatsMessage;
     try {
       message = await this.connection().request(`${this.prefix}.${subject}`, payload, { timeout: timeoutMs });
@@ -458,13 +458,13 @@ export class JetStreamApi {
       const reason = errorText(cause);
       if (hasName(cause, 'PermissionViolationError'))
         throw new JetStreamApiError(`${reason}; ${permissionAdvice}`, forbidden, 0, { cause });
-      throw new JetStreamApiError(`no answer to ${request}: ${reason}`, 503, 0, { cause });
+      throw new JetStreamApiError(`no answer to ${operation}: ${reason}`, 503, 0, { cause });
     }
-    const answer = objectIn<Reply>(message);
-    if (answer === undefined)
-      throw new JetStreamApiError(`the answer to ${request} is not from JetStream: somebody else answers it, too`, 503);
-    const { error } = answer;
-    if (error === undefined) return answer as Answer;
+    const response = parseJsonObject<Reply>(message);
+    if (response === undefined)
+      throw new JetStreamApiError(`the answer to ${operation} is not from JetStream: somebody else answers it, too`, 503);
+    const { error } = response;
+    if (error === undefined) return response as Response;
     throw new JetStreamApiError(error.description ?? 'refused', error.code ?? 500, error.err_code);
   }
 }

@@ -1,15 +1,15 @@
 import { errorText } from '../../core/errors/describe.js';
-import type { ChannelFacts, ChannelSource, SubscriptionFacts } from '../../core/channel-facts.js';
-import { serviceOf } from '../../core/channel-facts.js';
+import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../../core/channel-facts.js';
+import { getServiceName } from '../../core/channel-facts.js';
 import { StanError } from '../../core/errors/base.js';
 import { replayedSubject } from '../../core/delivery/dead-letter.js';
 import { inParallel } from '../../core/in-parallel.js';
 import { MonitoringError } from '../../core/errors/stores-and-tools.js';
 import { covers } from '../../core/options/subject-patterns.js';
-import { holds, isMissing, JetStreamApiError, lastSentTo, unlessMissing } from './jetstream-api.js';
+import { holds, isMissing, JetStreamApiError, getLastDelivered, unlessMissing } from './jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, StreamInfo } from './jetstream-api.js';
-import { copiedChannelName, streamNameOf } from './jetstream-streams.js';
-import { consumerNotes, ownerOf } from './reading/service-consumer.js';
+import { copiedChannelKey, toStreamName } from './jetstream-streams.js';
+import { consumerMetadata, getConsumerOwner } from './reading/service-consumer.js';
 
 const nsPerMs = 1_000_000;
 const hourMs = 3_600_000;
@@ -28,36 +28,36 @@ export class JetStreamChannels implements ChannelSource {
     private readonly servers: readonly string[],
   ) {}
 
-  channel(subject: string, onAway?: (what: string) => void): Promise<ChannelFacts | undefined> {
-    return this.asking(() => this.find(subject, onAway));
+  channel(subject: string, onUnavailable?: (what: string) => void): Promise<ChannelInfo | undefined> {
+    return this.withMonitoringError(() => this.find(subject, onUnavailable));
   }
 
-  async *channels(onAway?: (what: string) => void): AsyncGenerator<ChannelFacts, void, undefined> {
-    const away: string[] = [];
+  async *channels(onUnavailable?: (what: string) => void): AsyncGenerator<ChannelInfo, void, undefined> {
+    const unavailable: string[] = [];
     const listed = new Set<string>();
-    const hear = onAway ?? ((what: string) => void away.push(what));
+    const report = onUnavailable ?? ((what: string) => void unavailable.push(what));
     const pages = this.api.listStreams();
     for (;;) {
-      const { value: page } = await this.asking(() => pages.next());
+      const { value: page } = await this.withMonitoringError(() => pages.next());
       if (page === undefined) break;
-      for (const name of page.missing) hear(`the stream "${name}"`);
+      for (const name of page.missing) report(`the stream "${name}"`);
       // Each stream needs a request of its own, so one page of them runs in parallel.
-      const found = await this.asking(() => Promise.all(page.items.map((stream) => this.channelsOf(stream, hear))));
+      const found = await this.withMonitoringError(() => Promise.all(page.items.map((stream) => this.listChannels(stream, report))));
       for (const { subject } of found.flat()) listed.add(subject);
       yield* found.flat();
     }
-    yield* await this.unreadLetters(listed, hear);
-    if (away.length > 0) await this.asking(() => Promise.reject(toAway(away.join(', '))));
+    yield* await this.unreadDeadLetters(listed, report);
+    if (unavailable.length > 0) await this.withMonitoringError(() => Promise.reject(toUnavailableError(unavailable.join(', '))));
   }
 
   /** In a stream of many subjects dead letters have no reader that shows them: only their replays have. */
-  private async unreadLetters(
+  private async unreadDeadLetters(
     listed: ReadonlySet<string>,
-    onAway: (what: string) => void,
-  ): Promise<readonly ChannelFacts[]> {
+    onUnavailable: (what: string) => void,
+  ): Promise<readonly ChannelInfo[]> {
     const subjects = [...listed].flatMap((subject) => replayedSubject(subject) ?? []);
     const unlisted = subjects.filter((subject) => !listed.has(subject));
-    const found = await inParallel(unlisted, 32, (subject) => this.asking(() => this.find(subject, onAway)));
+    const found = await inParallel(unlisted, 32, (subject) => this.withMonitoringError(() => this.find(subject, onUnavailable)));
     return found.flatMap((channel) => (channel === undefined ? [] : { ...channel, subscriptions: [] }));
   }
 
@@ -69,17 +69,17 @@ export class JetStreamChannels implements ChannelSource {
     return this.withEachConsumer(subject, service, (stream, name) => this.api.deleteConsumer(stream, name));
   }
 
-  private async find(subject: string, onAway?: (what: string) => void): Promise<ChannelFacts | undefined> {
-    const stream = await this.streamOf(subject);
+  private async find(subject: string, onUnavailable?: (what: string) => void): Promise<ChannelInfo | undefined> {
+    const stream = await this.findStream(subject);
     if (stream === undefined) return undefined;
-    const consumers = (await this.consumersOf(stream, onAway)).filter((consumer) =>
-      holds({ subjects: readBy(consumer, stream) }, subject),
+    const consumers = (await this.listConsumers(stream, onUnavailable)).filter((consumer) =>
+      holds({ subjects: getFilterSubjects(consumer, stream) }, subject),
     );
     // A stream with a pattern has a place for any subject that fits, a mistyped one too.
-    const isNamed = subjectsOf(stream).includes(subject);
+    const isNamed = getSubjects(stream).includes(subject);
     if (!isNamed && consumers.length === 0 && !(await this.api.hasEvents(stream.config.name, subject)))
       return undefined;
-    return toFacts(subject, stream, consumers);
+    return toChannelInfo(subject, stream, consumers);
   }
 
   private withEachConsumer(
@@ -87,52 +87,52 @@ export class JetStreamChannels implements ChannelSource {
     service: string,
     work: (stream: string, consumer: string) => Promise<unknown>,
   ): Promise<number> {
-    return this.asking(async () => {
-      const stream = await this.streamOf(subject);
+    return this.withMonitoringError(async () => {
+      const stream = await this.findStream(subject);
       if (stream === undefined) return 0;
-      const away: string[] = [];
-      const consumers = await this.consumersOf(stream, (what) => away.push(what));
-      const meant = consumers.filter(
+      const unavailable: string[] = [];
+      const consumers = await this.listConsumers(stream, (what) => unavailable.push(what));
+      const matching = consumers.filter(
         (consumer) =>
-          readBy(consumer, stream).includes(subject) && serviceOf(toSubscription(subject, consumer, 0)) === service,
+          getFilterSubjects(consumer, stream).includes(subject) && getServiceName(toSubscription(subject, consumer, 0)) === service,
       );
       // One of them may be the service's.
-      if (meant.length === 0 && away.length > 0) throw toAway(away.join(', '));
-      for (const consumer of meant) await work(stream.config.name, consumer.name);
-      return meant.length;
+      if (matching.length === 0 && unavailable.length > 0) throw toUnavailableError(unavailable.join(', '));
+      for (const consumer of matching) await work(stream.config.name, consumer.name);
+      return matching.length;
     });
   }
 
   /** While a channel is being copied from STAN, its stream does not take its subject yet, only what the copier writes. */
-  private async streamOf(subject: string): Promise<StreamInfo | undefined> {
+  private async findStream(subject: string): Promise<StreamInfo | undefined> {
     const stream = await this.api.findStream(subject);
     if (stream !== undefined) return stream;
-    const copy = await unlessMissing(this.api.streamInfo(streamNameOf(subject)));
-    return copy !== undefined && subjectsOf(copy).includes(subject) ? copy : undefined;
+    const copy = await unlessMissing(this.api.streamInfo(toStreamName(subject)));
+    return copy !== undefined && getSubjects(copy).includes(subject) ? copy : undefined;
   }
 
-  private async channelsOf(stream: StreamInfo, onAway: (what: string) => void): Promise<ChannelFacts[]> {
-    const consumers = await this.consumersOf(stream, onAway);
-    const subjects = subjectsOf(stream);
+  private async listChannels(stream: StreamInfo, onUnavailable: (what: string) => void): Promise<ChannelInfo[]> {
+    const consumers = await this.listConsumers(stream, onUnavailable);
+    const subjects = getSubjects(stream);
     const literal = subjects.filter((subject) => !/[*>]/.test(subject));
-    const read = consumers.flatMap((consumer) => readBy(consumer, stream));
+    const read = consumers.flatMap((consumer) => getFilterSubjects(consumer, stream));
     const named = [...literal, ...read, ...(subjects.length === 0 ? [everything] : [])];
     // It has no reader yet. Buckets of NATS, and events that wait, are no channels.
     const all = new Set(named.length > 0 ? named : subjects.filter((subject) => !/^[$_]/.test(subject)));
     return [...all].map((subject) =>
-      toFacts(
+      toChannelInfo(
         subject,
         stream,
-        consumers.filter((consumer) => readBy(consumer, stream).includes(subject)),
+        consumers.filter((consumer) => getFilterSubjects(consumer, stream).includes(subject)),
       ),
     );
   }
 
   /** Rejects if one of them is away, unless somebody wants to hear of it. */
-  private async consumersOf(
+  private async listConsumers(
     { config: { name }, state }: StreamInfo,
-    onAway: (what: string) => void = (what) => {
-      throw toAway(what);
+    onUnavailable: (what: string) => void = (what) => {
+      throw toUnavailableError(what);
     },
   ): Promise<ConsumerInfo[]> {
     if (state.consumer_count === 0) return [];
@@ -140,17 +140,17 @@ export class JetStreamChannels implements ChannelSource {
     try {
       for await (const { items, missing } of this.api.listConsumers(name)) {
         found.push(...items);
-        for (const one of missing) onAway(`the consumer "${one}" of the stream "${name}"`);
+        for (const one of missing) onUnavailable(`the consumer "${one}" of the stream "${name}"`);
       }
     } catch (error) {
       // Its stream has just been deleted.
       if (!isMissing(error)) throw error;
     }
     // Consumers that only serve as locks of `nestjs-stan dead-letters` are not readers.
-    return found.filter(({ config }) => config.metadata?.[consumerNotes.lock] === undefined);
+    return found.filter(({ config }) => config.metadata?.[consumerMetadata.lock] === undefined);
   }
 
-  private async asking<T>(work: () => Promise<T>): Promise<T> {
+  private async withMonitoringError<T>(work: () => Promise<T>): Promise<T> {
     try {
       return await work();
     } catch (cause) {
@@ -162,8 +162,8 @@ export class JetStreamChannels implements ChannelSource {
 }
 
 /** The subjects of its events. While a STAN channel is being copied, its stream takes subjects of the copier instead. */
-function subjectsOf({ config }: StreamInfo): readonly string[] {
-  const channel = config.metadata?.[copiedChannelName];
+function getSubjects({ config }: StreamInfo): readonly string[] {
+  const channel = config.metadata?.[copiedChannelKey];
   return channel === undefined || holds(config, channel) ? (config.subjects ?? []) : [channel];
 }
 
@@ -171,22 +171,22 @@ function subjectsOf({ config }: StreamInfo): readonly string[] {
 const everything = '>';
 
 /** The subjects that a consumer reads; consumers of other programs may have several, or patterns. */
-function readBy({ config }: ConsumerInfo, stream: StreamInfo): readonly string[] {
+function getFilterSubjects({ config }: ConsumerInfo, stream: StreamInfo): readonly string[] {
   const { filter_subject: filter = '', filter_subjects: filters = [] } = config as Partial<typeof config>;
   if (filters.length > 0) return filters;
   if (filter !== '') return [filter];
-  const subjects = subjectsOf(stream);
+  const subjects = getSubjects(stream);
   return subjects.length === 1 ? subjects : [everything];
 }
 
-function toAway(what: string): JetStreamApiError {
+function toUnavailableError(what: string): JetStreamApiError {
   return new JetStreamApiError(`no server that has ${what} is there`, 503);
 }
 
 /** A subject of a stream, and the consumers that read it. */
-function toFacts(subject: string, stream: StreamInfo, consumers: readonly ConsumerInfo[]): ChannelFacts {
+function toChannelInfo(subject: string, stream: StreamInfo, consumers: readonly ConsumerInfo[]): ChannelInfo {
   const { state, config } = stream;
-  const subjects = subjectsOf(stream);
+  const subjects = getSubjects(stream);
   const isOnlyOne = subjects.length === 1 && subjects[0] === subject;
   // Events are published to another stream, as those of a mirror, or to many subjects.
   const isView = !holds({ subjects }, subject);
@@ -202,22 +202,22 @@ function toFacts(subject: string, stream: StreamInfo, consumers: readonly Consum
     lastSequence: state.last_seq,
     // In a stream with several subjects, a missing sequence may belong to another subject: lost events are unknown there.
     subscriptions: consumers.map((consumer) => {
-      const read = readBy(consumer, stream);
+      const read = getFilterSubjects(consumer, stream);
       const pattern = read.includes(subject) ? undefined : read.find((one) => covers(one, subject));
-      const facts = toSubscription(name, consumer, isOnlyOne ? state.first_seq - 1 : 0);
-      return pattern === undefined ? facts : { ...facts, pattern };
+      const info = toSubscription(name, consumer, isOnlyOne ? state.first_seq - 1 : 0);
+      return pattern === undefined ? info : { ...info, pattern };
     }),
     limits: {
       maxEvents: Math.max(0, config.max_msgs ?? 0),
       maxBytes: Math.max(0, config.max_bytes ?? 0),
       maxAgeMs: (config.max_age ?? 0) / nsPerMs,
     },
-    ...growthOf(state),
+    ...estimateGrowth(state),
   };
 }
 
 /** An hour is the least from which a day can be told. */
-function growthOf({ bytes, messages, first_ts: first = '' }: StreamInfo['state']): { readonly bytesPerDay?: number } {
+function estimateGrowth({ bytes, messages, first_ts: first = '' }: StreamInfo['state']): { readonly bytesPerDay?: number } {
   const hours = (Date.now() - Date.parse(first)) / hourMs;
   return messages > 0 && hours >= 1 ? { bytesPerDay: Math.round((bytes / hours) * 24) } : {};
 }
@@ -225,9 +225,9 @@ function growthOf({ bytes, messages, first_ts: first = '' }: StreamInfo['state']
 function toSubscription(subject: string, consumer: ConsumerInfo, dropped: number): SubscriptionFacts {
   const { config, num_pending: behind, num_ack_pending: unacked, paused = false, ack_floor: ackFloor } = consumer;
   const { max_ack_pending: maxInFlight, ack_wait: ackWait } = config;
-  const { queueGroup, durableName, clientId } = ownerOf(consumer);
-  const isOffline = !isRead(consumer);
-  const lastSent = lastSentTo(consumer);
+  const { queueGroup, durableName, clientId } = getConsumerOwner(consumer);
+  const isOffline = !hasActiveReader(consumer);
+  const lastSent = getLastDelivered(consumer);
   return {
     subject,
     ...(queueGroup !== undefined && { queueGroup }),
@@ -262,7 +262,7 @@ function toSubscription(subject: string, consumer: ConsumerInfo, dropped: number
  * Whether a process reads from a consumer: it requests messages, or gets them without, or has unacked ones whose ack wait is
  * not over.
  */
-function isRead({ num_waiting: waiting, push_bound: isPushed = false, ...info }: ConsumerInfo): boolean {
+function hasActiveReader({ num_waiting: waiting, push_bound: isPushed = false, ...info }: ConsumerInfo): boolean {
   if (waiting > 0 || isPushed) return true;
   const { num_ack_pending: unacked, delivered, config, ts } = info;
   if (unacked === 0 || delivered.last_active === undefined) return false;

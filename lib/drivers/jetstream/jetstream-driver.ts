@@ -3,14 +3,14 @@ import { randomUUID } from 'node:crypto';
 import { isDoneWithin, queueMicrotask } from '../../core/clock.js';
 import type {
   BrokerNames,
-  BrokerWords,
+  BrokerDescription,
   Driver,
   DriverEventListener,
   DriverMessage,
   DriverSubscription,
   DriverSubscriptionRequest,
   PublishAttemptDone,
-  PublishTerms,
+  PublishSchedule,
 } from '../../core/driver/driver.js';
 import { errorText } from '../../core/errors/describe.js';
 import type { StanError } from '../../core/errors/base.js';
@@ -25,24 +25,24 @@ import { IncompatibleDependencyError } from '../../core/errors/options.js';
 import { CancelFailedError } from '../../core/errors/publish.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import type { EncodedData } from '../../core/encoded-data.js';
-import { Reconnecting } from '../shared/reconnecting.js';
-import type { Surroundings } from '../shared/reconnecting.js';
+import { Reconnector } from '../shared/reconnecting.js';
+import type { DriverDependencies } from '../shared/reconnecting.js';
 import { AttachedSubscriptions } from './reading/attached-subscriptions.js';
-import { JetStreamApi, JetStreamApiError, objectIn } from './jetstream-api.js';
+import { JetStreamApi, JetStreamApiError, parseJsonObject } from './jetstream-api.js';
 import { JetStreamChannels } from './jetstream-channels.js';
-import { closeConnection, inboxPrefixOf, openConnection, toSubscribeError } from './connection/jetstream-connection.js';
-import { JetStreamLater } from './publishing/jetstream-later.js';
+import { closeConnection, getInboxPrefix, openConnection, toSubscribeError } from './connection/jetstream-connection.js';
+import { DelayedEvents } from './publishing/jetstream-later.js';
 import type { ResolvedJetStreamOptions } from './jetstream-options.js';
 import { JetStreamPublisher } from './publishing/jetstream-publisher.js';
 import { JetStreamStreams } from './jetstream-streams.js';
 import { JetStreamSubscription } from './reading/jetstream-subscription.js';
 import type { ConsumerAdvisory } from './reading/jetstream-subscription.js';
-import { advisories, passingProblemMs, ServerRefusals } from './server-refusals.js';
-import { StreamSurvey } from './reading/stream-survey.js';
+import { advisories, transientProblemMs, ServerErrors } from './server-refusals.js';
+import { StreamIndex } from './reading/stream-survey.js';
 import { JetStreamWire } from './connection/outbound-commands.js';
 import { ReconnectDelay } from './connection/reconnect-delay.js';
 import type { NatsConnection, NatsMessage, NatsSubscription, VendorConnect } from './connection/vendor-internals.js';
-import { protocolOf } from './connection/vendor-internals.js';
+import { getProtocol } from './connection/vendor-internals.js';
 
 export const jetStreamBroker: BrokerNames = {
   broker: 'JetStream',
@@ -50,7 +50,7 @@ export const jetStreamBroker: BrokerNames = {
   hasPatterns: true,
 };
 
-export interface JetStreamDriverSetup extends Surroundings {
+export interface JetStreamDriverSetup extends DriverDependencies {
   readonly vendorConnect?: VendorConnect;
 }
 
@@ -62,17 +62,17 @@ export class JetStreamDriver implements Driver {
   /** Each stream has a leader of its own [JS-PUB-3]. */
   readonly ordersAcksBySubject = true;
   readonly channels: JetStreamChannels;
-  private readonly life: Reconnecting;
+  private readonly reconnector: Reconnector;
   private readonly id = randomUUID().replaceAll('-', '');
   private readonly inboxPrefix: string;
   private readonly api: JetStreamApi;
   private readonly streams: JetStreamStreams;
-  private readonly consumersByStream: StreamSurvey;
-  private readonly leftSubjects: StreamSurvey;
-  private readonly later: JetStreamLater;
+  private readonly consumersByStream: StreamIndex;
+  private readonly formerSubjects: StreamIndex;
+  private readonly later: DelayedEvents;
   private readonly publisher: JetStreamPublisher;
   private readonly subscriptions: AttachedSubscriptions;
-  private readonly refusals: ServerRefusals;
+  private readonly serverErrors: ServerErrors;
   private readonly vendorConnect: VendorConnect | undefined;
   private connection: NatsConnection | undefined;
   private wire: JetStreamWire | undefined;
@@ -81,31 +81,31 @@ export class JetStreamDriver implements Driver {
   private cancelGiveUp: () => void = () => undefined;
   private nameCount = 0;
   private ackInbox: NatsSubscription | undefined;
-  private readonly heard = new Map<string, NatsSubscription>();
+  private readonly advisorySubscriptions = new Map<string, NatsSubscription>();
 
   constructor(
     private readonly options: ResolvedConnectionOptions,
     private readonly jetstream: ResolvedJetStreamOptions,
-    { vendorConnect, ...surroundings }: JetStreamDriverSetup = {},
+    { vendorConnect, ...dependencies }: JetStreamDriverSetup = {},
   ) {
     this.vendorConnect = vendorConnect;
     const host = { isUp: () => this.isUp, onGivenUp: (error: StanError) => this.abandon(error) };
-    this.life = new Reconnecting(options.reconnect, host, surroundings);
-    this.reconnectDelay = new ReconnectDelay(options.reconnect, this.life.clock, surroundings.random ?? Math.random);
-    this.api = new JetStreamApi(() => this.inLine(), options.connectTimeoutMs, jetstream.domain);
-    this.streams = new JetStreamStreams(this.api, jetstream, (error) => this.life.emit({ type: 'warning', error }));
-    this.later = new JetStreamLater(this.api, this.streams, jetstream, {
-      clock: this.life.clock,
+    this.reconnector = new Reconnector(options.reconnect, host, dependencies);
+    this.reconnectDelay = new ReconnectDelay(options.reconnect, this.reconnector.clock, dependencies.random ?? Math.random);
+    this.api = new JetStreamApi(() => this.flushedConnection(), options.connectTimeoutMs, jetstream.domain);
+    this.streams = new JetStreamStreams(this.api, jetstream, (error) => this.reconnector.emit({ type: 'warning', error }));
+    this.later = new DelayedEvents(this.api, this.streams, jetstream, {
+      clock: this.reconnector.clock,
       timeoutMs: options.connectTimeoutMs,
       version: () => this.connection?.info?.version ?? '',
     });
-    this.consumersByStream = new StreamSurvey(this.api, this.life.clock, (name) => this.api.consumerNames(name));
-    this.leftSubjects = new StreamSurvey(this.api, this.life.clock, (name) => this.api.leftSubjects(name));
+    this.consumersByStream = new StreamIndex(this.api, this.reconnector.clock, (name) => this.api.consumerNames(name));
+    this.formerSubjects = new StreamIndex(this.api, this.reconnector.clock, (name) => this.api.formerSubjects(name));
     this.channels = new JetStreamChannels(this.api, options.servers);
-    this.inboxPrefix = inboxPrefixOf(options);
-    this.subscriptions = new AttachedSubscriptions(this.life, options, {
+    this.inboxPrefix = getInboxPrefix(options);
+    this.subscriptions = new AttachedSubscriptions(this.reconnector, options, {
       isUp: () => this.isUp,
-      onAttached: () => this.hearAdvisories(),
+      onAttached: () => this.subscribeToAdvisories(),
     });
     const inbox = `${this.inboxPrefix}.${this.id}.acks.`;
     this.publisher = new JetStreamPublisher(
@@ -115,12 +115,12 @@ export class JetStreamDriver implements Driver {
       inbox,
       this.id,
       (subject, error) => {
-        const about = `events for ${subject}`;
-        if (error === undefined) this.life.solve(about);
-        else this.life.report(about, error, passingProblemMs);
+        const key = `events for ${subject}`;
+        if (error === undefined) this.reconnector.solve(key);
+        else this.reconnector.report(key, error, transientProblemMs);
       },
     );
-    this.refusals = new ServerRefusals(this.life, this.publisher, {
+    this.serverErrors = new ServerErrors(this.reconnector, this.publisher, {
       servers: options.servers,
       apiPrefix: this.api.prefix,
       inboxPrefix: this.inboxPrefix,
@@ -140,20 +140,20 @@ export class JetStreamDriver implements Driver {
     return this.connection;
   }
 
-  describe(): BrokerWords {
+  describe(): BrokerDescription {
     return { broker: jetStreamBroker.broker, afterTransportLost: 'streams and consumers stay as they are meanwhile' };
   }
 
   problems(): readonly string[] {
-    return this.life.problems();
+    return this.reconnector.problems();
   }
 
   on(listener: DriverEventListener): () => void {
-    return this.life.on(listener);
+    return this.reconnector.on(listener);
   }
 
   connect(): Promise<void> {
-    return this.life.connect(() => this.openFirst());
+    return this.reconnector.connect(() => this.openFirst());
   }
 
   publish(
@@ -163,13 +163,13 @@ export class JetStreamDriver implements Driver {
     headerText: string,
     id: number,
     isRepeated?: boolean,
-    terms?: PublishTerms,
+    terms?: PublishSchedule,
   ): void {
     if (this.isUp) {
       this.publisher.publish(subject, data, done, headerText, id, isRepeated, terms);
       return;
     }
-    const cause = this.life.whyNotUp('publish');
+    const cause = this.reconnector.whyNotUp('publish');
     queueMicrotask(() => done({ outcome: 'not-sent', cause }, ''));
   }
 
@@ -177,7 +177,7 @@ export class JetStreamDriver implements Driver {
   checkServer(): void {
     // The client closes what permissions forbid, and they may have been wrong for a moment only.
     if (this.connection !== undefined && this.ackInbox?.isClosed() === true) this.openAckInbox(this.connection);
-    for (const subject of this.publisher.unansweredSubjects()) void this.checkAcks(subject);
+    for (const subject of this.publisher.unackedSubjects()) void this.checkAcks(subject);
   }
 
   subscribe(
@@ -186,16 +186,16 @@ export class JetStreamDriver implements Driver {
   ): Promise<DriverSubscription> {
     const subscription = new JetStreamSubscription(request, onMessage, {
       api: this.api,
-      clock: this.life.clock,
+      clock: this.reconnector.clock,
       streams: this.streams,
       consumersByStream: this.consumersByStream,
-      leftSubjects: this.leftSubjects,
-      problems: this.life,
+      formerSubjects: this.formerSubjects,
+      problems: this.reconnector,
       clientId: this.options.clientId,
       inboxPrefix: this.inboxPrefix,
       extendAckWait: this.jetstream.extendAckWait,
       consumerName: this.jetstream.consumerName,
-      hasOperatorsConsumers: this.jetstream.consumers === 'require' && request.durableName !== undefined,
+      hasExternalConsumers: this.jetstream.consumers === 'require' && request.durableName !== undefined,
       closeTimeoutMs: this.options.connectTimeoutMs,
       connection: () => this.connection,
       wire: () => this.wire,
@@ -203,56 +203,56 @@ export class JetStreamDriver implements Driver {
       newName: () => this.newName(),
       onLost: (lost) => this.subscriptions.attachAgain(lost),
       onClosed: (closed) => this.subscriptions.forget(closed),
-      onWarning: (error) => this.life.emit({ type: 'warning', error }),
+      onWarning: (error) => this.reconnector.emit({ type: 'warning', error }),
     });
     return this.subscriptions.begin(subscription);
   }
 
   assertKept(subject: string): Promise<void> {
-    return this.askAbout(subject, async () => {
+    return this.requestWithRetry(subject, async () => {
       const problem = await this.streams.whyNotKept(subject);
       if (problem !== undefined) throw new JetStreamApiError(problem, 400);
     });
   }
 
-  talk(subject: string, onMessage: (data: Uint8Array) => void): (data: Buffer) => void {
-    this.refusals.allow(subject);
+  openDiscovery(subject: string, onMessage: (data: Uint8Array) => void): (data: Buffer) => void {
+    this.serverErrors.allow(subject);
     const callback = (error: Error | null, { data }: NatsMessage): void => {
       if (error === null) onMessage(data);
     };
     this.connection?.subscribe(subject, { callback });
     return (data) => {
-      if (this.isUp) this.inLine().publish(subject, data);
+      if (this.isUp) this.flushedConnection().publish(subject, data);
     };
   }
 
-  makeChannel(subject: string): Promise<void> {
-    return this.askAbout(subject, () => this.streams.ensure(subject));
+  ensureChannel(subject: string): Promise<void> {
+    return this.requestWithRetry(subject, () => this.streams.ensure(subject));
   }
 
-  private async askAbout(subject: string, ask: () => Promise<unknown>): Promise<void> {
-    const askOnce = async (): Promise<void> => {
-      await this.life.untilUp('subscribe');
+  private async requestWithRetry(subject: string, request: () => Promise<unknown>): Promise<void> {
+    const requestOnce = async (): Promise<void> => {
+      await this.reconnector.untilUp('subscribe');
       try {
-        await this.subscriptions.places.use(ask);
+        await this.subscriptions.semaphore.use(request);
       } catch (error) {
         throw toSubscribeError(subject, this.options.connectTimeoutMs, error);
       }
     };
-    await this.life.repeat(askOnce, {
+    await this.reconnector.repeat(requestOnce, {
       action: 'subscribe',
       limitMs: this.options.reconnect.firstConnectTimeoutMs,
       isFinal: (error) => !error.retryable,
-      onFailed: (failed) => this.life.emit({ type: 'subscribeAttemptFailed', subject, ...failed }),
+      onFailed: (failed) => this.reconnector.emit({ type: 'subscribeAttemptFailed', subject, ...failed }),
     });
   }
 
-  answererOf(subject: string): Promise<string | undefined> {
-    return this.streams.answererOf(subject);
+  findRespondingStream(subject: string): Promise<string | undefined> {
+    return this.streams.findRespondingStream(subject);
   }
 
   cancel(subject: string, id: string, limitMs: number): Promise<boolean> {
-    return this.life.repeat(() => this.cancelOnce(subject, id), {
+    return this.reconnector.repeat(() => this.cancelOnce(subject, id), {
       action: 'cancel',
       limitMs,
       isFinal: (error) => !error.retryable || !(error.cause instanceof NotConnectedError),
@@ -261,15 +261,15 @@ export class JetStreamDriver implements Driver {
   }
 
   close(withinMs = Infinity): Promise<void> {
-    return this.life.close(() => this.end(Math.min(withinMs, this.options.connectTimeoutMs)));
+    return this.reconnector.close(() => this.end(Math.min(withinMs, this.options.connectTimeoutMs)));
   }
 
   private async openFirst(): Promise<void> {
-    await this.life.repeat(() => this.openOnce(), {
+    await this.reconnector.repeat(() => this.openOnce(), {
       action: 'connect',
       limitMs: this.options.reconnect.firstConnectTimeoutMs,
       isFinal: (error) => !error.retryable,
-      onFailed: (failed) => this.life.emit({ type: 'connectAttemptFailed', ...failed }),
+      onFailed: (failed) => this.reconnector.emit({ type: 'connectAttemptFailed', ...failed }),
     });
   }
 
@@ -279,7 +279,7 @@ export class JetStreamDriver implements Driver {
       reconnectDelayMs: () => this.reconnectDelay.currentMs(),
       vendorConnect: this.vendorConnect,
     });
-    if (this.life.stopped.aborted) {
+    if (this.reconnector.stopped.aborted) {
       void closeConnection(connection);
       throw new StanClosedError('connect');
     }
@@ -288,36 +288,36 @@ export class JetStreamDriver implements Driver {
     this.openAckInbox(connection);
     this.isUp = true;
     void this.watch(connection);
-    this.life.wakeWaiters();
+    this.reconnector.wakeWaiters();
   }
 
   private openAckInbox(connection: NatsConnection): void {
     this.ackInbox = connection.subscribe(`${this.inboxPrefix}.${this.id}.acks.*`, {
       callback: (error, message) => {
-        if (error === null) this.publisher.onAnswer(message);
+        if (error === null) this.publisher.onReply(message);
       },
     });
     this.wire?.receive(this.ackInbox, (message) => this.publisher.onPlainAck(message));
   }
 
-  private hearAdvisories(): void {
+  private subscribeToAdvisories(): void {
     for (const subject of advisories) {
-      if (this.connection === undefined || this.heard.has(subject)) continue;
+      if (this.connection === undefined || this.advisorySubscriptions.has(subject)) continue;
       const callback = (error: Error | null, message: NatsMessage): void => {
-        const advisory = error === null ? objectIn<ConsumerAdvisory>(message) : undefined;
-        if (advisory !== undefined) for (const subscription of this.subscriptions.all) subscription.hear(advisory);
+        const advisory = error === null ? parseJsonObject<ConsumerAdvisory>(message) : undefined;
+        if (advisory !== undefined) for (const subscription of this.subscriptions.all) subscription.onAdvisory(advisory);
       };
-      this.heard.set(subject, this.connection.subscribe(subject, { callback }));
+      this.advisorySubscriptions.set(subject, this.connection.subscribe(subject, { callback }));
     }
   }
 
   private openWire(connection: NatsConnection): void {
-    const protocol = protocolOf(connection);
+    const protocol = getProtocol(connection);
     if (protocol instanceof IncompatibleDependencyError) {
-      this.life.emit({ type: 'warning', error: protocol });
+      this.reconnector.emit({ type: 'warning', error: protocol });
       return;
     }
-    this.wire = new JetStreamWire(protocol, this.life.clock);
+    this.wire = new JetStreamWire(protocol, this.reconnector.clock);
     this.publisher.use(this.wire);
   }
 
@@ -326,13 +326,13 @@ export class JetStreamDriver implements Driver {
     for await (const status of connection.status()) {
       if (status.type === 'disconnect') this.transportLost();
       else if (status.type === 'reconnect') this.transportRestored();
-      else if (status.type === 'error') this.refusals.hear(status.error);
+      else if (status.type === 'error') this.serverErrors.handle(status.error);
     }
-    if (this.life.stopped.aborted) return;
+    if (this.reconnector.stopped.aborted) return;
     const cause = await connection.closed();
     this.transportLost();
     const reason = cause instanceof Error ? errorText(cause) : 'its connection was closed';
-    this.life.giveUp(new SessionLostError(this.options.clientId, reason, { isConnection: true }));
+    this.reconnector.giveUp(new SessionLostError(this.options.clientId, reason, { isConnection: true }));
   }
 
   private transportLost(): void {
@@ -342,41 +342,41 @@ export class JetStreamDriver implements Driver {
     this.wire?.transportLost();
     for (const subscription of this.subscriptions.all) subscription.detach();
     this.publisher.failAll(new NotConnectedError('publish'));
-    this.life.emit({ type: 'transportLost' });
-    this.life.setStatus('reconnecting');
+    this.reconnector.emit({ type: 'transportLost' });
+    this.reconnector.setStatus('reconnecting');
     const { giveUpAfterMs } = this.options.reconnect;
     if (giveUpAfterMs === undefined) return;
-    this.cancelGiveUp = this.life.clock.after(giveUpAfterMs, () => this.giveUpLate(giveUpAfterMs));
+    this.cancelGiveUp = this.reconnector.clock.after(giveUpAfterMs, () => this.giveUpLate(giveUpAfterMs));
   }
 
   private transportRestored(): void {
-    if (this.life.stopped.aborted || this.isUp) return;
+    if (this.reconnector.stopped.aborted || this.isUp) return;
     this.cancelGiveUp();
     this.isUp = true;
     this.reconnectDelay.connectionRestored();
-    this.life.solve('login');
+    this.reconnector.solve('login');
     this.wire?.transportRestored();
     this.streams.forgetAll();
     this.later.forgetAll();
     // Refused by permissions, which may be others by now.
-    for (const [subject, advisory] of this.heard) if (advisory.isClosed()) this.heard.delete(subject);
-    this.life.emit({ type: 'transportRestored' });
-    this.life.wakeWaiters();
+    for (const [subject, advisory] of this.advisorySubscriptions) if (advisory.isClosed()) this.advisorySubscriptions.delete(subject);
+    this.reconnector.emit({ type: 'transportRestored' });
+    this.reconnector.wakeWaiters();
     this.subscriptions.attachAll();
   }
 
   private giveUpLate(afterMs: number): void {
     const reason = `no server for ${afterMs} ms`;
-    this.life.giveUp(new SessionLostError(this.options.clientId, reason, { isConnection: true }));
+    this.reconnector.giveUp(new SessionLostError(this.options.clientId, reason, { isConnection: true }));
   }
 
   private async cancelOnce(subject: string, id: string): Promise<boolean> {
     try {
-      if (!this.isUp) throw this.life.whyNotUp('cancel an event');
+      if (!this.isUp) throw this.reconnector.whyNotUp('cancel an event');
       return await this.later.cancel(subject, id);
     } catch (cause) {
-      const retryable = !(cause instanceof JetStreamApiError) || cause.isPassing;
-      const advice = cause instanceof JetStreamApiError ? cause.answer.advice : undefined;
+      const retryable = !(cause instanceof JetStreamApiError) || cause.isTransient;
+      const advice = cause instanceof JetStreamApiError ? cause.classification.advice : undefined;
       throw new CancelFailedError(subject, id, errorText(cause), { cause, retryable, advice });
     }
   }
@@ -386,16 +386,16 @@ export class JetStreamDriver implements Driver {
       const config = await this.streams.check(subject);
       if (config?.no_ack !== true) return;
       const reason = `the stream "${config.name}" sends no acks (no_ack), so no event is known to be stored`;
-      const about = `acks of "${subject}"`;
-      const error = new SubscribeFailedError(subject, reason, { advice: 'remove no_ack from the stream', about });
-      this.life.report(`acks of ${config.name}`, error, passingProblemMs);
+      const key = `acks of "${subject}"`;
+      const error = new SubscribeFailedError(subject, reason, { advice: 'remove no_ack from the stream', about: key });
+      this.reconnector.report(`acks of ${config.name}`, error, transientProblemMs);
     } catch {
       // The publishes themselves fail with the reason.
     }
   }
 
   /** The connection for a request, which goes out behind all that was sent before. */
-  private inLine(): NatsConnection {
+  private flushedConnection(): NatsConnection {
     if (this.connection === undefined) throw new NotConnectedError('ask the server');
     this.wire?.flush();
     return this.connection;
@@ -414,13 +414,13 @@ export class JetStreamDriver implements Driver {
 
   private async end(stepMs: number): Promise<void> {
     const { connection } = this;
-    const { clock } = this.life;
+    const { clock } = this.reconnector;
     this.cancelGiveUp();
     const closing = Promise.all([...this.subscriptions.all].map((subscription) => subscription.close()));
     await isDoneWithin(stepMs * 3, closing, clock);
     this.wire?.flush();
     if (this.isUp && connection !== undefined && !(await isDoneWithin(stepMs, connection.flush(), clock)))
-      this.life.emit({ type: 'warning', error: new CloseTimeoutError('the connection', stepMs) });
+      this.reconnector.emit({ type: 'warning', error: new CloseTimeoutError('the connection', stepMs) });
     this.isUp = false;
     this.publisher.failAll(new StanClosedError('publish'));
     if (connection !== undefined) await isDoneWithin(stepMs, closeConnection(connection), clock);

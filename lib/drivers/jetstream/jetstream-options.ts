@@ -181,14 +181,14 @@ export interface DeclaredStream {
 }
 
 /** The configuration of a new stream for a subject: the declared one, or a stream for this subject alone. */
-export function streamConfigOf(options: ResolvedJetStreamOptions, subject: string): StreamConfig {
+export function createStreamConfig(options: ResolvedJetStreamOptions, subject: string): StreamConfig {
   const declared = options.declare.find((one) => holds(one, subject));
   if (declared !== undefined) return toConfig(declared.name, declared.subjects, declared.settings);
-  return ownStreamOf(options, subject);
+  return createSingleSubjectConfig(options, subject);
 }
 
 /** The configuration of a stream for one subject. */
-export function ownStreamOf({ stream, streamName }: ResolvedJetStreamOptions, subject: string): StreamConfig {
+export function createSingleSubjectConfig({ stream, streamName }: ResolvedJetStreamOptions, subject: string): StreamConfig {
   return toConfig(streamName(subject), [subject], stream);
 }
 

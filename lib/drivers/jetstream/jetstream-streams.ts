@@ -3,19 +3,19 @@ import type { StanError } from '../../core/errors/base.js';
 import { isPattern } from '../../core/options/subject-patterns.js';
 import { AckSource } from './publishing/ack-source.js';
 import { escapeName } from './escape-name.js';
-import { differencesOf, toWarning } from './existing-stream.js';
+import { findDifferences, toWarning } from './existing-stream.js';
 import {
   holds,
   isForbidden,
   isOverlap,
-  isTaken,
+  isAlreadyExists,
   isTooWide,
   JetStreamApiError,
-  refusal,
+  configurationError,
   unlessMissing,
 } from './jetstream-api.js';
 import type { JetStreamApi, StreamConfig } from './jetstream-api.js';
-import { ownStreamOf, streamConfigOf } from './jetstream-options.js';
+import { createSingleSubjectConfig, createStreamConfig } from './jetstream-options.js';
 import type { ResolvedJetStreamOptions } from './jetstream-options.js';
 
 /** No later attempt can mend it: there is no stream for the subject, and none is to be made. */
@@ -25,9 +25,9 @@ const noStreamStatus = 404;
 const invalidConfig = 10_052;
 
 /** Where a migration from STAN stands, in the metadata of streams and consumers (`lib/migrate/sides/copied-stream.ts`). */
-export const stageName = 'nestjs-stan.stage';
+export const stageKey = 'nestjs-stan.stage';
 /** The channel that a stream is a copy of, in its metadata. */
-export const copiedChannelName = 'nestjs-stan.channel';
+export const copiedChannelKey = 'nestjs-stan.channel';
 
 /** The stream of a subject. */
 export interface KnownStream {
@@ -50,9 +50,9 @@ type FoundStream = Pick<KnownStream, 'name' | 'isClosed' | 'isMirror'>;
 /** Which stream holds the events of a subject: looked up once per connection, and made if there is none. */
 export class JetStreamStreams {
   private readonly found = new Map<string, KnownStream>();
-  private readonly underWay = new Map<string, Promise<KnownStream>>();
+  private readonly pendingLookups = new Map<string, Promise<KnownStream>>();
   /** What a second look at the subject of a stream has found. */
-  private readonly looks = new WeakMap<KnownStream, Promise<KnownStream | undefined>>();
+  private readonly rechecks = new WeakMap<KnownStream, Promise<KnownStream | undefined>>();
   /** The domain that acks name, once the server was asked for it. */
   private domain: { readonly name: string | undefined } | undefined;
   /** Streams that let events expire one by one. */
@@ -96,21 +96,21 @@ export class JetStreamStreams {
    * Somebody else has acked an event. Either the subject was moved to another stream: resolves with what is known by then.
    * Or that one has the subject, too, so the server is asked once. Never rejects.
    */
-  lookAgain(stream: KnownStream, subject: string): Promise<KnownStream | undefined> {
-    let looked = this.looks.get(stream);
+  recheck(stream: KnownStream, subject: string): Promise<KnownStream | undefined> {
+    let looked = this.rechecks.get(stream);
     if (looked === undefined) {
-      looked = this.askAgain(stream, subject).catch(() => {
-        this.looks.delete(stream);
+      looked = this.lookUpAgain(stream, subject).catch(() => {
+        this.rechecks.delete(stream);
         return undefined;
       });
-      this.looks.set(stream, looked);
+      this.rechecks.set(stream, looked);
     }
     return looked;
   }
 
   /** Whether streams of other JetStreams may have the subject, too: refusals name no domain. */
-  mayHaveRival(stream: KnownStream): boolean {
-    return stream.domain !== '' || this.looks.has(stream);
+  mayExistInOtherDomain(stream: KnownStream): boolean {
+    return stream.domain !== '' || this.rechecks.has(stream);
   }
 
   /** The name of the subject's stream. Rejects with a `JetStreamApiError`. */
@@ -122,10 +122,10 @@ export class JetStreamStreams {
   find(subject: string): Promise<KnownStream> {
     const known = this.found.get(subject);
     if (known !== undefined) return Promise.resolve(known);
-    let asked = this.underWay.get(subject);
+    let asked = this.pendingLookups.get(subject);
     if (asked === undefined) {
-      asked = this.ask(subject).finally(() => this.underWay.delete(subject));
-      this.underWay.set(subject, asked);
+      asked = this.lookUp(subject).finally(() => this.pendingLookups.delete(subject));
+      this.pendingLookups.set(subject, asked);
     }
     return asked;
   }
@@ -140,10 +140,10 @@ export class JetStreamStreams {
       if (this.options.streams === 'create') return undefined;
       return `no stream holds "${subject}", where dead letters are to be kept: add it to one`;
     }
-    const { name, retention = 'limits', max_msgs_per_subject: most = -1 } = stream.config;
+    const { name, retention = 'limits', max_msgs_per_subject: maxPerSubject = -1 } = stream.config;
     const reason =
-      retention === 'limits' ? `keeps ${most} events of a subject` : `deletes events by its retention "${retention}"`;
-    if (retention === 'limits' && most <= 0) return undefined;
+      retention === 'limits' ? `keeps ${maxPerSubject} events of a subject` : `deletes events by its retention "${retention}"`;
+    if (retention === 'limits' && maxPerSubject <= 0) return undefined;
     return (
       `the stream "${name}" ${reason}, so dead letters on "${subject}" would be lost: ` +
       'give them a stream of their own with retention "limits"'
@@ -151,7 +151,7 @@ export class JetStreamStreams {
   }
 
   /** The stream that acks each message to a subject, or will once it is made. Rejects with a `JetStreamApiError`. */
-  async answererOf(subject: string): Promise<string | undefined> {
+  async findRespondingStream(subject: string): Promise<string | undefined> {
     const stream = await this.api.findStream(subject);
     if (stream === undefined) return this.options.declare.find((one) => holds(one, subject))?.name;
     return stream.config.no_ack === true ? undefined : stream.config.name;
@@ -162,7 +162,7 @@ export class JetStreamStreams {
    * `JetStreamApiError`.
    */
   async findExpiring(subject: string): Promise<KnownStream> {
-    const stream = this.found.get(subject) ?? (await this.ask(subject, { allow_msg_ttl: true }));
+    const stream = this.found.get(subject) ?? (await this.lookUp(subject, { allow_msg_ttl: true }));
     if (this.expiring.has(stream.name)) return stream;
     const { config } = await this.api.streamInfo(stream.name);
     if (config.allow_msg_ttl !== true) await this.allowTtl(config);
@@ -177,7 +177,7 @@ export class JetStreamStreams {
   }
 
   /** Remembers which stream has a subject. */
-  learn(subject: string, { name, isClosed, isMirror = false }: FoundStream): KnownStream {
+  remember(subject: string, { name, isClosed, isMirror = false }: FoundStream): KnownStream {
     const domain = this.domain === undefined ? this.api.likelyDomain : this.domain.name;
     const isNamedAfterSubject = name === this.options.streamName(subject);
     const known = { name, domain, isClosed, isMirror, isNamedAfterSubject, acks: new AckSource(name, domain) };
@@ -188,7 +188,7 @@ export class JetStreamStreams {
   private async allowTtl(config: StreamConfig): Promise<void> {
     const { name } = config;
     if (this.options.streams === 'require') {
-      throw refusal(`the stream "${name}" ignores ttlMs, and streams: 'require' changes none`, 'set its allow_msg_ttl');
+      throw configurationError(`the stream "${name}" ignores ttlMs, and streams: 'require' changes none`, 'set its allow_msg_ttl');
     }
     try {
       const { config: changed } = await this.api.updateStream({ ...config, allow_msg_ttl: true });
@@ -197,31 +197,31 @@ export class JetStreamStreams {
       // nats-server 2.11 takes it for new streams alone.
       if (!(error instanceof JetStreamApiError) || error.errorCode !== invalidConfig) throw error;
       const advice = 'upgrade the server to 2.12 or later, or make the stream again with allow_msg_ttl';
-      throw refusal(`the stream "${name}" ignores ttlMs, and cannot be changed: ${error.message}`, advice);
+      throw configurationError(`the stream "${name}" ignores ttlMs, and cannot be changed: ${error.message}`, advice);
     }
-    throw refusal('the server ignores ttlMs', 'upgrade it to nats-server 2.11 or later, or leave the option out');
+    throw configurationError('the server ignores ttlMs', 'upgrade it to nats-server 2.11 or later, or leave the option out');
   }
 
   /** `settings` are for a stream that has to be made. */
-  private async ask(subject: string, settings?: Partial<StreamConfig>): Promise<KnownStream> {
-    const found = await this.findTaker(subject);
-    return this.learn(
+  private async lookUp(subject: string, settings?: Partial<StreamConfig>): Promise<KnownStream> {
+    const found = await this.findOwner(subject);
+    return this.remember(
       subject,
-      found ?? (await this.make(subject, { ...streamConfigOf(this.options, subject), ...settings })),
+      found ?? (await this.create(subject, { ...createStreamConfig(this.options, subject), ...settings })),
     );
   }
 
-  private async askAgain(before: KnownStream, subject: string): Promise<KnownStream | undefined> {
-    const domain = (this.domain ??= { name: await this.api.askDomain() });
-    const taker = await this.findTaker(subject);
-    const isTaker = (one: KnownStream): boolean => one.name === taker?.name && one.domain === domain.name;
-    if (taker === undefined || isTaker(before)) return undefined;
+  private async lookUpAgain(before: KnownStream, subject: string): Promise<KnownStream | undefined> {
+    const domain = (this.domain ??= { name: await this.api.requestDomain() });
+    const owner = await this.findOwner(subject);
+    const isOwner = (one: KnownStream): boolean => one.name === owner?.name && one.domain === domain.name;
+    if (owner === undefined || isOwner(before)) return undefined;
     const known = this.found.get(subject);
-    return known !== undefined && isTaker(known) ? known : this.learn(subject, taker);
+    return known !== undefined && isOwner(known) ? known : this.remember(subject, owner);
   }
 
   /** The stream that takes the events of the subject now. */
-  private async findTaker(subject: string): Promise<FoundStream | undefined> {
+  private async findOwner(subject: string): Promise<FoundStream | undefined> {
     try {
       const stream = await this.api.findStream(subject);
       if (stream === undefined) return undefined;
@@ -240,7 +240,7 @@ export class JetStreamStreams {
     const { name } = config;
     if (this.compared.has(name)) return config;
     this.compared.add(name);
-    const raises = differencesOf(this.options, subject, config).filter(({ isRaise }) => isRaise);
+    const raises = findDifferences(this.options, subject, config).filter(({ isRaise }) => isRaise);
     let changed = config;
     let reason: string | undefined;
     if (this.options.existing === 'update' && raises.length > 0) {
@@ -251,25 +251,25 @@ export class JetStreamStreams {
         reason = errorText(error);
       }
     }
-    const left = differencesOf(this.options, subject, changed);
+    const left = findDifferences(this.options, subject, changed);
     if (left.length > 0) this.onWarning(toWarning(name, left, this.options, reason));
     return changed;
   }
 
-  private async make(subject: string, config = streamConfigOf(this.options, subject)): Promise<FoundStream> {
+  private async create(subject: string, config = createStreamConfig(this.options, subject)): Promise<FoundStream> {
     const { name } = config;
     if (isPattern(subject)) {
       const parts = await this.api.streamNames(subject);
       // Another handler, or another process, may just have made it.
-      const made = parts.length === 0 ? undefined : await this.findTaker(subject);
+      const made = parts.length === 0 ? undefined : await this.findOwner(subject);
       if (made !== undefined) return made;
-      this.refuseUndeclared(subject, name, parts);
+      this.assertDeclared(subject, name, parts);
     }
     const named = await unlessMissing(this.api.streamInfo(name));
     if (named !== undefined) {
       if (holds(named.config, subject)) return { name, isClosed: false };
       // During a migration the stream has the name, but not the subject yet.
-      if (named.config.metadata?.[stageName] !== undefined) return { name, isClosed: true };
+      if (named.config.metadata?.[stageKey] !== undefined) return { name, isClosed: true };
       if (named.config.mirror !== undefined) return { name, isClosed: true, isMirror: true };
       if (holds(await this.compare(subject, named.config), subject)) return { name, isClosed: false };
       const other =
@@ -289,19 +289,19 @@ export class JetStreamStreams {
       await this.api.createStream(config);
       this.compared.add(name);
     } catch (error) {
-      const own = ownStreamOf(this.options, subject);
+      const own = createSingleSubjectConfig(this.options, subject);
       // Some subjects of a declared stream have streams of their own already, and so has this one then.
-      if (isOverlap(error) && name !== own.name && !isPattern(subject)) return this.make(subject, own);
+      if (isOverlap(error) && name !== own.name && !isPattern(subject)) return this.create(subject, own);
       if (isTooWide(error))
-        throw refusal(errorText(error), 'declare patterns that begin with a name, such as "orders.>"');
+        throw configurationError(errorText(error), 'declare patterns that begin with a name, such as "orders.>"');
       // Another process has just made it.
-      if (!isTaken(error)) throw error;
+      if (!isAlreadyExists(error)) throw error;
     }
     return { name, isClosed: false };
   }
 
   /** No stream has all that fits a pattern, and none can be made. `parts` have some of it. */
-  private refuseUndeclared(pattern: string, name: string, parts: readonly string[]): void {
+  private assertDeclared(pattern: string, name: string, parts: readonly string[]): void {
     // The declared stream itself may lack some of them.
     if (parts.some((part) => part !== name)) {
       throw new JetStreamApiError(
@@ -323,6 +323,6 @@ export class JetStreamStreams {
  * The name of the stream that holds the events of a subject. Whatever a stream name must not have, and the escape
  * character itself, becomes `_<hex>_`, so two subjects never share a name.
  */
-export function streamNameOf(subject: string): string {
+export function toStreamName(subject: string): string {
   return escapeName(subject);
 }

@@ -4,13 +4,13 @@
  * `setup`: the request fails until the configuration of the server, account or stream is changed.
  * `final`: the request itself is wrong.
  */
-export type Meaning = 'passes' | 'setup' | 'final';
+export type ErrorKind = 'passes' | 'setup' | 'final';
 
 /** What is known about one answer. */
-export interface Answer {
+export interface KnownError {
   /** The beginning of the server's text; upper and lower case count as equal. */
   readonly text: string;
-  readonly means: Meaning;
+  readonly kind: ErrorKind;
   /** What the user can do about it. */
   readonly advice: string;
 }
@@ -24,86 +24,86 @@ const report = 'report it: the client sent what the server cannot read';
  * except for permissions and `maximum subscriptions exceeded`.
  * Source: nats-server 2.15.2 server/client.go, accounts.go, parser.go, server.go, gateway.go, leafnode.go, route.go (sendErr).
  */
-export const natsErrors: readonly Answer[] = [
-  { text: 'Authorization Violation', means: 'final', advice: 'check user, password, token or credentials' },
+export const natsErrors: readonly KnownError[] = [
+  { text: 'Authorization Violation', kind: 'final', advice: 'check user, password, token or credentials' },
   {
     text: 'Authentication Timeout',
-    means: 'passes',
+    kind: 'passes',
     advice: 'this process took longer to log in than the server waits; keep its thread free while it starts',
   },
-  { text: 'User Authentication Expired', means: 'setup', advice: newCredentials },
-  { text: 'User Authentication Revoked', means: 'setup', advice: newCredentials },
-  { text: 'Account Authentication Expired', means: 'setup', advice: 'renew the account' },
-  { text: 'Failed Account Registration', means: 'passes', advice: "check the account's limits" },
-  { text: 'maximum connections exceeded', means: 'passes', advice: 'raise max_connections of the server' },
+  { text: 'User Authentication Expired', kind: 'setup', advice: newCredentials },
+  { text: 'User Authentication Revoked', kind: 'setup', advice: newCredentials },
+  { text: 'Account Authentication Expired', kind: 'setup', advice: 'renew the account' },
+  { text: 'Failed Account Registration', kind: 'passes', advice: "check the account's limits" },
+  { text: 'maximum connections exceeded', kind: 'passes', advice: 'raise max_connections of the server' },
   {
     text: 'maximum account active connections exceeded',
-    means: 'passes',
+    kind: 'passes',
     advice: 'raise the connection limit of the account',
   },
-  { text: 'Connection throttling is active', means: 'passes', advice: 'the server takes new connections slowly' },
-  { text: 'Stale Connection', means: 'passes', advice: 'this process did not answer the pings of the server' },
+  { text: 'Connection throttling is active', kind: 'passes', advice: 'the server takes new connections slowly' },
+  { text: 'Stale Connection', kind: 'passes', advice: 'this process did not answer the pings of the server' },
   {
     text: 'Secure Connection - TLS Required',
-    means: 'final',
+    kind: 'final',
     advice: 'begin the URLs in servers with tls://, or set connection.tls',
   },
-  { text: 'attempted to connect to route port', means: 'final', advice: otherPort },
-  { text: 'attempted to connect to leaf node port', means: 'final', advice: otherPort },
-  { text: 'attempted to connect to gateway port', means: 'final', advice: otherPort },
-  { text: 'invalid client protocol', means: 'final', advice: report },
-  { text: 'no responders requires headers support', means: 'final', advice: 'allow headers: remove no_header_support' },
-  { text: 'message headers not supported', means: 'final', advice: 'allow headers: remove no_header_support' },
-  { text: 'Permissions Violation for', means: 'setup', advice: "add the subject to the user's permissions" },
+  { text: 'attempted to connect to route port', kind: 'final', advice: otherPort },
+  { text: 'attempted to connect to leaf node port', kind: 'final', advice: otherPort },
+  { text: 'attempted to connect to gateway port', kind: 'final', advice: otherPort },
+  { text: 'invalid client protocol', kind: 'final', advice: report },
+  { text: 'no responders requires headers support', kind: 'final', advice: 'allow headers: remove no_header_support' },
+  { text: 'message headers not supported', kind: 'final', advice: 'allow headers: remove no_header_support' },
+  { text: 'Permissions Violation for', kind: 'setup', advice: "add the subject to the user's permissions" },
   {
     text: 'maximum subscriptions exceeded',
-    means: 'setup',
+    kind: 'setup',
     advice: 'raise max_subscriptions of the server or account',
   },
-  { text: 'Maximum Payload Violation', means: 'final', advice: 'raise max_payload of the server, or send less' },
-  { text: 'maximum control line exceeded', means: 'final', advice: 'use a shorter subject, or raise max_control_line' },
-  { text: 'Invalid Publish Subject', means: 'final', advice: report },
-  { text: 'Invalid Subject', means: 'final', advice: report },
-  { text: 'Unknown Protocol Operation', means: 'final', advice: report },
+  { text: 'Maximum Payload Violation', kind: 'final', advice: 'raise max_payload of the server, or send less' },
+  { text: 'maximum control line exceeded', kind: 'final', advice: 'use a shorter subject, or raise max_control_line' },
+  { text: 'Invalid Publish Subject', kind: 'final', advice: report },
+  { text: 'Invalid Subject', kind: 'final', advice: report },
+  { text: 'Unknown Protocol Operation', kind: 'final', advice: report },
 ];
 
 /** Errors of the clients themselves: they do not log in to such a server. */
-const clientErrors: readonly Answer[] = [
+const clientErrors: readonly KnownError[] = [
   {
     text: 'server does not support a secure connection',
-    means: 'final',
+    kind: 'final',
     advice:
       'the server has no TLS, and nothing was sent: begin the URLs in servers with nats://, or switch TLS on there',
   },
   {
     text: "server does not support 'tls'",
-    means: 'final',
+    kind: 'final',
     advice:
       'the server has no TLS, and nothing was sent: begin the URLs in servers with nats://, or switch TLS on there',
   },
-  { text: 'server requires a secure connection', means: 'final', advice: 'begin the URLs in servers with tls://' },
+  { text: 'server requires a secure connection', kind: 'final', advice: 'begin the URLs in servers with tls://' },
   {
     text: 'the credentials file',
-    means: 'final',
+    kind: 'final',
     advice: 'set connection.userCreds to the file of a user that nsc has made',
   },
-  { text: 'server requires a client certificate', means: 'final', advice: 'set cert and key in connection.tls' },
+  { text: 'server requires a client certificate', kind: 'final', advice: 'set cert and key in connection.tls' },
 ];
 
 const certificateProblem = /certificate|ERR_TLS_|ERR_SSL_/i;
 
 /** Why a server or a client refused to connect; `undefined` for other errors, such as those of the network. */
-export function connectAnswerOf(text: string): Omit<Answer, 'text'> | undefined {
-  const known = findAnswer(natsErrors, text) ?? findAnswer(clientErrors, text);
+export function classifyConnectError(text: string): Omit<KnownError, 'text'> | undefined {
+  const known = findKnownError(natsErrors, text) ?? findKnownError(clientErrors, text);
   if (known !== undefined || !certificateProblem.test(text)) return known;
-  return { means: 'final', advice: 'check connection.tls.ca, and that the certificate names the host in servers' };
+  return { kind: 'final', advice: 'check connection.tls.ca, and that the certificate names the host in servers' };
 }
 
 /** The entry that a text of a server or client begins with; `undefined` if there is none. */
-export function findAnswer<Known extends { readonly text: string }>(
-  answers: readonly Known[],
+export function findKnownError<Known extends { readonly text: string }>(
+  errors: readonly Known[],
   text: string,
 ): Known | undefined {
   const wanted = text.replace(/^'/, '').toLowerCase();
-  return answers.find((answer) => wanted.startsWith(answer.text.toLowerCase()));
+  return errors.find((error) => wanted.startsWith(error.text.toLowerCase()));
 }

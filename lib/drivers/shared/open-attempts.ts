@@ -27,10 +27,10 @@ export class OpenAttempts<Value> {
   take(number: number): Value | undefined {
     if (number < this.first) return this.takeLate(number);
     if (number > this.last) return undefined;
-    const place = number & (this.slots.length - 1);
-    const value = this.slots[place];
+    const index = number & (this.slots.length - 1);
+    const value = this.slots[index];
     if (value === undefined) return undefined;
-    this.slots[place] = undefined;
+    this.slots[index] = undefined;
     this.count -= 1;
     return value;
   }
@@ -74,11 +74,11 @@ export class OpenAttempts<Value> {
     const { slots } = this;
     const until = this.first + slots.length / 2;
     for (let number = this.first; number < until; number += 1) {
-      const place = number & (slots.length - 1);
-      const value = slots[place];
+      const index = number & (slots.length - 1);
+      const value = slots[index];
       if (value === undefined) continue;
       this.late.set(number, value);
-      slots[place] = undefined;
+      slots[index] = undefined;
       this.count -= 1;
     }
     this.first = until;

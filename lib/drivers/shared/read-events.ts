@@ -2,7 +2,7 @@ import { systemClock } from '../../core/clock.js';
 import type { Driver, DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 
 /** How long silence may last while a channel is read, in milliseconds. */
-export interface ReadPatience {
+export interface ReadTimeouts {
   /** After which a channel that has sent nothing counts as empty, if the server does not say whether it is, as STAN. */
   readonly emptyAfterMs: number;
   /** After which nothing more is expected. */
@@ -11,7 +11,7 @@ export interface ReadPatience {
 
 export interface EventReading {
   readonly request: Omit<DriverSubscriptionRequest, 'resumeAt'>;
-  readonly patience: ReadPatience;
+  readonly patience: ReadTimeouts;
   /**
    * Takes an event, and returns true if it wants no more. Without a durable each event comes once, in
    * order; a durable's come as the server sends them, redelivered ones too.
@@ -79,7 +79,7 @@ export async function readEvents(driver: Driver, { request, patience, take, onSi
   }
 }
 
-function firstWithinMs({ hasEvents }: DriverSubscription, { emptyAfterMs, stalledAfterMs }: ReadPatience): number {
+function firstWithinMs({ hasEvents }: DriverSubscription, { emptyAfterMs, stalledAfterMs }: ReadTimeouts): number {
   if (hasEvents === undefined) return emptyAfterMs;
   return hasEvents ? stalledAfterMs : 0;
 }

@@ -11,7 +11,7 @@ import type { StanError } from '../../core/errors/base.js';
 import type { ResolvedReconnectOptions } from '../../core/options/connection.js';
 
 /** What it needs of its driver. */
-export interface ReconnectingHost {
+export interface ReconnectorHost {
   /** Whether requests can be sent now. */
   isUp(): boolean;
   /** No further connection will be tried: called before anybody else hears of it. */
@@ -19,7 +19,7 @@ export interface ReconnectingHost {
 }
 
 /** What a driver takes from its surroundings; tests replace them. */
-export interface Surroundings {
+export interface DriverDependencies {
   readonly random?: (() => number) | undefined;
   readonly clock?: Clock | undefined;
 }
@@ -52,7 +52,7 @@ export interface Attempts {
  * Keeps a driver connected: the first connect, its status, callers that wait for it, pauses between attempts, giving up
  * and closing. The driver opens the connections.
  */
-export class Reconnecting {
+export class Reconnector {
   readonly clock: Clock;
   private readonly random: () => number;
   private readonly events = new DriverEvents();
@@ -67,8 +67,8 @@ export class Reconnecting {
 
   constructor(
     private readonly options: ResolvedReconnectOptions,
-    private readonly host: ReconnectingHost,
-    { random = Math.random, clock = systemClock }: Surroundings,
+    private readonly host: ReconnectorHost,
+    { random = Math.random, clock = systemClock }: DriverDependencies,
   ) {
     this.random = random;
     this.clock = clock;
@@ -103,20 +103,20 @@ export class Reconnecting {
    * Says once, by a warning, what keeps events from being handled or stored. `problems()` names it until it is solved, or
    * has not been reported again for `lastsMs`. `about` tells one problem from another: a name, or the thing that has it.
    */
-  report(about: string | object, error: StanError, lastsMs = Infinity): void {
-    if (this.note(about, error, lastsMs)) this.emit({ type: 'warning', error });
+  report(key: string | object, error: StanError, lastsMs = Infinity): void {
+    if (this.note(key, error, lastsMs)) this.emit({ type: 'warning', error });
   }
 
   /** The same for a problem that another event tells of; returns false if it was known. */
-  note(about: string | object, { message: text }: Pick<StanError, 'message'>, lastsMs = Infinity): boolean {
+  note(key: string | object, { message: text }: Pick<StanError, 'message'>, lastsMs = Infinity): boolean {
     const nowMs = this.clock.nowMs();
-    const before = this.known.get(about);
-    this.known.set(about, { text, untilMs: nowMs + lastsMs });
+    const before = this.known.get(key);
+    this.known.set(key, { text, untilMs: nowMs + lastsMs });
     return before?.text !== text || before.untilMs < nowMs;
   }
 
-  solve(about: string | object): void {
-    this.known.delete(about);
+  solve(key: string | object): void {
+    this.known.delete(key);
   }
 
   /** See the port's `problems`. */

@@ -12,10 +12,10 @@ interface Connecting extends TLSSocketOptions {
  * clients upgrade an open socket. For a server that is given by its IP address, Node then compares the certificate with
  * "localhost". Returns undefined if neither the URLs nor the user ask for TLS.
  */
-export function tlsOptionsOf(servers: readonly string[], own: unknown): object | undefined {
+export function createTlsOptions(servers: readonly string[], own: unknown): object | undefined {
   if (typeof own === 'object' && own !== null) return { checkServerIdentity: checkAddressToo, ...own };
-  const isAskedFor = own === true || servers.some((server) => server.startsWith('tls://'));
-  return isAskedFor ? { checkServerIdentity: checkAddressToo } : undefined;
+  const isRequested = own === true || servers.some((server) => server.startsWith('tls://'));
+  return isRequested ? { checkServerIdentity: checkAddressToo } : undefined;
 }
 
 function checkAddressToo(this: Connecting | undefined, host: string, certificate: PeerCertificate): Error | undefined {

@@ -1,14 +1,14 @@
 import { createPrivateKey, sign } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import { typedPath } from '../../core/options/typed-texts.js';
+import { parsePath } from '../../core/options/typed-texts.js';
 
 /**
  * Signs the nonce of a server that asks for it, with the options of the STAN client: a file `userCreds`, or a `nonceSigner` with
  * `userJWT` or `nkey`. Undefined if they are not given. Whatever it returns throws if the file is unusable, or a function of
  * the user's throws.
  */
-export function signedLoginOf({ userCreds, nonceSigner, userJWT, nkey }: LoginOptions): SignLogin | undefined {
-  if (typeof userCreds === 'string') return loginWithFile(typedPath(userCreds));
+export function createSignedLogin({ userCreds, nonceSigner, userJWT, nkey }: LoginOptions): SignLogin | undefined {
+  if (typeof userCreds === 'string') return loginWithFile(parsePath(userCreds));
   if (typeof nonceSigner !== 'function') return undefined;
   return (nonce) => {
     const signature = Buffer.from((nonceSigner as (nonce: Buffer) => Uint8Array)(Buffer.from(nonce)));
@@ -64,14 +64,14 @@ function readCredentials(path: string): Credentials {
   const [seed] = /(?<![\w.-])SU[A-Z2-7]{56}(?![\w.-])/.exec(text) ?? [];
   if (jwt === undefined) throw new Error(`${name} has no JWT of a user`);
   if (seed === undefined) throw new Error(`${name} has no seed of a user, which begins with SU`);
-  return { jwt, key: keyOf(seed) };
+  return { jwt, key: parseSeed(seed) };
 }
 
 /** What comes before the 32 bytes of an Ed25519 key in PKCS #8. */
 const pkcs8Prefix = Buffer.from('302e020100300506032b657004220420', 'hex');
 
 /** Source: nkeys 0.4.16 crc16.go, strkey.go (two bytes that say what it is, the key, two bytes of a check sum; as base32). */
-function keyOf(seed: string): Credentials['key'] {
+function parseSeed(seed: string): Credentials['key'] {
   const bits = [...seed].map((character) => base32.indexOf(character).toString(2).padStart(5, '0')).join('');
   const bytes = Buffer.from((bits.match(/.{8}/g) ?? []).map((byte) => Number.parseInt(byte, 2)));
   const key = Buffer.concat([pkcs8Prefix, bytes.subarray(2, 34)]);

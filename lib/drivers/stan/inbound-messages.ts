@@ -10,7 +10,7 @@ export type MessageReceiver = (bytes: Buffer, from: number, to: number) => boole
 const awaitingControl = 0;
 
 /** If more bytes than this are missing, the message is left to the client, which collects chunks without copying. */
-const mostBytesToWaitFor = 65_536;
+const maxMissingBytes = 65_536;
 const space = 0x20;
 const lineFeed = 0x0a;
 const carriageReturn = 0x0d;
@@ -21,7 +21,7 @@ const lineEndLength = 2;
 const clientLines: ReadonlySet<number | undefined> = new Set(Buffer.from('P+I-'));
 
 /** The beginning of a message whose end is still missing. */
-interface BegunMessage {
+interface PartialMessage {
   readonly bytes: Buffer;
   readonly length: number;
   readonly stream: NatsConnection['stream'];
@@ -43,15 +43,15 @@ export class StanInboundMessages {
   private from = 0;
   private to = 0;
   /** Set if a chunk ended within a message. The client would copy the whole next chunk to complete it. */
-  private begun: BegunMessage | undefined = undefined;
-  private readonly leaveToClient: () => void;
+  private partial: PartialMessage | undefined = undefined;
+  private readonly delegateToClient: () => void;
 
   /** `onRead` is called once the messages of one read from the socket are handled, before the next read. */
   constructor(
     private readonly nats: NatsConnection,
     onRead: () => void,
   ) {
-    this.leaveToClient = nats.processInbound.bind(nats);
+    this.delegateToClient = nats.processInbound.bind(nats);
     // With the option `yieldTime` the client pauses between messages, which only its own parser can do.
     if (nats.options.yieldTime !== undefined) return;
     nats.processInbound = () => {
@@ -73,10 +73,10 @@ export class StanInboundMessages {
   }
 
   private handleInbound(): void {
-    if (this.begun !== undefined) this.complete(this.begun);
+    if (this.partial !== undefined) this.complete(this.partial);
     const { inbound, pstate } = this.nats;
     const isEmpty = inbound === null || inbound === undefined;
-    if (isEmpty || pstate !== awaitingControl || this.receivers.size === 0) this.leaveToClient();
+    if (isEmpty || pstate !== awaitingControl || this.receivers.size === 0) this.delegateToClient();
     else this.read(inbound);
   }
 
@@ -92,7 +92,7 @@ export class StanInboundMessages {
     while (at < inbound.length && nats.stream === stream) {
       const found = this.find(inbound, at);
       if (found === 'part') {
-        this.begun = { bytes: inbound.subarray(at), length: this.to + lineEndLength - at, stream };
+        this.partial = { bytes: inbound.subarray(at), length: this.to + lineEndLength - at, stream };
         nats.inbound = null;
         return;
       }
@@ -103,11 +103,11 @@ export class StanInboundMessages {
           continue;
         }
       }
-      const end = endOfOther(inbound, at);
+      const end = findCommandEnd(inbound, at);
       nats.inbound = inbound.subarray(at, end);
-      this.leaveToClient();
+      this.delegateToClient();
       if (end === undefined) return;
-      if (this.isHeldBack()) {
+      if (this.hasUnparsedBytes()) {
         nats.inbound = inbound.subarray(at);
         return;
       }
@@ -117,38 +117,38 @@ export class StanInboundMessages {
   }
 
   /** Completes a message, copying only its missing bytes; the bytes behind it stay in `inbound`. */
-  private complete({ bytes, length, stream }: BegunMessage): void {
+  private complete({ bytes, length, stream }: PartialMessage): void {
     const { nats } = this;
     const { inbound } = nats;
-    this.begun = undefined;
+    this.partial = undefined;
     if (nats.stream !== stream || inbound === null || inbound === undefined) return;
     const missing = length - bytes.length;
     nats.inbound = Buffer.concat([bytes, inbound.subarray(0, missing)]);
     this.handleInbound();
     if (nats.stream !== stream || inbound.length <= missing) return;
     const behind = inbound.subarray(missing);
-    nats.inbound = this.isHeldBack() ? Buffer.concat([nats.inbound, behind]) : behind;
+    nats.inbound = this.hasUnparsedBytes() ? Buffer.concat([nats.inbound, behind]) : behind;
   }
 
   /** True if the client has not consumed the bytes that it got. */
-  private isHeldBack(): boolean {
+  private hasUnparsedBytes(): boolean {
     return Boolean(this.nats.inbound?.length);
   }
 
   /** Reads `MSG <subject> <sid> <size>`, the form of messages without a reply subject. */
   private find(bytes: Buffer, start: number): Found {
     if (!startsMessage(bytes, start)) return undefined;
-    const sidFrom = pastSpace(bytes, start + 4);
-    const sizeFrom = pastSpace(bytes, sidFrom);
-    const lineEnd = pastDigits(bytes, sizeFrom);
+    const sidFrom = skipPastSpace(bytes, start + 4);
+    const sizeFrom = skipPastSpace(bytes, sidFrom);
+    const lineEnd = skipDigits(bytes, sizeFrom);
     if (lineEnd === sizeFrom || bytes[lineEnd] !== carriageReturn || bytes[lineEnd + 1] !== lineFeed) return undefined;
-    this.receiver = this.receivers.get(numberAt(bytes, sidFrom, sizeFrom - 1));
+    this.receiver = this.receivers.get(parseDecimal(bytes, sidFrom, sizeFrom - 1));
     if (this.receiver === undefined) return undefined;
     this.from = lineEnd + lineEndLength;
-    this.to = this.from + numberAt(bytes, sizeFrom, lineEnd);
+    this.to = this.from + parseDecimal(bytes, sizeFrom, lineEnd);
     const missing = this.to + lineEndLength - bytes.length;
     if (missing <= 0) return 'message';
-    return missing <= mostBytesToWaitFor ? 'part' : undefined;
+    return missing <= maxMissingBytes ? 'part' : undefined;
   }
 }
 
@@ -160,23 +160,23 @@ function startsMessage(bytes: Buffer, at: number): boolean {
  * The end of a command that is left to the client; it may lie beyond the bytes that have arrived. `undefined` if its line
  * is incomplete or unknown: then the client gets everything that follows too.
  */
-function endOfOther(bytes: Buffer, start: number): number | undefined {
+function findCommandEnd(bytes: Buffer, start: number): number | undefined {
   const lineEnd = bytes.indexOf(lineFeed, start);
   if (bytes[lineEnd - 1] !== carriageReturn) return undefined;
   if (!startsMessage(bytes, start)) return clientLines.has(bytes[start]) ? lineEnd + 1 : undefined;
   let sizeFrom = lineEnd - 1;
   while (isDigit(bytes[sizeFrom - 1])) sizeFrom -= 1;
-  return lineEnd + 1 + numberAt(bytes, sizeFrom, lineEnd - 1) + lineEndLength;
+  return lineEnd + 1 + parseDecimal(bytes, sizeFrom, lineEnd - 1) + lineEndLength;
 }
 
 /** The position after the next space, or after the end if there is none. */
-function pastSpace(bytes: Buffer, from: number): number {
+function skipPastSpace(bytes: Buffer, from: number): number {
   let at = from;
   while (at < bytes.length && bytes[at] !== space) at += 1;
   return at + 1;
 }
 
-function pastDigits(bytes: Buffer, from: number): number {
+function skipDigits(bytes: Buffer, from: number): number {
   let at = from;
   while (isDigit(bytes[at])) at += 1;
   return at;
@@ -187,7 +187,7 @@ function isDigit(byte: number | undefined): byte is number {
 }
 
 /** The decimal number in a range of bytes; `NaN` if they are not all digits. */
-function numberAt(bytes: Buffer, from: number, to: number): number {
+function parseDecimal(bytes: Buffer, from: number, to: number): number {
   let value = 0;
   for (let at = from; at < to; at += 1) {
     const byte = bytes[at];

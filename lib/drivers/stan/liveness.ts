@@ -5,7 +5,7 @@ import type { ResolvedConnectionOptions } from '../../core/options/connection.js
 import type { NatsConnection } from './vendor-internals.js';
 
 /** What a transport watch reports to its session. */
-export interface TransportWatchListener {
+export interface TransportMonitorListener {
   onLost(): void;
   /** The transport is back, and the server still knows this client. */
   onRestored(): void;
@@ -17,14 +17,14 @@ export interface TransportWatchListener {
  * Knows whether the transport of a session is lost. When it is back, it asks the server at once whether the server still
  * knows this client; until the answer the transport counts as lost.
  */
-export class TransportWatch {
+export class TransportMonitor {
   private lost = false;
   /** Answers of earlier rounds are ignored. */
-  private round = 0;
+  private epoch = 0;
 
   constructor(
     private readonly options: Pick<ResolvedConnectionOptions, 'clientId' | 'connectTimeoutMs' | 'maxPingsOut'>,
-    private readonly listener: TransportWatchListener,
+    private readonly listener: TransportMonitorListener,
   ) {}
 
   isLost(): boolean {
@@ -32,8 +32,8 @@ export class TransportWatch {
   }
 
   /** Call it when the transport is lost, also if that happens again before the server has answered. */
-  lose(): void {
-    this.round += 1;
+  markLost(): void {
+    this.epoch += 1;
     if (this.lost) return;
     this.lost = true;
     this.listener.onLost();
@@ -46,29 +46,29 @@ export class TransportWatch {
    */
   probe(target: PingTarget | undefined): void {
     if (!this.lost) return;
-    this.round += 1;
+    this.epoch += 1;
     if (target === undefined) this.restore();
-    else this.ask(target, this.round, 1);
+    else this.ping(target, this.epoch, 1);
   }
 
   /** Stops reporting: the session is ending. */
   stop(): void {
     this.lost = false;
-    this.round += 1;
+    this.epoch += 1;
   }
 
-  private ask(target: PingTarget, round: number, attempt: number): void {
+  private ping(target: PingTarget, epoch: number, attempt: number): void {
     const { clientId, connectTimeoutMs, maxPingsOut } = this.options;
     target.nats.requestOne(target.subject, target.body, {}, connectTimeoutMs, (reply) => {
-      if (round !== this.round) return;
+      if (epoch !== this.epoch) return;
       if (reply instanceof Error) {
-        if (attempt < maxPingsOut) this.ask(target, round, attempt + 1);
+        if (attempt < maxPingsOut) this.ping(target, epoch, attempt + 1);
         else this.giveUp(new SessionLostError(clientId, 'no answer to pings after the transport came back'), false);
         return;
       }
       // An empty answer is "you are registered"; anything else is the error text "replaced or no longer registered".
       if (typeof reply === 'string' && reply.length === 0) this.restore();
-      else this.giveUp(forgottenError(clientId), true);
+      else this.giveUp(createUnknownClientError(clientId), true);
     });
   }
 
@@ -84,16 +84,16 @@ export class TransportWatch {
 }
 
 /** The server says that it does not know this client, or that another one has its id. */
-export function forgottenError(clientId: string): SessionLostError {
+export function createUnknownClientError(clientId: string): SessionLostError {
   return new SessionLostError(clientId, 'the server no longer knows this client');
 }
 
 /** What a ping watch reports to its session. */
-export interface PingWatchListener {
+export interface PingMonitorListener {
   /** Two pings in a row had no answer. */
   onSilent(): void;
   /** An answer came after at least one ping without an answer. */
-  onAnswered(silentMs: number): void;
+  onResponsive(silentMs: number): void;
   /** The server does not know this client, or another one has its id. */
   onForgotten(): void;
 }
@@ -106,82 +106,82 @@ export interface PingTarget {
 }
 
 /** After this many unanswered pings in a row the server counts as silent. */
-const missesOfSilence = 2;
+const maxMissedPings = 2;
 
 /** Even a busy server answers a ping within this time. Unit: milliseconds. */
-const longestAnswerMs = 1_000;
+const pingTimeoutMs = 1_000;
 
 /**
  * Notices when STAN stops answering although the NATS connection works, and when it answers again. The vendor's client
  * pings too, but reports nothing before it gives up the session. This class pings at the same interval, and after a
  * missing answer without a pause.
  */
-export class StanPingWatch {
+export class PingMonitor {
   private timer: ClockTimer | undefined;
   /** Answers of earlier rounds are ignored. */
-  private round = 0;
-  private isAsking = false;
+  private epoch = 0;
+  private isPingInFlight = false;
   private missCount = 0;
   private missedSince = 0;
 
   constructor(
     private readonly target: PingTarget,
     private readonly intervalMs: number,
-    private readonly listener: PingWatchListener,
+    private readonly listener: PingMonitorListener,
     private readonly clock: Clock = systemClock,
   ) {}
 
   /** Starts or restarts, with no missing answers. */
   start(): void {
     this.stop();
-    this.waitForNextTurn();
+    this.scheduleNextPing();
   }
 
   stop(): void {
     this.timer?.cancel();
     this.timer = undefined;
-    this.round += 1;
-    this.isAsking = false;
+    this.epoch += 1;
+    this.isPingInFlight = false;
     this.missCount = 0;
   }
 
   /** Pings now; does nothing if it is stopped or still waits for an answer. */
-  ask(): void {
+  ping(): void {
     // A request on a closed connection would throw, possibly in a timer.
-    if (this.timer === undefined || this.isAsking || this.target.nats.closed) return;
-    this.isAsking = true;
+    if (this.timer === undefined || this.isPingInFlight || this.target.nats.closed) return;
+    this.isPingInFlight = true;
     const { nats, subject, body } = this.target;
-    const { round } = this;
-    const askedAt = this.clock.nowMs();
-    nats.requestOne(subject, body, {}, Math.min(longestAnswerMs, this.intervalMs), (reply) => {
-      if (round !== this.round) return;
-      this.isAsking = false;
-      if (reply instanceof Error) this.miss(askedAt);
-      else this.takeAnswer(reply);
+    const { epoch } = this;
+    const sentAt = this.clock.nowMs();
+    nats.requestOne(subject, body, {}, Math.min(pingTimeoutMs, this.intervalMs), (reply) => {
+      if (epoch !== this.epoch) return;
+      this.isPingInFlight = false;
+      if (reply instanceof Error) this.handleTimeout(sentAt);
+      else this.handleReply(reply);
     });
   }
 
-  private waitForNextTurn(): void {
+  private scheduleNextPing(): void {
     this.timer = this.clock.startTimer(this.intervalMs, () => {
-      this.waitForNextTurn();
-      this.ask();
+      this.scheduleNextPing();
+      this.ping();
     });
     this.timer.unref();
   }
 
-  private miss(askedAt: number): void {
-    if (this.missCount === 0) this.missedSince = askedAt;
+  private handleTimeout(sentAt: number): void {
+    if (this.missCount === 0) this.missedSince = sentAt;
     this.missCount += 1;
-    if (this.missCount === missesOfSilence) this.listener.onSilent();
+    if (this.missCount === maxMissedPings) this.listener.onSilent();
     // No pause is needed: waiting for the answer took long enough.
-    this.ask();
+    this.ping();
   }
 
-  private takeAnswer(reply: unknown): void {
+  private handleReply(reply: unknown): void {
     const { missCount } = this;
     this.missCount = 0;
     // An empty answer is "you are registered"; anything else is the text "replaced or no longer registered".
     if (typeof reply !== 'string' || reply.length > 0) this.listener.onForgotten();
-    else if (missCount > 0) this.listener.onAnswered(Math.round(this.clock.nowMs() - this.missedSince));
+    else if (missCount > 0) this.listener.onResponsive(Math.round(this.clock.nowMs() - this.missedSince));
   }
 }

@@ -7,7 +7,7 @@ const varintType = 0;
 const fixed64Type = 1;
 const bytesType = 2;
 const fixed32Type = 5;
-const longestVarint = 10;
+const maxVarintLength = 10;
 
 /**
  * One `pb.MsgProto`, read in place from the bytes of the network; only numbers are copied. Written by hand because one
@@ -53,15 +53,15 @@ export class MsgProto {
   private readField(key: number): void {
     const type = key & 7;
     if (type === varintType) this.setNumber(key, this.varint());
-    else if (type === bytesType) this.passBytes(key, this.varint());
-    else if (type === fixed64Type) this.pass(8);
-    else if (type === fixed32Type) this.pass(4);
+    else if (type === bytesType) this.readBytesField(key, this.varint());
+    else if (type === fixed64Type) this.skip(8);
+    else if (type === fixed32Type) this.skip(4);
     else throw new RangeError(`a field has the unknown wire type ${type}`);
   }
 
-  private passBytes(key: number, length: number): void {
+  private readBytesField(key: number, length: number): void {
     const from = this.at;
-    this.pass(length);
+    this.skip(length);
     if (key === dataKey) {
       this.dataFrom = from;
       this.dataTo = this.at;
@@ -79,7 +79,7 @@ export class MsgProto {
     else if (key === 10 << 3) this.crc32 = value;
   }
 
-  private pass(length: number): void {
+  private skip(length: number): void {
     this.at += length;
     if (this.at > this.end) throw new RangeError('it ends within a field');
   }
@@ -89,7 +89,7 @@ export class MsgProto {
     const { bytes, at: from, end } = this;
     let value = 0;
     let factor = 1;
-    for (let at = from; at < end && at < from + longestVarint; at += 1) {
+    for (let at = from; at < end && at < from + maxVarintLength; at += 1) {
       const byte = bytes[at] ?? 0;
       if (byte < 0x80) {
         this.at = at + 1;
@@ -98,7 +98,7 @@ export class MsgProto {
       value += (byte & 0x7f) * factor;
       factor *= 0x80;
     }
-    throw new RangeError(end - from < longestVarint ? 'it ends within a number' : 'a number is longer than ten bytes');
+    throw new RangeError(end - from < maxVarintLength ? 'it ends within a number' : 'a number is longer than ten bytes');
   }
 }
 
@@ -124,9 +124,9 @@ export function varintLength(value: number): number {
 
 /** Writes a number at a position, and returns the position after it. */
 export function writeVarint(target: Uint8Array, at: number, value: number): number {
-  let place = at;
+  let offset = at;
   let rest = value;
-  for (; rest > 0x7f; rest = Math.floor(rest / 0x80)) target[place++] = (rest % 0x80) | 0x80;
-  target[place++] = rest;
-  return place;
+  for (; rest > 0x7f; rest = Math.floor(rest / 0x80)) target[offset++] = (rest % 0x80) | 0x80;
+  target[offset++] = rest;
+  return offset;
 }

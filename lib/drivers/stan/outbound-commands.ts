@@ -1,31 +1,31 @@
 import { setImmediate } from '../../core/clock.js';
-import { findObstacle } from './vendor-internals.js';
+import { findIncompatibility } from './vendor-internals.js';
 import type { NatsConnection } from './vendor-internals.js';
 
 /** Sends complete `PUB` commands of NATS, which callers write directly into its buffer. */
 export interface OutboundCommands {
-  /** The buffer to write to; read it after each call of {@link room}. */
+  /** The buffer to write to; read it after each call of {@link reserve}. */
   readonly bytes: Buffer;
   /** Reserves `length` bytes for a command, and returns their position in `bytes`. */
-  room(length: number): number;
+  reserve(length: number): number;
   /** Sends the command that was written there, with others at the end of this turn of the event loop. */
   send(): void;
   /** Sends at once what has been collected, if it is worth a write of its own. */
-  sendMany(): void;
+  flushIfLarge(): void;
 }
 
 /**
  * Sends commands in batches if the NATS client's internals allow it. Otherwise each command is parsed again for the
  * client's public `publish()`.
  */
-export function outboundCommands(nats: NatsConnection): OutboundCommands {
-  return findObstacle('send', nats) === undefined ? new CommandBatches(nats) : new CommandsByPublish(nats);
+export function createOutboundCommands(nats: NatsConnection): OutboundCommands {
+  return findIncompatibility('send', nats) === undefined ? new CommandBatches(nats) : new CommandsByPublish(nats);
 }
 
 /** The size of a batch; a full one is sent before the turn of the event loop ends. */
 const batchBytes = 65_536;
 /** With fewer commands, as where events are large, a write of its own costs more than the server gains by it. */
-const manyCommands = 32;
+const minEarlyFlushCommands = 32;
 const noBytes = Buffer.alloc(0);
 
 /**
@@ -41,45 +41,45 @@ export class CommandBatches implements OutboundCommands {
   bytes: Buffer = noBytes;
   private length = 0;
   private commandCount = 0;
-  private roomLength = 0;
+  private reservedLength = 0;
   /** The socket for the batch; `null` if the client has to log in first. */
   private stream: NatsConnection['stream'] = null;
-  private isFlushSet = false;
-  private readonly putInLine: NatsConnection['sendCommand'];
-  private readonly onTurnEnd = (): void => {
-    this.isFlushSet = false;
+  private isFlushScheduled = false;
+  private readonly enqueue: NatsConnection['sendCommand'];
+  private readonly onImmediate = (): void => {
+    this.isFlushScheduled = false;
     this.flush();
     this.nats.flushPending();
   };
 
   constructor(private readonly nats: NatsConnection) {
-    this.putInLine = nats.sendCommand;
+    this.enqueue = nats.sendCommand;
     nats.sendCommand = (command) => {
       this.flush();
-      this.putInLine.call(nats, command);
+      this.enqueue.call(nats, command);
       // The client schedules a flush too, but with a global `setImmediate` that a test may have replaced.
-      this.setFlush();
+      this.scheduleFlush();
     };
   }
 
-  room(length: number): number {
-    if (this.length + length > this.bytes.length) this.makeRoom(length);
+  reserve(length: number): number {
+    if (this.length + length > this.bytes.length) this.ensureCapacity(length);
     if (this.length === 0) this.begin();
-    this.roomLength = length;
+    this.reservedLength = length;
     return this.length;
   }
 
   send(): void {
-    this.length += this.roomLength;
+    this.length += this.reservedLength;
     this.commandCount += 1;
     if (this.length >= batchBytes) this.flush();
   }
 
-  sendMany(): void {
-    if (this.commandCount >= manyCommands) this.flush();
+  flushIfLarge(): void {
+    if (this.commandCount >= minEarlyFlushCommands) this.flush();
   }
 
-  private makeRoom(length: number): void {
+  private ensureCapacity(length: number): void {
     this.flush();
     if (length > this.bytes.length) this.bytes = Buffer.allocUnsafeSlow(Math.max(batchBytes, length));
   }
@@ -88,13 +88,13 @@ export class CommandBatches implements OutboundCommands {
     const { nats } = this;
     nats.flushPending();
     this.stream = nats.infoReceived === true ? nats.stream : null;
-    this.setFlush();
+    this.scheduleFlush();
   }
 
-  private setFlush(): void {
-    if (this.isFlushSet) return;
-    this.isFlushSet = true;
-    setImmediate(this.onTurnEnd);
+  private scheduleFlush(): void {
+    if (this.isFlushScheduled) return;
+    this.isFlushScheduled = true;
+    setImmediate(this.onImmediate);
   }
 
   private flush(): void {
@@ -105,7 +105,7 @@ export class CommandBatches implements OutboundCommands {
     this.stream = null;
     if (nats.closed) return;
     if (stream === null) {
-      this.putInLine.call(nats, Buffer.from(bytes.subarray(0, length)));
+      this.enqueue.call(nats, Buffer.from(bytes.subarray(0, length)));
       return;
     }
     if (nats.stream !== stream) return;
@@ -122,7 +122,7 @@ class CommandsByPublish implements OutboundCommands {
 
   constructor(private readonly nats: NatsConnection) {}
 
-  room(length: number): number {
+  reserve(length: number): number {
     this.bytes = Buffer.allocUnsafe(length);
     return 0;
   }
@@ -139,7 +139,7 @@ class CommandsByPublish implements OutboundCommands {
   }
 
   /** The client sends what it has at the end of the turn. */
-  sendMany(): void {
+  flushIfLarge(): void {
     return undefined;
   }
 }

@@ -16,7 +16,7 @@ const dataTag = 0x2a;
 const connIdTag = 0x32;
 
 /** Limits the memory of an app that uses a new subject for each event. */
-const maxRememberedSubjects = 1_000;
+const maxCachedSubjects = 1_000;
 const carriageReturn = 0x0d;
 const lineFeed = 0x0a;
 const zero = 0x30;
@@ -67,7 +67,7 @@ export class PublishEncoder {
   /** Sends an event; `number` becomes part of its guid. `headerText` is ASCII. */
   send(to: OutboundCommands, subject: string, number: number, data: EncodedData, headerText: string): void {
     const { connField } = this;
-    const parts = this.partsOf(subject);
+    const parts = this.getParts(subject);
     const dataLength = data.length;
     // Empty fields are left out, as in every proto3 encoder.
     const dataFieldLength = dataLength === 0 ? 0 : 1 + varintLength(dataLength) + dataLength;
@@ -75,8 +75,8 @@ export class PublishEncoder {
     const replyFieldLength = replyLength === 0 ? 0 : 1 + varintLength(replyLength) + replyLength;
     const size = this.fixedLength + parts.field.length + replyFieldLength + dataFieldLength;
     const sizeLength = decimalLength(size);
-    const head = (parts.heads[sizeLength] ??= this.headFor(parts, sizeLength));
-    let at = to.room(head.length + replyFieldLength + dataFieldLength + connField.length);
+    const head = (parts.heads[sizeLength] ??= this.createHead(parts, sizeLength));
+    let at = to.reserve(head.length + replyFieldLength + dataFieldLength + connField.length);
     const { bytes } = to;
     bytes.set(head, at);
     const sizeEnd = at + parts.command.length + sizeLength;
@@ -99,20 +99,20 @@ export class PublishEncoder {
   }
 
   /** A template, with zeros for the size and for the number in the guid. */
-  private headFor({ command, field: subjectField }: SubjectParts, sizeLength: number): Buffer {
+  private createHead({ command, field: subjectField }: SubjectParts, sizeLength: number): Buffer {
     const guid = Buffer.alloc(guidLength);
     this.guids.write(guid, 0, 0);
     return Buffer.concat([command, Buffer.alloc(sizeLength, zero), this.clientField, guid, subjectField]);
   }
 
-  private partsOf(subject: string): SubjectParts {
+  private getParts(subject: string): SubjectParts {
     if (this.last?.subject === subject) return this.last;
-    this.last = this.subjects.get(subject) ?? this.makeParts(subject);
+    this.last = this.subjects.get(subject) ?? this.createParts(subject);
     return this.last;
   }
 
-  private makeParts(subject: string): SubjectParts {
-    if (this.subjects.size >= maxRememberedSubjects) this.subjects.clear();
+  private createParts(subject: string): SubjectParts {
+    if (this.subjects.size >= maxCachedSubjects) this.subjects.clear();
     const { pubPrefix, ackSubject } = this.origin;
     const command = Buffer.from(`PUB ${pubPrefix}.${subject} ${ackSubject} `);
     const parts = { subject, command, field: field(subjectTag, Buffer.from(subject)), heads: [] };
@@ -133,11 +133,11 @@ function decimalLength(value: number): number {
 
 /** Writes a number so that it ends before `end`. */
 function writeDecimal(target: Buffer, end: number, value: number): void {
-  let place = end;
+  let offset = end;
   let rest = value;
   do {
     const above = Math.floor(rest / 10);
-    target[--place] = zero + rest - above * 10;
+    target[--offset] = zero + rest - above * 10;
     rest = above;
   } while (rest > 0);
 }
@@ -179,19 +179,19 @@ export class DataLimit {
   private subject: string | undefined;
   private headerBytes = 0;
   private limitBytes = 0;
-  private answer = 0;
+  private cached = 0;
 
   constructor(private readonly clientId: string) {}
 
   /** For a server that takes at most `limitBytes` per message. Negative if not even an empty event fits. */
-  of(limitBytes: number, subject: string, headerBytes: number): number {
+  get(limitBytes: number, subject: string, headerBytes: number): number {
     if (subject === this.subject && headerBytes === this.headerBytes && limitBytes === this.limitBytes)
-      return this.answer;
+      return this.cached;
     this.subject = subject;
     this.headerBytes = headerBytes;
     this.limitBytes = limitBytes;
-    this.answer = largestField(limitBytes - pubMsgBytes(this.clientId, subject, 0, headerBytes));
-    return this.answer;
+    this.cached = largestField(limitBytes - pubMsgBytes(this.clientId, subject, 0, headerBytes));
+    return this.cached;
   }
 }
 
@@ -210,7 +210,7 @@ const digitCount = guidLength - prefixLength;
 const base = 36;
 
 const nine = 0x39;
-const letterA = 0x61;
+const lowerA = 0x61;
 const digits = Buffer.from('0123456789abcdefghijklmnopqrstuvwxyz');
 
 /** All pairs of digits. */
@@ -227,7 +227,7 @@ export class PublishGuids {
   private beginning = '';
   private above = -1;
 
-  textOf(number: number): string {
+  format(number: number): string {
     const above = Math.floor(number / endings.length);
     if (above !== this.above) {
       this.above = above;
@@ -237,7 +237,7 @@ export class PublishGuids {
   }
 
   /** The number in a guid; `undefined` if the guid is not of this session. */
-  numberOf(guid: string): number | undefined {
+  parse(guid: string): number | undefined {
     return guid.length === guidLength ? this.read(Buffer.from(guid), 0) : undefined;
   }
 
@@ -251,9 +251,9 @@ export class PublishGuids {
   /** Writes the digits of a number into a guid that ends before `end`. */
   writeNumber(target: Buffer, end: number, number: number): void {
     let rest = number;
-    for (let place = end - 1; place >= end - digitCount; place -= 1) {
+    for (let offset = end - 1; offset >= end - digitCount; offset -= 1) {
       const above = Math.floor(rest / base);
-      target[place] = digits[rest - above * base] ?? zero;
+      target[offset] = digits[rest - above * base] ?? zero;
       rest = above;
     }
   }
@@ -265,8 +265,8 @@ export class PublishGuids {
       if (bytes[at + index] !== prefixBytes[index]) return undefined;
     }
     let number = 0;
-    for (let place = at + prefixLength; place < at + guidLength; place += 1) {
-      const digit = digitOf(bytes[place] ?? 0);
+    for (let offset = at + prefixLength; offset < at + guidLength; offset += 1) {
+      const digit = parseDigit(bytes[offset] ?? 0);
       if (digit === undefined) return undefined;
       number = number * base + digit;
     }
@@ -274,8 +274,8 @@ export class PublishGuids {
   }
 }
 
-function digitOf(byte: number): number | undefined {
+function parseDigit(byte: number): number | undefined {
   if (byte >= zero && byte <= nine) return byte - zero;
-  const digit = byte - letterA + 10;
+  const digit = byte - lowerA + 10;
   return digit >= 10 && digit < base ? digit : undefined;
 }

@@ -7,15 +7,15 @@ import type { EncodedData } from '../../core/encoded-data.js';
 import type { OutboundCommands } from './outbound-commands.js';
 import { guidLength, PublishGuids, PublishEncoder } from './publish-message.js';
 import type { PublishOrigin } from './publish-message.js';
-import { meaningOf } from './answers.js';
-import { textOf, toPublishRefusal } from './stan-error-mapping.js';
+import { classifyStanError } from './answers.js';
+import { getErrorText, toPublishRefusal } from './stan-error-mapping.js';
 import type { StanClient } from './vendor-internals.js';
 
 /** Protobuf field tag of `pb.PubAck`: guid = 1 (string); an error would come behind it. Source: stan.go 0.10.4 pb/protocol.proto. */
 const guidTag = 0x0a;
 const successLength = guidLength + 2;
 
-interface OpenPublish {
+interface PendingPublish {
   readonly subject: string;
   readonly done: PublishAttemptDone;
 }
@@ -36,19 +36,19 @@ export interface PublishesSetup {
  * Source: node-nats-streaming 0.3.2 lib/stan.js (publish, processAck, removeAck).
  */
 export class SessionPublishes {
-  private readonly open = new OpenAttempts<OpenPublish>();
+  private readonly open = new OpenAttempts<PendingPublish>();
   private readonly guids = new PublishGuids();
   private readonly encoder: PublishEncoder;
   private count = 0;
   /** The last publish before the latest reconnect. */
-  private lastBeforeReturn = 0;
+  private lastBeforeReconnect = 0;
 
   constructor(private readonly setup: PublishesSetup) {
     const { client, clientId } = setup;
     const { pubPrefix, ackSubject, connId } = client;
     const origin: PublishOrigin = { pubPrefix, ackSubject, clientId, connId };
     this.encoder = new PublishEncoder(origin, this.guids);
-    this.takeAcksOf(client);
+    this.patchRemoveAck(client);
   }
 
   send(subject: string, data: EncodedData, done: PublishAttemptDone, headerText: string): void {
@@ -62,7 +62,7 @@ export class SessionPublishes {
     const number = this.guids.read(bytes, from + 2);
     if (number === undefined) return false;
     // A late ack changes nothing: the outcome has been reported.
-    this.open.take(number)?.done(undefined, this.guids.textOf(number));
+    this.open.take(number)?.done(undefined, this.guids.format(number));
     return true;
   }
 
@@ -70,7 +70,7 @@ export class SessionPublishes {
    * The NATS server has refused a publish because of permissions: the oldest one to this subject, since it reads them in
    * order. Returns false if `natsSubject` is not a subject for publishes.
    */
-  refuse(natsSubject: string, reason: string): boolean {
+  rejectForbidden(natsSubject: string, reason: string): boolean {
     const prefix = `${this.setup.client.pubPrefix}.`;
     if (!natsSubject.startsWith(prefix)) return false;
     const subject = natsSubject.slice(prefix.length);
@@ -78,7 +78,7 @@ export class SessionPublishes {
     if (number === undefined) return true;
     const advice = `add "${natsSubject}" to the user's permissions to publish`;
     const cause = new PublishRefusedError(subject, reason, { advice });
-    this.open.take(number)?.done({ outcome: 'refused', cause }, this.guids.textOf(number));
+    this.open.take(number)?.done({ outcome: 'refused', cause }, this.guids.format(number));
     return true;
   }
 
@@ -91,34 +91,34 @@ export class SessionPublishes {
    * Fails the publishes that were sent before the previous reconnect. Their acks were lost with a connection or a server,
    * and would stay open as long as the session. Later publishes may still be answered.
    */
-  failUnanswered(cause: StanError): void {
-    this.failUpTo(this.lastBeforeReturn, cause);
-    this.lastBeforeReturn = this.count;
+  failUnacked(cause: StanError): void {
+    this.failUpTo(this.lastBeforeReconnect, cause);
+    this.lastBeforeReconnect = this.count;
   }
 
   private failUpTo(last: number, cause: StanError): void {
     // Publishes that a callback adds have higher numbers.
     for (const number of this.open.numbers()) {
       if (number > last) return;
-      this.open.take(number)?.done({ outcome: 'unknown', cause }, this.guids.textOf(number));
+      this.open.take(number)?.done({ outcome: 'unknown', cause }, this.guids.format(number));
     }
   }
 
   /** Handles the acks that the client has parsed: it looks each one up with `removeAck()`. */
-  private takeAcksOf(client: StanClient): void {
-    const takeFromClient = client.removeAck;
+  private patchRemoveAck(client: StanClient): void {
+    const removeClientAck = client.removeAck;
     client.removeAck = (guid) => {
-      const number = this.guids.numberOf(guid);
+      const number = this.guids.parse(guid);
       const publish = number === undefined ? undefined : this.open.take(number);
-      if (publish === undefined) return takeFromClient.call(client, guid);
+      if (publish === undefined) return removeClientAck.call(client, guid);
       return { ah: (error) => this.settle(publish, error, guid) };
     };
   }
 
-  private settle({ subject, done }: OpenPublish, error: unknown, guid: string): void {
+  private settle({ subject, done }: PendingPublish, error: unknown, guid: string): void {
     if (error === undefined || error === null || error === '') done(undefined, guid);
-    else if (meaningOf('publish', textOf(error)) === 'session') this.settleForgotten(done, guid);
-    else done(toPublishRefusal(subject, textOf(error)), guid);
+    else if (classifyStanError('publish', getErrorText(error)) === 'session') this.settleForgotten(done, guid);
+    else done(toPublishRefusal(subject, getErrorText(error)), guid);
   }
 
   private settleForgotten(done: PublishAttemptDone, guid: string): void {

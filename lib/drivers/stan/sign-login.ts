@@ -1,5 +1,5 @@
-import { signedLoginOf } from '../shared/signed-login.js';
-import { findObstacle } from './vendor-internals.js';
+import { createSignedLogin } from '../shared/signed-login.js';
+import { findIncompatibility } from './vendor-internals.js';
 import type { StanClient } from './vendor-internals.js';
 
 /**
@@ -10,11 +10,11 @@ import type { StanClient } from './vendor-internals.js';
 export function signLogins({ nc: nats }: Pick<StanClient, 'nc'>): void {
   if (nats === undefined) return;
   const { options } = nats;
-  const signLogin = signedLoginOf(options);
+  const signLogin = createSignedLogin(options);
   if (signLogin === undefined) return;
-  const obstacle = findObstacle('signLogin', nats);
-  if (obstacle !== undefined) throw obstacle;
-  const refuseMismatch = nats.checkNkeyMismatch;
+  const incompatibility = findIncompatibility('signLogin', nats);
+  if (incompatibility !== undefined) throw incompatibility;
+  const checkMismatch = nats.checkNkeyMismatch;
   nats.checkNkeyMismatch = () => {
     const nonce = nats.info?.nonce;
     if (nonce === undefined) return false;
@@ -26,6 +26,6 @@ export function signLogins({ nc: nats }: Pick<StanClient, 'nc'>): void {
       nats.closeStream();
       return true;
     }
-    return refuseMismatch.call(nats);
+    return checkMismatch.call(nats);
   };
 }

@@ -4,9 +4,9 @@ import type { SubscriptionOptions } from 'node-nats-streaming';
 import type { DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import type { StartAt } from '../../core/options/subscription.js';
-import { tlsOptionsOf } from '../shared/server-identity.js';
+import { createTlsOptions } from '../shared/server-identity.js';
 import { signLogins } from './sign-login.js';
-import { assertMadeClient, findObstacle } from './vendor-internals.js';
+import { assertNewClient, findIncompatibility } from './vendor-internals.js';
 import type { NatsConnection, SelectedServer, StanClient } from './vendor-internals.js';
 
 /** The vendor's `connect()`, with options that its typings leave out. */
@@ -26,8 +26,8 @@ export function createStanClient(
   // `StanClient` has the members that the vendor's typings leave out.
   const client = vendorConnect(clusterId, clientId, options) as StanClient;
   try {
-    assertMadeClient(client);
-    readServerUrls(client, options);
+    assertNewClient(client);
+    patchServerSelection(client, options);
     signLogins(client);
   } catch (error) {
     client.on('error', () => undefined);
@@ -42,7 +42,7 @@ export function createStanClient(
  * timer nevertheless. The next ping would throw on the closed connection, in a timer, where nothing can catch it.
  */
 /* eslint-disable no-restricted-globals -- a timer that the vendor started */
-export function refusePingTimer(client: StanClient): void {
+export function disablePingTimer(client: StanClient): void {
   clearTimeout(client.pingTimer);
   Object.defineProperty(client, 'pingTimer', {
     configurable: true,
@@ -52,7 +52,7 @@ export function refusePingTimer(client: StanClient): void {
 }
 
 /** The client forgets a publish after this time; the publish ledger gives up earlier. */
-const forgottenAckMs = 120_000;
+const vendorAckTimeoutMs = 120_000;
 
 /** The options of the vendor's client. */
 export interface VendorOptions {
@@ -63,7 +63,7 @@ export interface VendorOptions {
 
 /** Makes the options of the vendor's client: the user's `connection`, overridden by what the driver sets itself. */
 export function toClientOptions(options: ResolvedConnectionOptions, attempt: number): VendorOptions {
-  const tls = tlsOptionsOf(options.servers, options.connection['tls']);
+  const tls = createTlsOptions(options.servers, options.connection['tls']);
   return {
     maxReconnectAttempts: -1,
     reconnectTimeWait: options.reconnect.initialDelayMs,
@@ -74,7 +74,7 @@ export function toClientOptions(options: ResolvedConnectionOptions, attempt: num
     connectTimeout: options.connectTimeoutMs,
     stanPingInterval: options.pingIntervalMs,
     stanMaxPingOut: options.maxPingsOut,
-    ackTimeout: forgottenAckMs,
+    ackTimeout: vendorAckTimeoutMs,
     // Beyond its limit the client reports an error, but still sends. The publish ledger has the limit.
     maxPubAcksInflight: Number.MAX_SAFE_INTEGER,
   };
@@ -96,11 +96,11 @@ function serverList(servers: readonly string[], attempt: number): VendorOptions 
  * the client tries later, and to those that a cluster announces.
  * @throws IncompatibleDependencyError (STAN_INCOMPATIBLE_DEPENDENCY) if a URL needs this and the client does not allow it
  */
-export function readServerUrls({ nc: nats }: Pick<StanClient, 'nc'>, options: VendorOptions): void {
+export function patchServerSelection({ nc: nats }: Pick<StanClient, 'nc'>, options: VendorOptions): void {
   if (nats === undefined) return;
-  const obstacle = findObstacle('selectServer', nats);
-  if (obstacle !== undefined) {
-    if ([options.url ?? [], options.servers ?? []].flat().some(isMisreadByVendor)) throw obstacle;
+  const incompatibility = findIncompatibility('selectServer', nats);
+  if (incompatibility !== undefined) {
+    if ([options.url ?? [], options.servers ?? []].flat().some(isMisreadByVendor)) throw incompatibility;
     return;
   }
   const select = nats.selectServer;
@@ -126,7 +126,7 @@ function apply(client: NatsConnection, { url }: SelectedServer): void {
   if (hostname.startsWith('[')) client.url = { href, protocol, port, hostname: hostname.slice(1, -1) };
 }
 
-/** True for a URL that the client reads wrongly; see {@link readServerUrls}. The driver has only complete URLs. */
+/** True for a URL that the client reads wrongly; see {@link patchServerSelection}. The driver has only complete URLs. */
 function isMisreadByVendor(server: string): boolean {
   const { username, password, hostname } = new URL(server);
   return hostname.startsWith('[') || username.includes('%') || password.includes('%');

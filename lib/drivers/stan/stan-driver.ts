@@ -1,7 +1,7 @@
 import { isDoneWithin, queueMicrotask } from '../../core/clock.js';
 import type {
   BrokerNames,
-  BrokerWords,
+  BrokerDescription,
   Driver,
   DriverEventListener,
   DriverMessage,
@@ -21,11 +21,11 @@ import {
 import { IncompatibleDependencyError } from '../../core/errors/options.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import type { EncodedData } from '../../core/encoded-data.js';
-import { Reconnecting } from '../shared/reconnecting.js';
-import type { FailedAttempt, Surroundings } from '../shared/reconnecting.js';
+import { Reconnector } from '../shared/reconnecting.js';
+import type { FailedAttempt, DriverDependencies } from '../shared/reconnecting.js';
 import { DataLimit } from './publish-message.js';
 import type { VendorConnect } from './stan-client.js';
-import { hasDuplicateInProcess, noteClient } from './stan-error-mapping.js';
+import { hasDuplicateInProcess, registerClient } from './stan-error-mapping.js';
 import { StanSession } from './stan-session.js';
 import type { StanSessionListener } from './stan-session.js';
 import { StanSubscriptions } from './stan-subscriptions.js';
@@ -33,7 +33,7 @@ import { StanSubscriptions } from './stan-subscriptions.js';
 export const stanBroker: BrokerNames = { broker: 'NATS Streaming', messagingSystem: 'nats_streaming' };
 
 /** What tests replace. */
-export interface StanDriverSetup extends Surroundings {
+export interface StanDriverSetup extends DriverDependencies {
   /** Instead of node-nats-streaming's own `connect()`. */
   readonly vendorConnect?: VendorConnect | undefined;
 }
@@ -47,17 +47,17 @@ interface OpenedSession {
  * If the server has dropped this client and then refuses it this many times in a row with "clientID already registered",
  * another live process has the id. The server checks the holder each time, and would have removed a dead one.
  */
-const refusalsThatProveReplacement = 3;
+const maxDuplicateIdRejections = 3;
 
 /** How long another client of this process may take to release the id, for example if an app restarts in its process. */
-const otherClientEndsMs = 700;
+const clientIdReleaseMs = 700;
 
 /** A permission problem counts as solved if the server has not reported it again for this long. */
 const permissionProblemMs = 120_000;
 
 /** The driver port over node-nats-streaming: one client id, one session at a time, a new session whenever one dies. */
 export class StanDriver implements Driver {
-  private readonly life: Reconnecting;
+  private readonly reconnector: Reconnector;
   private readonly vendorConnect: VendorConnect | undefined;
   private readonly subscriptions: StanSubscriptions;
   private readonly dataLimit: DataLimit;
@@ -70,7 +70,7 @@ export class StanDriver implements Driver {
   private possibleRestartCount = 0;
   private attemptCount = 0;
   private readonly warnedMembers = new Set<string>();
-  private leaveProcess: () => void = () => undefined;
+  private unregister: () => void = () => undefined;
 
   constructor(
     private readonly options: ResolvedConnectionOptions,
@@ -78,9 +78,9 @@ export class StanDriver implements Driver {
   ) {
     this.vendorConnect = vendorConnect;
     this.dataLimit = new DataLimit(options.clientId);
-    const host = { isUp: () => this.isReady(), onGivenUp: () => this.leaveProcess() };
-    this.life = new Reconnecting(options.reconnect, host, surroundings);
-    this.subscriptions = new StanSubscriptions(options, this.life, () => this.session);
+    const host = { isUp: () => this.isReady(), onGivenUp: () => this.unregister() };
+    this.reconnector = new Reconnector(options.reconnect, host, surroundings);
+    this.subscriptions = new StanSubscriptions(options, this.reconnector, () => this.session);
   }
 
   isReady(): boolean {
@@ -89,27 +89,27 @@ export class StanDriver implements Driver {
 
   maxDataBytes(subject: string, headerBytes: number): number | undefined {
     const limitBytes = this.session?.maxPayloadBytes();
-    return limitBytes === undefined ? undefined : this.dataLimit.of(limitBytes, subject, headerBytes);
+    return limitBytes === undefined ? undefined : this.dataLimit.get(limitBytes, subject, headerBytes);
   }
 
   native(): unknown {
     return this.session?.native;
   }
 
-  describe(): BrokerWords {
+  describe(): BrokerDescription {
     return { broker: stanBroker.broker, afterTransportLost: 'the session may survive it' };
   }
 
   problems(): readonly string[] {
-    return this.life.problems();
+    return this.reconnector.problems();
   }
 
   on(listener: DriverEventListener): () => void {
-    return this.life.on(listener);
+    return this.reconnector.on(listener);
   }
 
   connect(): Promise<void> {
-    return this.life.connect(() => this.openFirst());
+    return this.reconnector.connect(() => this.openFirst());
   }
 
   publish(subject: string, data: EncodedData, done: PublishAttemptDone, headerText: string): void {
@@ -118,7 +118,7 @@ export class StanDriver implements Driver {
       session.publish(subject, data, done, headerText);
       return;
     }
-    const cause = this.life.whyNotUp('publish');
+    const cause = this.reconnector.whyNotUp('publish');
     queueMicrotask(() => done({ outcome: 'not-sent', cause }, ''));
   }
 
@@ -133,16 +133,16 @@ export class StanDriver implements Driver {
     return this.subscriptions.add(request, onMessage).finally(() => this.reportIfConnected());
   }
 
-  talk(subject: string, onMessage: (data: Uint8Array) => void): (data: Buffer) => void {
-    this.session?.hear(subject, onMessage);
-    this.life.on(({ type }) => {
-      if (type === 'sessionRestored') this.session?.hear(subject, onMessage);
+  openDiscovery(subject: string, onMessage: (data: Uint8Array) => void): (data: Buffer) => void {
+    this.session?.subscribeCore(subject, onMessage);
+    this.reconnector.on(({ type }) => {
+      if (type === 'sessionRestored') this.session?.subscribeCore(subject, onMessage);
     });
-    return (data) => this.session?.say(subject, data);
+    return (data) => this.session?.publishCore(subject, data);
   }
 
   /** STAN has no request for it, but makes a channel for its first subscriber. */
-  async makeChannel(subject: string): Promise<void> {
+  async ensureChannel(subject: string): Promise<void> {
     const request: DriverSubscriptionRequest = {
       subject,
       queueGroup: undefined,
@@ -158,20 +158,20 @@ export class StanDriver implements Driver {
   }
 
   close(withinMs = Infinity): Promise<void> {
-    return this.life.close(() => this.end(withinMs));
+    return this.reconnector.close(() => this.end(withinMs));
   }
 
   private async openFirst(): Promise<void> {
-    this.leaveProcess = noteClient(this.options);
-    const startedAtMs = this.life.clock.nowMs();
-    const isOthersInProcess = (error: StanError): boolean =>
+    this.unregister = registerClient(this.options);
+    const startedAtMs = this.reconnector.clock.nowMs();
+    const isLocalDuplicate = (error: StanError): boolean =>
       error instanceof DuplicateClientIdError &&
       hasDuplicateInProcess(this.options) &&
-      this.life.clock.nowMs() - startedAtMs > otherClientEndsMs;
+      this.reconnector.clock.nowMs() - startedAtMs > clientIdReleaseMs;
     // Report a wrong configuration at once, instead of retrying for a minute.
     await this.openWithin(
       this.options.reconnect.firstConnectTimeoutMs,
-      (error) => !error.retryable || isOthersInProcess(error),
+      (error) => !error.retryable || isLocalDuplicate(error),
     );
   }
 
@@ -185,13 +185,13 @@ export class StanDriver implements Driver {
       const session = await this.openOnce();
       return { session, serverChanged: this.adopt(session) };
     };
-    return this.life.repeat(open, {
+    return this.reconnector.repeat(open, {
       action: 'connect',
       limitMs,
       isFinal,
       onFailed: (failed) => {
         onFailed?.(failed);
-        this.life.emit({ type: 'connectAttemptFailed', ...failed });
+        this.reconnector.emit({ type: 'connectAttemptFailed', ...failed });
       },
     });
   }
@@ -201,20 +201,20 @@ export class StanDriver implements Driver {
       onTransportLost: () => this.transportLost(session),
       onTransportRestored: (isOtherServer) => this.transportRestored(session, isOtherServer),
       onSilent: () => this.serverSilent(session),
-      onAnswered: (silentMs) => this.serverAnswered(session, silentMs),
+      onResponsive: (silentMs) => this.serverResponsive(session, silentMs),
       onLost: (error, forgottenByServer) => this.sessionLost(session, error, forgottenByServer),
       onWarning: (error) => this.warn(error),
-      onRefused: (error) => this.life.report('login', error),
+      onRefused: (error) => this.reconnector.report('login', error),
       onForbidden: (subject, action) => this.reportForbidden(subject, action),
     };
     const session: StanSession = new StanSession(this.options, listener, {
       possibleRestartCount: this.possibleRestartCount,
-      clock: this.life.clock,
+      clock: this.reconnector.clock,
       vendorConnect: this.vendorConnect,
     });
     this.attemptCount += 1;
     try {
-      await session.open(this.attemptCount - 1, this.life.stopped);
+      await session.open(this.attemptCount - 1, this.reconnector.stopped);
     } catch (error) {
       // NATS answered and STAN did not: the next answer may come from a restarted STAN server.
       if (error instanceof ConnectTimeoutError && session.receivedServerInfo()) this.possibleRestartCount += 1;
@@ -228,7 +228,7 @@ export class StanDriver implements Driver {
    * @throws StanError if close() was called or the session died in the meantime
    */
   private adopt(session: StanSession): boolean {
-    if (this.life.stopped.aborted) {
+    if (this.reconnector.stopped.aborted) {
       void session.close();
       throw new StanClosedError('connect');
     }
@@ -236,35 +236,35 @@ export class StanDriver implements Driver {
     const serverChanged = this.lastSession !== undefined && !session.isAtSameServerAs(this.lastSession);
     this.lastSession = session;
     this.session = session;
-    this.life.wakeWaiters();
+    this.reconnector.wakeWaiters();
     return serverChanged;
   }
 
   private transportLost(session: StanSession): void {
     if (session !== this.session) return;
-    this.life.emit({ type: 'transportLost' });
-    this.life.setStatus('reconnecting');
+    this.reconnector.emit({ type: 'transportLost' });
+    this.reconnector.setStatus('reconnecting');
   }
 
   private transportRestored(session: StanSession, isOtherServer: boolean): void {
     if (session !== this.session) return;
-    this.life.solve('login');
-    this.life.emit({ type: 'transportRestored' });
-    this.life.wakeWaiters();
+    this.reconnector.solve('login');
+    this.reconnector.emit({ type: 'transportRestored' });
+    this.reconnector.wakeWaiters();
     if (isOtherServer) void this.renewSubscriptions(session);
     else this.reportIfConnected();
   }
 
   private serverSilent(session: StanSession): void {
     if (session !== this.session) return;
-    this.life.emit({ type: 'serverSilent' });
-    this.life.setStatus('reconnecting');
+    this.reconnector.emit({ type: 'serverSilent' });
+    this.reconnector.setStatus('reconnecting');
   }
 
-  private serverAnswered(session: StanSession, silentMs: number): void {
+  private serverResponsive(session: StanSession, silentMs: number): void {
     if (session !== this.session) return;
-    this.life.emit({ type: 'serverAnswered', silentMs });
-    this.life.wakeWaiters();
+    this.reconnector.emit({ type: 'serverAnswered', silentMs });
+    this.reconnector.wakeWaiters();
     // Behind a NATS server of its own (`-ns`) it may have been restarted.
     void this.renewSubscriptions(session);
   }
@@ -278,14 +278,14 @@ export class StanDriver implements Driver {
     if (session !== this.session) return;
     this.session = undefined;
     if (forgottenByServer) this.possibleRestartCount += 1;
-    this.life.emit({ type: 'sessionLost', error });
-    this.life.setStatus('reconnecting');
+    this.reconnector.emit({ type: 'sessionLost', error });
+    this.reconnector.setStatus('reconnecting');
     void this.reopen(forgottenByServer);
   }
 
   /** Never rejects: the outcome is an event. */
   private async reopen(forgottenByServer: boolean): Promise<void> {
-    const startedAt = this.life.clock.nowMs();
+    const startedAt = this.reconnector.clock.nowMs();
     let attempts = 1;
     try {
       const { session, serverChanged } = await this.openWithin(
@@ -293,13 +293,13 @@ export class StanDriver implements Driver {
         this.replacementDetector(forgottenByServer),
         ({ attempt }) => (attempts = attempt + 1),
       );
-      const downMs = Math.round(this.life.clock.nowMs() - startedAt);
-      this.life.solve('login');
-      this.life.emit({ type: 'sessionRestored', downMs, attempts, serverChanged });
+      const downMs = Math.round(this.reconnector.clock.nowMs() - startedAt);
+      this.reconnector.solve('login');
+      this.reconnector.emit({ type: 'sessionRestored', downMs, attempts, serverChanged });
       await this.subscriptions.attachAll(session);
       this.reportIfConnected();
     } catch (error) {
-      this.life.giveUp(this.finalError(error as StanError, forgottenByServer));
+      this.reconnector.giveUp(this.finalError(error as StanError, forgottenByServer));
     }
   }
 
@@ -307,7 +307,7 @@ export class StanDriver implements Driver {
     let refusals = 0;
     return (error) => {
       refusals = error instanceof DuplicateClientIdError ? refusals + 1 : 0;
-      return forgottenByServer && refusals >= refusalsThatProveReplacement;
+      return forgottenByServer && refusals >= maxDuplicateIdRejections;
     };
   }
 
@@ -318,12 +318,12 @@ export class StanDriver implements Driver {
 
   private reportForbidden(subject: string, action: 'publish' | 'subscribe'): void {
     const isForAcks = action === 'subscribe' && subject.endsWith('.>');
-    const unanswered = isForAcks ? 'publishes get no answer' : 'the request gets no answer';
-    const effect = subject === '_INBOX.>' ? 'handled events come again' : unanswered;
+    const timeoutEffect = isForAcks ? 'publishes get no answer' : 'the request gets no answer';
+    const effect = subject === '_INBOX.>' ? 'handled events come again' : timeoutEffect;
     const reason = `this user must not ${action} to it, so ${effect}`;
     const advice = `add "${subject}" to its permissions to ${action}`;
     const error = new SubscribeFailedError(subject, reason, { advice, about: `permission for "${subject}"` });
-    this.life.report(`permission ${subject}`, error, permissionProblemMs);
+    this.reconnector.report(`permission ${subject}`, error, permissionProblemMs);
   }
 
   /** Warns only once about each missing member of the installed packages, since it is missing in every session. */
@@ -332,18 +332,18 @@ export class StanDriver implements Driver {
       if (this.warnedMembers.has(error.member)) return;
       this.warnedMembers.add(error.member);
     }
-    this.life.emit({ type: 'warning', error });
+    this.reconnector.emit({ type: 'warning', error });
   }
 
   private async end(withinMs: number): Promise<void> {
     const stepMs = Math.min(withinMs, this.options.connectTimeoutMs);
-    this.leaveProcess();
+    this.unregister();
     const session = this.session;
     if (session !== undefined) {
       const closing = this.subscriptions.closeAll();
-      await (withinMs === Infinity ? closing : isDoneWithin(stepMs, closing, this.life.clock));
+      await (withinMs === Infinity ? closing : isDoneWithin(stepMs, closing, this.reconnector.clock));
       const problem = await session.close(stepMs);
-      if (problem !== undefined) this.life.emit({ type: 'warning', error: problem });
+      if (problem !== undefined) this.reconnector.emit({ type: 'warning', error: problem });
     }
     this.session = undefined;
   }
@@ -352,7 +352,7 @@ export class StanDriver implements Driver {
   private reportIfConnected(): void {
     const { session } = this;
     // Returns early, since this is called after each subscription and checks all of them.
-    if (this.life.isConnected) return;
-    if (session?.isReady() && this.subscriptions.areAttachedTo(session)) this.life.setStatus('connected');
+    if (this.reconnector.isConnected) return;
+    if (session?.isReady() && this.subscriptions.areAttachedTo(session)) this.reconnector.setStatus('connected');
   }
 }

@@ -10,18 +10,18 @@ import {
 } from '../../core/errors/connection.js';
 import { PublishRefusedError } from '../../core/errors/publish.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
-import { connectAnswerOf, findAnswer } from '../shared/nats-answers.js';
-import { adviceOn, meaningOf, stanAnswers } from './answers.js';
+import { classifyConnectError, findKnownError } from '../shared/nats-answers.js';
+import { getAdvice, classifyStanError, stanErrors } from './answers.js';
 
 /** What a refused publish means for the event. */
 export function toPublishRefusal(subject: string, reason: string): PublishAttemptError {
-  const passes = meaningOf('publish', reason) === 'passes';
-  const details = { retryable: passes, mayBeStored: passes, advice: adviceOn(reason) };
-  return { outcome: passes ? 'unknown' : 'refused', cause: new PublishRefusedError(subject, reason, details) };
+  const isTransient = classifyStanError('publish', reason) === 'passes';
+  const details = { retryable: isTransient, mayBeStored: isTransient, advice: getAdvice(reason) };
+  return { outcome: isTransient ? 'unknown' : 'refused', cause: new PublishRefusedError(subject, reason, details) };
 }
 
 /** The text of an error that the vendor emits: an Error, a string or undefined. */
-export function textOf(error: unknown): string {
+export function getErrorText(error: unknown): string {
   if (!(error instanceof Error)) return typeof error === 'string' ? error : String(error);
   const { chainedError } = error as { readonly chainedError?: unknown };
   // For an error without a text the client writes its name.
@@ -43,7 +43,7 @@ const jetStreamAdvice =
  * @param hasJetStream - whether the NATS server has said that it runs with JetStream
  */
 export function toConnectError(error: unknown, options: ResolvedConnectionOptions, hasJetStream = false): StanError {
-  const text = textOf(error);
+  const text = getErrorText(error);
   const { servers, clusterId, clientId, connectTimeoutMs } = options;
   if (text.startsWith('stan: clientID already registered')) {
     const isInThisProcess = hasDuplicateInProcess(options);
@@ -55,9 +55,9 @@ export function toConnectError(error: unknown, options: ResolvedConnectionOption
       ...(hasJetStream && { advice: jetStreamAdvice }),
       ...toErrorOptions(error),
     });
-  const ofStan = findAnswer(stanAnswers, text);
-  const known = ofStan === undefined ? connectAnswerOf(text) : { means: ofStan.means.connect, advice: ofStan.advice };
-  const retryable = known === undefined ? !unusableCredentials.test(text) : known.means === 'passes';
+  const stanError = findKnownError(stanErrors, text);
+  const known = stanError === undefined ? classifyConnectError(text) : { kind: stanError.kind.connect, advice: stanError.advice };
+  const retryable = known === undefined ? !unusableCredentials.test(text) : known.kind === 'passes';
   const advice = known === undefined ? {} : { advice: known.advice };
   return new ConnectFailedError(servers, text, { retryable, ...advice, ...toErrorOptions(error) });
 }
@@ -67,10 +67,10 @@ const unusableCredentials = /authentication|nkey|jwt|credentials/i;
 
 /** Why a subscription could not be made. */
 export function toSubscribeError(subject: string, clientId: string, error: unknown): StanError {
-  const text = textOf(error);
-  const means = meaningOf('subscribe', text);
+  const text = getErrorText(error);
+  const means = classifyStanError('subscribe', text);
   if (means === 'session') return new SessionLostError(clientId, text, toErrorOptions(error));
-  const details = { retryable: means === 'passes', advice: adviceOn(text), ...toErrorOptions(error) };
+  const details = { retryable: means === 'passes', advice: getAdvice(text), ...toErrorOptions(error) };
   return new SubscribeFailedError(subject, text, details);
 }
 
@@ -87,16 +87,16 @@ function registry(): Map<string, number> {
   return made;
 }
 
-const keyOf = ({ clusterId, clientId }: Identity): string => JSON.stringify([clusterId, clientId]);
+const toKey = ({ clusterId, clientId }: Identity): string => JSON.stringify([clusterId, clientId]);
 
 /** Records a client of this process. Returns an idempotent function that removes it. */
-export function noteClient(identity: Identity): () => void {
-  const key = keyOf(identity);
+export function registerClient(identity: Identity): () => void {
+  const key = toKey(identity);
   registry().set(key, (registry().get(key) ?? 0) + 1);
-  let isNoted = true;
+  let isRegistered = true;
   return () => {
-    if (!isNoted) return;
-    isNoted = false;
+    if (!isRegistered) return;
+    isRegistered = false;
     const count = (registry().get(key) ?? 1) - 1;
     if (count > 0) registry().set(key, count);
     else registry().delete(key);
@@ -105,5 +105,5 @@ export function noteClient(identity: Identity): () => void {
 
 /** Whether this process has another client with the same client id and cluster id. */
 export function hasDuplicateInProcess(identity: Identity): boolean {
-  return (registry().get(keyOf(identity)) ?? 0) > 1;
+  return (registry().get(toKey(identity)) ?? 0) > 1;
 }

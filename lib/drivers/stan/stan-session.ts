@@ -15,16 +15,16 @@ import type { StartAt } from '../../core/options/subscription.js';
 import type { EncodedData } from '../../core/encoded-data.js';
 import { StanInboundMessages } from './inbound-messages.js';
 import type { MessageReceiver } from './inbound-messages.js';
-import { outboundCommands } from './outbound-commands.js';
+import { createOutboundCommands } from './outbound-commands.js';
 import type { OutboundCommands } from './outbound-commands.js';
-import { StanPingWatch, forgottenError, TransportWatch } from './liveness.js';
-import type { PingTarget, PingWatchListener } from './liveness.js';
+import { PingMonitor, createUnknownClientError, TransportMonitor } from './liveness.js';
+import type { PingTarget, PingMonitorListener } from './liveness.js';
 import { SessionPublishes } from './session-publishes.js';
-import { createStanClient, refusePingTimer, toClientOptions, toSubscriptionOptions } from './stan-client.js';
+import { createStanClient, disablePingTimer, toClientOptions, toSubscriptionOptions } from './stan-client.js';
 import type { VendorConnect } from './stan-client.js';
-import { meaningOf } from './answers.js';
-import { textOf, toConnectError, toErrorOptions } from './stan-error-mapping.js';
-import { assertConnectedClient, findAckObstacle, findObstacle } from './vendor-internals.js';
+import { classifyStanError } from './answers.js';
+import { getErrorText, toConnectError, toErrorOptions } from './stan-error-mapping.js';
+import { assertConnectedClient, findAckIncompatibility, findIncompatibility } from './vendor-internals.js';
 import type { StanClient, StanSubscriptionObject } from './vendor-internals.js';
 
 /** What a session reports to its driver: nothing more after `onLost` or after a call of `close()`. */
@@ -35,7 +35,7 @@ export interface StanSessionListener {
   /** The transport works, but STAN does not answer pings. */
   onSilent(): void;
   /** STAN answers again after at least one unanswered ping. */
-  onAnswered(silentMs: number): void;
+  onResponsive(silentMs: number): void;
   onLost(error: StanError, forgottenByServer: boolean): void;
   onWarning(error: StanError): void;
   /** The server refuses to reconnect the client. */
@@ -59,7 +59,7 @@ type SessionState = 'opening' | 'up' | 'silent' | 'closing' | 'dead';
  */
 export class StanSession {
   /** Resolves with the reason when the session has ended, in whatever way. */
-  readonly over: Promise<StanError>;
+  readonly ended: Promise<StanError>;
   private endWith!: (reason: StanError) => void;
   private state: SessionState = 'opening';
   private client: StanClient | undefined;
@@ -69,18 +69,18 @@ export class StanSession {
   private publishes: SessionPublishes | undefined;
   private inbound: StanInboundMessages | undefined;
   private commands: OutboundCommands | undefined;
-  private pings: StanPingWatch | undefined;
-  private readonly transport: TransportWatch;
+  private pings: PingMonitor | undefined;
+  private readonly transport: TransportMonitor;
   /** Subscriptions that the server has not answered yet. */
-  private readonly unanswered = new Set<StanSubscriptionObject>();
+  private readonly pendingSubscriptions = new Set<StanSubscriptionObject>();
 
   constructor(
     private readonly options: ResolvedConnectionOptions,
     private readonly listener: StanSessionListener,
     private readonly setup: StanSessionSetup,
   ) {
-    this.over = new Promise((resolve) => (this.endWith = resolve));
-    this.transport = new TransportWatch(options, {
+    this.ended = new Promise((resolve) => (this.endWith = resolve));
+    this.transport = new TransportMonitor(options, {
       onLost: () => {
         this.pings?.stop();
         this.listener.onTransportLost();
@@ -134,7 +134,7 @@ export class StanSession {
         this.state = error === undefined ? 'up' : 'dead';
         if (error === undefined) {
           this.startPings();
-          this.chooseWays();
+          this.installFastPaths();
           resolve();
           return;
         }
@@ -174,12 +174,12 @@ export class StanSession {
   }
 
   /** Listens to a subject of NATS itself. */
-  hear(subject: string, onMessage: (data: Uint8Array) => void): void {
+  subscribeCore(subject: string, onMessage: (data: Uint8Array) => void): void {
     this.client?.nc?.subscribe(subject, (text) => onMessage(Buffer.from(text, 'latin1')));
   }
 
   /** Publishes to a subject of NATS itself, if the connection is there. */
-  say(subject: string, data: Buffer): void {
+  publishCore(subject: string, data: Buffer): void {
     if (this.isReady()) this.client?.nc?.publish(subject, data);
   }
 
@@ -191,7 +191,7 @@ export class StanSession {
 
   /** Pings now instead of at the next interval. */
   checkServer(): void {
-    this.pings?.ask();
+    this.pings?.ping();
   }
 
   /**
@@ -216,9 +216,9 @@ export class StanSession {
         ? client.subscribe(subject, vendorOptions)
         : client.subscribe(subject, queueGroup, vendorOptions);
     this.inbound?.receive(native.inboxSub, receiver);
-    this.unanswered.add(native);
-    for (const answer of ['ready', 'error', 'timeout'] as const)
-      native.once(answer, () => this.unanswered.delete(native));
+    this.pendingSubscriptions.add(native);
+    for (const event of ['ready', 'error', 'timeout'] as const)
+      native.once(event, () => this.pendingSubscriptions.delete(native));
     return native;
   }
 
@@ -297,15 +297,15 @@ export class StanSession {
     nats?.prependListener('close', () => {
       this.endReason ??= new SessionLostError(this.options.clientId, 'the NATS client gave up reconnecting');
     });
-    nats?.on('permission_error', (error: unknown) => this.takePermissionError(error));
+    nats?.on('permission_error', (error: unknown) => this.handlePermissionError(error));
     client.on('error', (error) => {
       if (this.isAlive()) this.listener.onRefused(toConnectError(error, this.options));
     });
     client.on('disconnect', () => this.loseTransport());
     client.on('reconnect', () => this.transport.probe(this.pingTarget()));
     client.on('connection_lost', (error) => {
-      const reason = textOf(error);
-      const isForgotten = meaningOf('ping', reason) === 'session';
+      const reason = getErrorText(error);
+      const isForgotten = classifyStanError('ping', reason) === 'session';
       this.fail(new SessionLostError(this.options.clientId, reason, toErrorOptions(error)), isForgotten);
     });
     client.on('close', () => {
@@ -315,8 +315,8 @@ export class StanSession {
   }
 
   /** The NATS server has refused a request, an ack or an event. */
-  private takePermissionError(error: unknown): void {
-    const text = textOf(error);
+  private handlePermissionError(error: unknown): void {
+    const text = getErrorText(error);
     const [, action = '', subject] = /violation for (\w+) to "([^"]*)"/i.exec(text) ?? [];
     if (subject === undefined) {
       if (this.isAlive()) this.listener.onRefused(toConnectError(error, this.options));
@@ -324,10 +324,10 @@ export class StanSession {
     }
     const isPublish = action.toLowerCase() === 'publish';
     // The client listens for acks before the session is open.
-    if (this.state === 'dead' || (isPublish && this.publishes?.refuse(subject, text) === true)) return;
+    if (this.state === 'dead' || (isPublish && this.publishes?.rejectForbidden(subject, text) === true)) return;
     if (isPublish && subject === this.client?.subRequests) {
       // The STAN server has not got the requests, so nothing else would answer them.
-      for (const native of [...this.unanswered]) native.emit('error', error);
+      for (const native of [...this.pendingSubscriptions]) native.emit('error', error);
       return;
     }
     // The STAN server generates the names of ack inboxes, so the permission must cover all inboxes.
@@ -339,15 +339,15 @@ export class StanSession {
 
   private toCreateError(error: unknown): StanError {
     if (error instanceof StanError) return error;
-    return new ConnectFailedError(this.options.servers, textOf(error), { retryable: false, ...toErrorOptions(error) });
+    return new ConnectFailedError(this.options.servers, getErrorText(error), { retryable: false, ...toErrorOptions(error) });
   }
 
   /** Sets up this driver's faster ways to send and receive. Warns if the client's internals do not allow them. */
-  private chooseWays(): void {
+  private installFastPaths(): void {
     const { client } = this;
     const nats = client?.nc;
     if (client === undefined || nats === undefined) return;
-    const commands = outboundCommands(nats);
+    const commands = createOutboundCommands(nats);
     this.commands = commands;
     this.publishes = new SessionPublishes({
       client,
@@ -356,18 +356,18 @@ export class StanSession {
       onForgotten: (error) => this.fail(error, true),
     });
     // Node may read many times in one turn of the event loop. Acks that waited for its end would leave the server idle.
-    if (findObstacle('receive', nats) === undefined)
-      this.inbound = new StanInboundMessages(nats, () => commands.sendMany());
+    if (findIncompatibility('receive', nats) === undefined)
+      this.inbound = new StanInboundMessages(nats, () => commands.flushIfLarge());
     this.receiveAcks(client, this.publishes);
-    for (const way of ['send', 'receive', 'selectServer'] as const) {
-      const obstacle = findObstacle(way, nats);
-      if (obstacle !== undefined) this.warn(obstacle);
+    for (const patch of ['send', 'receive', 'selectServer'] as const) {
+      const incompatibility = findIncompatibility(patch, nats);
+      if (incompatibility !== undefined) this.warn(incompatibility);
     }
   }
 
   private receiveAcks(client: StanClient, publishes: SessionPublishes): void {
-    const obstacle = findAckObstacle(client);
-    if (obstacle !== undefined) this.warn(obstacle);
+    const incompatibility = findAckIncompatibility(client);
+    if (incompatibility !== undefined) this.warn(incompatibility);
     const { ackSubscription } = client;
     if (typeof ackSubscription !== 'number') return;
     this.inbound?.receive(ackSubscription, (bytes, from, to) => publishes.receiveAck(bytes, from, to));
@@ -384,30 +384,30 @@ export class StanSession {
   private startPings(): void {
     const target = this.pingTarget();
     if (target === undefined) return;
-    const listener: PingWatchListener = {
-      onSilent: () => this.fallSilent(),
-      onAnswered: (silentMs) => this.answerAgain(silentMs),
-      onForgotten: () => this.fail(forgottenError(this.options.clientId), true),
+    const listener: PingMonitorListener = {
+      onSilent: () => this.markSilent(),
+      onResponsive: (silentMs) => this.markResponsive(silentMs),
+      onForgotten: () => this.fail(createUnknownClientError(this.options.clientId), true),
     };
-    this.pings = new StanPingWatch(target, this.options.pingIntervalMs, listener, this.clock);
+    this.pings = new PingMonitor(target, this.options.pingIntervalMs, listener, this.clock);
     this.pings.start();
   }
 
-  private fallSilent(): void {
+  private markSilent(): void {
     if (!this.isReady()) return;
     this.state = 'silent';
     this.listener.onSilent();
   }
 
-  private answerAgain(silentMs: number): void {
+  private markResponsive(silentMs: number): void {
     if (this.transport.isLost() || (this.state !== 'up' && this.state !== 'silent')) return;
     this.state = 'up';
-    this.failUnansweredPublishes();
-    this.listener.onAnswered(silentMs);
+    this.failUnackedPublishes();
+    this.listener.onResponsive(silentMs);
   }
 
   private loseTransport(): void {
-    if (this.state === 'up' || this.state === 'silent') this.transport.lose();
+    if (this.state === 'up' || this.state === 'silent') this.transport.markLost();
   }
 
   private restoreTransport(): void {
@@ -416,14 +416,14 @@ export class StanSession {
     const isOtherServer = serverId !== this.serverIdSeen;
     this.serverIdSeen = serverId;
     this.state = 'up';
-    this.failUnansweredPublishes();
+    this.failUnackedPublishes();
     this.pings?.start();
     this.listener.onTransportRestored(isOtherServer);
   }
 
-  private failUnansweredPublishes(): void {
+  private failUnackedPublishes(): void {
     const reason = 'no answer, and two connections or servers were lost since';
-    this.publishes?.failUnanswered(new SessionLostError(this.options.clientId, reason));
+    this.publishes?.failUnacked(new SessionLostError(this.options.clientId, reason));
   }
 
   /** Ends the vendor's client at once, with its timers, socket and listeners. */
@@ -437,7 +437,7 @@ export class StanSession {
     const nats = client.nc;
     // Emits an event without listeners; 'error' would throw.
     client.closeWithError('disposed', error);
-    refusePingTimer(client);
+    disablePingTimer(client);
     nats?.close();
   }
 }

@@ -1,7 +1,7 @@
 import type { Message } from 'node-nats-streaming';
 
 import { afterAtMost } from '../../core/clock.js';
-import { keepShapeOf } from '../../core/kept-shapes.js';
+import { retainShape } from '../../core/kept-shapes.js';
 import type { DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import type { StanError } from '../../core/errors/base.js';
 import {
@@ -17,10 +17,10 @@ import type { StartAt } from '../../core/options/subscription.js';
 import type { MessageReceiver } from './inbound-messages.js';
 import { MsgProto, varint, varintLength, writeVarint } from './msg-proto.js';
 import type { OutboundCommands } from './outbound-commands.js';
-import { meaningOf } from './answers.js';
-import { textOf, toErrorOptions, toSubscribeError } from './stan-error-mapping.js';
+import { classifyStanError } from './answers.js';
+import { getErrorText, toErrorOptions, toSubscribeError } from './stan-error-mapping.js';
 import type { StanSession } from './stan-session.js';
-import { findUnusable } from './vendor-internals.js';
+import { findSubscriptionIncompatibility } from './vendor-internals.js';
 import type { StanSubscriptionObject } from './vendor-internals.js';
 
 /** A subscription that outlives sessions: it is made again in each new one. */
@@ -94,7 +94,7 @@ export class StanSubscription implements DriverSubscription {
     try {
       message = new StanDriverMessage(new MsgProto(bytes, from, to), attachment);
     } catch (error) {
-      attachment.session.warn(new MalformedMessageError(attachment.subject, textOf(error), toErrorOptions(error)));
+      attachment.session.warn(new MalformedMessageError(attachment.subject, getErrorText(error), toErrorOptions(error)));
       return;
     }
     if (message.sequence > this.lastSequence) {
@@ -110,7 +110,7 @@ export class StanSubscription implements DriverSubscription {
     const current = this.attachment;
     if (current?.session === session && current.isLive()) return current.confirmed;
     const { lastSession, request } = this;
-    const startAt = lastSession === undefined ? request.startAt : await this.startAgain(session, lastSession);
+    const startAt = lastSession === undefined ? request.startAt : await this.resolveResumePosition(session, lastSession);
     if (this.isClosed()) return undefined;
     const receiver: MessageReceiver = (bytes, from, to) => {
       this.receive(attachment, bytes, from, to);
@@ -128,7 +128,7 @@ export class StanSubscription implements DriverSubscription {
    * `lastSession` is the last one in which this subscription was confirmed. Sessions in between may have ended before it
    * could be made.
    */
-  private async startAgain(session: StanSession, lastSession: StanSession): Promise<StartAt> {
+  private async resolveResumePosition(session: StanSession, lastSession: StanSession): Promise<StartAt> {
     const { request } = this;
     const serverChanged = !session.isAtSameServerAs(lastSession);
     if (request.durableName !== undefined) {
@@ -136,7 +136,7 @@ export class StanSubscription implements DriverSubscription {
       const startAt = request.resumeAt(serverChanged);
       return startAt === 'first' ? startAt : { agoMs: this.unservedMs(session) };
     }
-    const isAnother = serverChanged || (this.lastSequence > 0 && (await this.isAnotherChannel(session)));
+    const isAnother = serverChanged || (this.lastSequence > 0 && (await this.wasChannelRecreated(session)));
     if (isAnother) this.lastSequence = 0;
     return request.resumeAt(isAnother);
   }
@@ -151,7 +151,7 @@ export class StanSubscription implements DriverSubscription {
    * Whether the server has deleted an unused channel (`-mi`) and created it again. Requests the newest received event once
    * more: from a new channel another event comes with this sequence, or none.
    */
-  private isAnotherChannel(session: StanSession): Promise<boolean> {
+  private wasChannelRecreated(session: StanSession): Promise<boolean> {
     const { lastSequence, lastTimestampNs, request } = this;
     return new Promise((resolve) => {
       let isReady = false;
@@ -170,13 +170,13 @@ export class StanSubscription implements DriverSubscription {
         finish(sequence === lastSequence && timestampNs !== lastTimestampNs);
         return true;
       };
-      const question = { ...request, queueGroup: undefined, maxInFlight: 1 };
-      const native = session.subscribe(question, { sequence: lastSequence }, receiver);
+      const probe = { ...request, queueGroup: undefined, maxInFlight: 1 };
+      const native = session.subscribe(probe, { sequence: lastSequence }, receiver);
       if (native === undefined) {
         finish(false);
         return;
       }
-      void session.over.then(() => finish(false));
+      void session.ended.then(() => finish(false));
       native.on('ready', () => {
         isReady = true;
         cancelWait = session.clock.after(this.options.connectTimeoutMs, () => finish(true));
@@ -192,12 +192,12 @@ export class StanSubscription implements DriverSubscription {
     let isRefused = false;
     return new Promise((resolve, reject) => {
       // When the vendor closes a connection, it forgets its requests, and emits none of the events below.
-      void session.over.then((reason) => {
+      void session.ended.then((reason) => {
         this.lostAtMs = session.clock.nowMs();
         reject(reason instanceof StanClosedError ? new StanClosedError('subscribe') : reason);
       });
       native.on('ready', () => {
-        const problem = findUnusable(native);
+        const problem = findSubscriptionIncompatibility(native);
         if (problem !== undefined) {
           attachment.end();
           reject(problem);
@@ -222,7 +222,7 @@ export class StanSubscription implements DriverSubscription {
         isRefused = true;
         attachment.end();
         reject(toSubscribeError(subject, this.options.clientId, error));
-        if (meaningOf('subscribe', textOf(error)) === 'session') {
+        if (classifyStanError('subscribe', getErrorText(error)) === 'session') {
           session.fail(new SessionLostError(this.options.clientId, 'the server no longer knows this client'), true);
         }
       });
@@ -265,7 +265,7 @@ class Attachment implements MessageOrigin {
   isReady = false;
   hasNewEvents = false;
   /** Acks of messages that came before the confirmation, since the server sends both over different connections. */
-  private early: number[] = [];
+  private earlyAcks: number[] = [];
   /** Settles with the server's answer. */
   confirmed: Promise<void> = Promise.resolve();
 
@@ -290,8 +290,8 @@ class Attachment implements MessageOrigin {
   /** The server has confirmed it, and named the inbox of its acks. */
   confirm(): void {
     this.isReady = true;
-    const { early } = this;
-    this.early = [];
+    const { earlyAcks: early } = this;
+    this.earlyAcks = [];
     for (const sequence of early) this.sendAck(sequence);
   }
 
@@ -299,7 +299,7 @@ class Attachment implements MessageOrigin {
     if (!this.isLive()) return false;
     if (!this.isReady && this.native.ackInbox === undefined) {
       // At most `maxInFlight`. Without their acks the messages would be redelivered.
-      this.early.push(sequence);
+      this.earlyAcks.push(sequence);
       return true;
     }
     this.acks ??= this.makeEncoder();
@@ -450,8 +450,8 @@ export class AckEncoder {
   /** Sends the ack of one message. */
   send(to: OutboundCommands, sequence: number): void {
     const length = varintLength(sequence);
-    const head = (this.heads[length] ??= this.headFor(length));
-    const at = to.room(head.length + length + 2);
+    const head = (this.heads[length] ??= this.createHead(length));
+    const at = to.reserve(head.length + length + 2);
     const { bytes } = to;
     bytes.set(head, at);
     const end = writeVarint(bytes, at + head.length, sequence);
@@ -460,7 +460,7 @@ export class AckEncoder {
     to.send();
   }
 
-  private headFor(sequenceLength: number): Buffer {
+  private createHead(sequenceLength: number): Buffer {
     const { ackInbox, fields } = this;
     return Buffer.concat([Buffer.from(`PUB ${ackInbox} ${fields.length + sequenceLength}\r\n`), fields]);
   }
@@ -468,4 +468,4 @@ export class AckEncoder {
 
 /** A message with sequence 1 and a real time stamp, which V8 stores in another way than a small integer. */
 const example = Buffer.from([0x08, 0x01, 0x28, 0x80, 0x80, 0x90, 0xbb, 0xad, 0xd6, 0xe4, 0xc1, 0x17]);
-keepShapeOf(new StanDriverMessage(new MsgProto(example, 0, example.length), { subject: '', sendAck: () => false }));
+retainShape(new StanDriverMessage(new MsgProto(example, 0, example.length), { subject: '', sendAck: () => false }));

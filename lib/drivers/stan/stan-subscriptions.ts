@@ -1,20 +1,20 @@
-import { inParallel, Places, subscribeConcurrency } from '../../core/in-parallel.js';
+import { inParallel, Semaphore, subscribeConcurrency } from '../../core/in-parallel.js';
 import type { DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import type { StanError } from '../../core/errors/base.js';
 import { NotConnectedError } from '../../core/errors/connection.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
-import type { Reconnecting } from '../shared/reconnecting.js';
+import type { Reconnector } from '../shared/reconnecting.js';
 import type { StanSession } from './stan-session.js';
 import { StanSubscription } from './stan-subscription.js';
 
 /** The open subscriptions of a driver: made in the current session, and made again in each later one. */
 export class StanSubscriptions {
   private readonly open = new Set<StanSubscription>();
-  private readonly places = new Places(subscribeConcurrency);
+  private readonly limit = new Semaphore(subscribeConcurrency);
 
   constructor(
     private readonly options: ResolvedConnectionOptions,
-    private readonly life: Reconnecting,
+    private readonly reconnector: Reconnector,
     private readonly currentSession: () => StanSession | undefined,
   ) {}
 
@@ -25,7 +25,7 @@ export class StanSubscriptions {
   ): Promise<DriverSubscription> {
     const subscription = new StanSubscription(request, onMessage, this.options, (closed, problem) => {
       this.open.delete(closed);
-      if (problem !== undefined) this.life.emit({ type: 'warning', error: problem });
+      if (problem !== undefined) this.reconnector.emit({ type: 'warning', error: problem });
     });
     this.open.add(subscription);
     try {
@@ -43,7 +43,7 @@ export class StanSubscriptions {
 
   /** Makes all of them again in a new session. Never rejects: each one is tried until it succeeds or the session ends. */
   async attachAll(session: StanSession): Promise<void> {
-    await Promise.all([...this.open].map((subscription) => this.attachAgain(subscription, session)));
+    await Promise.all([...this.open].map((subscription) => this.reattach(subscription, session)));
   }
 
   /** After a restart of the server that the session has survived. Never rejects. */
@@ -61,15 +61,15 @@ export class StanSubscriptions {
    * `connectTimeoutMs` ends with the session, which the server closes by one request.
    */
   async closeAll(): Promise<void> {
-    const { clock } = this.life;
-    const begunAtMs = clock.nowMs();
+    const { clock } = this.reconnector;
+    const startedAtMs = clock.nowMs();
     await inParallel([...this.open], subscribeConcurrency, async (subscription) => {
-      if (clock.nowMs() - begunAtMs < this.options.connectTimeoutMs) await subscription.closeWithSession();
+      if (clock.nowMs() - startedAtMs < this.options.connectTimeoutMs) await subscription.closeWithSession();
     });
   }
 
   /** Tries until the session ends, whatever the error, since the subscription has worked before. */
-  private async attachAgain(subscription: StanSubscription, session: StanSession): Promise<void> {
+  private async reattach(subscription: StanSubscription, session: StanSession): Promise<void> {
     const isOver = (): boolean => this.currentSession() !== session || subscription.isClosed();
     // Rejects only if the session has ended, which the driver reports, or if the subscription was closed.
     await this.attach(subscription, { isOver, isFinal: isOver }).catch(() => undefined);
@@ -79,19 +79,19 @@ export class StanSubscriptions {
   private async attach(subscription: StanSubscription, { isOver, isFinal, limitMs }: AttachAttempts): Promise<void> {
     const { subject } = subscription.request;
     const attachOnce = async (): Promise<void> => {
-      await this.places.use(async () => {
+      await this.limit.use(async () => {
         if (isOver()) return;
         const session = await this.nextSession();
         // It may have been closed while it waited.
         if (!subscription.isClosed() && !subscription.isAttachedTo(session)) await subscription.attach(session);
       });
     };
-    await this.life.attach(subscription, subject, attachOnce, { isFinal, limitMs });
+    await this.reconnector.attach(subscription, subject, attachOnce, { isFinal, limitMs });
   }
 
   /** The current session once it is ready; rejects if there will be none. */
   private async nextSession(): Promise<StanSession> {
-    await this.life.untilUp('subscribe');
+    await this.reconnector.untilUp('subscribe');
     const session = this.currentSession();
     if (session === undefined) throw new NotConnectedError('subscribe');
     return session;

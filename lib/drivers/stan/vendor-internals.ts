@@ -34,7 +34,7 @@ export interface StanClient extends Omit<Stan, 'subscribe' | 'on'> {
   /** The NATS subscription for the acks of all publishes. */
   readonly ackSubscription?: number | null;
   /** Removes and returns the open publish with this guid; called for each ack that the client has parsed. */
-  removeAck: (this: StanClient, guid: string) => OpenPublishOfClient | undefined;
+  removeAck: (this: StanClient, guid: string) => VendorPendingPublish | undefined;
   /** Ends the client at once: clears its ping timer, fails open publishes with `error`, and closes the connection. */
   closeWithError(event: string, error: unknown): void;
   /** Makes the callback with which `subscribe()` receives messages: as strings with one character per byte. */
@@ -44,7 +44,7 @@ export interface StanClient extends Omit<Stan, 'subscribe' | 'on'> {
 }
 
 /** An open publish of the client. */
-export interface OpenPublishOfClient {
+export interface VendorPendingPublish {
   /** Called with the error in the ack, if any, and the guid. */
   readonly ah: (error: unknown, guid: string | undefined) => void;
 }
@@ -120,7 +120,7 @@ const anObject = 'an object';
 const aFunction = 'a function';
 
 /** Required in a new client. */
-const madeClient: MemberGroup<StanClient> = {
+const newClient: MemberGroup<StanClient> = {
   of: 'Stan',
   members: {
     nc: anObject,
@@ -201,11 +201,11 @@ const fallbacks = {
 const ackedClient: MemberGroup<StanClient> = { of: 'Stan', members: { ackSubscription: 'a number' } };
 
 /** What the driver does itself if the internals allow it, and otherwise leaves to the vendor. */
-export type OwnWay = keyof typeof fallbacks;
+export type VendorPatch = keyof typeof fallbacks;
 
 /** @throws IncompatibleDependencyError (STAN_INCOMPATIBLE_DEPENDENCY) if a new client cannot be used */
-export function assertMadeClient(client: StanClient): void {
-  throwIfAny(findMismatch(madeClient, client));
+export function assertNewClient(client: StanClient): void {
+  throwIfAny(findMismatch(newClient, client));
 }
 
 /** @throws IncompatibleDependencyError (STAN_INCOMPATIBLE_DEPENDENCY) if a client that has connected cannot be used */
@@ -217,18 +217,18 @@ export function assertConnectedClient(client: StanClient): void {
 }
 
 /** Why a confirmed subscription could not send acks; `undefined` if it can. */
-export function findUnusable(subscription: StanSubscriptionObject): IncompatibleDependencyError | undefined {
+export function findSubscriptionIncompatibility(subscription: StanSubscriptionObject): IncompatibleDependencyError | undefined {
   return findMismatch(confirmedSubscription, subscription);
 }
 
 /** Why the driver must leave this to the vendor; `undefined` if it need not. */
-export function findObstacle(way: OwnWay, nats: NatsConnection): IncompatibleDependencyError | undefined {
-  const { group, says } = fallbacks[way];
+export function findIncompatibility(patch: VendorPatch, nats: NatsConnection): IncompatibleDependencyError | undefined {
+  const { group, says } = fallbacks[patch];
   return findMismatch<NatsConnection>(group, nats, says);
 }
 
 /** Why the client must read the acks of publishes; `undefined` if the driver can. */
-export function findAckObstacle(client: StanClient): IncompatibleDependencyError | undefined {
+export function findAckIncompatibility(client: StanClient): IncompatibleDependencyError | undefined {
   return findMismatch(ackedClient, client, 'acks of publishes are parsed by the package itself, which is slower');
 }
 
@@ -244,11 +244,11 @@ function findMismatch<T extends object>(
   const wrong = findWrongMember(members, owner);
   if (wrong === undefined) return undefined;
   const { name, expected, got } = wrong;
-  const facts = { ...packageOf(of), member: `${of}.${name}`, expected };
-  return new IncompatibleDependencyError(facts, { got, ...(fallback !== undefined && { fallback }) });
+  const details = { ...describePackage(of), member: `${of}.${name}`, expected };
+  return new IncompatibleDependencyError(details, { got, ...(fallback !== undefined && { fallback }) });
 }
 
-function packageOf(
+function describePackage(
   owner: MemberGroup<unknown>['of'],
 ): Pick<IncompatibleDependencyError, 'dependency' | 'version' | 'testedVersion'> {
   const streaming = 'node-nats-streaming';

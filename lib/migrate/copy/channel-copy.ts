@@ -2,19 +2,19 @@ import { pauseFor, systemClock } from '../../core/clock.js';
 import { Backoff } from '../../core/backoff.js';
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 import type { Channelz } from '../../monitoring/index.js';
-import { forwarderOf } from '../sides/channel-state.js';
+import { findForwarder } from '../sides/channel-state.js';
 import type { CopiedStream } from '../sides/copied-stream.js';
 import { MigrationError } from '../sides/migration.error.js';
-import { privateSubjectsOf } from '../sides/private-subjects.js';
+import { getPrivateSubjects } from '../sides/private-subjects.js';
 import { forwardedId } from '../sides/read-stream.js';
-import type { Sides } from '../sides/sides.js';
+import type { Endpoints } from '../sides/sides.js';
 import type { StanClock } from '../sides/stan-clock.js';
 import { forwarderDurable } from '../sides/tool-names.js';
 import { ChannelRun } from './channel-run.js';
 import type { RunEnd } from './channel-run.js';
 import type { NewCopy } from './closed-stream.js';
 import { openClosedStream, restartNumbering } from './closed-stream.js';
-import { headersOf } from './event-headers.js';
+import { buildHeaders } from './event-headers.js';
 import { findRestart } from './find-restart.js';
 import { readForwarded } from './read-forwarded.js';
 import type { Forwarded } from './read-forwarded.js';
@@ -24,7 +24,7 @@ import type { Gap } from './in-order.js';
 import type { StreamWriter } from './stream-writer.js';
 
 export interface ChannelCopyOptions {
-  readonly sides: Sides;
+  readonly endpoints: Endpoints;
   readonly driver: Driver;
   readonly writer: StreamWriter;
   readonly clock: StanClock;
@@ -32,14 +32,14 @@ export interface ChannelCopyOptions {
   /** Events that may be on their way at a time. */
   readonly maxInFlight: number;
   /** Waits until this channel may catch up: few do at a time. The answer gives the place back. */
-  readonly takeTurn: () => Promise<() => void>;
+  readonly acquireSlot: () => Promise<() => void>;
   readonly signal: AbortSignal;
-  readonly report: (note: string) => void;
+  readonly report: (message: string) => void;
 }
 
 const nsPerMs = 1_000_000;
 /** A channel that is this far behind waits for its turn to catch up. */
-const muchToCopy = 1_000;
+const largeBacklog = 1_000;
 const inFlightToCluster = 16;
 const retryDelays = { delayMs: 50, maxDelayMs: 5_000, jitter: 0.2 };
 
@@ -61,7 +61,7 @@ export class ChannelCopy {
   private readonly backoff = new Backoff(retryDelays);
   /** Seen once; a second reading has to agree before it counts. */
   private suspectedGap: Gap | undefined;
-  private giveTurnBack: (() => void) | undefined;
+  private releaseSlot: (() => void) | undefined;
   /** What the stream holds of events that come again, if that had to be looked up for the run. */
   private forwarded: Forwarded | undefined;
   /** Whether the STAN of this session was seen to have the events that were copied. */
@@ -77,21 +77,21 @@ export class ChannelCopy {
     return this.options.wanted.channel.name;
   }
 
-  get isLevel(): boolean {
+  get isCaughtUp(): boolean {
     return this.copiedTo >= this.lastOnStan;
   }
 
   /** Resolves once the signal is aborted. Rejects with what no later attempt can mend. */
   async follow(): Promise<void> {
-    const { signal, sides, wanted, writer } = this.options;
+    const { signal, endpoints, wanted, writer } = this.options;
     const isStopped = (): boolean => signal.aborted;
     while (!isStopped()) {
       try {
         // A request would wait for its answer for long after the server is back.
         await writer.untilConnected(signal);
         if (isStopped()) return;
-        const stream = await openClosedStream(sides, wanted);
-        if (await this.meetRestart(stream)) continue;
+        const stream = await openClosedStream(endpoints, wanted);
+        if (await this.handleStanRestart(stream)) continue;
         this.stage = stream.stage;
         const end = await this.runOnce(stream);
         this.forwarded = end.type === 'old' ? await this.readForwarded(stream, end.event) : undefined;
@@ -114,33 +114,33 @@ export class ChannelCopy {
   update({ msgs, last_seq: last }: Channelz): void {
     this.lastOnStan = last;
     // No event will come that shows the gap.
-    if (msgs === 0 && this.stage === 'copying' && !this.isLevel) this.run?.end({ type: 'emptied' });
+    if (msgs === 0 && this.stage === 'copying' && !this.isCaughtUp) this.run?.end({ type: 'emptied' });
   }
 
   /** The stream's stage may have changed: looks again. */
-  lookAgain(): void {
+  restartRun(): void {
     this.run?.end({ type: 'stopped' });
   }
 
   /** Goes on behind what the stream has if STAN has begun with 1 again: new events have the numbers of old ones. */
-  private async meetRestart(stream: CopiedStream): Promise<boolean> {
-    const { sides, driver, clock, report } = this.options;
+  private async handleStanRestart(stream: CopiedStream): Promise<boolean> {
+    const { endpoints, driver, clock, report } = this.options;
     const { stage, numbering, lastSequence } = stream;
     const last = stream.copiedTo ?? numbering.toStan(lastSequence + 1) - 1;
     if (this.isSameStan || stage === 'closing') return false;
     if (last <= 0) {
       this.isSameStan = true;
       // Nothing tells but the forwarder's durable. Without one, nothing was forwarded from there, so new ids do no harm.
-      const channel = stage === 'open' && (await sides.stan.monitoring.channelz(this.channel, { subscriptions: true }));
-      if (typeof channel !== 'object' || forwarderOf(channel) !== undefined) return false;
-      await restartNumbering(sides.jetstream, stream, 1);
+      const channel = stage === 'open' && (await endpoints.stan.monitoring.channelz(this.channel, { subscriptions: true }));
+      if (typeof channel !== 'object' || findForwarder(channel) !== undefined) return false;
+      await restartNumbering(endpoints.jetstream, stream, 1);
       return true;
     }
-    const first = await findRestart({ jetstream: sides.jetstream, driver, clock }, stream, last);
+    const first = await findRestart({ jetstream: endpoints.jetstream, driver, clock }, stream, last);
     this.isSameStan = first === undefined;
     if (first === undefined) return false;
     report(`STAN has lost events of "${this.channel}" and counts anew from ${first} on: the copy goes on`);
-    await restartNumbering(sides.jetstream, stream, first);
+    await restartNumbering(endpoints.jetstream, stream, first);
     return true;
   }
 
@@ -150,7 +150,7 @@ export class ChannelCopy {
       return { type: 'stopped' };
     }
     const run = stream.stage === 'copying' ? this.copyExactly(stream) : this.forward(stream);
-    if (this.lastOnStan - this.copiedTo > muchToCopy) this.giveTurnBack = await this.options.takeTurn();
+    if (this.lastOnStan - this.copiedTo > largeBacklog) this.releaseSlot = await this.options.acquireSlot();
     this.run = run;
     const stop = (): void => run.end({ type: 'stopped' });
     this.options.signal.addEventListener('abort', stop);
@@ -159,24 +159,24 @@ export class ChannelCopy {
       return await run.read();
     } finally {
       this.options.signal.removeEventListener('abort', stop);
-      this.endTurn();
+      this.freeSlot();
     }
   }
 
-  private endTurn(): void {
-    this.giveTurnBack?.();
-    this.giveTurnBack = undefined;
+  private freeSlot(): void {
+    this.releaseSlot?.();
+    this.releaseSlot = undefined;
   }
 
   private copyExactly(stream: CopiedStream): ChannelRun {
     const { driver, writer, maxInFlight } = this.options;
-    const { events } = privateSubjectsOf(this.channel, stream);
+    const { events } = getPrivateSubjects(this.channel, stream);
     const { numbering } = stream;
     const next = numbering.toStan(stream.lastSequence + 1);
     this.copiedTo = next - 1;
     const write = (message: DriverMessage): void => {
       const expected = `Nats-Expected-Last-Sequence: ${numbering.toStream(message.sequence) - 1}`;
-      run.write(events, this.headersOf(message, expected, stream), message);
+      run.write(events, this.buildHeaders(message, expected, stream), message);
     };
     const inOrder = new InOrder(next, write, (gap) => this.closeGap(stream, run, gap));
     const startAt = { sequence: inOrder.next };
@@ -199,7 +199,7 @@ export class ChannelCopy {
     const maxInFlight = isReplicated ? Math.min(this.options.maxInFlight, inFlightToCluster) : this.options.maxInFlight;
     this.copiedTo = Math.max(this.copiedTo, copiedTo);
     const startAt = { sequence: copiedTo + 1 };
-    const { from: lookedFrom = Infinity, sequences: forwarded } = this.forwarded ?? {};
+    const { from: checkedFrom = Infinity, sequences: forwarded } = this.forwarded ?? {};
     const knownForMs = Number(stream.config['duplicate_window']) / nsPerMs / 2;
     const run: ChannelRun = new ChannelRun({
       driver,
@@ -209,11 +209,11 @@ export class ChannelCopy {
       take: (message) => {
         const { sequence, redelivered } = message;
         if (sequence <= copiedTo || forwarded?.has(sequence) === true) message.ack();
-        else if (redelivered && sequence < lookedFrom && clock.ageMsOf(message) > knownForMs)
+        else if (redelivered && sequence < checkedFrom && clock.getAgeMs(message) > knownForMs)
           run.end({ type: 'old', event: message });
         else {
           const id = forwardedId(stream, sequence);
-          run.write(this.channel, this.headersOf(message, `Nats-Msg-Id: ${id}`, stream), message);
+          run.write(this.channel, this.buildHeaders(message, `Nats-Msg-Id: ${id}`, stream), message);
         }
       },
       onStored: ({ sequence }) => this.stored(sequence),
@@ -224,15 +224,15 @@ export class ChannelCopy {
   private stored(sequence: number): void {
     if (sequence > this.copiedTo) this.copiedTo = sequence;
     this.copiedCount += 1;
-    if (this.giveTurnBack !== undefined && this.isLevel) this.endTurn();
+    if (this.releaseSlot !== undefined && this.isCaughtUp) this.freeSlot();
     if (this.problem === undefined) return;
     this.problem = undefined;
     this.backoff.reset();
   }
 
-  private headersOf(message: DriverMessage, first: string, { config }: CopiedStream): string {
+  private buildHeaders(message: DriverMessage, first: string, { config }: CopiedStream): string {
     const { writer, wanted, report } = this.options;
-    const { text, leftOut } = headersOf(message, {
+    const { text, leftOut } = buildHeaders(message, {
       first,
       maxBytes: writer.maxBytes,
       // A stream that a service or publisher has made keeps its events for as long as that wants.
@@ -249,14 +249,14 @@ export class ChannelCopy {
   /** How long an event has yet to live; `undefined` if the channel keeps its events. */
   private remainingSeconds(message: DriverMessage, maxAgeNs: number): number | undefined {
     if (maxAgeNs === 0) return undefined;
-    const leftMs = maxAgeNs / nsPerMs - this.options.clock.ageMsOf(message);
+    const leftMs = maxAgeNs / nsPerMs - this.options.clock.getAgeMs(message);
     // The shortest that the server takes.
     return Math.max(1, Math.ceil(leftMs / 1_000));
   }
 
   private readForwarded(stream: CopiedStream, event: DriverMessage): Promise<Forwarded> {
-    const { sides, clock } = this.options;
-    return readForwarded(sides.jetstream, stream, { from: event.sequence, ageMs: clock.ageMsOf(event) });
+    const { endpoints, clock } = this.options;
+    return readForwarded(endpoints.jetstream, stream, { from: event.sequence, ageMs: clock.getAgeMs(event) });
   }
 
   /**
@@ -265,7 +265,7 @@ export class ChannelCopy {
    */
   private async closeGap(stream: CopiedStream, run: ChannelRun, gap: Gap): Promise<boolean> {
     try {
-      const channel = await this.options.sides.stan.monitoring.channelz(this.channel);
+      const channel = await this.options.endpoints.stan.monitoring.channelz(this.channel);
       const isSeenAgain = this.suspectedGap?.from === gap.from && this.suspectedGap.to === gap.to;
       this.suspectedGap = gap;
       if ((channel?.first_seq ?? 0) >= gap.to || isSeenAgain) {
@@ -281,19 +281,19 @@ export class ChannelCopy {
 
   /** All that was not copied is gone. */
   private async fillToEnd(): Promise<void> {
-    const { sides, wanted } = this.options;
-    const channel = await sides.stan.monitoring.channelz(this.channel);
-    const stream = await openClosedStream(sides, wanted);
+    const { endpoints, wanted } = this.options;
+    const channel = await endpoints.stan.monitoring.channelz(this.channel);
+    const stream = await openClosedStream(endpoints, wanted);
     if (channel?.msgs !== 0 || stream.stage !== 'copying') return;
     const gap = { from: stream.numbering.toStan(stream.lastSequence + 1), to: channel.last_seq + 1 };
     if (gap.to > gap.from) await this.fill(stream, gap);
   }
 
   private async fill(stream: CopiedStream, { from, to }: Gap): Promise<void> {
-    const { sides, writer, report, signal } = this.options;
+    const { endpoints, writer, report, signal } = this.options;
     const { numbering } = stream;
     const numbers = { from: numbering.toStream(from), to: numbering.toStream(to) };
-    await fillGap({ jetstream: sides.jetstream, writer, signal }, stream, numbers);
+    await fillGap({ jetstream: endpoints.jetstream, writer, signal }, stream, numbers);
     const isOne = to - from === 1;
     const range = isOne ? `event ${from}` : `events ${from} to ${to - 1}`;
     report(`STAN has dropped ${range} of "${this.channel}" before ${isOne ? 'it' : 'they'} could be copied`);

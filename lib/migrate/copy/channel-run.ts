@@ -2,7 +2,7 @@ import { systemClock } from '../../core/clock.js';
 import type { Driver, DriverMessage, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import type { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
 import { wrongLastSequence } from '../sides/fence.js';
-import { noAnswer, silenceMs } from './stream-writer.js';
+import { createNoReplyError, silenceMs } from './stream-writer.js';
 import type { StreamWriter } from './stream-writer.js';
 
 /**
@@ -36,9 +36,9 @@ export class ChannelRun {
   private resolve!: (end: RunEnd) => void;
   private isOver = false;
   private sentCount = 0;
-  private answeredCount = 0;
+  private replyCount = 0;
   private writtenTo = '';
-  private heardAtMs = systemClock.nowMs();
+  private lastReplyAtMs = systemClock.nowMs();
 
   constructor(private readonly options: RunOptions) {
     this.ended = new Promise((resolve) => (this.resolve = resolve));
@@ -48,7 +48,7 @@ export class ChannelRun {
   async read(): Promise<RunEnd> {
     const { driver, request, resumeAt, take } = this.options;
     const complete = { ...request, queueGroup: undefined, ackWaitMs: 30_000, manualAck: true, resumeAt };
-    const watch = setInterval(() => this.lookForSilence(), silenceMs / 4);
+    const watch = setInterval(() => this.checkReplyTimeout(), silenceMs / 4);
     // The next session may be with a server that has lost its events.
     const stopListening = driver.on(({ type }) => type === 'sessionLost' && this.end({ type: 'stopped' }));
     try {
@@ -67,11 +67,11 @@ export class ChannelRun {
 
   /** Writes one event; the run ends if that fails. */
   write(subject: string, headers: string, message: DriverMessage): void {
-    if (this.isAnswered) this.heardAtMs = systemClock.nowMs();
+    if (this.isIdle) this.lastReplyAtMs = systemClock.nowMs();
     this.sentCount += 1;
     this.writtenTo = subject;
-    const place = this.sentCount;
-    this.options.writer.write(subject, headers, message.data, (error) => this.written(message, place, error));
+    const index = this.sentCount;
+    this.options.writer.write(subject, headers, message.data, (error) => this.written(message, index, error));
   }
 
   end(reason: RunEnd): void {
@@ -79,25 +79,25 @@ export class ChannelRun {
     this.resolve(reason);
   }
 
-  private get isAnswered(): boolean {
-    return this.answeredCount === this.sentCount;
+  private get isIdle(): boolean {
+    return this.replyCount === this.sentCount;
   }
 
-  private written(message: DriverMessage, place: number, error: JetStreamApiError | undefined): void {
-    this.answeredCount += 1;
-    this.heardAtMs = systemClock.nowMs();
+  private written(message: DriverMessage, index: number, error: JetStreamApiError | undefined): void {
+    this.replyCount += 1;
+    this.lastReplyAtMs = systemClock.nowMs();
     // It is refused since the one before is missing, for which there is no answer.
-    const isConsequence = error?.errorCode === wrongLastSequence && this.answeredCount < place;
-    if (error !== undefined) this.end({ type: 'doubt', error: isConsequence ? noAnswer() : error });
+    const isConsequence = error?.errorCode === wrongLastSequence && this.replyCount < index;
+    if (error !== undefined) this.end({ type: 'doubt', error: isConsequence ? createNoReplyError() : error });
     if (this.isOver) return;
     message.ack();
     this.options.onStored(message);
   }
 
-  private lookForSilence(): void {
-    if (this.isAnswered || systemClock.nowMs() - this.heardAtMs < silenceMs) return;
+  private checkReplyTimeout(): void {
+    if (this.isIdle || systemClock.nowMs() - this.lastReplyAtMs < silenceMs) return;
     const reason = `the user of "migrate copy" must not publish to "${this.writtenTo}": add it to the user's permissions`;
-    const isForbidden = this.options.writer.isForbidden(this.writtenTo, this.heardAtMs);
-    this.end({ type: 'doubt', error: isForbidden ? new Error(reason) : noAnswer() });
+    const isForbidden = this.options.writer.isForbidden(this.writtenTo, this.lastReplyAtMs);
+    this.end({ type: 'doubt', error: isForbidden ? new Error(reason) : createNoReplyError() });
   }
 }

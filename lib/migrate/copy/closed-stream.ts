@@ -1,7 +1,7 @@
-import { typedOption } from '../../core/errors/typed-command.js';
+import { formatShellOption } from '../../core/errors/typed-command.js';
 import type { ChannelLimits, Channelz } from '../../monitoring/index.js';
-import { isTaken, JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
-import { streamNameOf } from '../../drivers/jetstream/jetstream-streams.js';
+import { isAlreadyExists, JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
+import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
 import type { CopiedStream } from '../sides/copied-stream.js';
 import {
   findCopiedStream,
@@ -11,13 +11,13 @@ import {
   widenWindow,
 } from '../sides/copied-stream.js';
 import { MigrationError } from '../sides/migration.error.js';
-import { closedTo, privateSubjectsOf } from '../sides/private-subjects.js';
-import { mostBytesOf } from '../sides/stream-size.js';
-import { lastSequenceBehind } from '../sides/fence.js';
-import type { JetStreamSide, Sides } from '../sides/sides.js';
+import { getClosedStreamConfig, getPrivateSubjects } from '../sides/private-subjects.js';
+import { estimateMaxBytes } from '../sides/stream-size.js';
+import { readLastSequenceAfterFence } from '../sides/fence.js';
+import type { JetStreamEndpoint, Endpoints } from '../sides/sides.js';
 
 /** The shortest that the server takes. */
-const shortestAgeNs = 100_000_000;
+const minAgeNs = 100_000_000;
 const maxBytesRequired = 10_113;
 
 export interface NewCopy {
@@ -34,20 +34,20 @@ export interface NewCopy {
  * The stream that a channel is copied to; made if it is not there, empty, with the channel's first sequence as its first.
  * @throws MigrationError if somebody else's stream has its name or its subject
  */
-export async function openClosedStream(sides: Sides, wanted: NewCopy): Promise<CopiedStream> {
-  const { jetstream } = sides;
+export async function openClosedStream(endpoints: Endpoints, wanted: NewCopy): Promise<CopiedStream> {
+  const { jetstream } = endpoints;
   const { name: channel } = wanted.channel;
   const found = await findCopiedStream(jetstream, channel);
   // A publisher that has moved was first.
-  if (found?.stage === undefined && found !== undefined && wanted.isOpen) return joinStream(sides, found);
-  const stream = found ?? (await create(sides, wanted));
-  refuseForeign(sides, stream);
+  if (found?.stage === undefined && found !== undefined && wanted.isOpen) return joinStream(endpoints, found);
+  const stream = found ?? (await create(endpoints, wanted));
+  assertOwnStream(endpoints, stream);
   return stream;
 }
 
 /** Has the copier forward a channel to a stream that publishers on JetStream have made. */
-export function joinStream(sides: Sides, stream: CopiedStream): Promise<CopiedStream> {
-  return updateCopiedStream(sides.jetstream, stream, { metadata: metadataOf(sides, stream.channel, true) });
+export function joinStream(endpoints: Endpoints, stream: CopiedStream): Promise<CopiedStream> {
+  return updateCopiedStream(endpoints.jetstream, stream, { metadata: buildMetadata(endpoints, stream.channel, true) });
 }
 
 /**
@@ -55,7 +55,7 @@ export function joinStream(sides: Sides, stream: CopiedStream): Promise<CopiedSt
  * events are forwarded, another id than the event that had its number.
  */
 export async function restartNumbering(
-  jetstream: JetStreamSide,
+  jetstream: JetStreamEndpoint,
   stream: CopiedStream,
   first: number,
 ): Promise<CopiedStream> {
@@ -66,12 +66,12 @@ export async function restartNumbering(
     return updateCopiedStream(jetstream, stream, { metadata: { ...metadata, [metadataNames.numbering]: restarted } });
   }
   // What was sent before the restart may still be on its way, and takes the next numbers.
-  const last = await lastSequenceBehind(jetstream, stream, privateSubjectsOf(stream.channel, stream).events);
+  const last = await readLastSequenceAfterFence(jetstream, stream, getPrivateSubjects(stream.channel, stream).events);
   const restarted = numbering.restartedAt(first, last + 1).toString();
   return updateCopiedStream(jetstream, stream, { metadata: { [metadataNames.numbering]: restarted } });
 }
 
-function metadataOf({ stan }: Sides, channel: string, isOpen: boolean): Record<string, string> {
+function buildMetadata({ stan }: Endpoints, channel: string, isOpen: boolean): Record<string, string> {
   return {
     [metadataNames.stage]: isOpen ? 'open' : 'copying',
     [metadataNames.channel]: channel,
@@ -81,9 +81,9 @@ function metadataOf({ stan }: Sides, channel: string, isOpen: boolean): Record<s
 }
 
 /** @throws MigrationError if it is not a copy of this server's channel */
-export function refuseForeign({ stan }: Sides, { name, channel, stage, cluster }: CopiedStream): void {
+export function assertOwnStream({ stan }: Endpoints, { name, channel, stage, cluster }: CopiedStream): void {
   if (stage === undefined) {
-    const next = `migrate open ${typedOption('channel', channel)}`;
+    const next = `migrate open ${formatShellOption('channel', channel)}`;
     throw new MigrationError(
       'foreign-stream',
       `there is a stream "${name}" for "${channel}" that "migrate copy" has not made. If a moved service or publisher ` +
@@ -106,20 +106,20 @@ export function ownedError(channel: string, owner: string): MigrationError {
   );
 }
 
-async function create(sides: Sides, wanted: NewCopy): Promise<CopiedStream> {
-  const { jetstream } = sides;
+async function create(endpoints: Endpoints, wanted: NewCopy): Promise<CopiedStream> {
+  const { jetstream } = endpoints;
   const { channel, limits, replicas, maxBytes, isOpen } = wanted;
-  const owner = await jetstream.api.streamOfSubject(channel.name);
+  const owner = await jetstream.api.findStreamName(channel.name);
   if (owner !== undefined) throw ownedError(channel.name, owner);
-  const name = streamNameOf(channel.name);
-  const maxAge = limits.max_age === 0 ? 0 : Math.max(limits.max_age, shortestAgeNs);
+  const name = toStreamName(channel.name);
+  const maxAge = limits.max_age === 0 ? 0 : Math.max(limits.max_age, minAgeNs);
   const config = {
     name,
-    ...(isOpen ? { subjects: [channel.name] } : closedTo(channel.name, privateSubjectsOf(channel.name, undefined))),
+    ...(isOpen ? { subjects: [channel.name] } : getClosedStreamConfig(channel.name, getPrivateSubjects(channel.name, undefined))),
     storage: 'file',
     retention: 'limits',
     // A full stream takes no more events, unless it only drops what STAN drops too.
-    discard: maxBytes === undefined || mostBytesOf(channel.msgs, limits) <= maxBytes ? 'old' : 'new',
+    discard: maxBytes === undefined || estimateMaxBytes(channel.msgs, limits) <= maxBytes ? 'old' : 'new',
     ...(maxBytes !== undefined && { max_bytes: maxBytes }),
     num_replicas: replicas,
     // An empty channel goes on behind its last event.
@@ -127,7 +127,7 @@ async function create(sides: Sides, wanted: NewCopy): Promise<CopiedStream> {
     max_age: maxAge,
     allow_msg_ttl: maxAge > 0,
     metadata: {
-      ...metadataOf(sides, channel.name, isOpen),
+      ...buildMetadata(endpoints, channel.name, isOpen),
       ...(maxBytes !== undefined && { [metadataNames.limits]: 'copy' }),
     },
   };
@@ -141,7 +141,7 @@ async function create(sides: Sides, wanted: NewCopy): Promise<CopiedStream> {
         'the account wants max_bytes for each stream: start "migrate copy" again with --max-bytes',
         { cause: error },
       );
-    const made = isTaken(error) ? await findCopiedStream(jetstream, channel.name) : undefined;
+    const made = isAlreadyExists(error) ? await findCopiedStream(jetstream, channel.name) : undefined;
     if (made === undefined) throw error;
     return made;
   }

@@ -4,15 +4,15 @@ import { pauseFor, systemClock } from '../../core/clock.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { DuplicateClientIdError } from '../../core/errors/connection.js';
 import type { Channelz, Storez } from '../../monitoring/index.js';
-import { limitsOfChannel } from '../../monitoring/channel-limits.js';
+import { getChannelLimits } from '../../monitoring/channel-limits.js';
 import { readChannels } from '../sides/channel-state.js';
-import { adviceOf, tellProblems } from '../sides/copier-problems.js';
+import { describeWithAdvice, serveProblems } from '../sides/copier-problems.js';
 import { MigrationError } from '../sides/migration.error.js';
-import type { Sides } from '../sides/sides.js';
+import type { Endpoints } from '../sides/sides.js';
 import { StanClock } from '../sides/stan-clock.js';
 import { copierClientId } from '../sides/tool-names.js';
 import { ChannelCopy } from './channel-copy.js';
-import { inFlightOf } from '../sides/in-flight.js';
+import { computeMaxInFlight } from '../sides/in-flight.js';
 import { StreamWriter } from './stream-writer.js';
 
 export interface CopyOptions {
@@ -27,7 +27,7 @@ export interface CopyOptions {
   /** Called every second or so, and at the end. */
   readonly onProgress: (progress: CopyProgress) => void;
   /** Something that a person should know. */
-  readonly onNote: (note: string) => void;
+  readonly onWarning: (message: string) => void;
 }
 
 export interface CopyProgress {
@@ -41,7 +41,7 @@ export interface CopyProgress {
   readonly isFinished: boolean;
 }
 
-const lookEveryMs = 1_000;
+const pollIntervalMs = 1_000;
 const closeWithinMs = 2_000;
 const channelsCatchingUp = 4;
 
@@ -49,11 +49,11 @@ const channelsCatchingUp = 4;
  * Copies every channel, those that appear meanwhile too, until the move is finished, the signal is aborted or, with `once`,
  * all are level. May be killed at any moment and run again.
  */
-export async function copyChannels(sides: Sides, options: CopyOptions): Promise<CopyProgress> {
-  return new Copier(sides, options, await openSession(sides)).run();
+export async function copyChannels(endpoints: Endpoints, options: CopyOptions): Promise<CopyProgress> {
+  return new Copier(endpoints, options, await openSession(endpoints)).run();
 }
 
-async function openSession({ stan }: Sides): Promise<Driver> {
+async function openSession({ stan }: Endpoints): Promise<Driver> {
   try {
     return await stan.open(copierClientId);
   } catch (error) {
@@ -73,16 +73,16 @@ class Copier {
   private gaveUpWith: Error | undefined;
 
   constructor(
-    private readonly sides: Sides,
+    private readonly endpoints: Endpoints,
     private readonly options: CopyOptions,
     private readonly driver: Driver,
   ) {
-    this.writer = new StreamWriter(sides.jetstream.connection);
-    this.clock = new StanClock(sides.stan.monitoring);
+    this.writer = new StreamWriter(endpoints.jetstream.connection);
+    this.clock = new StanClock(endpoints.stan.monitoring);
     // Every channel listens to it: not a leak.
     setMaxListeners(0, this.stopped.signal);
-    tellProblems(driver, sides.stan.clusterId, () =>
-      this.progress().problems.map(({ channel, error }) => ({ channel, problem: adviceOf(error) })),
+    serveProblems(driver, endpoints.stan.clusterId, () =>
+      this.progress().problems.map(({ channel, error }) => ({ channel, problem: describeWithAdvice(error) })),
     );
     driver.on((event) => {
       if (event.type === 'sessionLost') for (const copy of this.copies.values()) copy.sessionLost();
@@ -98,13 +98,13 @@ class Copier {
     signal.addEventListener('abort', stop);
     if (signal.aborted) stop();
     try {
-      const store = await this.sides.stan.monitoring.storez();
+      const store = await this.endpoints.stan.monitoring.storez();
       while (!this.stopped.signal.aborted) {
-        await this.look(store);
+        await this.poll(store);
         const progress = this.progress();
         onProgress(progress);
-        if (progress.isFinished || (once && this.isLevel())) break;
-        await pauseFor(systemClock, lookEveryMs, this.stopped.signal).catch(() => undefined);
+        if (progress.isFinished || (once && this.isCaughtUp())) break;
+        await pauseFor(systemClock, pollIntervalMs, this.stopped.signal).catch(() => undefined);
       }
     } finally {
       signal.removeEventListener('abort', stop);
@@ -120,44 +120,44 @@ class Copier {
   }
 
   /** Finds new channels, and what `migrate open` and `migrate finish` have changed. A server that is away is asked again. */
-  private async look(store: Storez): Promise<void> {
+  private async poll(store: Storez): Promise<void> {
     try {
-      await this.clock.set();
-      const states = await readChannels(this.sides);
+      await this.clock.sync();
+      const states = await readChannels(this.endpoints);
       const stages = states.flatMap(({ stream }) => stream?.stage ?? []);
       const isOpen = stages.length > 0 && stages.every((stage) => stage === 'open' || stage === 'finished');
       for (const { channel, stream, behind } of states) {
         // "migrate open --channel" has joined the stream of somebody else.
-        if (stream?.cluster === this.sides.stan.clusterId && this.failed.delete(channel.name))
+        if (stream?.cluster === this.endpoints.stan.clusterId && this.failed.delete(channel.name))
           this.copies.delete(channel.name);
         const copy = this.copies.get(channel.name) ?? this.start(channel, { store, isOpen, count: states.length });
         // What an earlier process has copied; what it has forwarded only STAN knows.
         if (stream !== undefined) copy.copiedTo = Math.max(copy.copiedTo, channel.last_seq - behind);
         copy.update(channel);
-        if (copy.stage !== undefined && stream?.stage !== undefined && copy.stage !== stream.stage) copy.lookAgain();
+        if (copy.stage !== undefined && stream?.stage !== undefined && copy.stage !== stream.stage) copy.restartRun();
       }
     } catch (error) {
-      this.options.onNote(`${(error as Error).message}; asking again`);
+      this.options.onWarning(`${(error as Error).message}; asking again`);
     }
   }
 
-  private isLevel(): boolean {
+  private isCaughtUp(): boolean {
     const followed = [...this.copies.values()].filter(({ channel }) => !this.failed.has(channel));
-    return followed.every((copy) => copy.stage !== undefined && copy.isLevel);
+    return followed.every((copy) => copy.stage !== undefined && copy.isCaughtUp);
   }
 
-  private start(channel: Channelz, { store, isOpen, count }: Surroundings): ChannelCopy {
-    const { replicas, maxBytes, onNote } = this.options;
+  private start(channel: Channelz, { store, isOpen, count }: ChannelContext): ChannelCopy {
+    const { replicas, maxBytes, onWarning } = this.options;
     const copy = new ChannelCopy({
-      sides: this.sides,
+      endpoints: this.endpoints,
       driver: this.driver,
       writer: this.writer,
       clock: this.clock,
-      wanted: { channel, limits: limitsOfChannel(store, channel.name), replicas, maxBytes, isOpen },
-      maxInFlight: inFlightOf(channel, count),
-      takeTurn: () => this.turns.take(),
+      wanted: { channel, limits: getChannelLimits(store, channel.name), replicas, maxBytes, isOpen },
+      maxInFlight: computeMaxInFlight(channel, count),
+      acquireSlot: () => this.turns.take(),
       signal: this.stopped.signal,
-      report: onNote,
+      report: onWarning,
     });
     this.copies.set(channel.name, copy);
     const following = copy.follow().catch((error: unknown) => {
@@ -170,21 +170,21 @@ class Copier {
   private progress(): CopyProgress {
     const copies = [...this.copies.values()];
     const followed = copies.filter(({ channel }) => !this.failed.has(channel));
-    const passing = followed.flatMap(({ channel, problem }) =>
+    const transient = followed.flatMap(({ channel, problem }) =>
       problem === undefined ? [] : [{ channel, error: problem }],
     );
     return {
       channels: copies.length,
       behind: followed.reduce((sum, { lastOnStan, copiedTo }) => sum + Math.max(0, lastOnStan - copiedTo), 0),
       copied: copies.reduce((sum, { copiedCount }) => sum + copiedCount, 0),
-      problems: [...[...this.failed].map(([channel, error]) => ({ channel, error })), ...passing],
-      isFinished: followed.length > 0 && followed.every(({ stage, isLevel }) => stage === 'finished' && isLevel),
+      problems: [...[...this.failed].map(([channel, error]) => ({ channel, error })), ...transient],
+      isFinished: followed.length > 0 && followed.every(({ stage, isCaughtUp }) => stage === 'finished' && isCaughtUp),
     };
   }
 }
 
 /** What a new channel has to know of the others. */
-interface Surroundings {
+interface ChannelContext {
   readonly store: Storez;
   /** Whether publishers may write to the other streams already. */
   readonly isOpen: boolean;

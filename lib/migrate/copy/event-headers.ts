@@ -13,7 +13,7 @@ export interface HeaderBlock {
 const isHeaderValue = /^[\x21-\x7e]*$/;
 
 /** The headers of an event as it is written to a stream, with a character per byte: `first` always, the others as far as the server's limit allows. */
-export function headersOf(
+export function buildHeaders(
   message: DriverMessage,
   { first, ttlSeconds, maxBytes }: { first: string; ttlSeconds: number | undefined; maxBytes: number },
 ): HeaderBlock {

@@ -1,14 +1,14 @@
 import type { Driver } from '../../core/driver/driver.js';
 import type { CopiedStream } from '../sides/copied-stream.js';
 import { readFirst, readTimestamp } from '../sides/first-event.js';
-import type { JetStreamSide } from '../sides/sides.js';
+import type { JetStreamEndpoint } from '../sides/sides.js';
 import type { StanClock } from '../sides/stan-clock.js';
 
 /** Covers what passes between the questions. */
 const marginMs = 1_000;
 
 interface Sources {
-  readonly jetstream: JetStreamSide;
+  readonly jetstream: JetStreamEndpoint;
   readonly driver: Driver;
   readonly clock: StanClock;
 }
@@ -35,7 +35,7 @@ export async function findRestart(
   if (same?.timestampNs === timestampNs || (same !== undefined && same.sequence > last)) return undefined;
   const newest = await readFirst(driver, stream.channel, 'lastReceived');
   if (newest === undefined || (same === undefined && newest.sequence >= last)) return undefined;
-  const agoMs = Math.ceil(clock.ageMsOf({ timestampNs }) + marginMs);
+  const agoMs = Math.ceil(clock.getAgeMs({ timestampNs }) + marginMs);
   const next = await readFirst(driver, stream.channel, { agoMs }, (event) => event.timestampNs > timestampNs);
   return next?.sequence ?? newest.sequence + 1;
 }

@@ -1,13 +1,13 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
 import type { CopiedStream } from '../sides/copied-stream.js';
-import { privateSubjectsOf } from '../sides/private-subjects.js';
-import type { JetStreamSide } from '../sides/sides.js';
-import { noAnswer, silenceMs } from './stream-writer.js';
+import { getPrivateSubjects } from '../sides/private-subjects.js';
+import type { JetStreamEndpoint } from '../sides/sides.js';
+import { createNoReplyError, silenceMs } from './stream-writer.js';
 import type { StreamWriter } from './stream-writer.js';
 
 export interface GapTools {
-  readonly jetstream: JetStreamSide;
+  readonly jetstream: JetStreamEndpoint;
   readonly writer: StreamWriter;
   readonly signal: AbortSignal;
 }
@@ -24,17 +24,17 @@ export async function fillGap(
   stream: CopiedStream,
   { from, to }: { readonly from: number; readonly to: number },
 ): Promise<void> {
-  const { gaps } = privateSubjectsOf(stream.channel, stream);
+  const { gaps } = getPrivateSubjects(stream.channel, stream);
   for (let next = from; next < to && !signal.aborted; next += writesAtOnce) {
     const batch = Array.from({ length: Math.min(writesAtOnce, to - next) }, (_, index) => next + index);
-    await inTime(Promise.all(batch.map((sequence) => write(writer, gaps, sequence))));
+    await withTimeout(Promise.all(batch.map((sequence) => write(writer, gaps, sequence))));
   }
   await jetstream.request(`STREAM.PURGE.${stream.name}`, { filter: gaps });
 }
 
-async function inTime(written: Promise<unknown>): Promise<void> {
+async function withTimeout(written: Promise<unknown>): Promise<void> {
   const isOver = new AbortController();
-  const silence = delay(silenceMs, undefined, { signal: isOver.signal }).then(() => Promise.reject(noAnswer()));
+  const silence = delay(silenceMs, undefined, { signal: isOver.signal }).then(() => Promise.reject(createNoReplyError()));
   silence.catch(() => undefined);
   await Promise.race([written, silence]).finally(() => isOver.abort());
 }

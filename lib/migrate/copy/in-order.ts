@@ -24,7 +24,7 @@ export class InOrder {
   take(message: DriverMessage): void {
     const { sequence } = message;
     if (this.waiting !== undefined) this.waiting.push(message);
-    else if (sequence > this.next) void this.meetGap(message);
+    else if (sequence > this.next) void this.handleGap(message);
     else if (sequence < this.next) message.ack();
     else {
       this.next += 1;
@@ -32,7 +32,7 @@ export class InOrder {
     }
   }
 
-  private async meetGap(first: DriverMessage): Promise<void> {
+  private async handleGap(first: DriverMessage): Promise<void> {
     const waiting = (this.waiting = [first]);
     if (!(await this.closeGap({ from: this.next, to: first.sequence }))) return;
     this.next = first.sequence;

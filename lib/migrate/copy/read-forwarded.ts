@@ -1,6 +1,6 @@
 import type { CopiedStream } from '../sides/copied-stream.js';
 import { forwardedSequence, readStream } from '../sides/read-stream.js';
-import type { JetStreamSide } from '../sides/sides.js';
+import type { JetStreamEndpoint } from '../sides/sides.js';
 
 /** For what passes between the questions to the two servers, and for clocks that were set meanwhile. */
 const marginMs = 60_000;
@@ -17,7 +17,7 @@ export interface Forwarded {
  * a repeated event within its duplicate window; a copier that was away for longer looks here.
  */
 export async function readForwarded(
-  jetstream: JetStreamSide,
+  jetstream: JetStreamEndpoint,
   stream: CopiedStream,
   { from, ageMs }: { readonly from: number; readonly ageMs: number },
 ): Promise<Forwarded> {

@@ -6,7 +6,7 @@ import type { InboundMessage } from '../../drivers/jetstream/connection/inbound-
 import { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
 import { JetStreamWire } from '../../drivers/jetstream/connection/outbound-commands.js';
 import type { NatsConnection, NatsMessage } from '../../drivers/jetstream/connection/vendor-internals.js';
-import { rawHeaders, protocolOf } from '../../drivers/jetstream/connection/vendor-internals.js';
+import { rawHeaders, getProtocol } from '../../drivers/jetstream/connection/vendor-internals.js';
 import { watchForbidden } from '../needs/forbidden-subjects.js';
 
 /** Called once with what became of a write: no error if it is stored (or had been, by its id). */
@@ -26,7 +26,7 @@ interface PubAck {
  * repeats nothing: the caller decides what an error means.
  */
 export class StreamWriter {
-  private readonly underWay = new Map<number, Written>();
+  private readonly inFlight = new Map<number, Written>();
   private readonly inbox = `_INBOX.${randomUUID().replaceAll('-', '')}.`;
   private readonly wire: JetStreamWire | undefined;
   /** When a write was refused, by subject. */
@@ -38,14 +38,14 @@ export class StreamWriter {
   private endWait: () => void = () => undefined;
 
   constructor(private readonly connection: NatsConnection) {
-    const protocol = protocolOf(connection);
+    const protocol = getProtocol(connection);
     if (!(protocol instanceof IncompatibleDependencyError)) this.wire = new JetStreamWire(protocol, systemClock);
-    const answers = connection.subscribe(`${this.inbox}*`, {
+    const replies = connection.subscribe(`${this.inbox}*`, {
       callback: (error, message) => {
-        if (error === null) this.onAnswer(message);
+        if (error === null) this.onReply(message);
       },
     });
-    this.wire?.receive(answers, (message) => this.onStored(message));
+    this.wire?.receive(replies, (message) => this.onStored(message));
     void this.watch();
     void watchForbidden(connection, (subject) => this.forbidden.set(subject, systemClock.nowMs()));
   }
@@ -83,13 +83,13 @@ export class StreamWriter {
     }
     this.count += 1;
     const key = this.count;
-    this.underWay.set(key, done);
+    this.inFlight.set(key, done);
     const reply = this.inbox + String(key);
     if (this.wire?.publish(`HPUB ${toBytes(subject)} ${reply} `, headers, data) === true) return;
     try {
       this.connection.publish(subject, data, { reply, headers: rawHeaders(headers) });
     } catch (cause) {
-      this.underWay.delete(key);
+      this.inFlight.delete(key);
       const reason = errorText(cause);
       queueMicrotask(() => done(new JetStreamApiError(reason, 503, 0, { cause })));
     }
@@ -100,18 +100,18 @@ export class StreamWriter {
     if (headersFrom !== dataFrom || !startsWith(bytes, dataFrom, storedStart)) return false;
     let key = 0;
     for (let at = subjectFrom + this.inbox.length; at < subjectTo; at += 1) key = key * 10 + (bytes[at] ?? 0) - zero;
-    const done = this.underWay.get(key);
-    this.underWay.delete(key);
+    const done = this.inFlight.get(key);
+    this.inFlight.delete(key);
     done?.(undefined);
     return true;
   }
 
-  private onAnswer(message: NatsMessage): void {
+  private onReply(message: NatsMessage): void {
     const key = Number(message.subject.slice(this.inbox.length));
-    const done = this.underWay.get(key);
+    const done = this.inFlight.get(key);
     if (done === undefined) return;
-    this.underWay.delete(key);
-    done(errorOf(message));
+    this.inFlight.delete(key);
+    done(parsePubAckError(message));
   }
 
   /** What was on its way when the connection was lost gets no answer. */
@@ -132,8 +132,8 @@ export class StreamWriter {
   }
 
   private failAll(): void {
-    const lost = [...this.underWay.values()];
-    this.underWay.clear();
+    const lost = [...this.inFlight.values()];
+    this.inFlight.clear();
     for (const done of lost) done(connectionLost());
   }
 }
@@ -141,7 +141,7 @@ export class StreamWriter {
 /** A stream without a leader answers nothing at all, and neither does one that cannot write to its disk. */
 export const silenceMs = 10_000;
 
-export const noAnswer = (): JetStreamApiError =>
+export const createNoReplyError = (): JetStreamApiError =>
   new JetStreamApiError(
     'JetStream does not answer a write, and its log says why; after a full disk, make room and restart the nats-server',
     503,
@@ -157,7 +157,7 @@ function startsWith(bytes: Uint8Array, from: number, start: Uint8Array): boolean
   return true;
 }
 
-function errorOf(message: NatsMessage): JetStreamApiError | undefined {
+function parsePubAckError(message: NatsMessage): JetStreamApiError | undefined {
   // Without a stream that takes the subject the server itself answers, with no data.
   if (message.data.length === 0) return new JetStreamApiError('no stream takes it', 503);
   const { seq, error } = message.json<PubAck>();

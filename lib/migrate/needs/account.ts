@@ -20,6 +20,6 @@ export interface Account extends Usage {
 }
 
 /** What counts for streams with so many replicas; `undefined` if the account may have none. */
-export function usageOf({ tiers, ...account }: Account, replicas: number): Usage | undefined {
+export function getUsage({ tiers, ...account }: Account, replicas: number): Usage | undefined {
   return tiers === undefined ? account : tiers[`R${replicas}`];
 }

@@ -19,13 +19,13 @@ export function maxBytesProblems(
   if (maxBytes === undefined)
     return limits.max_bytes_required ? [`the account wants max_bytes for each stream: ${advice}`] : [];
   if (maxBytes < largest) return [`--max-bytes is too small: ${advice}`];
-  const { max_storage: most, storage_max_stream_bytes: mostOfOne = -1 } = limits;
-  if (mostOfOne > 0 && maxBytes > mostOfOne)
-    return [`the account allows ${mostOfOne} bytes for a stream: use --max-bytes ${mostOfOne}`];
+  const { max_storage: maxStorage, storage_max_stream_bytes: maxStreamBytes = -1 } = limits;
+  if (maxStreamBytes > 0 && maxBytes > maxStreamBytes)
+    return [`the account allows ${maxStreamBytes} bytes for a stream: use --max-bytes ${maxStreamBytes}`];
   // Some servers report a stream without a limit as one byte less than nothing, which is a very large number there.
-  const left = most - (Number.isSafeInteger(reserved) ? reserved : 0);
+  const left = maxStorage - (Number.isSafeInteger(reserved) ? reserved : 0);
   const wanted = maxBytes * channels.length * copies;
-  if (most < 0 || wanted <= left) return [];
+  if (maxStorage < 0 || wanted <= left) return [];
   return [
     `the new streams reserve ${inMegabytes(wanted)} with --max-bytes, and the account has ${inMegabytes(left)} left: use a smaller --max-bytes, or raise max_file of the account`,
   ];

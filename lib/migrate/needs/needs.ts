@@ -1,38 +1,38 @@
 import { inParallel } from '../../core/in-parallel.js';
 import { unlessMissing } from '../../drivers/jetstream/jetstream-api.js';
 import type { ChannelState } from '../sides/channel-state.js';
-import { hasLimitsOfCopy } from '../sides/copied-stream.js';
+import { hasCopyLimits } from '../sides/copied-stream.js';
 import { MigrationError } from '../sides/migration.error.js';
-import type { JetStreamSide } from '../sides/sides.js';
+import type { JetStreamEndpoint } from '../sides/sides.js';
 import type { Account } from './account.js';
-import { usageOf } from './account.js';
+import { getUsage } from './account.js';
 import { maxBytesProblems } from './max-bytes.js';
 import { permissionProblems } from './permissions.js';
-import type { ConsumerWork, Obstacle, Step } from './step.js';
+import type { ConsumerScope, PreflightFailure, Step } from './step.js';
 import { isOlder } from '../../drivers/jetstream/connection/server-version.js';
 
 /** What a step works on. */
-interface StepWork extends NewStreams {
+interface StepScope extends NewStreams {
   readonly channels?: readonly ChannelState[];
   /** Those that services have, or get. */
-  readonly consumers?: readonly ConsumerWork[];
+  readonly consumers?: readonly ConsumerScope[];
 }
 
 /** The oldest server that has time to live for single events, consumers with a pause, and traces. */
-const oldestServer = [2, 11] as const;
+const minServerVersion = [2, 11] as const;
 
 /**
  * The needs of every step, in one place: what the versions, limits and permissions of the server with JetStream would not
  * let it do. Only reads.
  */
-export async function findObstacles(
-  jetstream: JetStreamSide,
+export async function runPreflight(
+  jetstream: JetStreamEndpoint,
   steps: readonly Step[],
-  work: StepWork,
-): Promise<Obstacle[]> {
+  work: StepScope,
+): Promise<PreflightFailure[]> {
   const { version = '' } = jetstream.connection.info ?? {};
-  if (isOlder(version, oldestServer)) {
-    const text = `nats-server ${version} is too old: ${oldestServer.join('.')} or later is needed`;
+  if (isOlder(version, minServerVersion)) {
+    const text = `nats-server ${version} is too old: ${minServerVersion.join('.')} or later is needed`;
     // A move that was begun there all the same goes on.
     return steps.includes('copy') ? [{ step: 'copy', text }] : [];
   }
@@ -43,8 +43,8 @@ export async function findObstacles(
     : [];
   const moving = steps.includes('service') ? await consumerProblems(jetstream, account, work) : [];
   return [
-    ...copying.map((text): Obstacle => ({ step: 'copy', text })),
-    ...moving.map((text): Obstacle => ({ step: 'service', text })),
+    ...copying.map((text): PreflightFailure => ({ step: 'copy', text })),
+    ...moving.map((text): PreflightFailure => ({ step: 'service', text })),
     ...(await permissionProblems(jetstream, steps, {
       channels: channels.map(({ channel, stream }) => ({ name: channel.name, copy: stream })),
       consumers,
@@ -61,7 +61,7 @@ export interface NewStreams {
 
 /** What is not said counts as it did for the streams that an earlier run has made. */
 export function completeNewStreams(
-  { connection }: JetStreamSide,
+  { connection }: JetStreamEndpoint,
   channels: readonly ChannelState[],
   { replicas, maxBytes }: NewStreams,
 ): NewStreams & { readonly replicas: number } {
@@ -69,53 +69,53 @@ export function completeNewStreams(
   // Later the stream may be one that a publisher has made.
   const known = copies.find(({ stage }) => stage === 'copying')?.config['num_replicas'] as number | undefined;
   const usual = connection.info?.cluster === undefined ? 1 : 3;
-  const limited = copies.find(hasLimitsOfCopy)?.config['max_bytes'] as number | undefined;
+  const limited = copies.find(hasCopyLimits)?.config['max_bytes'] as number | undefined;
   return { replicas: replicas ?? known ?? usual, maxBytes: maxBytes ?? limited };
 }
 
 /** @throws MigrationError if the step could not be done to its end; nothing has been changed then */
-export async function refuseObstacles(jetstream: JetStreamSide, step: Step, work: StepWork): Promise<void> {
-  const found = await findObstacles(jetstream, [step], work);
-  if (found.length > 0) throw unfitError(found);
+export async function assertPreflight(jetstream: JetStreamEndpoint, step: Step, work: StepScope): Promise<void> {
+  const found = await runPreflight(jetstream, [step], work);
+  if (found.length > 0) throw createPreflightError(found);
 }
 
-export function unfitError(obstacles: readonly Obstacle[]): MigrationError {
-  return new MigrationError('server-unfit', obstacles.map(({ text }) => text).join('; '), { next: 'migrate plan' });
+export function createPreflightError(failures: readonly PreflightFailure[]): MigrationError {
+  return new MigrationError('server-unfit', failures.map(({ text }) => text).join('; '), { next: 'migrate plan' });
 }
 
-function replicaProblems({ connection }: JetStreamSide, { replicas = 1 }: StepWork): string[] {
+function replicaProblems({ connection }: JetStreamEndpoint, { replicas = 1 }: StepScope): string[] {
   const { cluster, connect_urls: urls = [] } = (connection.info ?? {}) as {
     readonly cluster?: string;
     readonly connect_urls?: readonly string[];
   };
   // A cluster may not tell its addresses; a server may have several.
-  const most = cluster === undefined ? 1 : urls.length < 2 ? Infinity : urls.length;
-  if (replicas <= most) return [];
+  const max = cluster === undefined ? 1 : urls.length < 2 ? Infinity : urls.length;
+  if (replicas <= max) return [];
   return [
-    `${replicas} replicas need as many servers, and there ${most === 1 ? 'is 1' : `are ${most}`}: use --replicas ${most < 3 ? 1 : 3}`,
+    `${replicas} replicas need as many servers, and there ${max === 1 ? 'is 1' : `are ${max}`}: use --replicas ${max < 3 ? 1 : 3}`,
   ];
 }
 
-function accountProblems(account: Account, { channels = [], replicas = 1, maxBytes }: StepWork): string[] {
-  const usage = usageOf(account, replicas);
+function accountProblems(account: Account, { channels = [], replicas = 1, maxBytes }: StepScope): string[] {
+  const usage = getUsage(account, replicas);
   if (usage === undefined) {
     const tiers = Object.keys(account.tiers ?? {}).join(', ');
     const advice = 'add some, or use other --replicas';
     return [`the account has limits for ${tiers}, and none for streams with ${replicas} replicas: ${advice}`];
   }
-  const { max_streams: mostStreams, max_storage: mostBytes } = usage.limits;
+  const { max_streams: maxStreams, max_storage: maxStorage } = usage.limits;
   const newChannels = channels.filter(({ stream, isTaken }) => stream === undefined && !isTaken);
   const newCount = newChannels.length;
   // JetStream needs a little more for each event than STAN.
   const bytes = Math.ceil(bytesBehind(channels) * replicas);
   // The limits of a tier are those of one replica.
-  const left = Math.max(0, mostBytes * (account.tiers === undefined ? 1 : replicas) - usage.storage);
+  const left = Math.max(0, maxStorage * (account.tiers === undefined ? 1 : replicas) - usage.storage);
   const problems: string[] = [];
-  if (newCount > 0 && mostStreams > 0 && usage.streams + newCount > mostStreams)
+  if (newCount > 0 && maxStreams > 0 && usage.streams + newCount > maxStreams)
     problems.push(
-      `the account has ${usage.streams} of at most ${mostStreams} streams, and ${newCount} more are needed: raise max_streams`,
+      `the account has ${usage.streams} of at most ${maxStreams} streams, and ${newCount} more are needed: raise max_streams`,
     );
-  if (mostBytes >= 0 && bytes > left)
+  if (maxStorage >= 0 && bytes > left)
     problems.push(
       `JetStream may store ${left} bytes more, and the copy takes about ${bytes}: raise max_file of the account`,
     );
@@ -132,32 +132,32 @@ export function bytesBehind(channels: readonly ChannelState[]): number {
   );
 }
 
-const looksAtATime = 32;
+const lookupConcurrency = 32;
 
 /** A stream has a consumer for each service, and one more while its events are compared. */
 async function consumerProblems(
-  jetstream: JetStreamSide,
+  jetstream: JetStreamEndpoint,
   account: Account,
-  { consumers = [], replicas = 1 }: StepWork,
+  { consumers = [], replicas = 1 }: StepScope,
 ): Promise<string[]> {
-  const most = usageOf(account, replicas)?.limits.max_consumers ?? -1;
-  if (most <= 0) return [];
-  const byStream = new Map<string, ConsumerWork[]>();
+  const max = getUsage(account, replicas)?.limits.max_consumers ?? -1;
+  if (max <= 0) return [];
+  const byStream = new Map<string, ConsumerScope[]>();
   for (const consumer of consumers) byStream.set(consumer.stream, [...(byStream.get(consumer.stream) ?? []), consumer]);
-  const problems = await inParallel([...byStream], looksAtATime, async ([stream, wanted]) => {
+  const problems = await inParallel([...byStream], lookupConcurrency, async ([stream, wanted]) => {
     const count = (await countConsumers(jetstream, stream, wanted)) + 1;
-    if (count <= most) return [];
+    if (count <= max) return [];
     const channel = wanted[0]?.channel ?? '';
-    return [`"${channel}" needs ${count} consumers, and may have ${most}: raise max_consumers of the account`];
+    return [`"${channel}" needs ${count} consumers, and may have ${max}: raise max_consumers of the account`];
   });
   return problems.flat();
 }
 
 /** How many a stream has once the wanted ones are there. The user of the commands may not be allowed to list them. */
 async function countConsumers(
-  jetStream: JetStreamSide,
+  jetStream: JetStreamEndpoint,
   stream: string,
-  wanted: readonly ConsumerWork[],
+  wanted: readonly ConsumerScope[],
 ): Promise<number> {
   const found = await unlessMissing(
     jetStream.request<{ readonly state: { readonly consumer_count: number } }>(`STREAM.INFO.${stream}`),

@@ -1,26 +1,26 @@
-import { streamNameOf } from '../../drivers/jetstream/jetstream-streams.js';
+import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
 import type { CopiedStream } from '../sides/copied-stream.js';
-import { privateSubjectsOf } from '../sides/private-subjects.js';
-import type { JetStreamSide } from '../sides/sides.js';
+import { getPrivateSubjects } from '../sides/private-subjects.js';
+import type { JetStreamEndpoint } from '../sides/sides.js';
 import { findForbidden } from './forbidden-subjects.js';
-import type { ConsumerWork, Obstacle, Step } from './step.js';
+import type { ConsumerScope, PreflightFailure, Step } from './step.js';
 
 /** A channel, and its copy if there is one. */
-interface ChannelWork {
+interface ChannelScope {
   readonly name: string;
   readonly copy?: CopiedStream | undefined;
 }
 
 /** What the steps would publish that the user must not. */
 export async function permissionProblems(
-  { connection }: JetStreamSide,
+  { connection }: JetStreamEndpoint,
   steps: readonly Step[],
-  { channels, consumers }: { readonly channels: readonly ChannelWork[]; readonly consumers: readonly ConsumerWork[] },
-): Promise<Obstacle[]> {
+  { channels, consumers }: { readonly channels: readonly ChannelScope[]; readonly consumers: readonly ConsumerScope[] },
+): Promise<PreflightFailure[]> {
   const wanted = steps.map((step) => ({
     step,
     groups: [
-      ...channels.map((channel) => channelSubjects[step](channel, streamNameOf(channel.name))),
+      ...channels.map((channel) => channelSubjects[step](channel, toStreamName(channel.name))),
       ...(step === 'service' ? consumers.map(consumerSubjects) : []),
     ],
   }));
@@ -31,28 +31,28 @@ export async function permissionProblems(
       .map((group) => group.filter((subject) => forbidden.has(subject)))
       .filter((group) => group.length > 0);
     if (first === undefined) return [];
-    const names = first.map((subject) => `"${patternOf(subject)}"`).join(', ');
+    const names = first.map((subject) => `"${toPermissionPattern(subject)}"`).join(', ');
     const more = others.length === 0 ? '' : `, and the same for ${others.length} more`;
     return [{ step, text: `the user of --to must not publish to ${names}${more}: add that to the user's permissions` }];
   });
 }
 
 /** What a permission has to say, if the subject that was looked at is one of many. */
-const patternOf = (subject: string): string =>
+const toPermissionPattern = (subject: string): string =>
   subject.replace(/\.any$/, '.*').replace(/^(\$JS\.ACK\.[^.]+\.[^.]+)\..*$/, '$1.>');
 
 /** Everything that a step publishes for a channel and its stream. */
-const channelSubjects: Readonly<Record<Step, (channel: ChannelWork, stream: string) => readonly string[]>> = {
+const channelSubjects: Readonly<Record<Step, (channel: ChannelScope, stream: string) => readonly string[]>> = {
   copy: ({ name, copy }, stream) => [
     ...['INFO', 'STREAM.LIST', 'STREAM.NAMES'].map((request) => `$JS.API.${request}`),
     ...['CREATE', 'INFO', 'UPDATE', 'PURGE', 'MSG.GET'].map((request) => `$JS.API.STREAM.${request}.${stream}`),
-    privateSubjectsOf(name, copy).events,
-    privateSubjectsOf(name, copy).gaps,
+    getPrivateSubjects(name, copy).events,
+    getPrivateSubjects(name, copy).gaps,
   ],
   service: () => [],
   open: ({ name, copy }, stream) => [
     ...['UPDATE', 'PURGE'].map((request) => `$JS.API.STREAM.${request}.${stream}`),
-    privateSubjectsOf(name, copy).fence,
+    getPrivateSubjects(name, copy).fence,
     // What STAN still gets is forwarded.
     name,
   ],
@@ -64,7 +64,7 @@ const channelSubjects: Readonly<Record<Step, (channel: ChannelWork, stream: stri
 };
 
 /** Everything that the move of a service publishes for one of its consumers. */
-const consumerSubjects = ({ stream, channel, consumer }: ConsumerWork): readonly string[] => [
+const consumerSubjects = ({ stream, channel, consumer }: ConsumerScope): readonly string[] => [
   `$JS.API.STREAM.INFO.${stream}`,
   ...['INFO', 'DELETE', 'MSG.NEXT', 'PAUSE'].map((request) => `$JS.API.CONSUMER.${request}.${stream}.${consumer}`),
   `$JS.API.CONSUMER.CREATE.${stream}.${consumer}.${channel}`,

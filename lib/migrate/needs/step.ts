@@ -3,14 +3,14 @@ export type Step = 'copy' | 'service' | 'open' | 'finish' | 'verify';
 
 export const allSteps: readonly Step[] = ['copy', 'service', 'open', 'finish', 'verify'];
 
-export interface ConsumerWork {
+export interface ConsumerScope {
   readonly stream: string;
   readonly channel: string;
   readonly consumer: string;
 }
 
 /** Something that would make a step fail, and what to do about it. */
-export interface Obstacle {
+export interface PreflightFailure {
   readonly step: Step;
   readonly text: string;
 }

@@ -1,12 +1,12 @@
-import { ackPendingLimitIn } from '../../drivers/jetstream/reading/jetstream-consumer.js';
+import { parseAckPendingLimit } from '../../drivers/jetstream/reading/jetstream-consumer.js';
 import { isForbidden, isMissing } from '../../drivers/jetstream/jetstream-api.js';
 import { serviceConsumer } from '../../drivers/jetstream/reading/service-consumer.js';
 import type { Service } from './service.js';
 import type { ChannelState } from '../sides/channel-state.js';
 import type { CopiedStream } from '../sides/copied-stream.js';
-import type { JetStreamSide } from '../sides/sides.js';
+import type { JetStreamEndpoint } from '../sides/sides.js';
 import type { Account } from '../needs/account.js';
-import { usageOf } from '../needs/account.js';
+import { getUsage } from '../needs/account.js';
 
 interface PlannedServices {
   readonly services: readonly Service[];
@@ -19,19 +19,19 @@ interface PlannedServices {
  * That of a queue group has no such limit: each member keeps its own.
  */
 export async function inFlightWarnings(
-  jetstream: JetStreamSide,
+  jetstream: JetStreamEndpoint,
   { services, channels, replicas }: PlannedServices,
 ): Promise<string[]> {
   const wanted = services.flatMap(({ name, clientId, positions }) => {
-    const left = positions.filter(({ place, queueGroup }) => place !== 'moved' && queueGroup === undefined);
+    const left = positions.filter(({ location, queueGroup }) => location !== 'moved' && queueGroup === undefined);
     return left.length === 0 ? [] : [{ name, clientId, count: Math.max(...left.map((one) => one.maxInFlight)) }];
   });
   if (wanted.length === 0) return [];
-  const most = Math.max(...wanted.map(({ count }) => count));
+  const max = Math.max(...wanted.map(({ count }) => count));
   const stream = channels.find((channel) => channel.stream !== undefined)?.stream;
   const allowed = Math.min(
     await readAccountLimit(jetstream, replicas),
-    stream === undefined ? Infinity : await askServerLimit(jetstream, stream, most),
+    stream === undefined ? Infinity : await probeServerLimit(jetstream, stream, max),
   );
   return wanted
     .filter(({ count }) => count > allowed)
@@ -42,20 +42,20 @@ export async function inFlightWarnings(
     );
 }
 
-async function readAccountLimit(jetstream: JetStreamSide, replicas: number): Promise<number> {
-  const limit = usageOf(await jetstream.request<Account>('INFO'), replicas)?.limits.max_ack_pending ?? 0;
+async function readAccountLimit(jetstream: JetStreamEndpoint, replicas: number): Promise<number> {
+  const limit = getUsage(await jetstream.request<Account>('INFO'), replicas)?.limits.max_ack_pending ?? 0;
   return limit > 0 ? limit : Infinity;
 }
 
 /** The server tells its own limit only by a refusal. There is no such consumer, so nothing can be changed. */
-async function askServerLimit({ api }: JetStreamSide, { name, channel }: CopiedStream, most: number): Promise<number> {
+async function probeServerLimit({ api }: JetStreamEndpoint, { name, channel }: CopiedStream, max: number): Promise<number> {
   const consumer = 'nestjs-stan-migrate-look';
   const identity = { clientId: consumer, subject: channel, queueGroup: undefined, durableName: consumer };
-  const config = serviceConsumer(consumer, identity, { ack_wait: 30_000_000_000, max_ack_pending: most });
+  const config = serviceConsumer(consumer, identity, { ack_wait: 30_000_000_000, max_ack_pending: max });
   try {
     await api.putConsumer(name, { ...config, deliver_policy: 'all' }, 'update');
   } catch (error) {
-    const limit = ackPendingLimitIn(error);
+    const limit = parseAckPendingLimit(error);
     if (limit !== undefined) return limit;
     if (!isMissing(error) && !isForbidden(error)) throw error;
   }

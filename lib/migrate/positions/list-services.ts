@@ -1,32 +1,32 @@
 import type { Channelz, StanMonitoring } from '../../monitoring/index.js';
-import { controlOf } from '../../core/options/service.js';
-import type { Sides } from '../sides/sides.js';
+import { getControlSubject } from '../../core/options/service.js';
+import type { Endpoints } from '../sides/sides.js';
 import { isOwnClient } from '../sides/tool-names.js';
 import { inParallel } from '../../core/in-parallel.js';
-import { findConsumer, placeOf, standingOf, toMoved } from './moved-consumer.js';
+import { findConsumer, toConsumerRef, findCurrentBroker, toMoved } from './moved-consumer.js';
 import type { DurablePosition, Reader, Service, Services } from './service.js';
-import { durablesOf } from './stan-durable.js';
+import { listDurables } from './stan-durable.js';
 import type { StanDurable } from './stan-durable.js';
 
-const lookUpsAtATime = 32;
+const lookupConcurrency = 32;
 
 /**
  * Which services there are on STAN, where each of them stands, and which readers have no position to move. Only reads.
  * @throws StanError if a server cannot be asked
  */
-export async function listServices({ stan, jetstream }: Sides): Promise<Services> {
+export async function listServices({ stan, jetstream }: Endpoints): Promise<Services> {
   const { durables, readers } = await readSubscriptions(stan.monitoring);
-  const positions = await inParallel(durables, lookUpsAtATime, async (durable): Promise<DurablePosition> => {
-    const target = placeOf(durable);
+  const positions = await inParallel(durables, lookupConcurrency, async (durable): Promise<DurablePosition> => {
+    const target = toConsumerRef(durable);
     const consumer = await findConsumer(jetstream, target);
     const moved = consumer === undefined ? undefined : toMoved(consumer);
-    const isUnderWay = moved?.stage === 'preparing' || moved?.stage === 'returning';
-    const isMoved = moved?.stage === 'ready' && (await standingOf(jetstream, target, moved, durable)) === 'jetstream';
-    return { ...durable, place: isMoved ? 'moved' : isUnderWay ? 'moving' : 'stan' };
+    const isMoving = moved?.stage === 'preparing' || moved?.stage === 'returning';
+    const isMoved = moved?.stage === 'ready' && (await findCurrentBroker(jetstream, target, moved, durable)) === 'jetstream';
+    return { ...durable, location: isMoved ? 'moved' : isMoving ? 'moving' : 'stan' };
   });
   const services = toServices(positions);
   // Each instance of a service reads its control channel from the last event on: there is no position to lose.
-  const controls = new Set(services.map(({ name }) => controlOf(name)));
+  const controls = new Set(services.map(({ name }) => getControlSubject(name)));
   return { services, readers: readers.filter(({ channel }) => !controls.has(channel)) };
 }
 
@@ -37,13 +37,13 @@ export async function readSubscriptions(
   const durables: StanDurable[] = [];
   const readers: Reader[] = [];
   for await (const channel of monitoring.channels()) {
-    durables.push(...durablesOf(channel));
-    readers.push(...readersOf(channel));
+    durables.push(...listDurables(channel));
+    readers.push(...listReaders(channel));
   }
   return { durables, readers };
 }
 
-function readersOf({ name, subscriptions = [] }: Channelz): Reader[] {
+function listReaders({ name, subscriptions = [] }: Channelz): Reader[] {
   return subscriptions
     .filter(({ is_durable: isDurable, client_id: clientId }) => !isDurable && !isOwnClient(clientId))
     .map(({ client_id: clientId, queue_name: queueName = '' }) => ({

@@ -1,7 +1,7 @@
 import { listed } from '../../core/errors/describe.js';
-import { findLiving } from '../sides/live-clients.js';
+import { findLiveClients } from '../sides/live-clients.js';
 import { MigrationError } from '../sides/migration.error.js';
-import type { StanSide } from '../sides/sides.js';
+import type { StanEndpoint } from '../sides/sides.js';
 import type { StanDurable } from './stan-durable.js';
 
 /**
@@ -9,19 +9,19 @@ import type { StanDurable } from './stan-durable.js';
  * session is ended here.
  * @throws MigrationError that names the client ids that answer
  */
-export async function refuseLivingMembers(
-  stan: StanSide,
+export async function assertNoLiveMembers(
+  stan: StanEndpoint,
   durables: readonly Pick<StanDurable, 'members'>[],
 ): Promise<void> {
   const members = [...new Set(durables.flatMap((durable) => durable.members))];
   if (members.length === 0) return;
   const clients = await Promise.all(members.map((clientId) => stan.monitoring.clientz(clientId)));
-  const living = await findLiving(
+  const liveClientIds = await findLiveClients(
     stan,
     clients.filter((client) => client !== undefined),
   );
-  if (living.length > 0)
-    throw new MigrationError('service-runs', `the service still runs: stop ${listed(living)} first`, {
+  if (liveClientIds.length > 0)
+    throw new MigrationError('service-runs', `the service still runs: stop ${listed(liveClientIds)} first`, {
       next: 'migrate status',
     });
   // A client that takes the id over ends the session of the one before.

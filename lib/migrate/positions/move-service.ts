@@ -2,38 +2,38 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { systemClock } from '../../core/clock.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { DuplicateClientIdError } from '../../core/errors/connection.js';
-import { typedOption } from '../../core/errors/typed-command.js';
+import { formatShellOption } from '../../core/errors/typed-command.js';
 import { expireAckWait } from '../../drivers/jetstream/reading/jetstream-consumer.js';
-import { limitsOf } from '../../drivers/jetstream/reading/service-consumer.js';
+import { getConsumerLimits } from '../../drivers/jetstream/reading/service-consumer.js';
 import type { StanMonitoring } from '../../monitoring/index.js';
-import { refuseObstacles } from '../needs/needs.js';
-import { behindError } from '../sides/behind-error.js';
+import { assertPreflight } from '../needs/needs.js';
+import { createLagError } from '../sides/behind-error.js';
 import { findCopiedStream } from '../sides/copied-stream.js';
 import type { CopiedStream } from '../sides/copied-stream.js';
 import { MigrationError } from '../sides/migration.error.js';
 import type { Numbering } from '../sides/numbering.js';
-import { refuseOtherEvents } from '../sides/same-events.js';
-import { refuseFollower } from '../sides/same-system.js';
-import type { JetStreamSide, Sides, StanSide } from '../sides/sides.js';
+import { assertSameEvents } from '../sides/same-events.js';
+import { assertLeader } from '../sides/same-system.js';
+import type { JetStreamEndpoint, Endpoints, StanEndpoint } from '../sides/sides.js';
 import { isOwnClient } from '../sides/tool-names.js';
 import { inParallel } from '../../core/in-parallel.js';
 import { addStanPosition, readJetStreamPosition, writeJetStreamPosition } from './jetstream-position.js';
 import { readSubscriptions } from './list-services.js';
-import { refuseLivingMembers } from './living-members.js';
-import { findMoved, isBeingRead, makeClosedConsumer, placeOf, setStage, standingOf } from './moved-consumer.js';
-import type { ConsumerPlace, MovedConsumer } from './moved-consumer.js';
+import { assertNoLiveMembers } from './living-members.js';
+import { findMoved, isBeingRead, createClosedConsumer, toConsumerRef, setStage, findCurrentBroker } from './moved-consumer.js';
+import type { ConsumerRef, MovedConsumer } from './moved-consumer.js';
 import { selectDurables } from './select-durables.js';
 import type { MovedPosition, MoveReport, ServiceSelection } from './service.js';
-import { describeDurable, lookUpDurable, refuseRunning, toolClientIdOf } from './stan-durable.js';
+import { describeDurable, lookUpDurable, assertStopped, getToolClientId } from './stan-durable.js';
 import type { StanDurable } from './stan-durable.js';
 import { readStanPosition, writeStanPosition } from './stan-position.js';
 import type { Position } from './stan-position.js';
 
 /** How many durables are moved at a time. */
-const atATime = 8;
+const concurrency = 8;
 
 /** How long a copy that follows its channel may need for the newest event. */
-const levelTimeoutMs = 5_000;
+const catchUpTimeoutMs = 5_000;
 
 /**
  * Moves a stopped service to JetStream, exactly where it stands, unacked events included. Its durables stay on STAN as they
@@ -41,17 +41,17 @@ const levelTimeoutMs = 5_000;
  * @throws MigrationError if the service still runs, or a channel of it is not copied so far
  */
 export async function moveService(
-  sides: Sides,
+  endpoints: Endpoints,
   selection: ServiceSelection,
   report: MoveReport,
 ): Promise<readonly MovedPosition[]> {
-  const durables = await selectStopped(sides, selection);
+  const durables = await selectStopped(endpoints, selection);
   // All of them before anything is moved.
-  const left = await withoutMoved(sides.jetstream, durables);
-  await inParallel(left, atATime, ({ channel }) => untilLevel(sides, channel));
-  await refuseOtherEvents(sides, channelsOf(left));
-  await refuseObstacles(sides.jetstream, 'service', { consumers: left.map(placeOf) });
-  return withSessions(sides.stan, durables, (move) => moveDurable(sides, move, report));
+  const left = await withoutMoved(endpoints.jetstream, durables);
+  await inParallel(left, concurrency, ({ channel }) => waitUntilCaughtUp(endpoints, channel));
+  await assertSameEvents(endpoints, listChannels(left));
+  await assertPreflight(endpoints.jetstream, 'service', { consumers: left.map(toConsumerRef) });
+  return withSessions(endpoints.stan, durables, (move) => moveDurable(endpoints, move, report));
 }
 
 /**
@@ -59,54 +59,54 @@ export async function moveService(
  * @throws MigrationError if the service still runs, or publishers may already be on JetStream
  */
 export async function moveServiceBack(
-  sides: Sides,
+  endpoints: Endpoints,
   selection: ServiceSelection,
   report: MoveReport,
   { acceptsLoss = false }: BackOptions = {},
 ): Promise<readonly MovedPosition[]> {
-  const durables = await selectStopped(sides, selection);
-  await inParallel(durables, atATime, ({ channel }) => findOwnStream(sides.jetstream, channel));
-  await refuseOtherEvents(sides, channelsOf(durables));
+  const durables = await selectStopped(endpoints, selection);
+  await inParallel(durables, concurrency, ({ channel }) => findOwnStream(endpoints.jetstream, channel));
+  await assertSameEvents(endpoints, listChannels(durables));
   // A single one is looked at when it is moved.
-  if (durables.length > 1) await refuseWholeService(sides, durables, acceptsLoss);
-  return withSessions(sides.stan, durables, (move) => moveDurableBack(sides, move, { report, acceptsLoss }));
+  if (durables.length > 1) await assertAllCanMoveBack(endpoints, durables, acceptsLoss);
+  return withSessions(endpoints.stan, durables, (move) => moveDurableBack(endpoints, move, { report, acceptsLoss }));
 }
 
 /** Those for which there is something to do; of the others the command can be repeated at any time. */
-async function withoutMoved(jetstream: JetStreamSide, durables: readonly StanDurable[]): Promise<StanDurable[]> {
-  const found = await inParallel(durables, atATime, async (durable) => {
-    const place = placeOf(durable);
-    const moved = await findMoved(jetstream, place);
-    const isThere = moved !== undefined && (await standingOf(jetstream, place, moved, durable)) === 'jetstream';
+async function withoutMoved(jetstream: JetStreamEndpoint, durables: readonly StanDurable[]): Promise<StanDurable[]> {
+  const found = await inParallel(durables, concurrency, async (durable) => {
+    const ref = toConsumerRef(durable);
+    const moved = await findMoved(jetstream, ref);
+    const isThere = moved !== undefined && (await findCurrentBroker(jetstream, ref, moved, durable)) === 'jetstream';
     return isThere ? [] : [durable];
   });
   return found.flat();
 }
 
-const channelsOf = (durables: readonly StanDurable[]): string[] => [...new Set(durables.map(({ channel }) => channel))];
+const listChannels = (durables: readonly StanDurable[]): string[] => [...new Set(durables.map(({ channel }) => channel))];
 
 /** Throws before anything is moved if one of the durables cannot go back: half a service on each side could run on neither. */
-async function refuseWholeService(
-  { jetstream, stan }: Sides,
+async function assertAllCanMoveBack(
+  { jetstream, stan }: Endpoints,
   durables: readonly StanDurable[],
   acceptsLoss: boolean,
 ): Promise<void> {
-  const closed: [ConsumerPlace, MovedConsumer][] = [];
+  const closed: [ConsumerRef, MovedConsumer][] = [];
   try {
     for (const durable of durables) {
-      const place = placeOf(durable);
-      const moved = await findMoved(jetstream, place);
+      const ref = toConsumerRef(durable);
+      const moved = await findMoved(jetstream, ref);
       if (moved === undefined || moved.stage === 'back' || moved.stage === 'preparing') continue;
-      if (await isBeingRead(jetstream, place)) throw runsOnJetStream(durable);
-      closed.push([place, moved]);
+      if (await isBeingRead(jetstream, ref)) throw runsOnJetStream(durable);
+      closed.push([ref, moved]);
       const { numbering } = await findOwnStream(jetstream, durable.channel);
-      const position = toStan(numbering, await readJetStreamPosition(jetstream, place, moved));
+      const position = toStan(numbering, await readJetStreamPosition(jetstream, ref, moved));
       const lostCount = await countLost(stan.monitoring, durable.channel, position);
-      if (lostCount > 0 && !acceptsLoss) throw lossOf(durable, lostCount);
+      if (lostCount > 0 && !acceptsLoss) throw createLossError(durable, lostCount);
     }
   } finally {
     // Also if all can go: what comes next may still be refused by STAN.
-    for (const [place, moved] of closed) await reopen(jetstream, place, moved);
+    for (const [ref, moved] of closed) await reopen(jetstream, ref, moved);
   }
 }
 
@@ -122,32 +122,32 @@ interface Move {
 }
 
 async function moveDurable(
-  { jetstream, stan }: Sides,
+  { jetstream, stan }: Endpoints,
   { durable, driver }: Move,
   report: MoveReport,
 ): Promise<MovedPosition> {
   const { channel, durableName } = durable;
-  const place = placeOf(durable);
-  const moved = await findMoved(jetstream, place);
-  const standing = moved === undefined ? 'stan' : await standingOf(jetstream, place, moved, durable);
-  if (moved !== undefined && standing === 'jetstream') {
-    if (moved.stage === 'returning') await reopen(jetstream, place, moved);
-    return doneBefore(place, moved);
+  const ref = toConsumerRef(durable);
+  const moved = await findMoved(jetstream, ref);
+  const currentBroker = moved === undefined ? 'stan' : await findCurrentBroker(jetstream, ref, moved, durable);
+  if (moved !== undefined && currentBroker === 'jetstream') {
+    if (moved.stage === 'returning') await reopen(jetstream, ref, moved);
+    return doneBefore(ref, moved);
   }
-  if (moved !== undefined && standing === 'both') return joinPositions({ jetstream, stan }, { durable, driver }, moved);
+  if (moved !== undefined && currentBroker === 'both') return joinPositions({ jetstream, stan }, { durable, driver }, moved);
   const { numbering } = await findOwnStream(jetstream, channel);
-  const limits = moved?.memory.limits ?? limitsOf(durable);
+  const limits = moved?.memory.limits ?? getConsumerLimits(durable);
   // It remembers the limits of the service, which the next step changes on STAN.
-  await makeClosedConsumer(jetstream, place, { limits }, numbering.toStream(durable.lastSent + 1));
+  await createClosedConsumer(jetstream, ref, { limits }, numbering.toStream(durable.lastSent + 1));
   const onStan = await readStanPosition({ monitoring: stan.monitoring, driver }, durable);
   const position = { ...onStan, ...toStream(numbering, onStan) };
-  await untilCopied({ jetstream, stan }, channel, position.lastSent);
-  const missingCount = await writeJetStreamPosition(jetstream, place, position, {
+  await waitUntilCopied({ jetstream, stan }, channel, position.lastSent);
+  const missingCount = await writeJetStreamPosition(jetstream, ref, position, {
     limits,
     onProgress: (done, total) => report({ channel, durableName, done, total }),
   });
   return {
-    ...place,
+    ...ref,
     lastSent: position.lastSent,
     unacked: position.unacked.length - missingCount,
     dropped: position.droppedCount + missingCount,
@@ -157,26 +157,26 @@ async function moveDurable(
 
 /** Moves a service that has gone on with STAN after it had handled events on JetStream. */
 async function joinPositions(
-  { jetstream, stan }: Sides,
+  { jetstream, stan }: Endpoints,
   { durable, driver }: Move,
   moved: MovedConsumer,
 ): Promise<MovedPosition> {
   const { channel } = durable;
-  const place = placeOf(durable);
-  if (await isBeingRead(jetstream, place)) throw runsOnJetStream(durable);
+  const ref = toConsumerRef(durable);
+  if (await isBeingRead(jetstream, ref)) throw runsOnJetStream(durable);
   const { numbering } = await findOwnStream(jetstream, channel);
   const { mark, ...onStan } = await readStanPosition({ monitoring: stan.monitoring, driver }, durable);
   const { lastSent, unacked } = toStream(numbering, onStan);
-  await untilCopied({ jetstream, stan }, channel, lastSent);
+  await waitUntilCopied({ jetstream, stan }, channel, lastSent);
   // STAN forgets which events were unacked once the channel's limits have dropped them: those are not taken for handled.
   const first = (await stan.monitoring.channelz(channel))?.first_seq ?? 0;
   const open = new Set(unacked);
-  const { unackedCount, ...position } = await addStanPosition(jetstream, place, moved, {
+  const { unackedCount, ...position } = await addStanPosition(jetstream, ref, moved, {
     onStan: mark,
     lastSent,
     isHandled: (sequence) => numbering.toStan(sequence) >= first && sequence <= lastSent && !open.has(sequence),
   });
-  return { ...place, ...position, unacked: unackedCount, dropped: 0, wasDone: false };
+  return { ...ref, ...position, unacked: unackedCount, dropped: 0, wasDone: false };
 }
 
 interface BackSetup extends Required<BackOptions> {
@@ -184,44 +184,44 @@ interface BackSetup extends Required<BackOptions> {
 }
 
 async function moveDurableBack(
-  { jetstream, stan }: Sides,
+  { jetstream, stan }: Endpoints,
   { durable, driver }: Move,
   { report, acceptsLoss }: BackSetup,
 ): Promise<MovedPosition> {
   const { channel, durableName } = durable;
-  const place = placeOf(durable);
-  const moved = await findMoved(jetstream, place);
-  const isThere = { ...place, lastSent: durable.lastSent, unacked: durable.pendingCount, dropped: 0, wasDone: true };
+  const ref = toConsumerRef(durable);
+  const moved = await findMoved(jetstream, ref);
+  const isThere = { ...ref, lastSent: durable.lastSent, unacked: durable.pendingCount, dropped: 0, wasDone: true };
   if (moved === undefined || moved.stage === 'back') return isThere;
   if (moved.stage === 'preparing') {
     // Its move was killed halfway: the durable is where it was.
-    await setStage(jetstream, place, moved.found, 'back', moved.memory);
+    await setStage(jetstream, ref, moved.found, 'back', moved.memory);
     return isThere;
   }
-  if (await isBeingRead(jetstream, place)) throw runsOnJetStream(durable);
+  if (await isBeingRead(jetstream, ref)) throw runsOnJetStream(durable);
   const { numbering } = await findOwnStream(jetstream, channel);
-  const position = await readJetStreamPosition(jetstream, place, moved).catch(async (error: unknown) => {
-    await reopen(jetstream, place, moved);
+  const position = await readJetStreamPosition(jetstream, ref, moved).catch(async (error: unknown) => {
+    await reopen(jetstream, ref, moved);
     throw error;
   });
   const onJetStream = toStan(numbering, position);
   const { lastSent, unacked } = onJetStream;
   const lostCount = await countLost(stan.monitoring, channel, onJetStream);
   if (lostCount > 0 && !acceptsLoss) {
-    await reopen(jetstream, place, moved);
-    throw lossOf(durable, lostCount);
+    await reopen(jetstream, ref, moved);
+    throw createLossError(durable, lostCount);
   }
   const total = lastSent - durable.lastSent;
   await writeStanPosition({ monitoring: stan.monitoring, driver }, durable, onJetStream, (sequence) =>
     report({ channel, durableName, done: Math.max(0, total - (lastSent - sequence)), total }),
   );
-  const left = await findMoved(jetstream, place);
+  const left = await findMoved(jetstream, ref);
   if (left?.found.num_ack_pending !== unacked.length) throw runsOnJetStream(durable);
   // The service may have handled more with STAN, without having been moved back.
   const reached = { lastSent: Math.max(lastSent, durable.lastSent), unacked: unacked.length };
   const taken = { ...reached, deliveries: left.found.delivered.consumer_seq };
-  await setStage(jetstream, place, left.found, 'back', { ...left.memory, taken });
-  return { ...place, ...reached, dropped: lostCount, wasDone: false };
+  await setStage(jetstream, ref, left.found, 'back', { ...left.memory, taken });
+  return { ...ref, ...reached, dropped: lostCount, wasDone: false };
 }
 
 /** The event behind the last one counts: between the two the numbers may begin with 1 again. */
@@ -238,16 +238,16 @@ function toStan(numbering: Numbering, { lastSent, unacked }: Position): Position
 }
 
 /** Lets a service read on from a consumer that was closed to take its position back. */
-async function reopen(jetstream: JetStreamSide, place: ConsumerPlace, { memory }: MovedConsumer): Promise<void> {
-  const moved = await findMoved(jetstream, place);
+async function reopen(jetstream: JetStreamEndpoint, ref: ConsumerRef, { memory }: MovedConsumer): Promise<void> {
+  const moved = await findMoved(jetstream, ref);
   if (moved === undefined) return;
-  await expireAckWait(jetstream.api, place.stream, moved.found.config, systemClock);
-  await setStage(jetstream, place, moved.found, 'ready', memory);
+  await expireAckWait(jetstream.api, ref.stream, moved.found.config, systemClock);
+  await setStage(jetstream, ref, moved.found, 'ready', memory);
 }
 
-function doneBefore(place: ConsumerPlace, { memory }: MovedConsumer): MovedPosition {
+function doneBefore(ref: ConsumerRef, { memory }: MovedConsumer): MovedPosition {
   const { lastSent = 0, unacked = 0 } = memory.taken ?? {};
-  return { ...place, lastSent, unacked, dropped: 0, wasDone: true };
+  return { ...ref, lastSent, unacked, dropped: 0, wasDone: true };
 }
 
 /** How many unhandled events of the service STAN has deleted. */
@@ -261,26 +261,26 @@ async function countLost(
 }
 
 /** Waits until the copy has all that the channel has at this moment. */
-async function untilLevel(sides: Sides, channel: string): Promise<void> {
-  const last = (await sides.stan.monitoring.channelz(channel))?.last_seq ?? 0;
-  const { numbering } = await findOwnStream(sides.jetstream, channel);
-  await untilCopied(sides, channel, numbering.toStream(last + 1) - 1);
+async function waitUntilCaughtUp(endpoints: Endpoints, channel: string): Promise<void> {
+  const last = (await endpoints.stan.monitoring.channelz(channel))?.last_seq ?? 0;
+  const { numbering } = await findOwnStream(endpoints.jetstream, channel);
+  await waitUntilCopied(endpoints, channel, numbering.toStream(last + 1) - 1);
 }
 
-async function untilCopied({ stan, jetstream }: Sides, channel: string, sequence: number): Promise<void> {
-  const deadline = Date.now() + levelTimeoutMs;
+async function waitUntilCopied({ stan, jetstream }: Endpoints, channel: string, sequence: number): Promise<void> {
+  const deadline = Date.now() + catchUpTimeoutMs;
   for (;;) {
     const { lastSequence } = await findOwnStream(jetstream, channel);
     if (lastSequence >= sequence) return;
     if (Date.now() > deadline) {
-      throw await behindError(stan, `the copy of "${channel}" is ${sequence - lastSequence} events behind`);
+      throw await createLagError(stan, `the copy of "${channel}" is ${sequence - lastSequence} events behind`);
     }
     await pause(50);
   }
 }
 
 /** The copy of a channel, as long as services can be moved. */
-async function findOwnStream(jetstream: JetStreamSide, channel: string): Promise<CopiedStream> {
+async function findOwnStream(jetstream: JetStreamEndpoint, channel: string): Promise<CopiedStream> {
   const stream = await findCopiedStream(jetstream, channel);
   if (stream === undefined)
     throw new MigrationError('not-copied', `"${channel}" has not been copied yet`, { next: 'migrate copy' });
@@ -290,7 +290,7 @@ async function findOwnStream(jetstream: JetStreamSide, channel: string): Promise
       `"migrate copy" has not made the stream "${stream.name}" of "${channel}", so its events have other numbers than on ` +
         'STAN, and no position can move there. Let the service handle all that STAN has; on JetStream it begins where its ' +
         'startAt says',
-      { next: `migrate open ${typedOption('channel', channel)}` },
+      { next: `migrate open ${formatShellOption('channel', channel)}` },
     );
   if (stream.stage === 'copying') return stream;
   throw new MigrationError(
@@ -300,30 +300,30 @@ async function findOwnStream(jetstream: JetStreamSide, channel: string): Promise
   );
 }
 
-async function selectStopped({ stan }: Sides, selection: ServiceSelection): Promise<StanDurable[]> {
-  await refuseFollower(stan);
+async function selectStopped({ stan }: Endpoints, selection: ServiceSelection): Promise<StanDurable[]> {
+  await assertLeader(stan);
   const selected = selectDurables((await readSubscriptions(stan.monitoring)).durables, selection);
-  await refuseLivingMembers(stan, selected);
+  await assertNoLiveMembers(stan, selected);
   return selected;
 }
 
 /** Does `work` for each durable, under a client id of its own for each service, and closes the sessions. */
 async function withSessions<Result>(
-  stan: StanSide,
+  stan: StanEndpoint,
   durables: readonly StanDurable[],
   work: (move: Move) => Promise<Result>,
 ): Promise<Result[]> {
   const sessions = new Map<string, Promise<Driver>>();
-  const sessionOf = (clientId: string): Promise<Driver> => {
+  const getSession = (clientId: string): Promise<Driver> => {
     const session = sessions.get(clientId) ?? openSession(stan, clientId);
     sessions.set(clientId, session);
     return session;
   };
   try {
-    return await inParallel(durables, atATime, async (durable) => {
-      const driver = await sessionOf(toolClientIdOf(durable));
+    return await inParallel(durables, concurrency, async (durable) => {
+      const driver = await getSession(getToolClientId(durable));
       const found = await lookUpDurable(stan.monitoring, durable);
-      refuseRunning(found);
+      assertStopped(found);
       return work({ durable: found, driver });
     });
   } finally {
@@ -331,7 +331,7 @@ async function withSessions<Result>(
   }
 }
 
-async function openSession(stan: StanSide, clientId: string): Promise<Driver> {
+async function openSession(stan: StanEndpoint, clientId: string): Promise<Driver> {
   try {
     return await stan.open(clientId);
   } catch (error) {
@@ -348,7 +348,7 @@ function runsOnJetStream(durable: StanDurable): MigrationError {
   return new MigrationError('service-runs', message);
 }
 
-function lossOf(durable: StanDurable, lostCount: number): MigrationError {
+function createLossError(durable: StanDurable, lostCount: number): MigrationError {
   return new MigrationError(
     'would-lose',
     `${lostCount} events that ${describeDurable(durable)} has not handled are on JetStream alone: the limits of ` +

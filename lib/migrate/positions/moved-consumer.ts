@@ -2,20 +2,20 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { unlessMissing } from '../../drivers/jetstream/jetstream-api.js';
 import { putWithinLimits } from '../../drivers/jetstream/reading/jetstream-consumer.js';
 import type { ConsumerConfig, ConsumerInfo } from '../../drivers/jetstream/jetstream-api.js';
-import { streamNameOf } from '../../drivers/jetstream/jetstream-streams.js';
-import { consumerNameOf, consumerNotes, serviceConsumer } from '../../drivers/jetstream/reading/service-consumer.js';
+import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
+import { toConsumerName, consumerMetadata, serviceConsumer } from '../../drivers/jetstream/reading/service-consumer.js';
 import type { ConsumerIdentity, ConsumerLimits } from '../../drivers/jetstream/reading/service-consumer.js';
 import { metadataNames } from '../sides/copied-stream.js';
 import type { ConsumerStage } from '../sides/copied-stream.js';
 import { MigrationError } from '../sides/migration.error.js';
-import type { JetStreamSide } from '../sides/sides.js';
+import type { JetStreamEndpoint } from '../sides/sides.js';
 import type { DurableIdentity } from './service.js';
 import { describeDurable } from './stan-durable.js';
 import type { StanDurable } from './stan-durable.js';
-import type { StanMark } from './stan-position.js';
+import type { StanPositionSummary } from './stan-position.js';
 
 /** The consumer that a service reads from once a durable of it is moved: the one that the driver looks for. */
-export interface ConsumerPlace extends DurableIdentity {
+export interface ConsumerRef extends DurableIdentity {
   readonly stream: string;
   readonly consumer: string;
 }
@@ -31,7 +31,7 @@ export interface FoundConsumer extends ConsumerInfo {
 }
 
 /** What a consumer remembers of its move. */
-export interface MoveMemory {
+export interface MoveRecord {
   /** The limits that the service has chosen: reading a position changes those that count, on both sides. */
   readonly limits: ConsumerLimits;
   /** The position that it has taken over. */
@@ -41,18 +41,18 @@ export interface MoveMemory {
     /** How many deliveries that took: with more, a service has read from it. */
     readonly deliveries: number;
     /** Where the durable stood on STAN then. Moves of older versions have not noted it: it was the same position. */
-    readonly onStan?: StanMark;
+    readonly onStan?: StanPositionSummary;
   };
 }
 
 export interface MovedConsumer {
   readonly found: FoundConsumer;
   readonly stage: ConsumerStage;
-  readonly memory: MoveMemory;
+  readonly memory: MoveRecord;
 }
 
-const memoryName = 'nestjs-stan.move';
-const pauseName = 'nestjs-stan.paused-until';
+const recordKey = 'nestjs-stan.move';
+const pauseKey = 'nestjs-stan.paused-until';
 const nsPerMs = 1_000_000;
 
 /**
@@ -62,7 +62,7 @@ const nsPerMs = 1_000_000;
 export const moverGroup = 'stan-migrate';
 
 /** A time after every possible move. */
-const forGood = '2200-01-01T00:00:00Z';
+const farFuture = '2200-01-01T00:00:00Z';
 
 /** Longer than any position takes to be read or written. */
 const closedAckWaitMs = 3_600_000;
@@ -70,38 +70,38 @@ const closedAckWaitMs = 3_600_000;
 /** How long the server counts what a service has asked for that has gone: until the next heartbeat of its requests. */
 const requestsOutliveMs = 4_000;
 
-export function placeOf(durable: DurableIdentity): ConsumerPlace {
+export function toConsumerRef(durable: DurableIdentity): ConsumerRef {
   const { channel, durableName, queueGroup, clientId } = durable;
   // A durable has a name, so its consumer has one.
-  const consumer = consumerNameOf(identityOf(durable)) ?? '';
-  return { channel, durableName, queueGroup, clientId, stream: streamNameOf(channel), consumer };
+  const consumer = toConsumerName(toConsumerIdentity(durable)) ?? '';
+  return { channel, durableName, queueGroup, clientId, stream: toStreamName(channel), consumer };
 }
 
-function identityOf({ channel, durableName, queueGroup, clientId = '' }: DurableIdentity): ConsumerIdentity {
+function toConsumerIdentity({ channel, durableName, queueGroup, clientId = '' }: DurableIdentity): ConsumerIdentity {
   return { subject: channel, durableName, queueGroup, clientId };
 }
 
 export async function findConsumer(
-  { api }: JetStreamSide,
-  { stream, consumer }: ConsumerPlace,
+  { api }: JetStreamEndpoint,
+  { stream, consumer }: ConsumerRef,
 ): Promise<FoundConsumer | undefined> {
   return (await unlessMissing(api.consumerInfo(stream, consumer))) as FoundConsumer | undefined;
 }
 
 /** `undefined` if no migration has made the consumer. */
 export function toMoved(found: FoundConsumer): MovedConsumer | undefined {
-  const { [metadataNames.stage]: stage, [memoryName]: memory } = found.config.metadata ?? {};
+  const { [metadataNames.stage]: stage, [recordKey]: memory } = found.config.metadata ?? {};
   if (stage === undefined || memory === undefined) return undefined;
-  return { found, stage: stage as ConsumerStage, memory: JSON.parse(memory) as MoveMemory };
+  return { found, stage: stage as ConsumerStage, memory: JSON.parse(memory) as MoveRecord };
 }
 
 /**
  * Which side says where a moved service stands. `both`: it has handled events on JetStream, and was then started with STAN
  * again without `migrate back`, so each side has handled what the other has not.
  */
-export async function standingOf(
-  jetstream: JetStreamSide,
-  place: ConsumerPlace,
+export async function findCurrentBroker(
+  jetstream: JetStreamEndpoint,
+  ref: ConsumerRef,
   { stage, found, memory: { taken } }: MovedConsumer,
   { lastSent, pendingCount }: Pick<StanDurable, 'lastSent' | 'pendingCount'>,
 ): Promise<'stan' | 'jetstream' | 'both'> {
@@ -110,22 +110,22 @@ export async function standingOf(
   const isWhereItWas = lastSent === then.lastSent && pendingCount === then.unacked;
   if (isWhereItWas) return 'jetstream';
   const isUnread = taken.deliveries === found.delivered.consumer_seq && taken.unacked === found.num_ack_pending;
-  return isUnread && !(await isBeingRead(jetstream, place)) ? 'stan' : 'both';
+  return isUnread && !(await isBeingRead(jetstream, ref)) ? 'stan' : 'both';
 }
 
 /**
  * The consumer of a durable whose move has begun; `undefined` if there is none.
  * @throws MigrationError if something else has made it
  */
-export async function findMoved(jetstream: JetStreamSide, place: ConsumerPlace): Promise<MovedConsumer | undefined> {
-  const found = await findConsumer(jetstream, place);
+export async function findMoved(jetstream: JetStreamEndpoint, ref: ConsumerRef): Promise<MovedConsumer | undefined> {
+  const found = await findConsumer(jetstream, ref);
   if (found === undefined) return undefined;
   const moved = toMoved(found);
   if (moved !== undefined) return moved;
-  const { stream, consumer } = place;
+  const { stream, consumer } = ref;
   throw new MigrationError(
     'does-not-agree',
-    `${describeDurable(place)} has a consumer on JetStream that no migration has made: "${consumer}" of stream ` +
+    `${describeDurable(ref)} has a consumer on JetStream that no migration has made: "${consumer}" of stream ` +
       `"${stream}". If a service was started there too early, stop it and delete that consumer`,
   );
 }
@@ -134,12 +134,12 @@ export async function findMoved(jetstream: JetStreamSide, place: ConsumerPlace):
  * Whether a service is connected that reads from a consumer. Members of a group that have all they can hold ask for
  * nothing, and are not seen.
  */
-export async function isBeingRead(jetstream: JetStreamSide, place: ConsumerPlace): Promise<boolean> {
+export async function isBeingRead(jetstream: JetStreamEndpoint, ref: ConsumerRef): Promise<boolean> {
   const deadline = Date.now() + requestsOutliveMs;
   for (;;) {
-    const found = await findConsumer(jetstream, place);
+    const found = await findConsumer(jetstream, ref);
     if (found === undefined) return false;
-    const reader = found.config.metadata?.[consumerNotes.reader];
+    const reader = found.config.metadata?.[consumerMetadata.reader];
     if (reader !== undefined && (await jetstream.api.hasListener(reader)) === true) return true;
     if (found.num_waiting === 0) return false;
     if (Date.now() > deadline) return true;
@@ -148,16 +148,16 @@ export async function isBeingRead(jetstream: JetStreamSide, place: ConsumerPlace
 }
 
 /** Replaces a consumer by one that begins with a sequence and is closed to readers for now. */
-export async function makeClosedConsumer(
-  { api }: JetStreamSide,
-  place: ConsumerPlace,
-  memory: MoveMemory,
+export async function createClosedConsumer(
+  { api }: JetStreamEndpoint,
+  ref: ConsumerRef,
+  memory: MoveRecord,
   startSequence: number,
 ): Promise<void> {
-  const { stream, consumer } = place;
+  const { stream, consumer } = ref;
   await unlessMissing(api.deleteConsumer(stream, consumer));
   const config: ConsumerConfig = {
-    ...serviceConsumer(consumer, identityOf(place), memory.limits),
+    ...serviceConsumer(consumer, toConsumerIdentity(ref), memory.limits),
     deliver_policy: 'by_start_sequence',
     opt_start_seq: startSequence,
   };
@@ -169,16 +169,16 @@ export async function makeClosedConsumer(
  * a position is taken over it sends events to the migration alone, without their data; in `back` it sends none.
  */
 export async function setStage(
-  { api }: JetStreamSide,
-  { stream, consumer }: ConsumerPlace,
+  { api }: JetStreamEndpoint,
+  { stream, consumer }: ConsumerRef,
   { config }: FoundConsumer,
   stage: ConsumerStage,
-  memory: MoveMemory,
+  memory: MoveRecord,
 ): Promise<FoundConsumer> {
   const set = async (): Promise<FoundConsumer> =>
     (await putWithinLimits(api, stream, inStage(config, stage, memory), 'update')) as FoundConsumer;
-  const pause = pauseOf(config);
-  if (isWorkedOn(stage)) {
+  const pause = getPausedUntil(config);
+  if (isInTransfer(stage)) {
     const found = await set();
     // A paused consumer sends nothing to the migration either.
     if (pause !== undefined) await api.pauseConsumer(stream, consumer, undefined);
@@ -186,35 +186,35 @@ export async function setStage(
   }
   // A service that is started there by mistake after it has gone back waits, in any language. The next move makes the
   // consumer anew.
-  const until = stage === 'back' ? forGood : pause;
+  const until = stage === 'back' ? farFuture : pause;
   if (until !== undefined) await api.pauseConsumer(stream, consumer, new Date(until));
   return set();
 }
 
-const isWorkedOn = (stage: ConsumerStage): boolean => stage === 'preparing' || stage === 'returning';
+const isInTransfer = (stage: ConsumerStage): boolean => stage === 'preparing' || stage === 'returning';
 
 /** Until when somebody has paused the service, also while its position is taken over. */
-const pauseOf = ({ pause_until: until, metadata }: ConsumerConfig): string | undefined =>
-  until ?? metadata?.[pauseName];
+const getPausedUntil = ({ pause_until: until, metadata }: ConsumerConfig): string | undefined =>
+  until ?? metadata?.[pauseKey];
 
-function inStage(config: ConsumerConfig, stage: ConsumerStage, memory: MoveMemory): FoundConsumer['config'] {
+function inStage(config: ConsumerConfig, stage: ConsumerStage, memory: MoveRecord): FoundConsumer['config'] {
   // To take a position over it is sent everything; afterwards nothing new.
   const closed = { ack_wait: closedAckWaitMs * nsPerMs, max_ack_pending: stage === 'preparing' ? -1 : 1 };
-  const notes: Record<string, string> = { ...config.metadata };
+  const metadata: Record<string, string> = { ...config.metadata };
   // eslint-disable-next-line @typescript-eslint/no-dynamic-delete -- a fixed key
-  delete notes[pauseName];
-  const pause = pauseOf(config);
+  delete metadata[pauseKey];
+  const pause = getPausedUntil(config);
   return {
     ...config,
     ...(stage === 'ready' ? memory.limits : closed),
     metadata: {
-      ...notes,
-      ...(isWorkedOn(stage) && pause !== undefined && { [pauseName]: pause }),
+      ...metadata,
+      ...(isInTransfer(stage) && pause !== undefined && { [pauseKey]: pause }),
       [metadataNames.stage]: stage,
-      [memoryName]: JSON.stringify(memory),
+      [recordKey]: JSON.stringify(memory),
     },
-    headers_only: isWorkedOn(stage),
-    priority_policy: isWorkedOn(stage) ? 'overflow' : undefined,
-    priority_groups: isWorkedOn(stage) ? [moverGroup] : undefined,
+    headers_only: isInTransfer(stage),
+    priority_policy: isInTransfer(stage) ? 'overflow' : undefined,
+    priority_groups: isInTransfer(stage) ? [moverGroup] : undefined,
   };
 }

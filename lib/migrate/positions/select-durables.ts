@@ -17,8 +17,8 @@ export function selectDurables<Durable extends DurableIdentity>(
       'say which service, or give the client id of a durable without a group',
     );
   // A group may have a durable that is called like another service.
-  const isName = durables.some((one) => serviceNameOf(one) === name)
-    ? (one: DurableIdentity): boolean => serviceNameOf(one) === name
+  const isName = durables.some((one) => getServiceName(one) === name)
+    ? (one: DurableIdentity): boolean => getServiceName(one) === name
     : (one: DurableIdentity): boolean => one.durableName === name;
   const found = durables.filter(
     (one) =>
@@ -31,7 +31,7 @@ export function selectDurables<Durable extends DurableIdentity>(
   return found;
 }
 
-const serviceNameOf = ({ queueGroup, durableName }: DurableIdentity): string => queueGroup ?? durableName;
+const getServiceName = ({ queueGroup, durableName }: DurableIdentity): string => queueGroup ?? durableName;
 
 function nothingFound(durables: readonly DurableIdentity[], selection: ServiceSelection): MigrationError {
   const { name, clientId, durable, channel } = selection;
@@ -41,7 +41,7 @@ function nothingFound(durables: readonly DurableIdentity[], selection: ServiceSe
     durable !== undefined && `durable "${durable}"`,
     channel !== undefined && `channel "${channel}"`,
   ].filter((part) => part !== false);
-  const known = [...new Set(durables.map(serviceNameOf))].sort();
+  const known = [...new Set(durables.map(getServiceName))].sort();
   const nearest = name === undefined || known.includes(name) ? undefined : nearestName(name, known);
   const hint = nearest === undefined ? '' : `; did you mean "${nearest}"?`;
   const message = `NATS Streaming has no durable of ${parts.join(' with ')}${hint}`;

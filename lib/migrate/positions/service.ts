@@ -1,4 +1,4 @@
-import { typedOption } from '../../core/errors/typed-command.js';
+import { formatShellOption } from '../../core/errors/typed-command.js';
 import type { NextCommand } from '../sides/migration.error.js';
 
 /**
@@ -31,7 +31,7 @@ export interface DurablePosition extends DurableIdentity {
   /** Client ids that are subscribed now. */
   readonly members: readonly string[];
   /** Where the service is to read from: decided by the stage of its consumer. */
-  readonly place: 'stan' | 'moving' | 'moved';
+  readonly location: 'stan' | 'moving' | 'moved';
 }
 
 export interface Service {
@@ -43,10 +43,10 @@ export interface Service {
 }
 
 /** The command that moves a service. */
-export const moveCommandOf = ({ name, clientId }: Pick<Service, 'name' | 'clientId'>): NextCommand =>
+export const getMoveCommand = ({ name, clientId }: Pick<Service, 'name' | 'clientId'>): NextCommand =>
   clientId === undefined
     ? { command: 'migrate service', names: [name] }
-    : { command: `migrate service ${typedOption('client-id', clientId)}` };
+    : { command: `migrate service ${formatShellOption('client-id', clientId)}` };
 
 /** A subscription that keeps no position on the server, so there is nothing to move. */
 export interface Reader {

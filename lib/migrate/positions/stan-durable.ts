@@ -16,7 +16,7 @@ export interface StanDurable extends DurableIdentity {
 }
 
 /** The durables of a channel that belong to services. */
-export function durablesOf(channel: Channelz): StanDurable[] {
+export function listDurables(channel: Channelz): StanDurable[] {
   return [...groupRows(channel.subscriptions ?? []).values()].flatMap((rows) => toDurable(channel.name, rows) ?? []);
 }
 
@@ -26,7 +26,7 @@ export function durablesOf(channel: Channelz): StanDurable[] {
  */
 export async function lookUpDurable(monitoring: StanMonitoring, identity: DurableIdentity): Promise<StanDurable> {
   const channel = await monitoring.channelz(identity.channel, { subscriptions: true });
-  const durables = channel === undefined ? [] : durablesOf(channel);
+  const durables = channel === undefined ? [] : listDurables(channel);
   const found = durables.find((durable) => isSame(durable, identity));
   if (found !== undefined) return found;
   throw new MigrationError(
@@ -36,7 +36,7 @@ export async function lookUpDurable(monitoring: StanMonitoring, identity: Durabl
 }
 
 /** @throws MigrationError if somebody is subscribed to the durable */
-export function refuseRunning(durable: StanDurable): void {
+export function assertStopped(durable: StanDurable): void {
   const { members } = durable;
   if (members.length === 0) return;
   throw new MigrationError(
@@ -50,7 +50,7 @@ export function refuseRunning(durable: StanDurable): void {
  * The client id under which a durable is read. It is the same each time, so that the server hands the session of a killed
  * run over at once, and lets only one run at a time work on it.
  */
-export function toolClientIdOf({ queueGroup, clientId }: DurableIdentity): string {
+export function getToolClientId({ queueGroup, clientId }: DurableIdentity): string {
   if (clientId !== undefined) return clientId;
   const name = (queueGroup ?? '').replace(/[^\w-]/g, '_');
   // Groups whose names differ only in what a client id cannot have.

@@ -2,8 +2,8 @@ import type { Driver } from '../../core/driver/driver.js';
 import { readEvents } from '../../drivers/shared/read-events.js';
 import type { StanMonitoring } from '../../monitoring/index.js';
 import { MigrationError } from '../sides/migration.error.js';
-import { refuseFollower } from '../sides/same-system.js';
-import { describeDurable, lookUpDurable, refuseRunning } from './stan-durable.js';
+import { assertLeader } from '../sides/same-system.js';
+import { describeDurable, lookUpDurable, assertStopped } from './stan-durable.js';
 import type { StanDurable } from './stan-durable.js';
 
 /** Exactly where a durable stands: it goes on behind `lastSent`, after the events of `unacked`. */
@@ -15,7 +15,7 @@ export interface Position {
 }
 
 /** As much of a position as the monitoring of STAN shows. */
-export interface StanMark {
+export interface StanPositionSummary {
   readonly lastSent: number;
   readonly unacked: number;
 }
@@ -31,7 +31,7 @@ export interface StanAccess {
 const silenceMs = 1_500;
 
 /** How often a durable is resumed until the server's count agrees with what it sends. */
-const mostTries = 5;
+const maxAttempts = 5;
 
 /** How many events are under way while a durable is taken forward. */
 const windowSize = 1_024;
@@ -46,14 +46,14 @@ const windowSize = 1_024;
 export async function readStanPosition(
   { monitoring, driver }: StanAccess,
   durable: StanDurable,
-): Promise<Position & { readonly droppedCount: number; readonly mark: StanMark }> {
+): Promise<Position & { readonly droppedCount: number; readonly mark: StanPositionSummary }> {
   // What is unacked stays unacked, since there is no other subscriber. An event that the limits drop meanwhile was copied
   // before, and is still to be handled.
   const unacked = new Set<number>();
   let found = durable;
   let sentCount = 0;
   for (let tries = 0; found.pendingCount > sentCount; tries += 1) {
-    if (tries === mostTries) throw disagreement(found, sentCount);
+    if (tries === maxAttempts) throw createMismatchError(found, sentCount);
     const sent = new Set<number>();
     const { pendingCount } = found;
     await resume(driver, found, 1, (sequence) => {
@@ -63,10 +63,10 @@ export async function readStanPosition(
     for (const sequence of sent) unacked.add(sequence);
     sentCount = sent.size;
     found = await lookUpDurable(monitoring, durable);
-    refuseRunning(found);
+    assertStopped(found);
   }
   // The cluster may have another leader since.
-  await refuseFollower({ monitoring });
+  await assertLeader({ monitoring });
   // The server forgets what it cannot send again. With nothing left it has sent a new event, which belongs to the position.
   const oldCount = [...unacked].filter((sequence) => sequence <= durable.lastSent).length;
   return {
@@ -91,7 +91,7 @@ export async function writeStanPosition(
   const kept = new Set(unacked);
   const lookUp = async (): Promise<StanDurable> => {
     const found = await lookUpDurable(monitoring, durable);
-    refuseRunning(found);
+    assertStopped(found);
     return found;
   };
   let found = durable;
@@ -109,7 +109,7 @@ export async function writeStanPosition(
   for (let tries = 0, isDone = found.pendingCount === 0; !isDone; tries += 1) {
     const [sent, left] = [new Set<number>(), new Set<number>()];
     const { pendingCount } = found;
-    if (tries === mostTries) throw disagreement(found, kept.size);
+    if (tries === maxAttempts) throw createMismatchError(found, kept.size);
     await resume(driver, found, 1, (sequence) => {
       const isAcked = sequence <= lastSent && !kept.has(sequence);
       sent.add(sequence);
@@ -154,7 +154,7 @@ function inOrder(sequences: ReadonlySet<number>): number[] {
   return [...sequences].sort((one, other) => one - other);
 }
 
-function disagreement(durable: StanDurable, sentCount: number): MigrationError {
+function createMismatchError(durable: StanDurable, sentCount: number): MigrationError {
   const counted = `NATS Streaming counts ${durable.pendingCount} unacked events for ${describeDurable(durable)}`;
   return new MigrationError('does-not-agree', `${counted} and sends ${sentCount} of them; run it again`);
 }

@@ -1,9 +1,9 @@
 import type { Channelz } from '../../monitoring/index.js';
 import { covers, isPattern } from '../../core/options/subject-patterns.js';
-import { streamNameOf } from '../../drivers/jetstream/jetstream-streams.js';
+import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
 import type { CopiedStream, StreamConfig } from './copied-stream.js';
 import { listStreams } from './copied-stream.js';
-import type { Sides } from './sides.js';
+import type { Endpoints } from './sides.js';
 import { copierClientId, forwarderDurable } from './tool-names.js';
 
 /** One channel of STAN beside its copy. */
@@ -20,22 +20,22 @@ export interface ChannelState {
 }
 
 /** Every channel and how far its copy is. STAN is asked first, so a channel that grows meanwhile is not behind for that. */
-export async function readChannels({ stan, jetstream }: Sides): Promise<ChannelState[]> {
+export async function readChannels({ stan, jetstream }: Endpoints): Promise<ChannelState[]> {
   const channels: Channelz[] = [];
   for await (const channel of stan.monitoring.channels()) channels.push(channel);
   const { copies, others } = await listStreams(jetstream);
   const names = new Set(others.map(({ name }) => name));
-  const ownerOf = findOwner(others);
+  const getOwner = createOwnerLookup(others);
   return channels.map((channel) => {
     const stream = copies.get(channel.name);
-    const isTaken = stream === undefined && names.has(streamNameOf(channel.name));
-    const owner = isTaken ? undefined : ownerOf(channel.name);
-    return { channel, stream, isTaken, owner, behind: behindOf(channel, stream) };
+    const isTaken = stream === undefined && names.has(toStreamName(channel.name));
+    const owner = isTaken ? undefined : getOwner(channel.name);
+    return { channel, stream, isTaken, owner, behind: computeLag(channel, stream) };
   });
 }
 
 /** There may be thousands of channels, and of streams; few of those have wildcards. */
-function findOwner(streams: readonly StreamConfig[]): (channel: string) => string | undefined {
+function createOwnerLookup(streams: readonly StreamConfig[]): (channel: string) => string | undefined {
   const subjects = streams.flatMap((stream) =>
     (stream.subjects ?? []).map((subject) => [subject, stream.name] as const),
   );
@@ -44,12 +44,12 @@ function findOwner(streams: readonly StreamConfig[]): (channel: string) => strin
   return (channel) => owners.get(channel) ?? patterns.find(([pattern]) => covers(pattern, channel))?.[1];
 }
 
-function behindOf(channel: Channelz, stream: CopiedStream | undefined): number {
+function computeLag(channel: Channelz, stream: CopiedStream | undefined): number {
   const { msgs, first_seq: first, last_seq: last } = channel;
   if (stream === undefined) return msgs;
   // The copy may have more by now than STAN had when it was asked.
   if (stream.copiedTo === undefined) return Math.max(0, last + 1 - stream.numbering.toStan(stream.lastSequence + 1));
-  const forwarded = forwarderOf(channel);
+  const forwarded = findForwarder(channel);
   if (forwarded === undefined) return Math.max(0, last - stream.copiedTo);
   // The copier cannot forward what the channel's limits have dropped.
   const dropped = msgs === 0 ? last : first - 1;
@@ -57,7 +57,7 @@ function behindOf(channel: Channelz, stream: CopiedStream | undefined): number {
 }
 
 /** The durable by which the copier forwards what an open channel still gets; `undefined` before its first event. */
-export function forwarderOf({
+export function findForwarder({
   subscriptions = [],
 }: Channelz): NonNullable<Channelz['subscriptions']>[number] | undefined {
   return subscriptions.find(

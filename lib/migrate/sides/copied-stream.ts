@@ -1,7 +1,7 @@
 import { JetStreamApiError, unlessMissing } from '../../drivers/jetstream/jetstream-api.js';
-import { copiedChannelName, stageName, streamNameOf } from '../../drivers/jetstream/jetstream-streams.js';
+import { copiedChannelKey, stageKey, toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
 import { Numbering } from './numbering.js';
-import type { JetStreamSide } from './sides.js';
+import type { JetStreamEndpoint } from './sides.js';
 
 const nsPerSecond = 1_000_000_000;
 /** Among others for a duplicate window above the limit of the server, which the server does not report. */
@@ -10,9 +10,9 @@ const invalidConfig = 10_052;
 /** The metadata by which a migration remembers where it stands; there is no other state. */
 export const metadataNames = {
   /** Of a stream: {@link StreamStage}. Of a consumer: {@link ConsumerStage}. */
-  stage: stageName,
+  stage: stageKey,
   /** Of a stream: the channel that it is a copy of. */
-  channel: copiedChannelName,
+  channel: copiedChannelKey,
   /** Of a stream: the cluster id of the STAN server. */
   cluster: 'nestjs-stan.cluster',
   /** Of an open stream: the last event that was copied with its sequence number; later ones were forwarded. */
@@ -62,7 +62,7 @@ export interface StreamConfig {
   readonly [option: string]: unknown;
 }
 
-interface StreamAnswer {
+interface StreamInfo {
   readonly config: StreamConfig;
   readonly state: {
     readonly first_seq: number;
@@ -73,24 +73,24 @@ interface StreamAnswer {
 }
 
 /** Looks a channel's copy up; `undefined` if there is no stream of its name. */
-export async function findCopiedStream(jetstream: JetStreamSide, channel: string): Promise<CopiedStream | undefined> {
-  const found = await unlessMissing(jetstream.request<StreamAnswer>(`STREAM.INFO.${streamNameOf(channel)}`));
+export async function findCopiedStream(jetstream: JetStreamEndpoint, channel: string): Promise<CopiedStream | undefined> {
+  const found = await unlessMissing(jetstream.request<StreamInfo>(`STREAM.INFO.${toStreamName(channel)}`));
   return found === undefined ? undefined : toCopiedStream(channel, found);
 }
 
 /** All streams that are copies of channels, by channel, and the others. */
 export async function listStreams(
-  jetstream: JetStreamSide,
+  jetstream: JetStreamEndpoint,
 ): Promise<{ readonly copies: Map<string, CopiedStream>; readonly others: readonly StreamConfig[] }> {
   const copies = new Map<string, CopiedStream>();
   const others: StreamConfig[] = [];
   for await (const { items, missing } of jetstream.api.listStreams()) {
     // One whose server is away looks as if it was not there.
     if (missing.length > 0) throw new JetStreamApiError(`no leader for ${missing.join(', ')}`, 503);
-    for (const answer of items as unknown as readonly StreamAnswer[]) {
-      const channel = answer.config.metadata?.[metadataNames.channel];
-      if (channel === undefined) others.push(answer.config);
-      else copies.set(channel, toCopiedStream(channel, answer));
+    for (const info of items as unknown as readonly StreamInfo[]) {
+      const channel = info.config.metadata?.[metadataNames.channel];
+      if (channel === undefined) others.push(info.config);
+      else copies.set(channel, toCopiedStream(channel, info));
     }
   }
   return { copies, others };
@@ -100,7 +100,7 @@ export async function listStreams(
  * How long a stream knows an event again that is written twice, in nanoseconds. While events are forwarded it is two hours,
  * for a copier that was away; the server has to remember the id of every event of that time, so it is its default otherwise.
  */
-export function duplicateWindowOf({ max_age: maxAge }: Partial<StreamConfig>, isForwarding: boolean): number {
+export function getDuplicateWindow({ max_age: maxAge }: Partial<StreamConfig>, isForwarding: boolean): number {
   const windowNs = (isForwarding ? 7_200 : 120) * nsPerSecond;
   // No longer than the stream keeps its events.
   return Math.min(windowNs, Number(maxAge ?? 0) || Infinity);
@@ -110,8 +110,8 @@ export function duplicateWindowOf({ max_age: maxAge }: Partial<StreamConfig>, is
  * Has a stream know a forwarded event again for two hours, if the server allows that: the copier looks up older ones itself.
  * It is a step of its own, since the refusal of another would leave the stream half open.
  */
-export async function widenWindow(jetstream: JetStreamSide, stream: CopiedStream): Promise<CopiedStream> {
-  const windowNs = duplicateWindowOf(stream.config, true);
+export async function widenWindow(jetstream: JetStreamEndpoint, stream: CopiedStream): Promise<CopiedStream> {
+  const windowNs = getDuplicateWindow(stream.config, true);
   try {
     return await updateCopiedStream(jetstream, stream, { duplicate_window: windowNs });
   } catch (error) {
@@ -121,12 +121,12 @@ export async function widenWindow(jetstream: JetStreamSide, stream: CopiedStream
 }
 
 /** Whether it has the `max_bytes` of `migrate copy`, for an account that wants that for each stream. */
-export const hasLimitsOfCopy = ({ config }: CopiedStream): boolean =>
+export const hasCopyLimits = ({ config }: CopiedStream): boolean =>
   config.metadata?.[metadataNames.limits] === 'copy';
 
 /** Changes a copy's configuration, in one step, and returns it as it is then. */
 export async function updateCopiedStream(
-  jetstream: JetStreamSide,
+  jetstream: JetStreamEndpoint,
   { name, channel, config }: CopiedStream,
   { metadata, ...changes }: Partial<StreamConfig>,
 ): Promise<CopiedStream> {
@@ -134,7 +134,7 @@ export async function updateCopiedStream(
   return toCopiedStream(channel, await jetstream.request(`STREAM.UPDATE.${name}`, wanted));
 }
 
-export function toCopiedStream(channel: string, { config, state }: StreamAnswer): CopiedStream {
+export function toCopiedStream(channel: string, { config, state }: StreamInfo): CopiedStream {
   const { metadata = {} } = config;
   const copiedTo = metadata[metadataNames.copiedTo];
   return {

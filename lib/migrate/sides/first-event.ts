@@ -1,10 +1,10 @@
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 import type { StartAt } from '../../core/options/subscription.js';
-import { headersOf, unlessMissing } from '../../drivers/jetstream/jetstream-api.js';
+import { decodeHeaders, unlessMissing } from '../../drivers/jetstream/jetstream-api.js';
 import type { StoredEvent } from '../../drivers/jetstream/jetstream-api.js';
 import { readEvents } from '../../drivers/shared/read-events.js';
 import type { CopiedStream } from './copied-stream.js';
-import type { JetStreamSide } from './sides.js';
+import type { JetStreamEndpoint } from './sides.js';
 
 /** When STAN has stored an event, in nanoseconds since 1970: JetStream's own time stamp is that of the copy. */
 export const timestampName = 'Stan-Timestamp';
@@ -17,7 +17,7 @@ const silenceMs = 1_000;
  * time.
  */
 export async function readTimestamp(
-  jetstream: JetStreamSide,
+  jetstream: JetStreamEndpoint,
   { name }: CopiedStream,
   sequence: number,
 ): Promise<number | undefined> {
@@ -25,7 +25,7 @@ export async function readTimestamp(
   if (sequence < 1) return undefined;
   const event = await unlessMissing(jetstream.request<StoredEvent>(`STREAM.MSG.GET.${name}`, { seq: sequence }));
   const found =
-    event === undefined ? undefined : new RegExp(`^${timestampName}: (\\d+)`, 'm').exec(headersOf(event))?.[1];
+    event === undefined ? undefined : new RegExp(`^${timestampName}: (\\d+)`, 'm').exec(decodeHeaders(event))?.[1];
   return found === undefined ? undefined : Number(found);
 }
 
@@ -34,7 +34,7 @@ export async function readFirst(
   driver: Driver,
   subject: string,
   startAt: StartAt,
-  isMeant: (event: DriverMessage) => boolean = () => true,
+  isSelected: (event: DriverMessage) => boolean = () => true,
 ): Promise<DriverMessage | undefined> {
   let found: DriverMessage | undefined;
   await readEvents(driver, {
@@ -49,7 +49,7 @@ export async function readFirst(
     },
     patience: { emptyAfterMs: silenceMs, stalledAfterMs: silenceMs },
     take: (event) => {
-      if (isMeant(event)) found = event;
+      if (isSelected(event)) found = event;
       return found !== undefined;
     },
     onSilence: () => undefined,

@@ -3,12 +3,12 @@ import type { Channelz } from '../../monitoring/index.js';
 /** What may be on its way between the servers, over all channels. */
 const eventsInFlight = 8_192;
 const bytesInFlight = 64 * 1_024 * 1_024;
-const mostInFlight = 2_048;
-const fewestInFlight = 16;
+const maxInFlight = 2_048;
+const minInFlight = 16;
 
 /** How many events of a channel may be on their way: so few that neither many channels nor large events fill the memory. */
-export function inFlightOf({ msgs, bytes }: Channelz, channelCount: number): number {
+export function computeMaxInFlight({ msgs, bytes }: Channelz, channelCount: number): number {
   const averageBytes = msgs === 0 ? 1_024 : Math.max(1, bytes / msgs);
-  const wanted = Math.min(mostInFlight, eventsInFlight / channelCount, bytesInFlight / averageBytes);
-  return Math.max(fewestInFlight, Math.floor(wanted));
+  const wanted = Math.min(maxInFlight, eventsInFlight / channelCount, bytesInFlight / averageBytes);
+  return Math.max(minInFlight, Math.floor(wanted));
 }

@@ -6,12 +6,12 @@ interface NativeConnection {
   subscribe(subject: string, callback: (message: string, reply: string) => void): number;
   unsubscribe(id: number): void;
   publish(subject: string, message: Buffer, reply?: string): void;
-  requestOne(subject: string, data: string, options: object, timeoutMs: number, done: (answer: unknown) => void): void;
+  requestOne(subject: string, data: string, options: object, timeoutMs: number, done: (reply: unknown) => void): void;
 }
 
 /** The most bytes that an event may have on STAN, headers included. */
-export const maxPayloadOf = (session: Driver): number => nativeOf(session).nc.info?.max_payload ?? 0;
+export const getMaxPayload = (session: Driver): number => getNativeClient(session).nc.info?.max_payload ?? 0;
 
 /** What questions are sent by that STAN's own protocol does not have. */
-export const nativeOf = (session: Driver): { readonly nc: NativeConnection } =>
+export const getNativeClient = (session: Driver): { readonly nc: NativeConnection } =>
   session.native() as { readonly nc: NativeConnection };

@@ -9,11 +9,11 @@ import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-i
 import { StanDriver } from '../../drivers/stan/stan-driver.js';
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
 import { StanMonitoring } from '../../monitoring/index.js';
-import { refuseOtherSystem } from './same-system.js';
-import type { JetStreamSide, Sides, StanSide } from './sides.js';
+import { assertSameSystem } from './same-system.js';
+import type { JetStreamEndpoint, Endpoints, StanEndpoint } from './sides.js';
 
 /** How to reach both servers; user, password and token may stand in the URLs. */
-export interface SidesOptions {
+export interface EndpointOptions {
   readonly servers: string;
   readonly cluster: string;
   /** The monitoring URLs of all its servers, joined by commas. */
@@ -33,17 +33,17 @@ export interface SidesOptions {
  * @param stop - ends the work wherever it is, and rejects with its reason
  * @throws StanError if one cannot be reached
  */
-export async function withSides<Result>(
-  options: SidesOptions,
-  work: (sides: Sides) => Promise<Result>,
+export async function withEndpoints<Result>(
+  options: EndpointOptions,
+  work: (endpoints: Endpoints) => Promise<Result>,
   stop: AbortSignal = new AbortController().signal,
 ): Promise<Result> {
   const connection = await connectJetStream(options, stop);
   const drivers = new Set<Driver>();
   try {
-    const stan = stanSide(options, drivers);
-    const working = refuseOtherSystem(stan).then(() => work({ stan, jetstream: jetStreamSide(connection) }));
-    return await Promise.race([working, endOf(connection, stop)]);
+    const stan = createStanEndpoint(options, drivers);
+    const working = assertSameSystem(stan).then(() => work({ stan, jetstream: createJetStreamEndpoint(connection) }));
+    return await Promise.race([working, rejectOnAbort(connection, stop)]);
   } catch (error) {
     throw isConnectionLost(error)
       ? new JetStreamApiError(`the connection is lost: ${error.message}`, 503, 0, { cause: error })
@@ -58,7 +58,7 @@ export async function withSides<Result>(
  * Rejects once the work is stopped. JetStream's connection ends first: to work that goes on for a moment, a session with STAN
  * that is closed looks like a durable without unacked events, and nothing must be written for that.
  */
-async function endOf(connection: NatsConnection, stop: AbortSignal): Promise<never> {
+async function rejectOnAbort(connection: NatsConnection, stop: AbortSignal): Promise<never> {
   await untilAborted(stop);
   await closeConnection(connection);
   throw stop.reason;
@@ -80,7 +80,7 @@ const connectionErrors: readonly string[] = [
 const isConnectionLost = (error: unknown): error is Error =>
   error instanceof Error && connectionErrors.includes(error.name);
 
-function stanSide(options: SidesOptions, drivers: Set<Driver>): StanSide {
+function createStanEndpoint(options: EndpointOptions, drivers: Set<Driver>): StanEndpoint {
   const { servers, cluster: clusterId, monitoring, connection = {}, timeoutMs } = options;
   return {
     servers,
@@ -101,7 +101,7 @@ function stanSide(options: SidesOptions, drivers: Set<Driver>): StanSide {
 }
 
 /** A refusal may come from a question to a dead process that is still open; after this time the question is over. */
-const questionTakesMs = 500;
+const duplicateIdProbeMs = 500;
 
 /** A server that is away is tried again until its time is over, a client id that a live process has is not. */
 async function connect(driver: Driver): Promise<void> {
@@ -113,7 +113,7 @@ async function connect(driver: Driver): Promise<void> {
       const { error } = event;
       const nowMs = systemClock.nowMs();
       if (!(error instanceof DuplicateClientIdError)) firstRefusedAtMs = Infinity;
-      else if (nowMs - firstRefusedAtMs > questionTakesMs) reject(error);
+      else if (nowMs - firstRefusedAtMs > duplicateIdProbeMs) reject(error);
       else firstRefusedAtMs = Math.min(firstRefusedAtMs, nowMs);
     });
   });
@@ -121,7 +121,7 @@ async function connect(driver: Driver): Promise<void> {
 }
 
 async function connectJetStream(
-  { to, cluster, toConnection = {}, timeoutMs }: SidesOptions,
+  { to, cluster, toConnection = {}, timeoutMs }: EndpointOptions,
   stop: AbortSignal,
 ): Promise<NatsConnection> {
   const clientId = uniqueClientId('nestjs-stan-migrate');
@@ -150,7 +150,7 @@ async function connectJetStream(
  */
 function withAdvice(error: unknown, advice: string): unknown {
   const hasNoJetStream =
-    error instanceof Error && error.cause instanceof JetStreamApiError && error.cause.isNobodyThere;
+    error instanceof Error && error.cause instanceof JetStreamApiError && error.cause.isNoResponders;
   if (error instanceof ConnectFailedError && (error.retryable || hasNoJetStream))
     return new ConnectFailedError(error.servers, error.reason, { retryable: error.retryable, advice, cause: error });
   if (error instanceof ConnectTimeoutError)
@@ -160,7 +160,7 @@ function withAdvice(error: unknown, advice: string): unknown {
 
 const requestTimeoutMs = 10_000;
 
-function jetStreamSide(connection: NatsConnection): JetStreamSide {
+function createJetStreamEndpoint(connection: NatsConnection): JetStreamEndpoint {
   const api = new JetStreamApi(() => connection, requestTimeoutMs, undefined);
-  return { connection, api, request: (subject, body) => api.ask(subject, body) };
+  return { connection, api, request: (subject, body) => api.request(subject, body) };
 }

@@ -2,7 +2,7 @@ import { bytesPerRequest } from '../../drivers/jetstream/connection/bytes-per-re
 import { AckSubject } from '../../drivers/jetstream/reading/jetstream-message.js';
 import type { NatsMessage } from '../../drivers/jetstream/connection/vendor-internals.js';
 import type { CopiedStream } from './copied-stream.js';
-import type { JetStreamSide } from './sides.js';
+import type { JetStreamEndpoint } from './sides.js';
 
 export interface StreamEvent {
   readonly sequence: number;
@@ -18,14 +18,14 @@ type Start =
   | { readonly deliver_policy: 'by_start_time'; readonly opt_start_time: string };
 
 const batchSize = 512;
-const answerTimeoutMs = 30_000;
+const replyTimeoutMs = 30_000;
 
 /**
  * All events of a copied channel from a place on, in batches, until there are no more. Changes nothing. A caller that
  * stops earlier calls `return()`, as `for await` does; the server keeps a consumer until then.
  */
 export async function* readStream(
-  jetstream: JetStreamSide,
+  jetstream: JetStreamEndpoint,
   { name: stream, channel }: CopiedStream,
   start: Start & { readonly headers_only?: boolean },
 ): AsyncGenerator<readonly StreamEvent[]> {
@@ -49,22 +49,22 @@ export async function* readStream(
 }
 
 async function* readBatches(
-  { api, connection }: JetStreamSide,
+  { api, connection }: JetStreamEndpoint,
   stream: string,
   consumer: string,
 ): AsyncGenerator<readonly StreamEvent[]> {
   const next = api.nextSubject(stream, consumer);
   const request = JSON.stringify({ batch: batchSize, max_bytes: bytesPerRequest(connection), no_wait: true });
   for (;;) {
-    const answers = await connection.requestMany(next, request, {
+    const replies = await connection.requestMany(next, request, {
       strategy: 'count',
       maxMessages: batchSize,
-      maxWait: answerTimeoutMs,
+      maxWait: replyTimeoutMs,
       noMux: true,
     });
     const ackSubject = new AckSubject();
     const batch: StreamEvent[] = [];
-    for await (const { reply = '', data, headers } of answers) {
+    for await (const { reply = '', data, headers } of replies) {
       const bytes = Buffer.from(reply);
       // Anything else says that there are no more.
       if (!ackSubject.read(bytes, 0, bytes.length)) break;
@@ -76,19 +76,19 @@ async function* readBatches(
 }
 
 /** Each restart without the events before has its own ids: the numbers begin with 1 again. */
-const startOf = ({ channel, numbering: { restarts } }: Pick<CopiedStream, 'channel' | 'numbering'>): string =>
+const getIdPrefix = ({ channel, numbering: { restarts } }: Pick<CopiedStream, 'channel' | 'numbering'>): string =>
   `stan:${channel}:${restarts === 0 ? '' : `restart-${restarts}:`}`;
 
 /** The id of an event that is forwarded: by it JetStream knows it again. */
 export const forwardedId = (stream: Pick<CopiedStream, 'channel' | 'numbering'>, sequence: number): string =>
-  startOf(stream) + String(sequence);
+  getIdPrefix(stream) + String(sequence);
 
 /** The sequence that a forwarded event has on STAN; `undefined` if its publisher has written it to JetStream. */
 export function forwardedSequence(
   stream: Pick<CopiedStream, 'channel' | 'numbering'>,
   { id }: Pick<StreamEvent, 'id'>,
 ): number | undefined {
-  const start = startOf(stream);
+  const start = getIdPrefix(stream);
   const number = id.startsWith(start) ? Number(id.slice(start.length)) : NaN;
   return Number.isInteger(number) ? number : undefined;
 }

@@ -7,20 +7,20 @@ import { findCopiedStream } from './copied-stream.js';
 import type { CopiedStream } from './copied-stream.js';
 import { readFirst, readTimestamp } from './first-event.js';
 import { MigrationError } from './migration.error.js';
-import type { JetStreamSide, Sides } from './sides.js';
+import type { JetStreamEndpoint, Endpoints } from './sides.js';
 
 /** How long the copier may need to see that STAN was restarted without its events. */
-const noticedWithinMs = 5_000;
+const restartDetectionMs = 5_000;
 
-const looksAtATime = 8;
+const lookupConcurrency = 8;
 /** A whole system is another one, or none of its channels. */
-const enough = 3;
+const sampleSize = 3;
 
-/** Some channels by which {@link refuseOtherEvents} can tell whether STAN is the one that was copied. */
-export const sampleOf = (states: readonly ChannelState[]): string[] =>
+/** Some channels by which {@link assertSameEvents} can tell whether STAN is the one that was copied. */
+export const sampleChannels = (states: readonly ChannelState[]): string[] =>
   states
     .filter(({ channel, stream }) => stream !== undefined && channel.msgs > 0)
-    .slice(0, enough)
+    .slice(0, sampleSize)
     .map(({ channel }) => channel.name);
 
 /**
@@ -28,20 +28,20 @@ export const sampleOf = (states: readonly ChannelState[]): string[] =>
  * as a staging system has: its positions mean nothing here.
  * @throws MigrationError if one of the channels has other events
  */
-export async function refuseOtherEvents(sides: Sides, channels: readonly string[]): Promise<void> {
+export async function assertSameEvents(endpoints: Endpoints, channels: readonly string[]): Promise<void> {
   if (channels.length === 0) return;
-  const session = await sides.stan.open(uniqueClientId('nestjs-stan-migrate-look')());
+  const session = await endpoints.stan.open(uniqueClientId('nestjs-stan-migrate-look')());
   try {
-    await inParallel(channels, looksAtATime, (channel) => untilSame(sides, session, channel));
+    await inParallel(channels, lookupConcurrency, (channel) => waitUntilSame(endpoints, session, channel));
   } finally {
     await session.close();
   }
 }
 
 /** The same for commands that only read. */
-export async function otherEventsWarnings(sides: Sides, states: readonly ChannelState[]): Promise<string[]> {
+export async function getEventMismatchWarnings(endpoints: Endpoints, states: readonly ChannelState[]): Promise<string[]> {
   try {
-    await refuseOtherEvents(sides, sampleOf(states));
+    await assertSameEvents(endpoints, sampleChannels(states));
   } catch (error) {
     if (error instanceof MigrationError) return [error.message];
     throw error;
@@ -49,15 +49,15 @@ export async function otherEventsWarnings(sides: Sides, states: readonly Channel
   return [];
 }
 
-async function untilSame({ stan, jetstream }: Sides, session: Driver, name: string): Promise<void> {
-  const deadline = Date.now() + noticedWithinMs;
+async function waitUntilSame({ stan, jetstream }: Endpoints, session: Driver, name: string): Promise<void> {
+  const deadline = Date.now() + restartDetectionMs;
   for (;;) {
     const [channel, stream] = [await stan.monitoring.channelz(name), await findCopiedStream(jetstream, name)];
     if (channel === undefined || stream === undefined) return;
     const { numbering, lastSequence, copiedTo = numbering.toStan(lastSequence) } = stream;
     const last = Math.min(copiedTo, channel.last_seq);
     if (last < channel.first_seq || (await isSame(jetstream, session, stream, last))) return;
-    if (Date.now() > deadline) throw otherEvents(name);
+    if (Date.now() > deadline) throw createMismatchError(name);
     await pause(250);
   }
 }
@@ -67,8 +67,8 @@ async function untilSame({ stan, jetstream }: Sides, session: Driver, name: stri
  * that was restarted without its events has only later ones.
  * @throws MigrationError if it is another system
  */
-export async function refuseOtherSource({ stan, jetstream }: Sides, states: readonly ChannelState[]): Promise<void> {
-  const known = new Set(sampleOf(states));
+export async function assertSameSource({ stan, jetstream }: Endpoints, states: readonly ChannelState[]): Promise<void> {
+  const known = new Set(sampleChannels(states));
   if (known.size === 0) return;
   const session = await stan.open(uniqueClientId('nestjs-stan-migrate-look')());
   try {
@@ -77,7 +77,7 @@ export async function refuseOtherSource({ stan, jetstream }: Sides, states: read
       const first = await readFirst(session, channel.name, 'first');
       const copiedAtNs = await readTimestamp(jetstream, stream, stream.lastSequence);
       const isOlder = first !== undefined && copiedAtNs !== undefined && first.timestampNs < copiedAtNs;
-      if (isOlder && !(await isSame(jetstream, session, stream, first.sequence))) throw otherEvents(channel.name);
+      if (isOlder && !(await isSame(jetstream, session, stream, first.sequence))) throw createMismatchError(channel.name);
     }
   } finally {
     await session.close();
@@ -86,7 +86,7 @@ export async function refuseOtherSource({ stan, jetstream }: Sides, states: read
 
 /** Whether an event of STAN is the one that was copied under its number; true if that cannot be told. */
 async function isSame(
-  jetstream: JetStreamSide,
+  jetstream: JetStreamEndpoint,
   session: Driver,
   stream: CopiedStream,
   sequence: number,
@@ -97,7 +97,7 @@ async function isSame(
   return event?.sequence !== sequence || event.timestampNs === copiedAtNs;
 }
 
-const otherEvents = (channel: string): MigrationError =>
+const createMismatchError = (channel: string): MigrationError =>
   new MigrationError(
     'foreign-stream',
     `"${channel}" has other events on STAN than those that were copied: --servers leads to another system than the ` +

@@ -4,13 +4,13 @@ import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-i
 import type { StanMonitoring } from '../../monitoring/index.js';
 
 /** Both servers of a migration, connected. */
-export interface Sides {
-  readonly stan: StanSide;
-  readonly jetstream: JetStreamSide;
+export interface Endpoints {
+  readonly stan: StanEndpoint;
+  readonly jetstream: JetStreamEndpoint;
 }
 
 /** The server that is left. */
-export interface StanSide {
+export interface StanEndpoint {
   /** As the user gave them; they may hold credentials. */
   readonly servers: string;
   readonly clusterId: string;
@@ -24,11 +24,11 @@ export interface StanSide {
 }
 
 /** The server that is moved to. */
-export interface JetStreamSide {
+export interface JetStreamEndpoint {
   /** One connection for the whole command. */
   readonly connection: NatsConnection;
   /** The requests that the driver makes too. */
   readonly api: JetStreamApi;
   /** Any other request to JetStream's API: `request('STREAM.PURGE.name', {…})`. Rejects with a `JetStreamApiError`. */
-  request<Answer>(subject: string, body?: unknown): Promise<Answer>;
+  request<Reply>(subject: string, body?: unknown): Promise<Reply>;
 }

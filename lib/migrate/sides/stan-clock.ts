@@ -9,13 +9,13 @@ export class StanClock {
   constructor(private readonly monitoring: StanMonitoring) {}
 
   /** Asks the server what time it is; the answer counts until the next one. */
-  async set(): Promise<void> {
+  async sync(): Promise<void> {
     const { now } = await this.monitoring.serverz();
     this.aheadMs = Date.parse(now) - systemClock.nowMs();
   }
 
   /** How old an event is, in milliseconds. */
-  ageMsOf({ timestampNs }: { readonly timestampNs: number }): number {
+  getAgeMs({ timestampNs }: { readonly timestampNs: number }): number {
     return Math.max(0, systemClock.nowMs() + this.aheadMs - timestampNs / 1e6);
   }
 }

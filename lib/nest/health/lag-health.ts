@@ -5,24 +5,24 @@ import { Expect, ExpectGiven, ExpectWholeNumber, isObject, readOptionGroup } fro
  * Checks the rules.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
-export function lagRules(options: HealthLagOptions): LagRules {
+export function parseLagRules(options: HealthLagOptions): LagRules {
   // `readOptionGroup` has checked that the required options are there.
   return readOptionGroup(HealthLagOptions, options, { owner: 'StanHealthIndicator', path: 'lag' }) as LagRules;
 }
 
 /** Judges health by the lag of all subscriptions. Never rejects: an unknown lag is no reason to stop traffic. */
-export async function judgeLag(
+export async function checkLag(
   { of: source, degradedAbove = Infinity, downAbove = Infinity }: LagRules,
   subscriptions: readonly HealthSubscription[],
 ): Promise<LagHealth & { readonly status: 'up' | 'degraded' | 'down' }> {
   try {
     const lags = await Promise.all(
-      subscriptions.map(async (one) => [nameOf(one), (await source.of(one.subject, one))?.total] as const),
+      subscriptions.map(async (one) => [describeSubscription(one), (await source.of(one.subject, one))?.total] as const),
     );
     const known = lags.map(([, total]) => total ?? 0);
     const isKnown = lags.every(([, total]) => total !== undefined);
-    const most = Math.max(0, ...known);
-    const status = most > downAbove ? 'down' : most > degradedAbove || !isKnown ? 'degraded' : 'up';
+    const maxLag = Math.max(0, ...known);
+    const status = maxLag > downAbove ? 'down' : maxLag > degradedAbove || !isKnown ? 'degraded' : 'up';
     return { status, lag: Object.fromEntries(lags.map(([name, total]) => [name, total ?? null])) };
   } catch (error) {
     const reason = error instanceof StanError ? error.message : 'the lag could not be read';
@@ -113,7 +113,7 @@ export interface LagHealth {
   readonly problems?: readonly string[];
 }
 
-function nameOf({ subject, queueGroup, durableName, clientId }: HealthSubscription): string {
+function describeSubscription({ subject, queueGroup, durableName, clientId }: HealthSubscription): string {
   const who = queueGroup ?? durableName ?? clientId;
   return who === undefined ? subject : `${subject} (${who})`;
 }

@@ -2,7 +2,7 @@ import type { Observable, Subscription } from 'rxjs';
 
 import type { StanStatus } from '../../core/driver/driver.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
-import { judgeLag, lagRules } from './lag-health.js';
+import { checkLag, parseLagRules } from './lag-health.js';
 import type { HealthLagOptions, HealthSubscription, LagHealth, LagRules, SubscribedSource } from './lag-health.js';
 
 /**
@@ -26,7 +26,7 @@ export class StanHealthIndicator {
     // Nest makes it without an argument if it stands among the providers by its class.
     if ((sources as object | undefined) === undefined)
       throw new InvalidOptionError('sources', sourcesExpected, sources, { owner });
-    this.lag = lag === undefined ? undefined : lagRules(lag);
+    this.lag = lag === undefined ? undefined : parseLagRules(lag);
     this.sources = sources;
     this.servers = Object.values(sources).filter(isSubscribed);
     for (const [name, source] of Object.entries(sources)) {
@@ -69,15 +69,15 @@ export class StanHealthIndicator {
     key: Key = 'stan' as Key,
   ): Promise<Record<Key, StanHealthResult<Status>>> {
     const { status, ...connections } = this.isHealthy('stan').stan;
-    const { status: lagStatus, ...facts } =
-      this.lag === undefined ? noLag : await judgeLag(this.lag, this.lag.subscriptions ?? this.subscribed());
+    const { status: lagStatus, ...lagDetails } =
+      this.lag === undefined ? noLag : await checkLag(this.lag, this.lag.subscriptions ?? this.subscribed());
     const openGaps = this.servers.reduce((sum, server) => sum + (server.openGapCount?.() ?? 0), 0);
     const problems = this.servers.flatMap((server) => server.problems?.() ?? []);
     const live = lagStatus === 'up' && (openGaps > 0 || problems.length > 0) ? 'degraded' : lagStatus;
     const result = {
-      ...(problems.length > 0 && { problems: firstOf(problems) }),
+      ...(problems.length > 0 && { problems: truncateProblems(problems) }),
       ...connections,
-      ...facts,
+      ...lagDetails,
       ...(openGaps > 0 && { openGaps }),
       status: status === 'down' ? 'down' : live,
     };
@@ -95,12 +95,12 @@ export class StanHealthIndicator {
 }
 
 /** A probe is asked every few seconds, and a service may have thousands of handlers. */
-function firstOf(problems: readonly string[]): readonly string[] {
-  const rest = problems.length - mostProblems;
-  return rest > 0 ? [...problems.slice(0, mostProblems), `and ${rest} more: see problems() of the server`] : problems;
+function truncateProblems(problems: readonly string[]): readonly string[] {
+  const rest = problems.length - maxProblems;
+  return rest > 0 ? [...problems.slice(0, maxProblems), `and ${rest} more: see problems() of the server`] : problems;
 }
 
-const mostProblems = 20;
+const maxProblems = 20;
 
 /** Has a connection to watch: a `ServerStan`, a `ClientStan`, or a Nest app that runs on them. */
 export interface StanHealthSource {

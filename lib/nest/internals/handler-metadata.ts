@@ -8,7 +8,7 @@ import type { StanSubscriptionOptions } from '../../core/options/subscription.js
 import { sharedBetweenCopies } from './shared-between-copies.js';
 
 /** Reads the metadata of Nest's decorators on a method; undefined if there are none. */
-export function nestPatternsOf(method: object): NestPatterns | undefined {
+export function getNestPatterns(method: object): NestPatterns | undefined {
   const read = (name: keyof typeof metadata): unknown => Reflect.getMetadata(metadata[name], method);
   const patterns = read('pattern');
   if (!Array.isArray(patterns)) return undefined;
@@ -67,7 +67,7 @@ export function clearExtras(method: object): void {
 }
 
 /** The declarations that `@StanEventPattern` has added to a method's extras. */
-export function declarationsIn(extras: Readonly<Record<PropertyKey, unknown>>): MethodDeclarations | undefined {
+export function getDeclarations(extras: Readonly<Record<PropertyKey, unknown>>): MethodDeclarations | undefined {
   return extras[declarationsKey] as MethodDeclarations | undefined;
 }
 

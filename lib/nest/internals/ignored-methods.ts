@@ -1,7 +1,7 @@
 import { Transport } from '@nestjs/microservices';
-import { declarationsIn, methodsWithPatterns, nestPatternsOf } from './handler-metadata.js';
+import { getDeclarations, methodsWithPatterns, getNestPatterns } from './handler-metadata.js';
 import type { NestPatterns } from './handler-metadata.js';
-import { decoratedMethodsOf } from './replaced-methods.js';
+import { getDecoratedMethods } from './replaced-methods.js';
 
 /**
  * Finds the methods of an app that are decorated like handlers for this server, but that Nest ignores.
@@ -12,20 +12,20 @@ export function findIgnoredMethods(
   registered: ReadonlySet<NestModule>,
   transportId: unknown,
 ): readonly IgnoredMethod[] {
-  const controllers = prototypesOf(registered, 'controllers');
-  const providers = prototypesOf(registered, 'providers').filter((prototype) => !controllers.includes(prototype));
-  const late = prototypesOf(
+  const controllers = listPrototypes(registered, 'controllers');
+  const providers = listPrototypes(registered, 'providers').filter((prototype) => !controllers.includes(prototype));
+  const late = listPrototypes(
     [...modules.values()].filter((module) => !registered.has(module)),
     'controllers',
   );
-  const lost = lostPatternsOf([...controllers, ...providers, ...late], transportId);
+  const lost = findLostPatterns([...controllers, ...providers, ...late], transportId);
   return [
-    ...late.flatMap((prototype) => handlersOf(prototype, transportId, () => loadedLazily)),
+    ...late.flatMap((prototype) => findEventHandlers(prototype, transportId, () => loadedLazily)),
     ...controllers.flatMap((prototype) => [
-      ...ignoredInController(prototype, transportId, lost),
-      ...unreachableIn(prototype, transportId),
+      ...findIgnoredInController(prototype, transportId, lost),
+      ...findUnreachable(prototype, transportId),
     ]),
-    ...providers.flatMap((prototype) => handlersOf(prototype, transportId, ofProvider)),
+    ...providers.flatMap((prototype) => findEventHandlers(prototype, transportId, describeProviderHandler)),
   ];
 }
 
@@ -34,48 +34,48 @@ export function findIgnoredMethods(
  * likely put in the place of that transport, unless the app has it, too.
  * @param running - the ids of the transports that the app has
  */
-export function findHandlersOfOthers(
+export function findOtherTransportHandlers(
   modules: NestModules,
   transportId: unknown,
   running: ReadonlySet<unknown>,
 ): readonly IgnoredMethod[] {
-  return prototypesOf([...modules.values()], 'controllers').flatMap((prototype) =>
-    methodsOf(prototype).flatMap(({ key, method }) => {
-      const patterns = nestPatternsOf(method);
+  return listPrototypes([...modules.values()], 'controllers').flatMap((prototype) =>
+    listMethods(prototype).flatMap(({ key, method }) => {
+      const patterns = getNestPatterns(method);
       if (typeof patterns?.transport !== 'number' || running.has(patterns.transport)) return [];
       if (declaresFor(patterns, transportId)) return [];
       const id = `Transport.${Transport[patterns.transport] ?? patterns.transport}`;
       const reason = `it is for ${id} alone; if this server has taken that place, call setTransportId(${id}) on it`;
-      return [{ name: `${classNameOf(prototype)}.${key}`, reason }];
+      return [{ name: `${getClassName(prototype)}.${key}`, reason }];
     }),
   );
 }
 
 /** The handlers in an app's controllers that are for this server alone, as `Class.method`. */
 export function findHandlers(modules: NestModules, transportId: unknown): string[] {
-  const prototypes = prototypesOf([...modules.values()], 'controllers');
+  const prototypes = listPrototypes([...modules.values()], 'controllers');
   return prototypes.flatMap((prototype) =>
-    methodsOf(prototype)
-      .filter(({ method }) => nestPatternsOf(method)?.transport === transportId)
-      .map(({ key }) => `${classNameOf(prototype)}.${key}`),
+    listMethods(prototype)
+      .filter(({ method }) => getNestPatterns(method)?.transport === transportId)
+      .map(({ key }) => `${getClassName(prototype)}.${key}`),
   );
 }
 
 /** The handlers in an app's controllers that Nest's own NATS transport has, if the app has that transport, too. */
-export function findHandlersOfNats(modules: NestModules): HandlerOfNats[] {
-  return prototypesOf([...modules.values()], 'controllers').flatMap((prototype) =>
-    methodsOf(prototype).flatMap(({ key, method }) => {
-      const found = nestPatternsOf(method);
+export function findNatsHandlers(modules: NestModules): NatsHandler[] {
+  return listPrototypes([...modules.values()], 'controllers').flatMap((prototype) =>
+    listMethods(prototype).flatMap(({ key, method }) => {
+      const found = getNestPatterns(method);
       if (found === undefined || !isFor(found, Transport.NATS)) return [];
       const { patterns, transport, isMessageHandler } = found;
       return [
-        { name: `${classNameOf(prototype)}.${key}`, patterns, isShared: transport === undefined, isMessageHandler },
+        { name: `${getClassName(prototype)}.${key}`, patterns, isShared: transport === undefined, isMessageHandler },
       ];
     }),
   );
 }
 
-export interface HandlerOfNats {
+export interface NatsHandler {
   /** `Class.method` */
   readonly name: string;
   readonly patterns: readonly unknown[];
@@ -107,10 +107,10 @@ interface InstanceWrapper {
 const loadedLazily =
   'its module was loaded lazily, after Nest had registered the handlers; import the module in the app';
 
-const ofProvider = (patterns: string): string =>
+const describeProviderHandler = (patterns: string): string =>
   `it is marked to handle ${patterns}, but its class is a provider; Nest takes handlers from controllers only`;
 
-function prototypesOf(modules: Iterable<NestModule>, kind: 'controllers' | 'providers'): object[] {
+function listPrototypes(modules: Iterable<NestModule>, kind: 'controllers' | 'providers'): object[] {
   const found = new Set<object>();
   for (const module of modules) {
     for (const { instance } of module[kind].values()) {
@@ -123,29 +123,29 @@ function prototypesOf(modules: Iterable<NestModule>, kind: 'controllers' | 'prov
 }
 
 /** The names of methods with a pattern that another decorator has replaced, so that no class has them. */
-function lostPatternsOf(prototypes: readonly object[], transportId: unknown): ReadonlySet<string> {
-  const known = new Set(prototypes.flatMap(methodsOf).flatMap(({ method, overridden }) => [method, ...overridden]));
+function findLostPatterns(prototypes: readonly object[], transportId: unknown): ReadonlySet<string> {
+  const known = new Set(prototypes.flatMap(listMethods).flatMap(({ method, overridden }) => [method, ...overridden]));
   const lost = [...methodsWithPatterns].filter((method) => {
-    const patterns = known.has(method) ? undefined : nestPatternsOf(method);
+    const patterns = known.has(method) ? undefined : getNestPatterns(method);
     return patterns !== undefined && isFor(patterns, transportId);
   });
   return new Set(lost.map((method) => (method as { readonly name: string }).name));
 }
 
-function ignoredInController(prototype: object, transportId: unknown, lost: ReadonlySet<string>): IgnoredMethod[] {
-  return methodsOf(prototype).flatMap(({ key, method, overridden }) => {
-    const name = `${classNameOf(prototype)}.${key}`;
-    const own = nestPatternsOf(method);
+function findIgnoredInController(prototype: object, transportId: unknown, lost: ReadonlySet<string>): IgnoredMethod[] {
+  return listMethods(prototype).flatMap(({ key, method, overridden }) => {
+    const name = `${getClassName(prototype)}.${key}`;
+    const own = getNestPatterns(method);
     if (own !== undefined) {
       if (isFor(own, transportId) || !declaresFor(own, transportId)) return [];
       const reason =
         'the @EventPattern above its @StanEventPattern is for another transport; give it a method of its own';
       return [{ name, reason }];
     }
-    const base = overridden.map(nestPatternsOf).find((patterns) => patterns !== undefined);
+    const base = overridden.map(getNestPatterns).find((patterns) => patterns !== undefined);
     if (base !== undefined) {
       if (!isFor(base, transportId)) return [];
-      const reason = `it overrides a method that handles ${shown(base)} and has no decorator itself; repeat the decorator`;
+      const reason = `it overrides a method that handles ${formatPatterns(base)} and has no decorator itself; repeat the decorator`;
       return [{ name, reason }];
     }
     if (!hasLostItsDecorator(prototype, key, method, lost)) return [];
@@ -172,41 +172,41 @@ function hasLostItsDecorator(prototype: object, key: string, method: object, los
 const payloadOrContext = /^[36]:\d+$/;
 
 /** Decorated members that Nest does not search. */
-function unreachableIn(prototype: object, transportId: unknown): IgnoredMethod[] {
+function findUnreachable(prototype: object, transportId: unknown): IgnoredMethod[] {
   const found: IgnoredMethod[] = [];
-  const note = (key: PropertyKey, method: unknown, reason: string): void => {
-    const patterns = typeof method === 'function' ? nestPatternsOf(method) : undefined;
+  const report = (key: PropertyKey, method: unknown, reason: string): void => {
+    const patterns = typeof method === 'function' ? getNestPatterns(method) : undefined;
     if (patterns !== undefined && isFor(patterns, transportId))
-      found.push({ name: `${classNameOf(prototype)}.${String(key)}`, reason });
+      found.push({ name: `${getClassName(prototype)}.${String(key)}`, reason });
   };
-  for (const current of chainOf(prototype)) {
+  for (const current of getPrototypeChain(prototype)) {
     for (const key of Object.getOwnPropertySymbols(current))
-      note(key, valueOf(current, key), 'Nest takes no method whose name is a symbol; give it a name');
-    for (const [key, method] of decoratedMethodsOf(current)) {
+      report(key, getOwnValue(current, key), 'Nest takes no method whose name is a symbol; give it a name');
+    for (const [key, method] of getDecoratedMethods(current)) {
       const isAccessor = Object.getOwnPropertyDescriptor(current, key)?.get !== undefined;
       if (isAccessor)
-        note(
+        report(
           key,
           method,
           'a decorator has made it an accessor, which Nest passes over; remove that decorator: Nest binds handlers itself',
         );
     }
     for (const key of Object.getOwnPropertyNames(current.constructor))
-      note(key, valueOf(current.constructor, key), 'it is static; Nest takes methods of instances only');
+      report(key, getOwnValue(current.constructor, key), 'it is static; Nest takes methods of instances only');
   }
   return found;
 }
 
-function valueOf(target: object, key: PropertyKey): unknown {
+function getOwnValue(target: object, key: PropertyKey): unknown {
   return Object.getOwnPropertyDescriptor(target, key)?.value;
 }
 
-function handlersOf(prototype: object, transportId: unknown, reasonOf: (patterns: string) => string): IgnoredMethod[] {
-  return methodsOf(prototype).flatMap(({ key, method }) => {
-    const patterns = nestPatternsOf(method);
+function findEventHandlers(prototype: object, transportId: unknown, describeReason: (patterns: string) => string): IgnoredMethod[] {
+  return listMethods(prototype).flatMap(({ key, method }) => {
+    const patterns = getNestPatterns(method);
     if (patterns === undefined || patterns.isMessageHandler || !isFor(patterns, transportId)) return [];
-    const name = `${classNameOf(prototype)}.${key}`;
-    return [{ name, reason: reasonOf(shown(patterns)) }];
+    const name = `${getClassName(prototype)}.${key}`;
+    return [{ name, reason: describeReason(formatPatterns(patterns)) }];
   });
 }
 
@@ -217,9 +217,9 @@ interface Method {
   readonly overridden: readonly object[];
 }
 
-function methodsOf(prototype: object): Method[] {
+function listMethods(prototype: object): Method[] {
   const byKey = new Map<string, object[]>();
-  for (const current of chainOf(prototype)) {
+  for (const current of getPrototypeChain(prototype)) {
     for (const [key, { value }] of Object.entries(Object.getOwnPropertyDescriptors(current))) {
       if (typeof value !== 'function' || key === 'constructor') continue;
       byKey.set(key, [...(byKey.get(key) ?? []), value as object]);
@@ -229,7 +229,7 @@ function methodsOf(prototype: object): Method[] {
 }
 
 /** A prototype and those that it inherits from. */
-function chainOf(prototype: object): object[] {
+function getPrototypeChain(prototype: object): object[] {
   const chain: object[] = [];
   for (let current: object | null = prototype; current !== null && current !== Object.prototype;) {
     chain.push(current);
@@ -244,13 +244,13 @@ function isFor({ transport }: NestPatterns, transportId: unknown): boolean {
 }
 
 function declaresFor({ extras }: NestPatterns, transportId: unknown): boolean {
-  return declarationsIn(extras)?.patterns.some(({ transport }) => transport === transportId) ?? false;
+  return getDeclarations(extras)?.patterns.some(({ transport }) => transport === transportId) ?? false;
 }
 
-function shown({ patterns }: NestPatterns): string {
+function formatPatterns({ patterns }: NestPatterns): string {
   return patterns.map((pattern) => (typeof pattern === 'string' ? `"${pattern}"` : 'a pattern')).join(' and ');
 }
 
-function classNameOf(prototype: object): string {
+function getClassName(prototype: object): string {
   return prototype.constructor.name;
 }

@@ -7,7 +7,7 @@ import { isAbsolute } from 'node:path';
  * calling files would import. They differ in a repository whose services use different versions of Nest, since npm
  * installs nestjs-stan once, beside one of them.
  */
-export function nestCopies(): ReadonlySet<NestCopy> {
+export function findNestCopies(): ReadonlySet<NestCopy> {
   const copies = new Map<string | undefined, NestCopy>([[resolveNest(import.meta.url), ownNest]]);
   for (const file of callerFiles()) {
     const path = resolveNest(file);

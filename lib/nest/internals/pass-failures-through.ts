@@ -18,7 +18,7 @@ import { isStanContext } from '../stan-context.js';
  * 12.1, context/rpc-proxy). Handlers of other transports keep Nest's behaviour: the context of the call tells them apart.
  * @throws IncompatibleDependencyError (STAN_INCOMPATIBLE_DEPENDENCY) if Nest's filter has no such method
  */
-export function passFailuresThrough(prototype: object = BaseRpcExceptionFilter.prototype): void {
+export function patchBaseExceptionFilter(prototype: object = BaseRpcExceptionFilter.prototype): void {
   if (Object.hasOwn(prototype, alreadyDone)) return;
   const original: unknown = Reflect.get(prototype, 'catch');
   assertCatch(original);
@@ -61,7 +61,7 @@ export interface FiltersContext {
  * returns.
  * @param context - of an app that runs on this transport alone
  */
-export function passFilterFailuresThrough(context: FiltersContext): void {
+export function patchExceptionFilters(context: FiltersContext): void {
   const { create } = context;
   if (create === undefined) return;
   context.create = (...values) => {

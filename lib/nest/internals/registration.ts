@@ -1,15 +1,15 @@
 import { NestMicroservice, Transport } from '@nestjs/microservices';
 import type { MessageHandler } from '@nestjs/microservices';
 
-import { assertPattern, declarationsIn, nestPatternsOf, notePatterns } from './handler-metadata.js';
+import { assertPattern, getDeclarations, getNestPatterns, notePatterns } from './handler-metadata.js';
 import type { DeclaredPattern, NestPatterns } from './handler-metadata.js';
 import { closeBeforeProviders } from './close-first.js';
 import { DirectCalls } from './calls/direct-call.js';
-import { findHandlersOfNats, findHandlersOfOthers, findIgnoredMethods } from './ignored-methods.js';
-import type { HandlerOfNats, IgnoredMethod, NestModules } from './ignored-methods.js';
+import { findNatsHandlers, findOtherTransportHandlers, findIgnoredMethods } from './ignored-methods.js';
+import type { NatsHandler, IgnoredMethod, NestModules } from './ignored-methods.js';
 import { watchLateGlobals } from './late-globals.js';
 import type { NestApp as LateGlobalsApp } from './late-globals.js';
-import { passFilterFailuresThrough } from './pass-failures-through.js';
+import { patchExceptionFilters } from './pass-failures-through.js';
 import type { FiltersContext } from './pass-failures-through.js';
 import { restoreReplacedMethods } from './replaced-methods.js';
 import { watchRuns } from './calls/run-watch.js';
@@ -22,7 +22,7 @@ import { sharedBetweenCopies } from './shared-between-copies.js';
  * all subclasses of one base, and says nothing about methods that it ignores. If Nest's objects are not as expected,
  * nothing is watched, and handlers are named after the class that has the decorator.
  */
-export function watchRegistration(prototype: object = NestMicroservice.prototype): void {
+export function patchRegistration(prototype: object = NestMicroservice.prototype): void {
   notePatterns();
   if (Object.hasOwn(prototype, alreadyWatched)) return;
   Object.defineProperty(prototype, alreadyWatched, { value: true });
@@ -54,7 +54,7 @@ function registerWatched(nest: NestInternals, listener: RegistrationListener, re
       if (modules.size !== count)
         ignored = [
           ...findIgnoredMethods(modules, registered, transportId),
-          ...(hasHandlers ? [] : findHandlersOfOthers(modules, transportId, running)),
+          ...(hasHandlers ? [] : findOtherTransportHandlers(modules, transportId, running)),
         ];
       count = modules.size;
       return ignored;
@@ -62,12 +62,12 @@ function registerWatched(nest: NestInternals, listener: RegistrationListener, re
   }
   const { container } = nest;
   if (container !== undefined && modules !== undefined)
-    listener.besideNats?.(() => (transportsIn(container).has(Transport.NATS) ? findHandlersOfNats(modules) : []));
+    listener.besideNats?.(() => (transportsIn(container).has(Transport.NATS) ? findNatsHandlers(modules) : []));
   const listeners = nest.microservicesModule?.listenersController;
   const original = listeners?.registerPatternHandlers;
   if (listeners === undefined || original === undefined) return register();
   const { contextCreator, exceptionFiltersContext } = listeners;
-  if (exceptionFiltersContext !== undefined) passFilterFailuresThrough(exceptionFiltersContext);
+  if (exceptionFiltersContext !== undefined) patchExceptionFilters(exceptionFiltersContext);
   if (contextCreator !== undefined) watchRuns(contextCreator);
   const calls = new DirectCalls();
   listeners.registerPatternHandlers = function (wrapper, server, ...rest) {
@@ -99,8 +99,8 @@ function registerWatched(nest: NestInternals, listener: RegistrationListener, re
 export class HandlerRegistry implements RegistrationListener {
   private owner: HandlerOwner | undefined;
   private findIgnoredMethods: FindIgnored | undefined;
-  private findHandlersOfNats: (() => readonly HandlerOfNats[]) | undefined;
-  /** True if a copy of Nest has registered handlers that {@link watchRegistration} does not watch. */
+  private findHandlersOfNats: (() => readonly NatsHandler[]) | undefined;
+  /** True if a copy of Nest has registered handlers that {@link patchRegistration} does not watch. */
   private isOnUnknownNest = false;
   private isClosedLate = false;
   private registered: RegisteredHandler[] = [];
@@ -131,7 +131,7 @@ export class HandlerRegistry implements RegistrationListener {
     this.isClosedLate = true;
   }
 
-  besideNats(findHandlers: () => readonly HandlerOfNats[]): void {
+  besideNats(findHandlers: () => readonly NatsHandler[]): void {
     this.findHandlersOfNats = findHandlers;
   }
 
@@ -145,7 +145,7 @@ export class HandlerRegistry implements RegistrationListener {
   }
 
   /** The handlers that Nest's own NATS transport has, if the app has that transport, too. */
-  handlersOfNats(): readonly HandlerOfNats[] {
+  handlersOfNats(): readonly NatsHandler[] {
     return this.findHandlersOfNats?.() ?? [];
   }
 
@@ -192,13 +192,13 @@ export class HandlerRegistry implements RegistrationListener {
   }
 
   private push({ callback, isEventHandler, extras, owner }: OwnedOffer, pattern: unknown, options: object): void {
-    const declaredName = declarationsIn(extras)?.handlerName;
+    const declaredName = getDeclarations(extras)?.handlerName;
     const name = owner?.handlerName(extras) ?? declaredName;
     this.registered.push({ pattern, callback, isEventHandler, options: { ...options }, name, declaredName });
   }
 
   private registrationOf({ extras, owner }: OwnedOffer, transportId: symbol): Registration | undefined {
-    const patterns = declarationsIn(extras)?.patterns;
+    const patterns = getDeclarations(extras)?.patterns;
     if (patterns === undefined) return undefined;
     const byOwner = this.registrations.get(extras) ?? new Map<unknown, Registration>();
     this.registrations.set(extras, byOwner);
@@ -232,7 +232,7 @@ export interface RegistrationListener {
   /** Nest will destroy the providers before it closes the server. Earlier releases do not have it. */
   closesLate?(): void;
   /** Passes a function that finds what Nest's own NATS transport handles. Earlier releases do not have it. */
-  besideNats?(findHandlers: () => readonly HandlerOfNats[]): void;
+  besideNats?(findHandlers: () => readonly NatsHandler[]): void;
   /** The app calls `useGlobalPipes()` or the like, too late for the handlers. Earlier releases do not have it. */
   cameLate?(method: string): void;
 }
@@ -314,7 +314,7 @@ function decoratedMethods(instance: object): (readonly [name: string, patterns: 
   const found: (readonly [string, NestPatterns])[] = [];
   for (let prototype: unknown = Object.getPrototypeOf(instance); prototype !== null;) {
     for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(prototype as object))) {
-      const patterns = typeof value === 'function' ? nestPatternsOf(value as object) : undefined;
+      const patterns = typeof value === 'function' ? getNestPatterns(value as object) : undefined;
       if (patterns !== undefined) found.push([name, patterns]);
     }
     prototype = Object.getPrototypeOf(prototype);
@@ -374,4 +374,4 @@ function transportsIn(container: object): Set<unknown> {
 }
 
 // An app may connect that transport before it makes a server of this package, which watches other copies of Nest, too.
-watchRegistration();
+patchRegistration();

@@ -1,4 +1,4 @@
-import { nestPatternsOf } from './handler-metadata.js';
+import { getNestPatterns } from './handler-metadata.js';
 
 /**
  * Restores the metadata of handlers whose method another decorator has replaced, for example to measure, trace or retry
@@ -7,10 +7,10 @@ import { nestPatternsOf } from './handler-metadata.js';
  * @param prototype - of the controller; its base classes are included
  */
 export function restoreReplacedMethods(prototype: object): void {
-  for (let current: object | null = prototype; current !== null; current = parentOf(current)) {
-    for (const [key, method] of decoratedMethodsOf(current)) {
-      const found = functionAt(current, key);
-      if (found !== undefined && found !== method && nestPatternsOf(found) === undefined) copyMetadata(method, found);
+  for (let current: object | null = prototype; current !== null; current = getParent(current)) {
+    for (const [key, method] of getDecoratedMethods(current)) {
+      const found = getOwnFunction(current, key);
+      if (found !== undefined && found !== method && getNestPatterns(found) === undefined) copyMetadata(method, found);
     }
   }
 }
@@ -20,15 +20,15 @@ export function restoreReplacedMethods(prototype: object): void {
  * metadata. `target` is the prototype, or the class of a static method.
  */
 export function rememberDecorated(target: object, key: PropertyKey, method: object): void {
-  const known = decoratedMethodsOf(target);
+  const known = getDecoratedMethods(target);
   if (known.size === 0) Reflect.defineMetadata(decoratedKey, known, target);
   const below = known.get(key);
-  if (below !== undefined && nestPatternsOf(method) === undefined) copyMetadata(below, method);
+  if (below !== undefined && getNestPatterns(method) === undefined) copyMetadata(below, method);
   known.set(key, method);
 }
 
 /** The decorated methods of one class, without inherited ones, as they were when the decorator was applied. */
-export function decoratedMethodsOf(target: object): Map<PropertyKey, object> {
+export function getDecoratedMethods(target: object): Map<PropertyKey, object> {
   const known: unknown = Reflect.getOwnMetadata(decoratedKey, target);
   return known === undefined ? new Map<PropertyKey, object>() : (known as Map<PropertyKey, object>);
 }
@@ -49,11 +49,11 @@ function copyMetadata(from: object, to: object): void {
   }
 }
 
-function functionAt(target: object, key: PropertyKey): object | undefined {
+function getOwnFunction(target: object, key: PropertyKey): object | undefined {
   const value: unknown = Object.getOwnPropertyDescriptor(target, key)?.value;
   return typeof value === 'function' ? value : undefined;
 }
 
-function parentOf(prototype: object): object | null {
+function getParent(prototype: object): object | null {
   return Object.getPrototypeOf(prototype) as object | null;
 }

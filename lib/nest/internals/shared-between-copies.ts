@@ -4,6 +4,6 @@
  */
 export function sharedBetweenCopies<T extends object>(name: string, make: () => T): T {
   const key = Symbol.for(`nestjs-stan.${name}`);
-  const places = globalThis as Record<symbol, unknown>;
-  return (places[key] ??= make()) as T;
+  const globals = globalThis as Record<symbol, unknown>;
+  return (globals[key] ??= make()) as T;
 }

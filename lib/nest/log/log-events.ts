@@ -7,7 +7,7 @@ import type {
   HandlerErrorEvent,
 } from '../../core/delivery/delivery-event.js';
 import type { EventsLostEvent } from '../../core/delivery/lost-events.js';
-import type { BrokerWords, DriverEvent } from '../../core/driver/driver.js';
+import type { BrokerDescription, DriverEvent } from '../../core/driver/driver.js';
 import { describeError, isError } from '../../core/errors/describe.js';
 import { printableStack } from '../../core/errors/printable.js';
 import type { CountingEvent } from '../../core/inbox/counted-handler.js';
@@ -23,7 +23,7 @@ export function logConnectionEvent(
   logger: SafeLogger,
   event: DriverEvent,
   clientId: string,
-  words: BrokerWords | undefined,
+  words: BrokerDescription | undefined,
 ): void {
   const line = connectionLine(event, words);
   if (line !== undefined) logLine(logger, { ...line, fields: { clientId, event: event.type, ...line.fields } });
@@ -31,7 +31,7 @@ export function logConnectionEvent(
 
 type ConnectionLine = Pick<Line, 'level' | 'text'> & { readonly fields?: LogFields };
 
-function connectionLine(event: DriverEvent, words: BrokerWords | undefined): ConnectionLine | undefined {
+function connectionLine(event: DriverEvent, words: BrokerDescription | undefined): ConnectionLine | undefined {
   switch (event.type) {
     case 'status':
       return undefined;
@@ -84,39 +84,39 @@ function attemptLine(what: string, event: AttemptFailed): ConnectionLine | undef
 /** Logs an event of a delivery in one line. If an event keeps failing, only its 1st, 2nd, 4th, 8th … delivery is logged. */
 export function logDeliveryEvent(logger: SafeLogger, event: DeliveryEvent): void {
   const line = deliveryLine(event);
-  if (line !== undefined) logLine(logger, { ...line, fields: fieldsOf(event) });
+  if (line !== undefined) logLine(logger, { ...line, fields: toLogFields(event) });
 }
 
-function fieldsOf(event: DeliveryEvent): LogFields {
+function toLogFields(event: DeliveryEvent): LogFields {
   const { subject, sequence, handler, traceId } = event;
   return { subject, sequence, handler, delivery: 'deliveries' in event ? event.deliveries : undefined, traceId };
 }
 
 function deliveryLine(event: DeliveryEvent): Omit<Line, 'fields'> | undefined {
-  const about = `${event.handler}: event ${event.sequence} of "${event.subject}"`;
+  const prefix = `${event.handler}: event ${event.sequence} of "${event.subject}"`;
   switch (event.type) {
     case 'handled':
       return undefined;
     case 'handlerError':
-      return isWorthALine(event) ? failureLine(event, about) : undefined;
+      return shouldLogFailure(event) ? failureLine(event, prefix) : undefined;
     case 'undecodable': {
       const text = `${event.handler}: ${(event.error as Error).message} (policy: ${event.policy})`;
       return isPowerOfTwo(event.deliveries) ? { level: 'error', text } : undefined;
     }
     case 'deadLettered': {
       const went = `went to "${event.deadLetterSubject}" after ${deliveriesText(event.deliveries)}`;
-      return { level: 'warn', text: `${about} ${went}: ${errorText(event.error)}` };
+      return { level: 'warn', text: `${prefix} ${went}: ${errorText(event.error)}` };
     }
     case 'deadLetterFailed':
       return { level: 'error', text: event.error.message };
     case 'ackWaitNear': {
-      if (event.orderAtRisk === true) return { level: 'warn', text: `${about} ${orderAtRisk(event)}` };
+      if (event.orderAtRisk === true) return { level: 'warn', text: `${prefix} ${orderAtRisk(event)}` };
       const took = `took ${event.tookMs} ms of an ack wait of ${event.ackWaitMs} ms`;
       const advice = 'past it the server sends events again: raise ackWaitMs or make the handler faster';
-      return { level: 'warn', text: `${about} ${took}; ${advice}` };
+      return { level: 'warn', text: `${prefix} ${took}; ${advice}` };
     }
     case 'deliverySkipped':
-      return skippedLine(event, about);
+      return skippedLine(event, prefix);
   }
 }
 
@@ -129,28 +129,28 @@ function orderAtRisk({ tookMs, ackWaitMs }: AckWaitNearEvent): string {
 
 function skippedLine(
   { reason, deliveries, error, counted }: DeliverySkippedEvent,
-  about: string,
+  prefix: string,
 ): Omit<Line, 'fields'> | undefined {
   if (counted !== undefined) {
     const which = `version ${counted.version} of ${counted.stream} ${JSON.stringify(counted.key)}`;
-    return { level: 'debug', text: `${about} not started: ${which} has counted before` };
+    return { level: 'debug', text: `${prefix} not started: ${which} has counted before` };
   }
-  if (reason !== 'givenUp') return { level: 'debug', text: `${about} not started: ${reason}` };
+  if (reason !== 'givenUp') return { level: 'debug', text: `${prefix} not started: ${reason}` };
   if (!isPowerOfTwo(deliveries)) return undefined;
   const stays = 'is not retried by this process and stays pending on the server';
-  return { level: 'warn', text: `${about} ${stays} (delivery ${deliveries}): ${errorText(error)}` };
+  return { level: 'warn', text: `${prefix} ${stays} (delivery ${deliveries}): ${errorText(error)}` };
 }
 
 /** A handler that asks for a later run has not failed, so there is a warning without a stack. */
-function failureLine(event: HandlerErrorEvent, about: string): Omit<Line, 'fields'> {
+function failureLine(event: HandlerErrorEvent, prefix: string): Omit<Line, 'fields'> {
   const { error } = event;
-  const text = `${about} ${failureText(event)}: ${errorText(error)}${isOfGuard(error) ? guardAdvice : ''}`;
+  const text = `${prefix} ${failureText(event)}: ${errorText(error)}${isGuardRejection(error) ? guardAdvice : ''}`;
   if (isRetryLater(error)) return { level: 'warn', text };
-  return { level: 'error', text, stack: stackOf(error), errorMessage: describeError(error).message };
+  return { level: 'error', text, stack: getPrintableStack(error), errorMessage: describeError(error).message };
 }
 
 /** Nest throws this text if a guard returns false (@nestjs/core, guards/constants). */
-function isOfGuard(error: unknown): boolean {
+function isGuardRejection(error: unknown): boolean {
   return isError(error) && describeError(error).message === 'Forbidden resource';
 }
 
@@ -170,7 +170,7 @@ function failureText({ deliveries, tries, next }: HandlerErrorEvent): string {
   return `failed (delivery ${deliveries}, try ${tries}; ${afterText[next]})`;
 }
 
-function isWorthALine({ deliveries, tries, next, isRepeated }: HandlerErrorEvent): boolean {
+function shouldLogFailure({ deliveries, tries, next, isRepeated }: HandlerErrorEvent): boolean {
   if (isRepeated === true) return false;
   if (next === 'retry') return tries === 1 && isPowerOfTwo(deliveries);
   return next !== 'redelivery' || isPowerOfTwo(deliveries);
@@ -189,7 +189,7 @@ function errorText(error: unknown): string {
   return isError(error) ? `${name}: ${message}` : message;
 }
 
-function stackOf(error: unknown): string | undefined {
+function getPrintableStack(error: unknown): string | undefined {
   if (!isError(error)) return undefined;
   const { stack } = describeError(error);
   return stack === undefined ? undefined : printableStack(stack);

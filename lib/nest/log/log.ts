@@ -41,7 +41,7 @@ export class SafeLogger extends Logger {
   /** Nest calls this logger, also for lines that it has buffered, and ignores the promise of an asynchronous one. */
   override get localInstance(): LoggerService {
     const logger = this.applicationLogger;
-    return logger === undefined || logger.constructor === ConsoleLogger ? super.localInstance : this.guardOf(logger);
+    return logger === undefined || logger.constructor === ConsoleLogger ? super.localInstance : this.getGuard(logger);
   }
 
   /** The application's own logger; undefined if it has turned logging off. */
@@ -50,9 +50,9 @@ export class SafeLogger extends Logger {
   }
 
   /** How the logger takes a line. */
-  get form(): Form {
+  get form(): LogFormat {
     if (this.fieldsWanted === false) return 'text';
-    return formFor(this.applicationLogger) ?? (this.fieldsWanted === true ? 'object' : 'text');
+    return detectFormat(this.applicationLogger) ?? (this.fieldsWanted === true ? 'object' : 'text');
   }
 
   get hasContext(): boolean {
@@ -81,7 +81,7 @@ export class SafeLogger extends Logger {
     this.error(`${what} failed: ${message}`, ...(stack === undefined ? [] : [printableStack(stack)]));
   }
 
-  private guardOf(logger: LoggerService): LoggerService {
+  private getGuard(logger: LoggerService): LoggerService {
     const known = this.guards.get(logger);
     if (known !== undefined) return known;
     const call =
@@ -133,10 +133,10 @@ function takesObjects(logger: unknown, steps = 2): boolean {
  * Nest's own logger from 12.5 on has fields as `params` in its JSON; nestjs-pino takes them before the text; pino and
  * winston take one object; any other logger may call methods of a string.
  */
-type Form = 'params' | 'fieldsFirst' | 'object' | 'text';
+type LogFormat = 'params' | 'fieldsFirst' | 'object' | 'text';
 
 /** Undefined for a logger that is not known to take fields. */
-function formFor(logger: LoggerService | undefined): Form | undefined {
+function detectFormat(logger: LoggerService | undefined): LogFormat | undefined {
   if (logger instanceof ConsoleLogger) return 'stringifyParams' in logger ? 'params' : 'text';
   if (logger === undefined || !takesObjects(logger)) return undefined;
   // Both loggers of nestjs-pino have a `contextName`.

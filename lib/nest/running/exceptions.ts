@@ -66,7 +66,7 @@ export const exceptionClassifier: FailureClassifier = {
     (isError(error) && (error instanceof UnusableKeyError || error instanceof MissingEventIdError)) ||
     hasBrand(error, 'NonRetriableException') ||
     isFailedValidation(error) ||
-    isRefusal(error) ||
+    isInvalidEvent(error) ||
     isValidationFailure(error),
   retryLaterMs: (error) => (isRetryLater(error) ? error.delayMs : undefined),
 };
@@ -79,7 +79,7 @@ const validationStatuses: readonly unknown[] = [400, 422];
  * itself. Any other 400 or 422 is a business error of code that also answers HTTP, such as "order 1 does not exist", and may
  * pass.
  */
-function isRefusal(error: unknown): boolean {
+function isInvalidEvent(error: unknown): boolean {
   try {
     const { getStatus, getResponse, getError } = error as Readonly<Record<string, unknown>>;
     if (typeof getStatus === 'function' && typeof getResponse === 'function') {

@@ -1,45 +1,45 @@
 import type { Clock } from '../../core/clock.js';
-import { letterOfFailedReplay } from '../../core/delivery/dead-letter.js';
+import { unwrapFailedReplay } from '../../core/delivery/dead-letter.js';
 import type { DeadLetter } from '../../core/delivery/dead-letter.js';
 import type { DeliveryEvent, DeliveryPipelineSetup } from '../../core/delivery/delivery-event.js';
 import { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
 import type { StanEventStore } from '../../core/event-store.js';
-import type { CountedHandler, CountingEvent, Gate } from '../../core/inbox/counted-handler.js';
-import { Counting } from '../../core/inbox/counting.js';
+import type { GatedHandler, CountingEvent, Gate } from '../../core/inbox/counted-handler.js';
+import { Gates } from '../../core/inbox/counting.js';
 import { HandleObserver } from '../../core/observe/handle-observer.js';
-import { isDeliveryObserved, traceIdIn } from '../../core/observe/telemetry.js';
+import { isDeliveryObserved, parseTraceId } from '../../core/observe/telemetry.js';
 import type { GuardedTelemetry } from '../../core/observe/telemetry.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import type { ResolvedSubscriptionOptions } from '../../core/options/subscription.js';
 import { covers, isPattern } from '../../core/options/subject-patterns.js';
 import type { Decoder } from '../../core/payload/codec.js';
 import { exceptionClassifier } from './exceptions.js';
-import { decodeFor } from '../handlers.js';
+import { createDecode } from '../handlers.js';
 import type { SubscribableHandler } from '../handlers.js';
 import { ReplayInbox, toReplayGroups } from './replay-inbox.js';
 import type { HandlerRunner, ObservedHandler } from './run-handler.js';
 
 /** The ways into the handlers of a server: one pipeline each, and one for the dead letters that come back to a service. */
 export class HandlerPipelines {
-  private readonly doors: ReadonlyMap<SubscribableHandler, DeliveryPipeline>;
+  private readonly pipelines: ReadonlyMap<SubscribableHandler, DeliveryPipeline>;
   /** They only give dead letters to the pipelines of their handlers. */
   private readonly replays: ReadonlyMap<ReplayInbox, DeliveryPipeline>;
   /** Only if there are handlers with the option `version` or `inbox`. */
-  readonly counting: Counting | undefined;
+  readonly transactions: Gates | undefined;
   /** The handlers whose subject is a pattern. */
-  private readonly patterned: readonly SubscribableHandler[];
+  private readonly wildcardHandlers: readonly SubscribableHandler[];
 
   constructor(
-    { handlers, counted, store }: CheckedHandlers,
+    { handlers, transactional, store }: CheckedHandlers,
     private readonly setup: PipelinesSetup,
   ) {
-    this.patterned = handlers.filter(({ subject }) => isPattern(subject));
-    const counts = new Map(counted.map((handler) => [handler, this.toCounted(handler)]));
-    this.counting = store === undefined ? undefined : this.openCounting(store, [...counts.values()]);
-    this.doors = new Map(
+    this.wildcardHandlers = handlers.filter(({ subject }) => isPattern(subject));
+    const counts = new Map(transactional.map((handler) => [handler, this.toTransactional(handler)]));
+    this.transactions = store === undefined ? undefined : this.openTransactions(store, [...counts.values()]);
+    this.pipelines = new Map(
       handlers.map((handler) => {
         const itself = counts.get(handler);
-        const gate = itself === undefined ? undefined : this.counting?.gateOf(itself);
+        const gate = itself === undefined ? undefined : this.transactions?.createGate(itself);
         return [handler, this.handlerPipeline(handler, gate)];
       }),
     );
@@ -47,31 +47,31 @@ export class HandlerPipelines {
     this.replays = new Map(inboxes.map((inbox) => [inbox, this.replayPipeline(inbox)]));
   }
 
-  ofHandlers(): readonly (readonly [Subscribed, DeliveryPipeline])[] {
-    return [...this.doors];
+  listHandlers(): readonly (readonly [Subscribed, DeliveryPipeline])[] {
+    return [...this.pipelines];
   }
 
-  ofReplays(): readonly (readonly [Subscribed, DeliveryPipeline])[] {
+  listReplays(): readonly (readonly [Subscribed, DeliveryPipeline])[] {
     return [...this.replays];
   }
 
   /** The handler whose pattern covers a subject. */
-  patternedFor(subject: string): SubscribableHandler | undefined {
-    return this.patterned.find((one) => covers(one.subject, subject));
+  findWildcardHandler(subject: string): SubscribableHandler | undefined {
+    return this.wildcardHandlers.find((one) => covers(one.subject, subject));
   }
 
   runningCount(): number {
-    return [...this.doors.values()].reduce((sum, door) => sum + door.runningCount(), 0);
+    return [...this.pipelines.values()].reduce((sum, pipeline) => sum + pipeline.runningCount(), 0);
   }
 
   /** Begins nothing more. Resolves once nothing runs. */
   async stop(): Promise<void> {
-    const pipelines = [...this.doors.values(), ...this.replays.values()];
+    const pipelines = [...this.pipelines.values(), ...this.replays.values()];
     for (const pipeline of pipelines) pipeline.stop();
-    await Promise.all([this.counting?.stop(), ...pipelines.map((pipeline) => pipeline.whenIdle())]);
+    await Promise.all([this.transactions?.stop(), ...pipelines.map((pipeline) => pipeline.whenIdle())]);
   }
 
-  private openCounting(store: StanEventStore, counted: readonly CountedHandler[]): Counting {
+  private openTransactions(store: StanEventStore, transactional: readonly GatedHandler[]): Gates {
     const { options, clock, storeDeadLetter, onStoreFailure } = this.setup;
     const setup = {
       store,
@@ -81,10 +81,10 @@ export class HandlerPipelines {
       emit: (event: DeliveryEvent | CountingEvent) => this.emit(event),
       storeDeadLetter,
     };
-    return new Counting(setup, counted, onStoreFailure);
+    return new Gates(setup, transactional, onStoreFailure);
   }
 
-  private toCounted(handler: SubscribableHandler): CountedHandler {
+  private toTransactional(handler: SubscribableHandler): GatedHandler {
     const { name, service, subject, options } = handler;
     const observed = this.observe(handler);
     return {
@@ -92,7 +92,7 @@ export class HandlerPipelines {
       service,
       subject,
       options,
-      take: (message, origin) => this.doorOf(handler).take(message, origin),
+      take: (message, origin) => this.getPipeline(handler).take(message, origin),
       run: async (data, delivery, transaction) => {
         const { sequence } = delivery.message;
         try {
@@ -111,7 +111,7 @@ export class HandlerPipelines {
     const observed = this.observe(handler);
     return new DeliveryPipeline({
       ...this.pipelineBasics(handler, observed.observer),
-      decode: decodeFor(handler, decoder),
+      decode: createDecode(handler, decoder),
       handle: gate ?? ((data, delivery) => runner.run(observed, delivery.message.sequence, data, delivery)),
       storeDeadLetter,
     });
@@ -121,11 +121,11 @@ export class HandlerPipelines {
     const basics = this.pipelineBasics(inbox, new HandleObserver(this.setup.telemetry));
     return new DeliveryPipeline({
       ...basics,
-      decode: ({ data }) => inbox.letterOf(data),
+      decode: ({ data }) => inbox.decode(data),
       // The pipeline hands on what `decode` has returned.
-      handle: (letter, delivery) =>
-        inbox.replay(letter as DeadLetter, delivery, (handler, message, origin) =>
-          this.doorOf(handler).take(message, origin),
+      handle: (deadLetter, delivery) =>
+        inbox.replay(deadLetter as DeadLetter, delivery, (handler, message, origin) =>
+          this.getPipeline(handler).take(message, origin),
         ),
       // A letter also waits while its handler has no free place, which says nothing about the handler.
       emit: (event) => {
@@ -133,21 +133,21 @@ export class HandlerPipelines {
       },
       // What went well is reported by the pipeline of the handler.
       hasListeners: () => false,
-      storeDeadLetter: (target, deadLetter) => this.setup.storeDeadLetter(target, letterOfFailedReplay(deadLetter)),
+      storeDeadLetter: (target, deadLetter) => this.setup.storeDeadLetter(target, unwrapFailedReplay(deadLetter)),
     });
   }
 
-  private doorOf(handler: SubscribableHandler): DeliveryPipeline {
-    const door = this.doors.get(handler);
-    if (door === undefined) throw new Error(`${handler.name} is not subscribed`);
-    return door;
+  private getPipeline(handler: SubscribableHandler): DeliveryPipeline {
+    const pipeline = this.pipelines.get(handler);
+    if (pipeline === undefined) throw new Error(`${handler.name} is not subscribed`);
+    return pipeline;
   }
 
   /** Adds the pattern of its handler to an event of a gate. */
   private emit(event: DeliveryEvent | CountingEvent): void {
-    if (this.patterned.length > 0 && 'handler' in event) {
+    if (this.wildcardHandlers.length > 0 && 'handler' in event) {
       const { handler, subject } = event;
-      const found = this.patterned.find((one) => one.name === handler && covers(one.subject, subject));
+      const found = this.wildcardHandlers.find((one) => one.name === handler && covers(one.subject, subject));
       if (found !== undefined) {
         this.setup.emit({ ...event, pattern: found.subject });
         return;
@@ -170,11 +170,11 @@ export class HandlerPipelines {
       classifier: exceptionClassifier,
       pattern: isPattern(subject) ? subject : undefined,
       emit: (event) => {
-        observer.hear(event);
+        observer.onDeliveryEvent(event);
         this.setup.emit(event);
       },
       hasListeners: () => observer.wantsOutcomes || hasListeners() || isDeliveryObserved(),
-      traceIdOf: ({ sequence, headerText }) => observer.traceIdOf(sequence) ?? traceIdIn(headerText),
+      getTraceId: ({ sequence, headerText }) => observer.getTraceId(sequence) ?? parseTraceId(headerText),
       clock,
     };
   }
@@ -195,7 +195,7 @@ export interface Subscribed {
 export interface CheckedHandlers {
   readonly handlers: readonly SubscribableHandler[];
   /** Those with the option `version` or `inbox`; `store` is there if there are any. */
-  readonly counted: readonly SubscribableHandler[];
+  readonly transactional: readonly SubscribableHandler[];
   readonly store: StanEventStore | undefined;
 }
 

@@ -36,48 +36,48 @@ export class ReplayInbox {
     const ackWaitMs = Math.max(...handlers.map((handler) => handler.options.ackWaitMs));
     const deadLetter = { subject: deadLetterSubject };
     this.options = resolveSubscriptionOptions(
-      { ...placeOf(group), ackWaitMs, deadLetter, maxDeliveries: 1, maxInFlight },
+      { ...getConsumerOptions(group), ackWaitMs, deadLetter, maxDeliveries: 1, maxInFlight },
       undefined,
       { owner: `replay of "${deadLetterSubject}"` },
     );
   }
 
   /** Reads a letter. Throws if the bytes are none. */
-  letterOf(bytes: Buffer): DeadLetter {
-    const letter = parseDeadLetter(bytes);
-    if (letter === undefined) throw new TypeError('not a dead letter');
-    return letter;
+  decode(bytes: Buffer): DeadLetter {
+    const deadLetter = parseDeadLetter(bytes);
+    if (deadLetter === undefined) throw new TypeError('not a dead letter');
+    return deadLetter;
   }
 
   /**
    * Gives the event of a letter to its handler. Resolves once the event has left it: with `left` if it is to come again. Other
    * services on the same dead-letter subject get their own copy of each letter, so theirs are done at once.
    */
-  replay(letter: DeadLetter, delivery: Delivery, give: GiveEvent): Promise<'left' | undefined> | undefined {
-    if (letter.service !== this.service) return undefined;
+  replay(deadLetter: DeadLetter, delivery: Delivery, dispatch: Dispatch): Promise<'left' | undefined> | undefined {
+    if (deadLetter.service !== this.service) return undefined;
     const ack = (): boolean => {
       delivery.ack();
       return true;
     };
-    const message = { ...originalMessage(letter, delivery.message), ack };
-    const handler = this.handlerOf(letter);
+    const message = { ...originalMessage(deadLetter, delivery.message), ack };
+    const handler = this.resolveHandler(deadLetter);
     return new Promise((resolve) => {
-      give(handler, message, {
+      dispatch(handler, message, {
         ackWaitLeftMs: () => delivery.arrivedAtMs + this.options.ackWaitMs - this.clock.nowMs(),
         left: (isSettled) => resolve(isSettled ? undefined : 'left'),
       });
     });
   }
 
-  private handlerOf(letter: DeadLetter): SubscribableHandler {
-    const handlers = this.handlersOf(letter);
+  private resolveHandler(deadLetter: DeadLetter): SubscribableHandler {
+    const handlers = this.findHandlers(deadLetter);
     const [handler, another] = handlers;
-    const whose = `"${letter.handler}" for "${letter.subject}"`;
+    const whose = `"${deadLetter.handler}" for "${deadLetter.subject}"`;
     if (handler === undefined)
-      throw new NonRetriableException(`service "${letter.service}" has no handler ${whose} any more`);
+      throw new NonRetriableException(`service "${deadLetter.service}" has no handler ${whose} any more`);
     if (another === undefined) return handler;
     throw new NonRetriableException(
-      `service "${letter.service}" has ${handlers.length} handlers ${whose}; give their classes different names, ` +
+      `service "${deadLetter.service}" has ${handlers.length} handlers ${whose}; give their classes different names, ` +
         'or replay without --handler',
     );
   }
@@ -86,26 +86,26 @@ export class ReplayInbox {
    * By subject and subscription; if there is none, by name, then by the names that earlier versions gave. A name that tells a
    * handler's place among the others may have shifted since: then the subject's only plain `@EventPattern` is meant.
    */
-  private handlersOf(letter: DeadLetter): readonly SubscribableHandler[] {
-    const ofSubject = this.group.handlers.filter(({ subject }) => covers(subject, letter.subject));
-    const subscribed = ofSubject.filter(({ options }) => isFromSubscription(letter, options));
-    const named = ofSubject.filter(({ name }) => name === letter.handler);
-    if (subscribed.length > 1) return overlapping(subscribed, letter);
+  private findHandlers(deadLetter: DeadLetter): readonly SubscribableHandler[] {
+    const ofSubject = this.group.handlers.filter(({ subject }) => covers(subject, deadLetter.subject));
+    const subscribed = ofSubject.filter(({ options }) => isFromSubscription(deadLetter, options));
+    const named = ofSubject.filter(({ name }) => name === deadLetter.handler);
+    if (subscribed.length > 1) return resolveOverlap(subscribed, deadLetter);
     if (subscribed.length > 0) return subscribed;
     if (named.length > 0) return named;
-    const formerly = ofSubject.filter(({ formerNames }) => formerNames.includes(letter.handler));
-    if (formerly.length > 0 || !isPlaceName(letter.handler)) return formerly;
-    return ofSubject.filter(({ formerNames }) => formerNames.some(isPlaceName));
+    const formerly = ofSubject.filter(({ formerNames }) => formerNames.includes(deadLetter.handler));
+    if (formerly.length > 0 || !isPositionalName(deadLetter.handler)) return formerly;
+    return ofSubject.filter(({ formerNames }) => formerNames.some(isPositionalName));
   }
 }
 
 /** Of handlers whose patterns overlap, the one that a letter is from; several if that is not known. */
-function overlapping(handlers: readonly SubscribableHandler[], letter: DeadLetter): readonly SubscribableHandler[] {
-  const { pattern } = letter.subscription ?? {};
-  const named = handlers.filter(({ name }) => name === letter.handler);
+function resolveOverlap(handlers: readonly SubscribableHandler[], deadLetter: DeadLetter): readonly SubscribableHandler[] {
+  const { pattern } = deadLetter.subscription ?? {};
+  const named = handlers.filter(({ name }) => name === deadLetter.handler);
   // Letters of earlier releases do not have the pattern.
   if (pattern === undefined && named.length === 1) return named;
-  const reader = handlers.find(({ subject }) => subject === (pattern ?? letter.subject));
+  const reader = handlers.find(({ subject }) => subject === (pattern ?? deadLetter.subject));
   if (reader !== undefined) return [reader];
   return named.length > 0 ? named : handlers;
 }
@@ -121,7 +121,7 @@ interface ReplayGroup {
 }
 
 /** Gives an event to a handler; see `DeliveryPipeline`. */
-type GiveEvent = (handler: SubscribableHandler, message: DriverMessage, origin: Origin) => void;
+type Dispatch = (handler: SubscribableHandler, message: DriverMessage, origin: Origin) => void;
 
 /** The replay groups of a server: one per dead-letter subject and service. */
 export function toReplayGroups(handlers: readonly SubscribableHandler[]): ReplayGroup[] {
@@ -137,7 +137,7 @@ export function toReplayGroups(handlers: readonly SubscribableHandler[]): Replay
   return [...groups.values()];
 }
 
-function isPlaceName(handler: string): boolean {
+function isPositionalName(handler: string): boolean {
   return /^@EventPattern\(.*\) \(handler \d+\)$/s.test(handler);
 }
 
@@ -145,7 +145,7 @@ function isPlaceName(handler: string): boolean {
  * The inbox's queue group and durable. If the client id is generated at each start it has none, since each start would
  * leave a durable behind.
  */
-function placeOf({ service, handlers }: ReplayGroup): StanSubscriptionOptions {
-  if (!handlers.every((handler) => handler.serviceLasts)) return { startAt: 'new' };
+function getConsumerOptions({ service, handlers }: ReplayGroup): StanSubscriptionOptions {
+  if (!handlers.every((handler) => handler.hasStableService)) return { startAt: 'new' };
   return { queueGroup: service, durableName: service.replaceAll(':', '-'), startAt: 'first' };
 }

@@ -5,7 +5,7 @@ import { isPattern } from '../../core/options/subject-patterns.js';
 import type { HandleAbout } from '../../core/options/server-and-client.js';
 import { isPromise } from '../../core/payload/codec.js';
 import type { SubscribableHandler } from '../handlers.js';
-import { directCallOf } from '../internals/calls/direct-call.js';
+import { getDirectCall } from '../internals/calls/direct-call.js';
 import { failOnceMethodEnds, untilMethodEnds } from '../internals/calls/run-watch.js';
 import { StanContext } from '../stan-context.js';
 import { untilComplete } from '../internals/calls/until-complete.js';
@@ -30,10 +30,10 @@ export class HandlerRunner {
     // Fast path: neither telemetry nor a diagnostics channel observes the run.
     if (!observer.isOn()) return this.runWithHooks(handler, data, context);
     const run = (): Promise<void> => this.runWithHooks(handler, data, context) ?? Promise.resolve();
-    return observer.observe(sequence, this.aboutRun(handler, delivery, context), run);
+    return observer.observe(sequence, this.toAttributes(handler, delivery, context), run);
   }
 
-  private aboutRun(
+  private toAttributes(
     { name, options, subject: handled }: SubscribableHandler,
     { message }: HandlerDelivery,
     context: StanContext,
@@ -132,7 +132,7 @@ function callHandler(
   data: unknown,
   context: StanContext,
 ): Promise<void> | undefined {
-  const direct = directCallOf(callback);
+  const direct = getDirectCall(callback);
   if (direct !== undefined) return direct(data, context, ackWaitMs);
   try {
     const returned: unknown = callback(data, context);

@@ -1,7 +1,7 @@
 import { isDoneWithin } from '../../core/clock.js';
 import {
   PauseHistory,
-  changeOf,
+  encodeChangeHeader,
   encodePauses,
   newerPausesVersion,
   parsePauses,
@@ -76,7 +76,7 @@ export class ControlChannel {
     const { subject, newerVersion } = this;
     if (newerVersion !== undefined) throw new NewerEventVersionError(subject, undefined, newerVersion, pausesVersion);
     this.own = encodePauses(paused);
-    await this.store(this.subject, this.own, changeOf(this.subject, changed));
+    await this.store(this.subject, this.own, encodeChangeHeader(this.subject, changed));
   }
 
   /** Of two changes at the same time, the later list lacks the other one. The instance that has written it stores both. */

@@ -1,7 +1,7 @@
 import { systemClock } from '../../core/clock.js';
 import type { Clock } from '../../core/clock.js';
 import type { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
-import type { LossFacts } from '../../core/delivery/lost-events.js';
+import type { LossInfo } from '../../core/delivery/lost-events.js';
 import type { Driver, DriverMessage, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import type { Subscribed } from '../running/handler-pipelines.js';
@@ -17,7 +17,7 @@ export class HandlerSubscription extends PausableSubscription {
     pipeline: DeliveryPipeline,
     private readonly host: SubscriptionHost,
   ) {
-    super(host, requestOf(of, pipeline, host), pipeline, watchStart(of, host));
+    super(host, createRequest(of, pipeline, host), pipeline, watchStart(of, host));
     this.subject = of.subject;
     const { sparesOutages, queueGroup, singleActive } = of.options;
     // Other subscriptions have one reader, so the server gives them no more room.
@@ -34,7 +34,7 @@ export class HandlerSubscription extends PausableSubscription {
       handler: name,
       queueGroup,
       durableName,
-      clientId: clientOf(this.of, this.host),
+      clientId: getClientId(this.of, this.host),
       concurrency,
       // Replayed events are in the load of their handlers.
       running: isReplay ? 0 : pipeline.runningCount(),
@@ -44,14 +44,14 @@ export class HandlerSubscription extends PausableSubscription {
   }
 
   /** Why it gets nothing new because of the events that have failed; `undefined` if it does. */
-  whyHeldUp(): string | undefined {
+  describeStall(): string | undefined {
     const { subject, name, options } = this.of;
     if (this.pipeline.isFailingAll())
       return (
         `every event of "${subject}" fails in ${name}: they stay on the server until one passes; look at what the handler ` +
         'needs, such as its database'
       );
-    if (!this.isHeldUp()) return undefined;
+    if (!this.isStalled()) return undefined;
     return (
       `"${subject}" gets no new events in ${name}: ${options.maxInFlight} that have failed are to come again, as many as ` +
       'maxInFlight allows; mend the handler, or set deadLetter, and maxDeliveries for errors that may pass'
@@ -65,7 +65,7 @@ export interface SubscriptionHost {
   readonly clock: Clock;
   readonly options: ResolvedServerOptions;
   /** The broker said what a subscription has missed. */
-  readonly onLost: (loss: LossFacts) => void;
+  readonly onLost: (loss: LossInfo) => void;
   /** Logs what somebody should know, once. */
   readonly warn: (text: string) => void;
 }
@@ -92,7 +92,7 @@ export interface HandlerLoad {
   readonly lanes: number;
 }
 
-function requestOf(of: Subscribed, pipeline: DeliveryPipeline, host: SubscriptionHost): DriverSubscriptionRequest {
+function createRequest(of: Subscribed, pipeline: DeliveryPipeline, host: SubscriptionHost): DriverSubscriptionRequest {
   const { subject, options } = of;
   const { queueGroup, durableName, startAt, ackWaitMs, maxInFlight, ackMode } = options;
   return {
@@ -103,13 +103,13 @@ function requestOf(of: Subscribed, pipeline: DeliveryPipeline, host: Subscriptio
     ackWaitMs,
     maxInFlight,
     manualAck: ackMode !== 'onDelivery',
-    ...(options.singleActive === true && { singleActive: true, onTurnLost: () => pipeline.giveBack() }),
+    ...(options.singleActive === true && { singleActive: true, onPinLost: () => pipeline.releaseWaiting() }),
     resumeAt: (serverChanged) => pipeline.resumeAt(serverChanged),
-    onLost: (loss) => host.onLost({ subject, queueGroup, durableName, clientId: clientOf(of, host), ...loss }),
+    onLost: (loss) => host.onLost({ subject, queueGroup, durableName, clientId: getClientId(of, host), ...loss }),
   };
 }
 
-function clientOf({ options }: Subscribed, host: SubscriptionHost): string | undefined {
+function getClientId({ options }: Subscribed, host: SubscriptionHost): string | undefined {
   return options.queueGroup === undefined ? host.options.connection.clientId : undefined;
 }
 

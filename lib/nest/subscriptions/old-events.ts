@@ -2,7 +2,7 @@ import { isDoneWithin } from '../../core/clock.js';
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 
 /** How long the server may take to send the first and the last event of a channel. */
-const answersWithinMs = 5_000;
+const readTimeoutMs = 5_000;
 const nsPerMs = 1_000_000;
 
 /** Which subscription has got its first event. */
@@ -44,8 +44,8 @@ async function readOne(
   startAt: 'first' | 'lastReceived',
 ): Promise<DriverMessage | undefined> {
   let found: DriverMessage | undefined;
-  let told: () => void = () => undefined;
-  const arrived = new Promise<void>((resolve) => (told = resolve));
+  let onArrival: () => void = () => undefined;
+  const arrived = new Promise<void>((resolve) => (onArrival = resolve));
   const subscription = await driver.subscribe(
     {
       subject,
@@ -59,10 +59,10 @@ async function readOne(
     },
     (message) => {
       found ??= message;
-      told();
+      onArrival();
     },
   );
-  await isDoneWithin(answersWithinMs, arrived);
+  await isDoneWithin(readTimeoutMs, arrived);
   await subscription.close();
   return found;
 }

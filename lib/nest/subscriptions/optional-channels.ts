@@ -6,7 +6,7 @@ import { PublishRefusedError } from '../../core/errors/publish.js';
 import { isError } from '../../core/errors/describe.js';
 
 /** How long to wait before the server is asked again. */
-const againMs = 60_000;
+const retryIntervalMs = 60_000;
 
 /**
  * Opens channels that no option names: they follow from others. If the server refuses one, as a server does that has all the
@@ -23,10 +23,10 @@ export class OptionalChannels {
   }
 
   /** Makes the channels of these subjects first, so that the last free ones of the server are for them. */
-  async giveWayTo(driver: Pick<Driver, 'makeChannel'>, subjects: ReadonlySet<string>): Promise<void> {
+  async createRequiredChannels(driver: Pick<Driver, 'ensureChannel'>, subjects: ReadonlySet<string>): Promise<void> {
     const make = async (subject: string): Promise<void> => {
       try {
-        await driver.makeChannel(subject);
+        await driver.ensureChannel(subject);
       } catch (error) {
         // Its handler is refused with the same words.
         if (!isRefusal(error)) throw error;
@@ -57,7 +57,7 @@ export class OptionalChannels {
 
   private openLater(subject: string, without: string, open: () => Promise<void>): void {
     if (this.isClosed) return;
-    const timer = systemClock.startTimer(againMs, () => {
+    const timer = systemClock.startTimer(retryIntervalMs, () => {
       // Any other error comes from a connection that is away, and then it is tried again, too.
       this.open(subject, without, open).catch(() => this.openLater(subject, without, open));
     });

@@ -1,7 +1,7 @@
 import type { Clock } from '../../core/clock.js';
 import type { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
 import type { Driver, DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
-import { SpareRoom } from './spare-room.js';
+import { ExtraWindow } from './spare-room.js';
 
 /**
  * A subscription that can be paused: running handlers finish and ack, then it is closed, and later it goes on where it
@@ -15,7 +15,7 @@ export class PausableSubscription {
   private change: Promise<void> = Promise.resolve();
   private isEnding = false;
   private failure: unknown;
-  private readonly spareRoom: SpareRoom;
+  private readonly extraWindow: ExtraWindow;
   private readonly accept = (message: DriverMessage): void => this.take(message);
   private take = (message: DriverMessage): void => {
     this.take = (later) => this.pipeline.accept(later);
@@ -33,7 +33,7 @@ export class PausableSubscription {
     private readonly onFirst?: (message: DriverMessage) => void,
   ) {
     this.driver = driver;
-    this.spareRoom = new SpareRoom({ driver, clock }, request, this.accept, () => pipeline.isHeldUp(1));
+    this.extraWindow = new ExtraWindow({ driver, clock }, request, this.accept, () => pipeline.isStalled(1));
   }
 
   get state(): SubscriptionState {
@@ -45,7 +45,7 @@ export class PausableSubscription {
   }
 
   /** Why it is not subscribed although its pause is over; undefined if it is. */
-  get whyNotResumed(): unknown {
+  get resumeError(): unknown {
     return this.failure;
   }
 
@@ -62,14 +62,14 @@ export class PausableSubscription {
   }
 
   /** Whether events that have failed take all places that there are. */
-  isHeldUp(): boolean {
-    return this.pipeline.isHeldUp(this.spareRoom.size);
+  isStalled(): boolean {
+    return this.pipeline.isStalled(this.extraWindow.size);
   }
 
   /** Has the server send events that have not been tried, although so many fail. */
   widen(): void {
     if (this.open === undefined || this.isPaused === true || this.isEnding) return;
-    if (this.spareRoom.mayWiden() && this.isHeldUp()) this.spareRoom.widen();
+    if (this.extraWindow.mayWiden() && this.isStalled()) this.extraWindow.widen();
   }
 
   /** Keeps a resume that still waits for running handlers from subscribing again while the server stops. */
@@ -81,7 +81,7 @@ export class PausableSubscription {
     if (this.isPaused === true || this.isEnding || this.open !== undefined) return;
     this.failure = undefined;
     const startAt = this.hasBeenOpen ? this.pipeline.resumeAt(false) : this.request.startAt;
-    this.pipeline.goOn();
+    this.pipeline.resume();
     try {
       this.open = await this.driver.subscribe({ ...this.request, startAt }, this.accept);
     } catch (error) {
@@ -95,7 +95,7 @@ export class PausableSubscription {
     this.failure = undefined;
     this.pipeline.pause();
     await this.pipeline.whenIdle();
-    await this.spareRoom.close();
+    await this.extraWindow.close();
     await this.open?.close();
     this.open = undefined;
   }

@@ -2,15 +2,15 @@ import type { Clock, ClockTimer } from '../../core/clock.js';
 import type { Driver, DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 
 /** How many times `maxInFlight` a handler may have at the most. */
-const mostTimes = 16;
+const maxFactor = 16;
 
 /**
  * Gives a handler more room while events that fail take all of its places, so that the server sends some that have not been
  * tried: by more members of its queue group, which end when nothing fails.
  */
-export class SpareRoom {
+export class ExtraWindow {
   private readonly extra: DriverSubscription[] = [];
-  private times = 1;
+  private factor = 1;
   private widenedAtMs = -Infinity;
   private change: Promise<void> = Promise.resolve();
   private timer: ClockTimer | undefined;
@@ -25,19 +25,19 @@ export class SpareRoom {
 
   /** Unacked events that the server allows now. */
   get size(): number {
-    return this.request.maxInFlight * this.times;
+    return this.request.maxInFlight * this.factor;
   }
 
   /** At once at first, then again after each ack wait, in which the server has used what was added. */
   mayWiden(): boolean {
-    return this.times < mostTimes && this.host.clock.nowMs() - this.widenedAtMs >= this.request.ackWaitMs;
+    return this.factor < maxFactor && this.host.clock.nowMs() - this.widenedAtMs >= this.request.ackWaitMs;
   }
 
   /** Doubles the room. */
   widen(): void {
     this.widenedAtMs = this.host.clock.nowMs();
     const maxInFlight = this.size;
-    this.times *= 2;
+    this.factor *= 2;
     this.change = this.change.then(async () => {
       try {
         this.extra.push(await this.host.driver.subscribe({ ...this.request, maxInFlight }, this.accept));
@@ -52,7 +52,7 @@ export class SpareRoom {
   close(): Promise<void> {
     this.timer?.cancel();
     this.timer = undefined;
-    this.times = 1;
+    this.factor = 1;
     this.widenedAtMs = -Infinity;
     this.change = this.change.then(async () => {
       await Promise.all(this.extra.splice(0).map((one) => one.close()));

@@ -1,8 +1,8 @@
 import { isDoneWithin } from '../../core/clock.js';
-import { DeadLetterOutbox } from '../../core/delivery/dead-letter.js';
-import { serviceOf } from '../../core/channel-facts.js';
+import { DeadLetterPublisher } from '../../core/delivery/dead-letter.js';
+import { getServiceName } from '../../core/channel-facts.js';
 import type { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
-import type { LossFacts } from '../../core/delivery/lost-events.js';
+import type { LossInfo } from '../../core/delivery/lost-events.js';
 import type { StanPause } from '../../core/delivery/pauses.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { DrainTimeoutError } from '../../core/errors/connection.js';
@@ -10,23 +10,23 @@ import { describeError } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { resumeCommand } from '../../core/errors/typed-command.js';
 import type { ParkedStream } from '../../core/event-store.js';
-import { controlOf } from '../../core/options/service.js';
+import { getControlSubject } from '../../core/options/service.js';
 import { ControlChannel } from './control-channel.js';
-import { DeadLetterPlaces } from './dead-letter-places.js';
+import { DeadLetterSubjects } from './dead-letter-places.js';
 import { HandlerPipelines } from '../running/handler-pipelines.js';
 import type { CheckedHandlers, PipelinesSetup, Subscribed } from '../running/handler-pipelines.js';
 import { HandlerSubscription } from './handler-subscription.js';
 import type { HandlerLoad } from './handler-subscription.js';
-import { Namesakes } from './namesakes.js';
+import { NameClashDetector } from './namesakes.js';
 import { OptionalChannels } from './optional-channels.js';
 import type { SubscriptionState } from './pausable-subscription.js';
 import { Pauses } from './pauses.js';
-import { shortGoodbyeMs } from '../stop-time.js';
+import { forcedCloseTimeoutMs } from '../stop-time.js';
 
 /** The subscriptions of a server's handlers over one connection, from `listen()` to `close()`. */
 export class Subscriptions {
-  private readonly outbox: DeadLetterOutbox;
-  private readonly deadLetters: DeadLetterPlaces;
+  private readonly outbox: DeadLetterPublisher;
+  private readonly deadLetters: DeadLetterSubjects;
   private readonly open: HandlerSubscription[] = [];
   private readonly pauses: Pauses;
   private readonly optional = new OptionalChannels();
@@ -37,8 +37,8 @@ export class Subscriptions {
     private readonly setup: SubscriptionsSetup,
   ) {
     const { control, service, publish } = setup.options;
-    this.outbox = new DeadLetterOutbox(driver, publish);
-    this.deadLetters = new DeadLetterPlaces(driver, this.outbox, this.optional, service);
+    this.outbox = new DeadLetterPublisher(driver, publish);
+    this.deadLetters = new DeadLetterSubjects(driver, this.outbox, this.optional, service);
     const channel =
       control === undefined
         ? undefined
@@ -59,13 +59,13 @@ export class Subscriptions {
     await Promise.all([...deadLetters].map((subject) => this.deadLetters.check(subject)));
     const pipelines = new HandlerPipelines(checked, {
       ...this.setup,
-      storeDeadLetter: (subject, letter) => this.deadLetters.store(subject, letter),
+      storeDeadLetter: (subject, deadLetter) => this.deadLetters.store(subject, deadLetter),
     });
     this.pipelines = pipelines;
     await Promise.all([
-      ...pipelines.ofHandlers().map(([handler, pipeline]) => this.subscribe(handler, pipeline)),
+      ...pipelines.listHandlers().map(([handler, pipeline]) => this.subscribe(handler, pipeline)),
       ...pipelines
-        .ofReplays()
+        .listReplays()
         .map(([inbox, pipeline]) =>
           this.optional.open(inbox.subject, 'dead letters cannot be replayed to their handlers', () =>
             this.subscribe(inbox, pipeline),
@@ -73,19 +73,19 @@ export class Subscriptions {
         ),
     ]);
     for (const problem of this.optional.problems) this.setup.warn(problem);
-    pipelines.counting?.start();
-    new Namesakes(this.setup.options, this.setup.warn, handlers).find(this.driver);
+    pipelines.transactions?.start();
+    new NameClashDetector(this.setup.options, this.setup.warn, handlers).find(this.driver);
   }
 
   /** The pauses have to be known before any handler gets an event. */
   private async openPauses(subjects: ReadonlySet<string>): Promise<void> {
     const openPauses = (): Promise<void> => this.pauses.open();
     const { service, control } = this.setup.options;
-    if (service === undefined || control !== controlOf(service)) {
+    if (service === undefined || control !== getControlSubject(service)) {
       await openPauses();
       return;
     }
-    await this.optional.giveWayTo(this.driver, subjects);
+    await this.optional.createRequiredChannels(this.driver, subjects);
     await this.optional.open(control, 'pauses of other instances are not followed', openPauses);
   }
 
@@ -102,7 +102,7 @@ export class Subscriptions {
 
   /** See `ServerStan.pause()`. */
   async pause(pause: StanPause): Promise<void> {
-    this.refusePartOfPattern(pause.subject);
+    this.assertPausable(pause.subject);
     await this.pauses.pause(pause);
   }
 
@@ -112,9 +112,9 @@ export class Subscriptions {
   }
 
   /** A pause of one subject would change nothing for a handler that has it by a pattern. */
-  private refusePartOfPattern(subject: string): void {
+  private assertPausable(subject: string): void {
     if (this.open.some((one) => one.subject === subject)) return;
-    const found = this.pipelines?.patternedFor(subject);
+    const found = this.pipelines?.findWildcardHandler(subject);
     if (found === undefined) return;
     const expected = `"${found.subject}", the pattern of ${found.name}, which can only be paused as a whole`;
     throw new InvalidOptionError('subject', expected, subject, { owner: 'ServerStan.pause()' });
@@ -129,7 +129,7 @@ export class Subscriptions {
       return [`"${subject}" is paused by ${by}${ends}; ${this.resumeRemedy(one)} ends it`];
     });
     const notResumed = this.open.flatMap((one) => {
-      const { whyNotResumed } = one;
+      const { resumeError: whyNotResumed } = one;
       if (whyNotResumed === undefined) return [];
       const reason = describeError(whyNotResumed).message;
       return [`"${one.subject}" is not handled after a pause: ${reason}; ${this.resumeRemedy(one)} tries again`];
@@ -139,7 +139,7 @@ export class Subscriptions {
 
   private resumeRemedy(one: HandlerSubscription): string {
     if (this.setup.options.control === undefined) return 'resume() of the server';
-    return resumeCommand(one.subject, serviceOf(one.load()));
+    return resumeCommand(one.subject, getServiceName(one.load()));
   }
 
   /** Why the pauses of the control channel are not followed, if they are not. */
@@ -150,7 +150,7 @@ export class Subscriptions {
 
   /** A sentence for each handler that gets nothing new because of the events that it has failed. */
   failureProblems(): string[] {
-    return this.open.flatMap((one) => one.whyHeldUp() ?? []);
+    return this.open.flatMap((one) => one.describeStall() ?? []);
   }
 
   /** What is missing because the server refuses a channel. */
@@ -160,7 +160,7 @@ export class Subscriptions {
 
   /** Why events do not count, if the event store fails. */
   storeProblems(): string[] {
-    const problem = this.pipelines?.counting?.problem;
+    const problem = this.pipelines?.transactions?.problem;
     return problem === undefined ? [] : [problem];
   }
 
@@ -171,12 +171,12 @@ export class Subscriptions {
 
   /** See `ServerStan.openGapCount()`. */
   openGapCount(): number {
-    return this.pipelines?.counting?.openGapCount ?? 0;
+    return this.pipelines?.transactions?.openGapCount ?? 0;
   }
 
   /** See `ServerStan.parkedByStream()`. */
   async parkedByStream(): Promise<readonly ParkedStream[]> {
-    return (await this.pipelines?.counting?.parkedByStream()) ?? [];
+    return (await this.pipelines?.transactions?.parkedByStream()) ?? [];
   }
 
   /**
@@ -191,7 +191,7 @@ export class Subscriptions {
     const drained = await isDoneWithin(drainTimeoutMs, this.pipelines?.stop() ?? Promise.resolve());
     const { runningHandlers, publishes } = this.pending();
     this.outbox.close();
-    await this.driver.close(drained ? undefined : shortGoodbyeMs);
+    await this.driver.close(drained ? undefined : forcedCloseTimeoutMs);
     return drained ? undefined : new DrainTimeoutError(drainTimeoutMs, runningHandlers, publishes);
   }
 
@@ -228,7 +228,7 @@ export interface SubscriptionInfo extends HandlerLoad {
 /** What the subscriptions of a server need to know and to reach. */
 export interface SubscriptionsSetup extends Omit<PipelinesSetup, 'storeDeadLetter'> {
   /** The broker said what a subscription has missed. */
-  readonly onLost: (loss: LossFacts) => void;
+  readonly onLost: (loss: LossInfo) => void;
   /** Logs what somebody should know, once. */
   readonly warn: (text: string) => void;
   /** A pause has ended, but the server refused the subscription. */

@@ -7,7 +7,7 @@ export function entityId({ consumer, stream, key }: Omit<EntityVersion, 'version
 }
 
 /** How an event is found among the parked ones. */
-export function versionOf({ consumer, stream, key, version }: EntityVersion): EntityVersion {
+export function toVersionFilter({ consumer, stream, key, version }: EntityVersion): EntityVersion {
   return { consumer, stream, key, version };
 }
 
@@ -31,7 +31,7 @@ export function toDocument(parked: ParkedEvent): MongoDocument {
 export function toParkedEvent(document: MongoDocument): ParkedEvent {
   const stored = document as unknown as StoredParkedEvent;
   return {
-    ...versionOf(stored),
+    ...toVersionFilter(stored),
     handler: stored.handler,
     subject: stored.subject,
     sequence: stored.sequence,

@@ -59,7 +59,7 @@ export const readAs = {
 };
 
 /** The error and its causes: an app's code may have wrapped what the driver threw. */
-function* chainOf(error: unknown): Generator<object> {
+function* walkCauses(error: unknown): Generator<object> {
   for (let depth = 0; depth < 5 && typeof error === 'object' && error !== null; depth += 1) {
     yield error;
     error = (error as { cause?: unknown }).cause;
@@ -67,12 +67,12 @@ function* chainOf(error: unknown): Generator<object> {
 }
 
 export function hasCode(error: unknown, ...codes: readonly number[]): boolean {
-  return [...chainOf(error)].some((link) => codes.includes((link as { code?: number }).code ?? NaN));
+  return [...walkCauses(error)].some((link) => codes.includes((link as { code?: number }).code ?? NaN));
 }
 
 /** `TransientTransactionError`: all of it may be run again. `UnknownTransactionCommitResult`: the commit may. */
 export function hasLabel(error: unknown, label: string): boolean {
-  return [...chainOf(error)].some((link) => {
+  return [...walkCauses(error)].some((link) => {
     const { hasErrorLabel } = link as { hasErrorLabel?: (label: string) => boolean };
     return hasErrorLabel?.call(link, label) ?? false;
   });
@@ -83,6 +83,6 @@ export function hasLabel(error: unknown, label: string): boolean {
  * alone.
  */
 export function isUnreachable(error: unknown): boolean {
-  const isMeant = /^Mongo(Network|ServerSelection|PoolCleared|Topology)/;
-  return [...chainOf(error)].some((link) => isMeant.test((link as { name?: string }).name ?? ''));
+  const namePattern = /^Mongo(Network|ServerSelection|PoolCleared|Topology)/;
+  return [...walkCauses(error)].some((link) => namePattern.test((link as { name?: string }).name ?? ''));
 }

@@ -11,9 +11,9 @@ import type {
   TransactionLimit,
   VersionedEntity,
 } from '../../core/event-store.js';
-import { defaultsOf, readOptionGroup } from '../../core/options/rules.js';
+import { getDefaults, readOptionGroup } from '../../core/options/rules.js';
 import type { StanMongo } from './adapters.js';
-import { entityId, foundDocument, toDocument, toParkedEvent, versionOf } from './documents.js';
+import { entityId, foundDocument, toDocument, toParkedEvent, toVersionFilter } from './documents.js';
 import { hasCode, readAs } from './driver.js';
 import type { MongoCollection, MongoDatabase, MongoDocument } from './driver.js';
 import { MongoEventStoreOptions } from './mongo-event-store.options.js';
@@ -41,7 +41,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
   ) {
     super();
     const given = readOptionGroup(MongoEventStoreOptions, options, { owner: 'MongoEventStore' });
-    this.options = { ...defaultsOf(MongoEventStoreOptions), ...given };
+    this.options = { ...getDefaults(MongoEventStoreOptions), ...given };
     this.transactions = new Transactions(mongo, this.options.lockWaitMs);
     this.retentionMs = this.options.retentionMs;
     this.sweepMs = this.options.sweepMs;
@@ -77,11 +77,11 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
   override async recordInbox(session: Session, consumer: string, messageId: string, now: number): Promise<boolean> {
     const inbox = await this.collection('inbox');
     const _id = { consumer, id: messageId };
-    const by = this.transactions.markOf(session);
+    const by = this.transactions.getMark(session);
     if (!(await insertIfMissing(inbox, { _id }, { handledAt: Math.round(now), by }, session))) return false;
-    this.transactions.note(session, {
+    this.transactions.track(session, {
       isStored: async () => (await inbox.findOne({ _id, by })) !== null,
-      takeBack: () => inbox.deleteOne({ _id, by }),
+      undo: () => inbox.deleteOne({ _id, by }),
     });
     return true;
   }
@@ -90,7 +90,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     const versions = await this.collection('versions');
     const { version, first, mode, unknownKey } = entity;
     const _id = entityId(entity);
-    const by = this.transactions.markOf(session);
+    const by = this.transactions.getMark(session);
     const change = { $set: { version, by } };
     if (mode === 'every' && version > first) {
       // An early event finds nothing, so it does not wait for the transaction of its predecessor.
@@ -127,7 +127,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
         if (isKnown || version <= first) return false;
         await insert(versions, { _id, version: first - 1, parkedTo: version, parks: 1 }, session);
       }
-      await insertIfMissing(events, versionOf(parked), toDocument(parked), session);
+      await insertIfMissing(events, toVersionFilter(parked), toDocument(parked), session);
       return true;
     });
   }
@@ -135,12 +135,12 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
   override takeParked(session: Session, entity: EntityVersion): Promise<ParkedEvent | undefined> {
     return this.transactions.tryFirst<ParkedEvent | undefined>(session, undefined, async () => {
       const events = await this.collection('parked');
-      const taken = foundDocument(await events.findOneAndDelete(versionOf(entity), { session }));
+      const taken = foundDocument(await events.findOneAndDelete(toVersionFilter(entity), { session }));
       if (taken === null) return undefined;
       const { _id } = taken;
-      this.transactions.note(session, {
+      this.transactions.track(session, {
         isStored: async () => (await events.findOne({ _id })) === null,
-        takeBack: () => events.updateOne({ _id }, { $setOnInsert: taken }, { upsert: true }),
+        undo: () => events.updateOne({ _id }, { $setOnInsert: taken }, { upsert: true }),
       });
       return toParkedEvent(taken);
     });
@@ -153,26 +153,26 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     exceptSubjects: readonly string[] = [],
   ): Promise<EntityVersion[]> {
     const events = await this.collection('parked');
-    const isMeant = { consumer: { $in: consumers }, subject: { $nin: exceptSubjects }, notBeforeMs: { $lte: now } };
+    const filter = { consumer: { $in: consumers }, subject: { $nin: exceptSubjects }, notBeforeMs: { $lte: now } };
     const due = await events
-      .find({ due: true, ...isMeant }, { projection: entityFields })
+      .find({ due: true, ...filter }, { projection: entityFields })
       .sort({ notBeforeMs: 1 })
       .limit(limit)
       .toArray();
-    return due.map((document) => versionOf(document as unknown as EntityVersion));
+    return due.map((document) => toVersionFilter(document as unknown as EntityVersion));
   }
 
   override async listParkedVersions(entities: readonly EntityVersion[]): Promise<ParkedEvent[]> {
     if (entities.length === 0) return [];
     const events = await this.collection('parked');
-    return (await events.find({ $or: entities.map(versionOf) }).toArray()).map(toParkedEvent);
+    return (await events.find({ $or: entities.map(toVersionFilter) }).toArray()).map(toParkedEvent);
   }
 
   override async failParked(session: Session, entity: EntityVersion, failure: ParkedFailure): Promise<void> {
     const { notBeforeMs, lastError } = failure;
     const events = await this.collection('parked');
     const change = { $set: { notBeforeMs, lastError }, $inc: { attempts: 1 } };
-    await events.updateOne(versionOf(entity), change, { session });
+    await events.updateOne(toVersionFilter(entity), change, { session });
   }
 
   override async listParked(consumer: string, { stream, key, limit }: ParkedQuery): Promise<ParkedEvent[]> {
@@ -265,10 +265,10 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
   private async advanced(session: Session, entity: VersionedEntity, { parkedTo }: MongoDocument): Promise<Advance> {
     const versions = await this.collection('versions');
     const { version } = entity;
-    const recorded = { _id: entityId(entity), version, by: this.transactions.markOf(session) };
-    this.transactions.note(session, {
+    const recorded = { _id: entityId(entity), version, by: this.transactions.getMark(session) };
+    this.transactions.track(session, {
       isStored: async () => (await versions.findOne(recorded)) !== null,
-      takeBack: () => versions.updateOne(recorded, { $inc: { version: -1 } }),
+      undo: () => versions.updateOne(recorded, { $inc: { version: -1 } }),
     });
     if (Number(parkedTo) <= version) return 'next';
     await this.markDue(session, entity);
@@ -289,29 +289,29 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
 
   private async prepareOnce(): Promise<void> {
     const { database } = (await this.mongo.connect().catch(explainFailedConnect)) as { database: MongoDatabase };
-    await refuseUnusable(database);
+    await assertUsable(database);
     const migrations = await this.collection('migrations');
     const [newest] = await migrations.find({}).sort({ _id: -1 }).limit(1).toArray();
     const found = Number(newest?.['_id'] ?? 0);
     if (found > newestMigration) throw new StoreSchemaError(this.options.prefix, 0, found);
-    if (found < newestMigration) await this.makeCollections(database);
+    if (found < newestMigration) await this.createCollections(database);
     // One that an administrator has dropped, or that is new. The store works without it, only slower, as for a user who may make none.
-    else await this.makeIndexes().catch(() => undefined);
+    else await this.createIndexes().catch(() => undefined);
     await this.transactions.readElection();
   }
 
-  private async makeCollections(database: MongoDatabase): Promise<void> {
+  private async createCollections(database: MongoDatabase): Promise<void> {
     for (const name of Object.keys(indexes) as (keyof typeof indexes)[]) {
       const collection = await this.collection(name);
       // Two transactions that make one collection would conflict.
       await database.createCollection(collection.collectionName).catch(unless(namespaceExists));
     }
-    await this.makeIndexes();
+    await this.createIndexes();
     const migrations = await this.collection('migrations');
     await migrations.insertOne({ _id: newestMigration, appliedAt: new Date() }).catch(unless(duplicateKey));
   }
 
-  private async makeIndexes(): Promise<void> {
+  private async createIndexes(): Promise<void> {
     for (const name of Object.keys(indexes) as (keyof typeof indexes)[]) {
       const collection = await this.collection(name);
       for (const [keys, options] of indexes[name]) await collection.createIndex(keys, options);
@@ -374,7 +374,7 @@ function loseRace(error: unknown): never {
 }
 
 /** @throws NoReplicaSetError (STAN_NO_REPLICA_SET), StoreReadOnlyError (STAN_STORE_READ_ONLY) */
-async function refuseUnusable(database: MongoDatabase): Promise<void> {
+async function assertUsable(database: MongoDatabase): Promise<void> {
   const { setName, msg, isreplicaset, isWritablePrimary, primary } = await database.admin().command({ hello: 1 });
   // While no primary is known, this server may become it: databases and services often start together.
   if (isWritablePrimary === false && primary !== undefined) throw new StoreReadOnlyError();

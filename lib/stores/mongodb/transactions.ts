@@ -17,7 +17,7 @@ export class Transactions<Session> {
   private count = 0;
   /** The election that the primary won; a transaction ends with its primary. */
   private election = '';
-  private nextLookMs = 0;
+  private nextCleanupMs = 0;
 
   constructor(
     private readonly mongo: StanMongo<Session>,
@@ -28,12 +28,12 @@ export class Transactions<Session> {
   /** Resolves with what `work` does once that is stored; rejects with its error, and then nothing is stored. */
   async run<T>(work: (session: Session) => Promise<T>): Promise<T> {
     const giveUpAtMs = performance.now() + this.lockWaitMs;
-    for (let pauseMs = shortestPauseMs; ; pauseMs = Math.min(pauseMs * 2, longestPauseMs)) {
+    for (let pauseMs = minPauseMs; ; pauseMs = Math.min(pauseMs * 2, maxPauseMs)) {
       const { election } = this;
       try {
         return await this.runOnce(work, giveUpAtMs);
       } catch (error) {
-        if (performance.now() >= giveUpAtMs || !(await this.mayRepeat(error, election))) throw error;
+        if (performance.now() >= giveUpAtMs || !(await this.canRetry(error, election))) throw error;
       }
       await this.endAbandoned();
       // Of a random length, so that conflicting transactions do not start together again.
@@ -53,18 +53,18 @@ export class Transactions<Session> {
       // In a transaction of the app's own, or after other operations, something would be lost.
       if (transaction?.isFresh !== true || !hasCode(error, writeConflict, duplicateKey)) throw error;
       await this.endAbandoned();
-      await transaction.beginAnew();
+      await transaction.restart();
       return otherwise;
     }
   }
 
   /** The mark that a transaction leaves in the records which it makes. */
-  markOf(session: Session): string {
+  getMark(session: Session): string {
     return this.open.get(session)?.mark ?? '';
   }
 
   /** Notes a record of a transaction. An app may also record something in a transaction of its own: that is not noted. */
-  note(session: Session, record: StoredRecord): void {
+  track(session: Session, record: StoredRecord): void {
     this.open.get(session)?.records.push(record);
   }
 
@@ -87,7 +87,7 @@ export class Transactions<Session> {
       : undefined;
   }
 
-  private async mayRepeat(error: unknown, election: string): Promise<boolean> {
+  private async canRetry(error: unknown, election: string): Promise<boolean> {
     if (error instanceof EarlyCommitError) return false;
     if (!isUnreachable(error) && !hasLabel(error, 'TransientTransactionError')) return false;
     // The transaction has gone with its primary; or the handler is the reason, and would be so again.
@@ -108,7 +108,7 @@ export class Transactions<Session> {
       return result;
     } catch (error) {
       failure = error;
-      throw (await this.timeoutOf(error, performance.now() - begunAtMs)) ?? error;
+      throw (await this.detectTimeout(error, performance.now() - begunAtMs)) ?? error;
     } finally {
       this.open.delete(session);
       const ended = transaction.end();
@@ -118,7 +118,7 @@ export class Transactions<Session> {
   }
 
   /** The server says only that the transaction is gone. */
-  private async timeoutOf(error: unknown, tookMs: number): Promise<TransactionTimeoutError | undefined> {
+  private async detectTimeout(error: unknown, tookMs: number): Promise<TransactionTimeoutError | undefined> {
     if (!hasCode(error, noSuchTransaction)) return undefined;
     const limit = await this.readLimit().catch(() => undefined);
     if (limit === undefined || tookMs < limit.ms) return undefined;
@@ -133,7 +133,7 @@ export class Transactions<Session> {
     try {
       return await this.mongo.run(session, async () => work(session));
     } catch (error) {
-      throw (await transaction.takeBack()) ? new EarlyCommitError({ cause: error }) : error;
+      throw (await transaction.undo()) ? new EarlyCommitError({ cause: error }) : error;
     }
   }
 
@@ -142,8 +142,8 @@ export class Transactions<Session> {
    * and more. Ends those whose connection is gone. Best effort: what it misses ends by itself.
    */
   private async endAbandoned(): Promise<void> {
-    if (performance.now() < this.nextLookMs) return;
-    this.nextLookMs = performance.now() + lookEveryMs;
+    if (performance.now() < this.nextCleanupMs) return;
+    this.nextCleanupMs = performance.now() + cleanupIntervalMs;
     try {
       const { client } = await this.mongo.connect();
       const admin = client.db('admin') as MongoDatabase;
@@ -167,7 +167,7 @@ export class Transactions<Session> {
 export interface StoredRecord {
   /** Whether it is stored, seen from outside of the transaction. */
   readonly isStored: () => Promise<boolean>;
-  readonly takeBack: () => Promise<unknown>;
+  readonly undo: () => Promise<unknown>;
 }
 
 class OpenTransaction {
@@ -186,7 +186,7 @@ class OpenTransaction {
     return this.records.length === 0;
   }
 
-  async beginAnew(): Promise<void> {
+  async restart(): Promise<void> {
     await this.session.abortTransaction();
     this.begin();
   }
@@ -210,9 +210,9 @@ class OpenTransaction {
   }
 
   /** Takes the records back if the work has committed them by itself; resolves with whether it has. */
-  async takeBack(): Promise<boolean> {
+  async undo(): Promise<boolean> {
     if (!this.wasEndedByWork() || !(await this.areStored())) return false;
-    for (const { takeBack } of this.records.reverse()) await takeBack();
+    for (const { undo: takeBack } of this.records.reverse()) await takeBack();
     return true;
   }
 
@@ -243,7 +243,7 @@ const transactionOptions = {
 };
 
 /** Between two runs of a transaction. Unit: milliseconds. */
-const [shortestPauseMs, longestPauseMs] = [4, 400];
+const [minPauseMs, maxPauseMs] = [4, 400];
 
 const endedByServer =
   'MongoDB has ended the transaction: the handler caught an error of the database and went on, or it ran for longer than ' +
@@ -257,7 +257,7 @@ const duplicateKey = 11_000;
 const noSuchTransaction = 251;
 
 /** How often this process looks for abandoned transactions at most. Unit: milliseconds. */
-const lookEveryMs = 1_000;
+const cleanupIntervalMs = 1_000;
 
 /** A live transaction has no connection for a moment if its client closes an idle one. */
 const abandonedAfterMicros = 1_000_000;

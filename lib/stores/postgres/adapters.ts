@@ -2,15 +2,15 @@ import { EventEmitter } from 'node:events';
 
 import { isUnfinished } from '../../core/errors/delivery.js';
 import { DatabaseError, failedTransaction } from './database-error.js';
-import { lend } from './lent-client.js';
-import { leavingOneFree } from './spare-connection.js';
+import { withScopedClient } from './lent-client.js';
+import { withSpareConnection } from './spare-connection.js';
 
 /**
  * For a `Pool` of pg. The transaction that handlers get is its client.
  * @publicApi
  */
 export function fromPg<Client extends PgClientLike>(pool: PgPoolLike<Client>): StanSql<Client> {
-  outliveIdleConnections(pool);
+  guardIdleConnections(pool);
   const transaction = async <T>(work: (client: Client) => Promise<T>): Promise<T> => {
     const client = await pool.connect();
     let broken: Error | undefined;
@@ -19,7 +19,7 @@ export function fromPg<Client extends PgClientLike>(pool: PgPoolLike<Client>): S
     client.on?.('error', markBroken);
     try {
       await client.query('BEGIN ISOLATION LEVEL READ COMMITTED');
-      const result = await lend(client, pool, work);
+      const result = await withScopedClient(client, pool, work);
       const { command } = await client.query('COMMIT');
       if (command !== 'COMMIT')
         throw new DatabaseError('a statement of the transaction failed, so Postgres rolled it back', failedTransaction);
@@ -40,7 +40,7 @@ export function fromPg<Client extends PgClientLike>(pool: PgPoolLike<Client>): S
     }
   };
   return {
-    transaction: (work) => leavingOneFree(pool, () => transaction(work)),
+    transaction: (work) => withSpareConnection(pool, () => transaction(work)),
     query: async (client, text, values) => (await client.query(text, [...values])).rows,
   };
 }
@@ -94,20 +94,20 @@ export function fromTypeOrm<Manager extends TypeOrmManagerLike>(
   dataSource: TypeOrmDataSourceLike<Manager>,
 ): StanSql<Manager> {
   const query = async (manager: Manager, text: string, values: readonly unknown[]) =>
-    rowsOfTypeOrm(await manager.query(text, [...values]));
+    toTypeOrmRows(await manager.query(text, [...values]));
   return {
     transaction: (work) => {
       // It has its pool only once it is initialized.
       const { driver } = dataSource as { readonly driver?: { readonly master?: unknown } };
       const run = () => transact((steps) => dataSource.transaction('READ COMMITTED', steps), work, query);
-      return leavingOneFree(driver?.master, run);
+      return withSpareConnection(driver?.master, run);
     },
     query,
   };
 }
 
 /** For UPDATE and DELETE TypeORM gives `[rows, count]`. */
-function rowsOfTypeOrm(result: unknown): readonly SqlRow[] {
+function toTypeOrmRows(result: unknown): readonly SqlRow[] {
   if (!Array.isArray(result)) return [];
   const [first, second] = result as unknown[];
   const isPair = result.length === 2 && Array.isArray(first) && typeof second === 'number';
@@ -171,7 +171,7 @@ export interface DrizzleDatabaseLike<Tx extends DrizzleTransactionLike> {
  * @publicApi
  */
 export function fromDrizzle<Tx extends DrizzleTransactionLike>(db: DrizzleDatabaseLike<Tx>): StanSql<Tx> {
-  outliveConnections(db.$client);
+  guardConnections(db.$client);
   const query = async (tx: Tx, text: string, values: readonly unknown[]) => {
     const result = await tx.execute(drizzleQuery(text, values) as never);
     return (Array.isArray(result) ? result : (result as { rows: unknown }).rows) as readonly SqlRow[];
@@ -187,20 +187,20 @@ export function fromDrizzle<Tx extends DrizzleTransactionLike>(db: DrizzleDataba
     }
   };
   const begin = <T>(steps: (tx: Tx) => Promise<T>): Promise<T> =>
-    db.transaction((tx) => lendDrizzles(tx, db.$client, steps), { isolationLevel: 'read committed' });
+    db.transaction((tx) => scopeDrizzleClient(tx, db.$client, steps), { isolationLevel: 'read committed' });
   return {
-    transaction: (work) => leavingOneFree(db.$client, () => transact(begin, (tx) => workOrEnd(tx, work), query)),
+    transaction: (work) => withSpareConnection(db.$client, () => transact(begin, (tx) => workOrEnd(tx, work), query)),
     query,
   };
 }
 
 /** The session of a transaction over a pool of pg has its client. */
-async function lendDrizzles<Tx, T>(tx: Tx, pool: unknown, steps: (tx: Tx) => Promise<T>): Promise<T> {
+async function scopeDrizzleClient<Tx, T>(tx: Tx, pool: unknown, steps: (tx: Tx) => Promise<T>): Promise<T> {
   const { session } = tx as { readonly session?: { client?: unknown } };
   const client = session?.client;
   if (session === undefined || !isEmitter(client) || !isEmitter(pool)) return steps(tx);
-  return lend(client, pool, (lent) => {
-    session.client = lent;
+  return withScopedClient(client, pool, (scoped) => {
+    session.client = scoped;
     return steps(tx);
   });
 }
@@ -240,7 +240,7 @@ export function fromKysely<Tx extends KyselyTransactionLike>(db: KyselyLike<Tx>)
       transact(
         (steps) => db.transaction().setIsolationLevel('read committed').execute(steps),
         async (tx) => {
-          await outliveKyselysConnection(tx);
+          await guardKyselyConnection(tx);
           return work(tx);
         },
         query,
@@ -305,11 +305,11 @@ export function fromMikroOrm<Manager extends MikroOrmManagerLike>(orm: MikroOrmL
   const query = async (manager: Manager, text: string, values: readonly unknown[]) => {
     const given: unknown[] = [];
     // Its places are `?`, in order: a value that the statement names twice is given twice.
-    const places = text.replace(/\$(\d+)/g, (_, number: string) => {
+    const positional = text.replace(/\$(\d+)/g, (_, number: string) => {
       given.push(values[Number(number) - 1]);
       return '?';
     });
-    return (await manager.execute(places, given, 'all')) as readonly SqlRow[];
+    return (await manager.execute(positional, given, 'all')) as readonly SqlRow[];
   };
   return {
     transaction: (work) =>
@@ -372,12 +372,12 @@ async function transact<Tx, T>(
 }
 
 /** Pools that have a listener for errors of idle connections. Without one a restart of Postgres ends the process. */
-const outlivingPools = new WeakSet<object>();
+const idleGuardedPools = new WeakSet<object>();
 
 /** The pool has removed such a connection, and opens another one when it needs it. */
-function outliveIdleConnections(pool: unknown): void {
-  if (!isEmitter(pool) || outlivingPools.has(pool)) return;
-  outlivingPools.add(pool);
+function guardIdleConnections(pool: unknown): void {
+  if (!isEmitter(pool) || idleGuardedPools.has(pool)) return;
+  idleGuardedPools.add(pool);
   pool.on('error', () => undefined);
 }
 
@@ -385,8 +385,8 @@ function outliveIdleConnections(pool: unknown): void {
 const guardedPools = new WeakSet<object>();
 
 /** Keeps a connection that Postgres ends in the middle of a transaction from ending the process; its next statement fails. */
-function outliveConnections(pool: unknown): void {
-  outliveIdleConnections(pool);
+function guardConnections(pool: unknown): void {
+  guardIdleConnections(pool);
   if (!isEmitter(pool) || guardedPools.has(pool)) return;
   guardedPools.add(pool);
   const guarded = new WeakSet<object>();
@@ -404,12 +404,12 @@ const guardedConnections = new WeakSet<object>();
  * The same for a connection in a transaction of Kysely, which does not expose pg's client. pg hands its own connection
  * to a query that submits itself, and a listener there leads to the client.
  */
-async function outliveKyselysConnection(tx: KyselyTransactionLike): Promise<void> {
+async function guardKyselyConnection(tx: KyselyTransactionLike): Promise<void> {
   await (tx as Partial<KyselyExecutorOwner>).getExecutor?.().provideConnection(async (connection) => {
     if (connection.constructor.name !== 'PostgresConnection' || guardedConnections.has(connection)) return;
     guardedConnections.add(connection);
     const submit = (inner: EventEmitter): Error => {
-      clientBehind(inner)?.on('error', () => undefined);
+      findClient(inner)?.on('error', () => undefined);
       // pg sends nothing then, and goes on with the next query.
       return new Error('there is nothing to send');
     };
@@ -418,17 +418,17 @@ async function outliveKyselysConnection(tx: KyselyTransactionLike): Promise<void
 }
 
 /** The client that listens to a connection of pg: it passes notices on as its own. */
-function clientBehind(connection: EventEmitter): EventEmitter | undefined {
+function findClient(connection: EventEmitter): EventEmitter | undefined {
   const [passOn] = connection.listeners('notice');
   const emit = Object.getOwnPropertyDescriptor(EventEmitter.prototype, 'emit');
   if (passOn === undefined || emit === undefined) return undefined;
   const clients: EventEmitter[] = [];
-  const note = function (this: EventEmitter): boolean {
+  const capture = function (this: EventEmitter): boolean {
     clients.push(this);
     return false;
   };
   // Nothing else can run until the real one is back.
-  Object.defineProperty(EventEmitter.prototype, 'emit', { ...emit, value: note });
+  Object.defineProperty(EventEmitter.prototype, 'emit', { ...emit, value: capture });
   try {
     (passOn as (message: object) => void)({});
   } finally {

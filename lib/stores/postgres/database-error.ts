@@ -15,11 +15,11 @@ export class DatabaseError extends Error {
  * What the database says of a statement of the store that has failed. The libraries add the statement with its values to the
  * message, and those are customers' data.
  */
-export function databaseErrorOf(error: unknown, statement: string): DatabaseError {
+export function toDatabaseError(error: unknown, statement: string): DatabaseError {
   const wrapped = withWrapped(error);
-  const said = wrapped.flatMap(({ message, originalMessage }) => [message, originalMessage].filter(isText)).at(-1);
+  const innermost = wrapped.flatMap(({ message, originalMessage }) => [message, originalMessage].filter(isText)).at(-1);
   const code = wrapped.flatMap((one) => [one.code, one.originalCode].filter(isText)).at(-1);
-  return new DatabaseError(withoutStatement(said ?? String(error), statement), code);
+  return new DatabaseError(withoutStatement(innermost ?? String(error), statement), code);
 }
 
 /** What Postgres answers in a transaction in which a statement has failed. */

@@ -1,7 +1,7 @@
 import type { EventRecords, RecordedEvent } from '../../core/event-records.js';
 import type { SqlRow } from './adapters.js';
 import { quoted } from './migrations.js';
-import { cellsOf } from './rows.js';
+import { getCells } from './rows.js';
 
 /** Reads what the tables of a `PostgresEventStore` have about one event. */
 export async function readEventRecords(read: ReadRows, schema: string, event: RecordedEvent): Promise<EventRecords> {
@@ -29,7 +29,7 @@ async function readInbox(read: ReadRows, tables: string, { ids }: RecordedEvent)
     [ids],
   );
   return rows.map((row) => {
-    const [consumer, id, handledAt] = cellsOf(row) as [string, string, unknown];
+    const [consumer, id, handledAt] = getCells(row) as [string, string, unknown];
     return { consumer, id, handledAtMs: Number(handledAt) };
   });
 }
@@ -45,7 +45,7 @@ async function readParked(
     [subject, sequence],
   );
   return rows.map((row) => {
-    const [consumer, stream, key, version, parkedAt, attempts, lastError] = cellsOf(row);
+    const [consumer, stream, key, version, parkedAt, attempts, lastError] = getCells(row);
     return {
       consumer: String(consumer),
       stream: String(stream),
@@ -77,7 +77,7 @@ async function readVersions(
     [entity.key, services],
   );
   return rows.map((row) => {
-    const [consumer, stream, version] = cellsOf(row) as [string, string, unknown];
+    const [consumer, stream, version] = getCells(row) as [string, string, unknown];
     return { consumer, stream, version: Number(version) };
   });
 }

@@ -2,7 +2,7 @@
  * Lends a client of pg to `work` for the time of one transaction. A handler that has not awaited all it does may write on after its
  * end: on the same connection, and so perhaps in the transaction of another event.
  */
-export async function lend<Client extends object, T>(
+export async function withScopedClient<Client extends object, T>(
   client: Client,
   pool: unknown,
   work: (client: Client) => Promise<T>,
@@ -12,12 +12,12 @@ export async function lend<Client extends object, T>(
     const run = later === undefined || isEnding(args[0]) ? (client as Queryable).query.bind(client) : later;
     return run(...args);
   };
-  const lent = new Proxy(client, {
+  const scoped = new Proxy(client, {
     get: (target, name) => (name === 'query' ? query : (Reflect.get(target, name) as unknown)),
   });
   try {
-    const result = await work(lent);
-    later = (...args) => queryByItself(pool, args);
+    const result = await work(scoped);
+    later = (...args) => queryOnPool(pool, args);
     return result;
   } catch (error) {
     // The event is tried again, and would have this effect twice.
@@ -36,7 +36,7 @@ function isEnding(statement: unknown): boolean {
   return typeof text === 'string' && /^(commit|rollback)$/i.test(text);
 }
 
-function queryByItself(pool: unknown, args: unknown[]): unknown {
+function queryOnPool(pool: unknown, args: unknown[]): unknown {
   process.emitWarning(lateStatement, { code: 'STAN_LATE_STATEMENT' });
   return (pool as Queryable).query(...args);
 }

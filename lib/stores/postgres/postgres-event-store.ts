@@ -11,15 +11,15 @@ import type {
   TransactionLimit,
   VersionedEntity,
 } from '../../core/event-store.js';
-import { defaultsOf, readOptionGroup } from '../../core/options/rules.js';
-import { DatabaseError, databaseErrorOf, isConflict } from './database-error.js';
+import { getDefaults, readOptionGroup } from '../../core/options/rules.js';
+import { DatabaseError, toDatabaseError, isConflict } from './database-error.js';
 import { migrationLock, migrationStatements, quoted } from './migrations.js';
 import { PostgresEventStoreOptions } from './postgres-event-store.options.js';
-import { Records } from './records.js';
+import { UndoLog } from './records.js';
 import type { Statement } from './records.js';
-import { cellsOf, parkedColumns, toEntity, toGap, toParkedEvent, toStream } from './rows.js';
+import { getCells, parkedColumns, toEntity, toGap, toParkedEvent, toStream } from './rows.js';
 import { Tables } from './tables.js';
-import { isConnectionGone, readTransactionLimits, timeoutOf } from './transaction-timeouts.js';
+import { isConnectionGone, readTransactionLimits, detectTimeout } from './transaction-timeouts.js';
 import type { SqlRow, StanSql } from './adapters.js';
 
 /**
@@ -35,7 +35,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
   private readonly schema: string;
   private preparing: Promise<void> | undefined;
   private isMarked = false;
-  private readonly records: Records<Tx>;
+  private readonly undoLog: UndoLog<Tx>;
   private readonly tables: Tables<Tx>;
 
   /**
@@ -48,12 +48,12 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
       transaction: (work) => sql.transaction(work),
       query: (tx, text, values) =>
         sql.query(tx, text, values).catch((error: unknown) => {
-          throw databaseErrorOf(error, text);
+          throw toDatabaseError(error, text);
         }),
     };
-    this.records = new Records(this.sql);
+    this.undoLog = new UndoLog(this.sql);
     const given = readOptionGroup(PostgresEventStoreOptions, options, { owner: 'PostgresEventStore' });
-    this.options = { ...defaultsOf(PostgresEventStoreOptions), ...given };
+    this.options = { ...getDefaults(PostgresEventStoreOptions), ...given };
     this.schema = quoted(this.options.schema);
     this.tables = new Tables(this.sql, this.options.schema);
     this.retentionMs = this.options.retentionMs;
@@ -64,7 +64,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
   static migrationSql(options: Pick<PostgresEventStoreOptions, 'schema'> = {}): string {
     const owner = 'PostgresEventStore.migrationSql()';
     const given = readOptionGroup(PostgresEventStoreOptions, options, { owner });
-    const { schema } = { ...defaultsOf(PostgresEventStoreOptions), ...given };
+    const { schema } = { ...getDefaults(PostgresEventStoreOptions), ...given };
     return migrationStatements(schema)
       .map((statement) => `${statement};\n`)
       .join('');
@@ -85,12 +85,12 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
   /** @throws StoreReadOnlyError (STAN_STORE_READ_ONLY) */
   override async assertWritable(): Promise<void> {
     const found = { isReadOnly: false };
-    const look = async (tx: Tx): Promise<void> => {
+    const check = async (tx: Tx): Promise<void> => {
       found.isReadOnly = await this.isReadOnly(tx);
       // A pool would keep it. A new connection may lead to the new primary, or to a database that takes writes again.
       if (found.isReadOnly) await this.sql.query(tx, 'SELECT pg_terminate_backend(pg_backend_pid()) AS ended', []);
     };
-    await this.sql.transaction(look).catch((error: unknown) => {
+    await this.sql.transaction(check).catch((error: unknown) => {
       if (!found.isReadOnly) throw error;
     });
     if (found.isReadOnly) throw new StoreReadOnlyError();
@@ -101,7 +101,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     try {
       return await this.sql.transaction(async (tx) => {
         run.begunAtMs = performance.now();
-        const result = await this.records.during(tx, work, () => (run.isGone = true));
+        const result = await this.undoLog.during(tx, work, () => (run.isGone = true));
         run.isDone = true;
         return result;
       });
@@ -109,7 +109,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
       const tookMs = performance.now() - run.begunAtMs;
       if (error instanceof DatabaseError && error.code === readOnlyTransaction) await this.assertWritable();
       const isGone = run.isGone || (run.isDone && isConnectionGone(error));
-      throw (isGone ? await timeoutOf(this.sql, error, tookMs) : undefined) ?? error;
+      throw (isGone ? await detectTimeout(this.sql, error, tookMs) : undefined) ?? error;
     }
   }
 
@@ -129,26 +129,26 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     );
     if (recorded === undefined) return false;
     const undo = `DELETE FROM ${schema}.inbox WHERE consumer = $1 AND message_id = $2`;
-    this.records.note(tx, recorded, [undo, [consumer, messageId]]);
+    this.undoLog.add(tx, recorded, [undo, [consumer, messageId]]);
     return true;
   }
 
   override async advance(tx: Tx, entity: VersionedEntity): Promise<Advance> {
     const { version, first, mode, unknownKey } = entity;
     // Its RETURNING reads the row as it is once its lock is ours, so a park that was committed meanwhile is seen.
-    const [advanced] = await this.sql.query(tx, this.advanceStatement(entity), valuesOf(entity));
+    const [advanced] = await this.sql.query(tx, this.advanceStatement(entity), toEntityValues(entity));
     if (advanced !== undefined) {
-      this.records.note(tx, advanced, this.stepBack(entity));
-      return Number(cellsOf(advanced)[0]) > version ? 'nextAndParked' : 'next';
+      this.undoLog.add(tx, advanced, this.stepBack(entity));
+      return Number(getCells(advanced)[0]) > version ? 'nextAndParked' : 'next';
     }
     if (mode === 'latest') return 'stale';
     const [stored] = await this.sql.query(
       tx,
       `SELECT version FROM ${this.schema}.versions WHERE consumer = $1 AND stream = $2 AND key = $3`,
-      valuesOf(entity).slice(0, 3),
+      toEntityValues(entity).slice(0, 3),
     );
-    if (stored !== undefined) return Number(cellsOf(stored)[0]) >= version ? 'stale' : 'early';
-    const begins = unknownKey === 'any' && version > first && (await this.tryBegin(tx, entity, version));
+    if (stored !== undefined) return Number(getCells(stored)[0]) >= version ? 'stale' : 'early';
+    const begins = unknownKey === 'any' && version > first && (await this.tryCreateEntity(tx, entity, version));
     return begins ? 'next' : 'early';
   }
 
@@ -159,10 +159,10 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     const [row] = await this.sql.query(
       tx,
       `SELECT version FROM ${schema}.versions WHERE consumer = $1 AND stream = $2 AND key = $3 FOR UPDATE SKIP LOCKED`,
-      valuesOf(parked).slice(0, 3),
+      toEntityValues(parked).slice(0, 3),
     );
-    const last = row === undefined ? first - 1 : Number(cellsOf(row)[0]);
-    if (row === undefined && !(await this.tryBegin(tx, parked, last))) return false;
+    const last = row === undefined ? first - 1 : Number(getCells(row)[0]);
+    if (row === undefined && !(await this.tryCreateEntity(tx, parked, last))) return false;
     if (last >= version - 1) return false;
     await this.sql.query(tx, ...this.insertParked(parked));
     return true;
@@ -178,7 +178,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
                                      payload, parked_at, attempts, not_before)
          VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13) ON CONFLICT DO NOTHING`,
       [
-        ...[...valuesOf(parked), parked.handler, parked.subject, parked.sequence],
+        ...[...toEntityValues(parked), parked.handler, parked.subject, parked.sequence],
         // Above 2^53: a driver would send the double in a form that is no bigint.
         BigInt(Math.round(parked.timestampNs)),
         ...[parked.headerText, parked.payload, parked.parkedAtMs, parked.attempts, Math.round(parked.notBeforeMs)],
@@ -201,7 +201,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     );
     if (row === undefined) return undefined;
     const parked = toParkedEvent(row);
-    this.records.note(tx, row, this.insertParked(parked));
+    this.undoLog.add(tx, row, this.insertParked(parked));
     return parked;
   }
 
@@ -215,12 +215,12 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     const { schema } = this;
     const values: unknown[] = [Math.round(now), limit, ...consumers, ...exceptSubjects];
     const names = consumers.map((_, index) => `(CAST($${index + 3} AS text))`);
-    const others = placesFor(exceptSubjects, consumers.length + 3);
+    const others = toPlaceholders(exceptSubjects, consumers.length + 3);
     const wheres = [
       ...['p.consumer = names.consumer', 'p.not_before <= $1', 'p.version <= v.version + 1'],
       ...(exceptSubjects.length === 0 ? [] : [`p.channel NOT IN (${others})`]),
     ];
-    const rows = await this.look(
+    const rows = await this.queryParked(
       // In the order of an index that each consumer has for itself. Without locks: takeParked() would pass over them.
       (isMarked) => `SELECT due.* FROM (VALUES ${names.join(', ')}) AS names (consumer) CROSS JOIN LATERAL (
          SELECT p.consumer, p.stream, p.key, p.version FROM ${schema}.parked AS p
@@ -274,14 +274,14 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     if (consumers.length === 0) return [];
     const { schema } = this;
     const ofEntity = 'o.consumer = p.consumer AND o.stream = p.stream AND o.key = p.key';
-    const rows = await this.look(
+    const rows = await this.queryParked(
       // From the oldest event on, as an index has them: what is young is not read. Of each entity the first one parked counts.
       (isMarked) => `SELECT p.consumer, p.stream, p.key, v.version + 1 AS expected, entity.parked, p.parked_at
          FROM ${schema}.parked AS p
          JOIN ${schema}.versions AS v ON v.consumer = p.consumer AND v.stream = p.stream AND v.key = p.key
         CROSS JOIN LATERAL (
           SELECT count(*) AS parked, min(o.version) AS lowest FROM ${schema}.parked AS o WHERE ${ofEntity}) AS entity
-        WHERE ${isMarked ? 'NOT p.due AND ' : ''}p.consumer IN (${placesFor(consumers, 2)}) AND p.parked_at <= $1
+        WHERE ${isMarked ? 'NOT p.due AND ' : ''}p.consumer IN (${toPlaceholders(consumers, 2)}) AND p.parked_at <= $1
           AND entity.lowest > v.version + 1
           AND NOT EXISTS (SELECT 1 FROM ${schema}.parked AS o
                            WHERE ${ofEntity} AND (o.parked_at, o.version) < (p.parked_at, p.version))
@@ -295,8 +295,8 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     if (consumers.length === 0) return [];
     const part = (filter: string): string =>
       `SELECT stream, count(*) AS parked, min(parked_at) AS since FROM ${this.schema}.parked
-        WHERE ${filter}consumer IN (${placesFor(consumers, 1)}) GROUP BY stream`;
-    const rows = await this.look(
+        WHERE ${filter}consumer IN (${toPlaceholders(consumers, 1)}) GROUP BY stream`;
+    const rows = await this.queryParked(
       // Each part is in an index, so no payload is read.
       (isMarked) => `SELECT stream, sum(parked) AS parked, min(since) AS since
          FROM (${isMarked ? `${part('due AND ')} UNION ALL ${part('NOT due AND ')}` : part('')}) AS parts
@@ -358,12 +358,12 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
       return;
     }
     await this.assertWritable();
-    await (migrate === 'check' ? this.tables.check() : this.tables.make());
+    await (migrate === 'check' ? this.tables.check() : this.tables.create());
   }
 
   private async isReadOnly(tx: Tx): Promise<boolean> {
     const [row = {}] = await this.sql.query(tx, `SELECT current_setting('transaction_read_only') AS setting`, []);
-    return cellsOf(row)[0] === 'on';
+    return getCells(row)[0] === 'on';
   }
 
   private read(text: string, values: readonly unknown[]): Promise<readonly SqlRow[]> {
@@ -371,7 +371,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
   }
 
   /** Runs a statement that is quicker where parked events are marked. */
-  private look(text: (isMarked: boolean) => string, values: readonly unknown[]): Promise<readonly SqlRow[]> {
+  private queryParked(text: (isMarked: boolean) => string, values: readonly unknown[]): Promise<readonly SqlRow[]> {
     return this.transaction(async (tx) => {
       this.isMarked ||= await this.tables.hasMarks(tx);
       return this.sql.query(tx, text(this.isMarked), values);
@@ -391,28 +391,28 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
                WHERE consumer = $1 AND stream = $2 AND key = $3 AND version = CAST($4 AS bigint) - 1
                RETURNING parked_to, ${transactionId}`;
     }
-    return `WITH beginning AS MATERIALIZED (SELECT pg_advisory_xact_lock(${this.beginningOfEntity()}))
+    return `WITH beginning AS MATERIALIZED (SELECT pg_advisory_xact_lock(${this.entityLockKey()}))
             INSERT INTO ${schema}.versions AS stored (consumer, stream, key, version)
-              SELECT ${entityPlaces}, CAST($4 AS bigint) FROM beginning
+              SELECT ${entityPlaceholders}, CAST($4 AS bigint) FROM beginning
               ON CONFLICT (consumer, stream, key) DO UPDATE SET version = EXCLUDED.version
                WHERE stored.version + 1 = EXCLUDED.version RETURNING parked_to, ${transactionId}`;
   }
 
   /** Makes the row of an entity; false if there is one, or another transaction is about to make it. Does not wait. */
-  private async tryBegin(tx: Tx, entity: EntityVersion, version: number): Promise<boolean> {
+  private async tryCreateEntity(tx: Tx, entity: EntityVersion, version: number): Promise<boolean> {
     const { schema } = this;
-    const [made] = await this.sql.query(
+    const [created] = await this.sql.query(
       tx,
       // DO NOTHING alone would wait: for a transaction that has changed the row which is there.
       `INSERT INTO ${schema}.versions (consumer, stream, key, version)
-         SELECT ${entityPlaces}, CAST($4 AS bigint)
+         SELECT ${entityPlaceholders}, CAST($4 AS bigint)
           WHERE NOT EXISTS (SELECT 1 FROM ${schema}.versions WHERE consumer = $1 AND stream = $2 AND key = $3)
-            AND pg_try_advisory_xact_lock(${this.beginningOfEntity()})
+            AND pg_try_advisory_xact_lock(${this.entityLockKey()})
          ON CONFLICT DO NOTHING RETURNING ${transactionId}`,
-      valuesOf({ ...entity, version }),
+      toEntityValues({ ...entity, version }),
     );
-    if (made === undefined) return false;
-    this.records.note(tx, made, this.stepBack({ ...entity, version }));
+    if (created === undefined) return false;
+    this.undoLog.add(tx, created, this.stepBack({ ...entity, version }));
     return true;
   }
 
@@ -421,13 +421,13 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     return [
       `UPDATE ${this.schema}.versions SET version = version - 1
         WHERE consumer = $1 AND stream = $2 AND key = $3 AND version = $4`,
-      valuesOf(entity),
+      toEntityValues(entity),
     ];
   }
 
   /** A row that does not exist cannot be locked: an advisory lock of this number stands for it until the transaction ends. */
-  private beginningOfEntity(): string {
-    const name = `jsonb_build_array('${this.options.schema}', ${entityPlaces})`;
+  private entityLockKey(): string {
+    const name = `jsonb_build_array('${this.options.schema}', ${entityPlaceholders})`;
     return `hashtextextended(CAST(${name} AS text), ${migrationLock})`;
   }
 }
@@ -435,19 +435,19 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
 /** What a write fails with in a database that is read-only. */
 const readOnlyTransaction = '25006';
 
-/** The last column of what a record returns; see {@link Records}. */
+/** The last column of what a record returns; see {@link UndoLog}. */
 const transactionId = 'CAST(txid_current() AS text) AS transaction_id';
 
 /** Ids that one statement removes. */
 const pruneLimit = 5_000;
 
 /** Casts for the parameters, since Postgres cannot infer their types in every place. */
-const entityPlaces = 'CAST($1 AS text), CAST($2 AS text), CAST($3 AS text)';
+const entityPlaceholders = 'CAST($1 AS text), CAST($2 AS text), CAST($3 AS text)';
 
-function valuesOf({ consumer, stream, key, version }: EntityVersion): unknown[] {
+function toEntityValues({ consumer, stream, key, version }: EntityVersion): unknown[] {
   return [consumer, stream, key, version];
 }
 
-function placesFor(values: readonly unknown[], from: number): string {
+function toPlaceholders(values: readonly unknown[], from: number): string {
   return values.map((_, index) => `$${from + index}`).join(', ');
 }

@@ -5,7 +5,7 @@ import type { SqlRow } from './adapters.js';
  * The cells of a row, in the order of its statement. An app's library may rename columns (Kysely's `CamelCasePlugin`), so they
  * are never read by name.
  */
-export function cellsOf(row: SqlRow): unknown[] {
+export function getCells(row: SqlRow): unknown[] {
   return Object.values(row);
 }
 
@@ -16,7 +16,7 @@ export const parkedColumns =
 
 export function toParkedEvent(row: SqlRow): ParkedEvent {
   const [consumer, stream, key, version, handler, subject, sequence, storedAt, headers, payload, ...state] =
-    cellsOf(row);
+    getCells(row);
   const [parkedAt, attempts, notBefore, lastError] = state;
   return {
     ...toEntity({ consumer, stream, key, version }),
@@ -34,12 +34,12 @@ export function toParkedEvent(row: SqlRow): ParkedEvent {
 }
 
 export function toEntity(row: SqlRow): EntityVersion {
-  const [consumer, stream, key, version] = cellsOf(row);
+  const [consumer, stream, key, version] = getCells(row);
   return { consumer: toText(consumer), stream: toText(stream), key: toText(key), version: Number(version) };
 }
 
 export function toGap(row: SqlRow): ParkedGap {
-  const [consumer, stream, key, expected, parked, since] = cellsOf(row);
+  const [consumer, stream, key, expected, parked, since] = getCells(row);
   return {
     consumer: toText(consumer),
     stream: toText(stream),
@@ -51,7 +51,7 @@ export function toGap(row: SqlRow): ParkedGap {
 }
 
 export function toStream(row: SqlRow): ParkedStream {
-  const [stream, parked, since] = cellsOf(row);
+  const [stream, parked, since] = getCells(row);
   return { stream: toText(stream), parked: Number(parked), sinceMs: Number(since) };
 }
 

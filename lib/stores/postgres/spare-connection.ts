@@ -4,16 +4,16 @@ import { AsyncLocalStorage } from 'node:async_hooks';
  * Runs a transaction once another connection of its pool is free, too. A handler that also writes over the pool needs a second
  * connection: if all were in transactions, such handlers would wait for each other for ever.
  */
-export function leavingOneFree<T>(pool: unknown, transaction: () => Promise<T>): Promise<T> {
+export function withSpareConnection<T>(pool: unknown, transaction: () => Promise<T>): Promise<T> {
   const max = (pool as PoolLike | undefined)?.options?.max;
-  if (typeof max !== 'number' || max < smallestPool) return transaction();
+  if (typeof max !== 'number' || max < minPoolSize) return transaction();
   const places = placesOf.get(pool as PoolLike) ?? new Places(max - 1);
   placesOf.set(pool as PoolLike, places);
   return places.run(transaction);
 }
 
 /** In a smaller pool a connection less would have a slow handler hold up all others. */
-const smallestPool = 4;
+const minPoolSize = 4;
 
 /** The part of a pool of pg that says how many connections it may have. */
 interface PoolLike {

@@ -10,7 +10,7 @@ import {
   newestMigration,
   quoted,
 } from './migrations.js';
-import { cellsOf } from './rows.js';
+import { getCells } from './rows.js';
 
 /** Makes or checks the tables of the event store in one schema. */
 export class Tables<Tx> {
@@ -20,14 +20,14 @@ export class Tables<Tx> {
   ) {}
 
   /** @throws StoreSchemaError if something is missing that this role may not make, or a newer release has changed the tables */
-  async make(): Promise<void> {
+  async create(): Promise<void> {
     await this.sql.transaction((tx) => this.migrate(tx)).catch((error: unknown) => this.explain(error));
-    await this.makeMarks();
+    await this.createMarks();
   }
 
   /** @throws StoreSchemaError if something is missing, or a newer release has changed the tables */
   async check(): Promise<void> {
-    await this.sql.transaction((tx) => this.assertMade(tx)).catch((error: unknown) => this.explain(error));
+    await this.sql.transaction((tx) => this.assertMigrated(tx)).catch((error: unknown) => this.explain(error));
   }
 
   /** Whether parked events are marked once they are due. */
@@ -41,7 +41,7 @@ export class Tables<Tx> {
   }
 
   /** Also makes an index again that an administrator has dropped. If it fails, the next start tries again. */
-  private async makeMarks(): Promise<void> {
+  private async createMarks(): Promise<void> {
     if (await this.sql.transaction((tx) => this.hasIndexes(tx, indexNames))) return;
     for (const statement of markStatements(this.schema)) {
       // A transaction for each: older instances are at work on the tables, and may neither lock it out nor wait long for it.
@@ -59,17 +59,17 @@ export class Tables<Tx> {
     // As text: Prisma refuses to read a column of type void.
     await this.sql.query(tx, `SELECT CAST(pg_advisory_xact_lock(${migrationLock}) AS text) AS locked`, []);
     // A role that may write rows and not make tables starts if there is nothing to make.
-    if ((await this.foundMigration(tx)) >= newestMigration) return;
+    if ((await this.readMigration(tx)) >= newestMigration) return;
     for (const statement of migrationStatements(this.schema)) await this.sql.query(tx, statement, []);
   }
 
-  private async assertMade(tx: Tx): Promise<void> {
-    const found = await this.foundMigration(tx);
+  private async assertMigrated(tx: Tx): Promise<void> {
+    const found = await this.readMigration(tx);
     if (found < newestMigration) throw new StoreSchemaError(this.schema, found + 1, found);
   }
 
   /** @throws StoreSchemaError if a newer release has changed the tables */
-  private async foundMigration(tx: Tx): Promise<number> {
+  private async readMigration(tx: Tx): Promise<number> {
     const [table] = await this.sql.query(
       tx,
       // The information_schema hides tables that the role may not read.
@@ -83,7 +83,7 @@ export class Tables<Tx> {
       `SELECT max(number) AS newest FROM ${quoted(this.schema)}.migrations`,
       [],
     );
-    const found = Number(cellsOf(row)[0] ?? 0);
+    const found = Number(getCells(row)[0] ?? 0);
     if (found > newestMigration) throw new StoreSchemaError(this.schema, 0, found);
     return found;
   }

@@ -1,8 +1,8 @@
 import { TransactionTimeoutError } from '../../core/errors/stores-and-tools.js';
 import type { TransactionLimit } from '../../core/event-store.js';
 import type { StanSql } from './adapters.js';
-import { databaseErrorOf } from './database-error.js';
-import { cellsOf } from './rows.js';
+import { toDatabaseError } from './database-error.js';
+import { getCells } from './rows.js';
 
 /** Reads the settings by which Postgres ends a transaction that takes long, the shortest first. */
 export async function readTransactionLimits<Tx>(sql: StanSql<Tx>): Promise<TransactionLimit[]> {
@@ -16,7 +16,7 @@ export async function readTransactionLimits<Tx>(sql: StanSql<Tx>): Promise<Trans
   );
   return rows
     .map((row) => {
-      const [setting, value, ms] = cellsOf(row);
+      const [setting, value, ms] = getCells(row);
       return { setting: String(setting), value: String(value), ms: Number(ms) };
     })
     .sort((one, other) => one.ms - other.ms);
@@ -26,7 +26,7 @@ export async function readTransactionLimits<Tx>(sql: StanSql<Tx>): Promise<Trans
  * The timeout that has ended a transaction, if it was one. Libraries report only that the connection is gone, so the settings and
  * the time that the transaction took have to tell.
  */
-export async function timeoutOf<Tx>(
+export async function detectTimeout<Tx>(
   sql: StanSql<Tx>,
   error: unknown,
   tookMs: number,
@@ -40,7 +40,7 @@ export async function timeoutOf<Tx>(
 
 /** Whether an error means that the connection of a transaction is gone. Errors of a live one have a code of SQL. */
 export function isConnectionGone(error: unknown): boolean {
-  const { code = '' } = databaseErrorOf(error, '');
+  const { code = '' } = toDatabaseError(error, '');
   return !/^[0-9A-Z]{5}$/.test(code) || /^(08|57P|25P0[34])/.test(code);
 }
 

@@ -19,8 +19,8 @@ export function publishAttributes(
 }
 
 /** What spans and metrics of a run share: few values each. */
-export function handleAttributes(about: HandleAbout): Attributes {
-  const { subject, pattern, queueGroup, durableName, messagingSystem, serverAddress, serverPort } = about;
+export function handleAttributes(info: HandleAbout): Attributes {
+  const { subject, pattern, queueGroup, durableName, messagingSystem, serverAddress, serverPort } = info;
   return {
     'messaging.system': messagingSystem,
     'messaging.operation.name': 'process',

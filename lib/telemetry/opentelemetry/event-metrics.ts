@@ -5,7 +5,7 @@ import { PublishRefusedError, PublishTimeoutError } from '../../core/errors/publ
 import type { HandleAbout, HandleOutcome, PublishAbout, StanTelemetry } from '../../core/options/server-and-client.js';
 import { BoundedSubjects } from '../bounded-subjects.js';
 import { errorType, handleAttributes, publishAttributes } from './event-attributes.js';
-import { whenOver } from './event-tracing.js';
+import { onSettled } from './event-tracing.js';
 
 /** The messaging metrics of the semantic conventions, around the tracing. */
 export class EventMetrics implements StanTelemetry {
@@ -41,32 +41,32 @@ export class EventMetrics implements StanTelemetry {
     });
   }
 
-  publish<T>(about: PublishAbout, headers: Map<string, string>, run: () => T): T {
+  publish<T>(info: PublishAbout, headers: Map<string, string>, run: () => T): T {
     const startedAt = systemClock.nowMs();
     const counted = (): T =>
-      whenOver(run, (failure) => {
-        const attributes = withError(publishAttributes(about, this.subjects.labelOf(about.subject)), failure);
+      onSettled(run, (failure) => {
+        const attributes = withError(publishAttributes(info, this.subjects.toLabel(info.subject)), failure);
         this.operationDuration.record(secondsSince(startedAt), attributes);
         if (failure === undefined || wasSent(failure.error)) this.sent.add(1, attributes);
       });
-    return this.tracing.publish(about, headers, counted);
+    return this.tracing.publish(info, headers, counted);
   }
 
-  handle<T>(about: HandleAbout, headers: ReadonlyMap<string, string>, run: () => T): T {
+  handle<T>(info: HandleAbout, headers: ReadonlyMap<string, string>, run: () => T): T {
     const startedAt = systemClock.nowMs();
     const counted = (): T =>
-      whenOver(run, (failure) => {
-        const attributes = withError(handleAttributes(about), failure);
+      onSettled(run, (failure) => {
+        const attributes = withError(handleAttributes(info), failure);
         this.processDuration.record(secondsSince(startedAt), attributes);
-        this.runs.set(about, attributes);
+        this.runs.set(info, attributes);
       });
-    return this.tracing.handle(about, headers, counted);
+    return this.tracing.handle(info, headers, counted);
   }
 
-  settled(about: HandleAbout, outcome: HandleOutcome): void {
-    this.tracing.settled?.(about, outcome);
+  settled(info: HandleAbout, outcome: HandleOutcome): void {
+    this.tracing.settled?.(info, outcome);
     // After `retry` the same delivery runs again, and the conventions count deliveries.
-    if (outcome !== 'retry') this.consumed.add(1, this.runs.get(about) ?? handleAttributes(about));
+    if (outcome !== 'retry') this.consumed.add(1, this.runs.get(info) ?? handleAttributes(info));
   }
 }
 

@@ -37,14 +37,14 @@ export class EventTracing implements StanTelemetry {
     this.asParent = link === 'parent';
   }
 
-  publish<T>(about: PublishAbout, headers: Map<string, string>, run: () => T): T {
+  publish<T>(info: PublishAbout, headers: Map<string, string>, run: () => T): T {
     // The trace that an event brings along, such as that of the request whose outbox it was in.
     const given = trace.getSpanContext(this.propagator.extract(ROOT_CONTEXT, headers, headerGetter));
     const parent =
       given === undefined ? context.active() : this.propagator.extract(context.active(), headers, headerGetter);
-    const details = { kind: SpanKind.PRODUCER, attributes: this.publishDetails(about) };
+    const details = { kind: SpanKind.PRODUCER, attributes: this.publishDetails(info) };
     const span = this.tracer().startSpan(
-      `publish ${about.subject}`,
+      `publish ${info.subject}`,
       given === undefined ? details : { ...details, links: [{ context: given }] },
       parent,
     );
@@ -52,40 +52,40 @@ export class EventTracing implements StanTelemetry {
     // The conventions forbid to change a context that the application has given.
     if (given === undefined) this.propagator.inject(own, headers, headerSetter);
     else this.propagator.inject(parent, headers, headerAdder);
-    return whenOver(
+    return onSettled(
       () => context.with(own, run),
       (error) => {
-        if (about.bytes !== undefined) span.setAttribute('messaging.message.body.size', about.bytes);
-        noteFailure(span, error);
+        if (info.bytes !== undefined) span.setAttribute('messaging.message.body.size', info.bytes);
+        recordFailure(span, error);
         span.end();
       },
     );
   }
 
-  handle<T>(about: HandleAbout, headers: ReadonlyMap<string, string>, run: () => T): T {
+  handle<T>(info: HandleAbout, headers: ReadonlyMap<string, string>, run: () => T): T {
     // Not the active context, which is that of the code that reads from the network.
     const remote = this.propagator.extract(ROOT_CONTEXT, headers, headerGetter);
-    const { parent, options } = this.placeOf(remote);
-    const details = { kind: SpanKind.CONSUMER, attributes: this.handleDetails(about), ...options };
-    const span = this.tracer().startSpan(`process ${about.pattern ?? about.subject}`, details, parent);
+    const { parent, options } = this.resolveParent(remote);
+    const details = { kind: SpanKind.CONSUMER, attributes: this.handleDetails(info), ...options };
+    const span = this.tracer().startSpan(`process ${info.pattern ?? info.subject}`, details, parent);
     const { traceId } = span.spanContext();
-    if (isSpanContextValid(span.spanContext())) about.traceId = traceId;
+    if (isSpanContextValid(span.spanContext())) info.traceId = traceId;
     const open: OpenRun = { span, endedAt: undefined };
-    this.runs.set(about, open);
-    return whenOver(
+    this.runs.set(info, open);
+    return onSettled(
       () => context.with(trace.setSpan(parent, span), run),
       (error) => {
         // OpenTelemetry reads a time of `performance` relative to its origin; no other clock would do.
         open.endedAt = performance.now();
-        noteFailure(span, error);
+        recordFailure(span, error);
       },
     );
   }
 
-  settled(about: HandleAbout, outcome: HandleOutcome): void {
-    const open = this.runs.get(about);
+  settled(info: HandleAbout, outcome: HandleOutcome): void {
+    const open = this.runs.get(info);
     if (open === undefined) return;
-    this.runs.delete(about);
+    this.runs.delete(info);
     if (outcome === 'deadLettered') open.span.addEvent('dead_lettered', open.endedAt);
     open.span.end(open.endedAt);
   }
@@ -95,26 +95,26 @@ export class EventTracing implements StanTelemetry {
     return (this.provider ?? trace).getTracer('nestjs-stan');
   }
 
-  private placeOf(remote: Context): { parent: Context; options: Pick<SpanOptions, 'links'> } {
+  private resolveParent(remote: Context): { parent: Context; options: Pick<SpanOptions, 'links'> } {
     const publisher = trace.getSpanContext(remote);
     if (this.asParent || publisher === undefined) return { parent: remote, options: {} };
     return { parent: trace.deleteSpan(remote), options: { links: [{ context: publisher }] } };
   }
 
-  private publishDetails(about: PublishAbout): Attributes {
-    const eventId = about.headers.get('id');
+  private publishDetails(info: PublishAbout): Attributes {
+    const eventId = info.headers.get('id');
     return {
-      ...publishAttributes(about, about.subject),
-      'messaging.client.id': about.clientId,
+      ...publishAttributes(info, info.subject),
+      'messaging.client.id': info.clientId,
       ...(eventId !== undefined && { 'messaging.message.id': eventId }),
     };
   }
 
-  private handleDetails(about: HandleAbout): Attributes {
-    const { subject, sequence, headers, clientId, bytes, deliveries, handler } = about;
-    const own = `messaging.${about.messagingSystem}`;
+  private handleDetails(info: HandleAbout): Attributes {
+    const { subject, sequence, headers, clientId, bytes, deliveries, handler } = info;
+    const own = `messaging.${info.messagingSystem}`;
     return {
-      ...handleAttributes(about),
+      ...handleAttributes(info),
       'messaging.destination.name': subject,
       'messaging.client.id': clientId,
       'messaging.message.id': headers.get('id') ?? `${subject}/${sequence}`,
@@ -150,26 +150,26 @@ const headerGetter: TextMapGetter<unknown> = {
 };
 
 /** Calls `run` and tells how it ended, once, whether it is synchronous or not; `undefined` for a success. */
-export function whenOver<T>(run: () => T, tell: (error: { readonly error: unknown } | undefined) => void): T {
+export function onSettled<T>(run: () => T, report: (error: { readonly error: unknown } | undefined) => void): T {
   let result: T;
   try {
     result = run();
   } catch (error) {
-    tell({ error });
+    report({ error });
     throw error;
   }
   if (!isPromise(result)) {
-    tell(undefined);
+    report(undefined);
     return result;
   }
   result.then(
-    () => tell(undefined),
-    (error: unknown) => tell({ error }),
+    () => report(undefined),
+    (error: unknown) => report({ error }),
   );
   return result;
 }
 
-function noteFailure(span: Span, failure: { readonly error: unknown } | undefined): void {
+function recordFailure(span: Span, failure: { readonly error: unknown } | undefined): void {
   if (failure === undefined) return;
   const described = describeError(failure.error);
   span.setAttribute('error.type', errorType(failure.error));

@@ -7,7 +7,7 @@ import type { StanMetricsLag } from './stan-metrics-options.js';
 
 /** Looks the lag of all handlers up at a scrape, once for all gauges that show a part of it. */
 export class LagCollector {
-  private underWay: Promise<void> | undefined;
+  private inFlight: Promise<void> | undefined;
   /** What each server has subscribed to, also once it is closed: its events go on to wait, or to be lost. */
   private readonly subscribed = new Map<ServerStan, readonly HandlerLoad[]>();
 
@@ -25,13 +25,13 @@ export class LagCollector {
 
   /** Sets the gauges; never rejects, since one port that does not answer must not take all metrics away. */
   collect(gauges: LagGauges): Promise<void> {
-    this.underWay ??= this.read(gauges).finally(() => (this.underWay = undefined));
-    return this.underWay;
+    this.inFlight ??= this.read(gauges).finally(() => (this.inFlight = undefined));
+    return this.inFlight;
   }
 
   /** An event of a server, reported once. */
   countLost(event: LagIdentity & { readonly count: number }): void {
-    const key = JSON.stringify(labelsOf(event));
+    const key = JSON.stringify(toLabels(event));
     this.lost.set(key, (this.lost.get(key) ?? 0) + event.count);
   }
 
@@ -42,7 +42,7 @@ export class LagCollector {
   async collectLost(counter: Counter<keyof LagLabels>, gauges: LagGauges): Promise<void> {
     await this.collect(gauges);
     for (const load of [...this.subscribed.values()].flat()) {
-      const labels = labelsOf(load);
+      const labels = toLabels(load);
       const key = JSON.stringify(labels);
       const count = this.shown.has(key) ? (this.lost.get(key) ?? 0) : 0;
       counter.inc(labels, count);
@@ -60,19 +60,19 @@ export class LagCollector {
       gauges.monitoringUp.remove();
       return;
     }
-    const asked = [...this.subscribed].flatMap(([server, loads]) =>
+    const requests = [...this.subscribed].flatMap(([server, loads]) =>
       loads.map(async (load) => ({ server, lag: await source.of(load.subject, load) })),
     );
     // On JetStream the servers of one stream may be away: the others still have their series.
-    const answers = await Promise.allSettled(asked);
+    const results = await Promise.allSettled(requests);
     reset(gauges);
-    for (const answer of answers) {
-      if (answer.status === 'rejected' || answer.value.lag === undefined) continue;
-      const { server, lag } = answer.value;
-      show(gauges, lag);
+    for (const result of results) {
+      if (result.status === 'rejected' || result.value.lag === undefined) continue;
+      const { server, lag } = result.value;
+      setGauges(gauges, lag);
       server.lagSeen(lag);
     }
-    gauges.monitoringUp.set(answers.every(({ status }) => status === 'fulfilled') ? 1 : 0);
+    gauges.monitoringUp.set(results.every(({ status }) => status === 'fulfilled') ? 1 : 0);
   }
 
   private findSubscriptions(): void {
@@ -89,8 +89,8 @@ function reset({ lag, unacked, lost, offline }: LagGauges): void {
   for (const gauge of [lag, unacked, lost, offline]) gauge.reset();
 }
 
-function show(gauges: LagGauges, lag: SubscriptionLag): void {
-  const labels = labelsOf(lag);
+function setGauges(gauges: LagGauges, lag: SubscriptionLag): void {
+  const labels = toLabels(lag);
   gauges.lag.set(labels, lag.total);
   gauges.unacked.set(labels, lag.unacked);
   gauges.lost.set(labels, lag.lost);
@@ -104,8 +104,8 @@ interface LagIdentity {
   readonly durableName?: string | undefined;
 }
 
-type LagLabels = ReturnType<typeof labelsOf>;
+type LagLabels = ReturnType<typeof toLabels>;
 
-function labelsOf({ subject, queueGroup = '', durableName = '' }: LagIdentity) {
+function toLabels({ subject, queueGroup = '', durableName = '' }: LagIdentity) {
   return { subject, queue_group: queueGroup, durable: durableName };
 }

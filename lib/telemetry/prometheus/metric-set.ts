@@ -35,7 +35,7 @@ export class MetricSet {
   private readonly names: string[] = [];
 
   constructor(
-    private readonly place: MetricPlace,
+    private readonly config: MetricConfig,
     { handlers, load, lag, lost, parked }: Collectors,
   ) {
     this.handled = this.counter(
@@ -136,7 +136,7 @@ export class MetricSet {
 
   /** Takes them all out of the registry. */
   remove(): void {
-    for (const name of this.names) this.place.registry.removeSingleMetric(name);
+    for (const name of this.names) this.config.registry.removeSingleMetric(name);
   }
 
   /** `begin` makes the series that are there with 0 before anything is counted: `increase()` needs two values of a series. */
@@ -157,7 +157,7 @@ export class MetricSet {
   }
 
   private histogram<Label extends string>(name: string, help: string, labelNames: readonly Label[]): Histogram<Label> {
-    return new Histogram({ ...this.basics(name, help), labelNames: [...labelNames], buckets: [...this.place.buckets] });
+    return new Histogram({ ...this.basics(name, help), labelNames: [...labelNames], buckets: [...this.config.buckets] });
   }
 
   /** `aggregator` makes one value of those of all workers of a `node:cluster`; all of them see the same server and store. */
@@ -172,7 +172,7 @@ export class MetricSet {
   }
 
   private basics(name: string, help: string): { name: string; help: string; registers: Registry[] } {
-    const { prefix, registry } = this.place;
+    const { prefix, registry } = this.config;
     const full = `${prefix}${name}`;
     this.names.push(full);
     return { name: full, help: `${help}.`, registers: [registry] };
@@ -180,7 +180,7 @@ export class MetricSet {
 }
 
 /** Where metrics are made. */
-export interface MetricPlace {
+export interface MetricConfig {
   readonly registry: Registry;
   readonly prefix: string;
   readonly buckets: readonly number[];

@@ -32,7 +32,7 @@ export class StanMetrics {
   private readonly clients: readonly ClientStan[];
   private readonly statuses = new Map<string, StanStatus>();
   private readonly undo: (() => void)[] = [];
-  private parkedUnderWay: Promise<void> | undefined;
+  private parkedInFlight: Promise<void> | undefined;
 
   constructor(options: StanMetricsOptions) {
     const { server = [], client = [], lag, registry = register, prefix = 'stan_', buckets = defaultBuckets } = options;
@@ -53,13 +53,13 @@ export class StanMetrics {
         parked: () => this.collectParked(),
       },
     );
-    this.servers.forEach((one, index) => this.watchServer(one, nameOf('server', index)));
+    this.servers.forEach((one, index) => this.watchServer(one, toClientLabel('server', index)));
     const lost = (event: EventsLostEvent): void => lags.countLost(event);
     for (const server of this.servers) {
       server.on('eventsLost', lost);
       this.undo.push(() => server.off('eventsLost', lost));
     }
-    this.clients.forEach((one, index) => this.watchClient(one, nameOf('client', index)));
+    this.clients.forEach((one, index) => this.watchClient(one, toClientLabel('client', index)));
   }
 
   /** Stops listening and takes the metrics out of the registry. Idempotent. */
@@ -79,8 +79,8 @@ export class StanMetrics {
       this.undo.push(() => server.off(type, listener as never));
     };
     const timed = ({ waitedMs, tookMs, ...event }: Timed): void => {
-      if (waitedMs !== undefined) deliveryWait.observe(labelsOf(event), waitedMs / 1_000);
-      if (tookMs !== undefined) handlerDuration.observe(labelsOf(event), tookMs / 1_000);
+      if (waitedMs !== undefined) deliveryWait.observe(toLabels(event), waitedMs / 1_000);
+      if (tookMs !== undefined) handlerDuration.observe(toLabels(event), tookMs / 1_000);
     };
     listen('handled', (event) => {
       this.countHandled(event, event.isAcked ? 'acked' : 'unacked');
@@ -110,28 +110,28 @@ export class StanMetrics {
     const lost = (): void => this.set.sessionLost.inc({ client });
     this.set.sessionLost.inc({ client }, 0);
     // The two have the same connection events, with the same types.
-    const told: Pick<ServerStan, 'on' | 'off'> = connection as ServerStan;
-    told.on('sessionLost', lost);
+    const emitter: Pick<ServerStan, 'on' | 'off'> = connection as ServerStan;
+    emitter.on('sessionLost', lost);
     const subscription = connection.status.subscribe((status) => this.statuses.set(client, status));
     this.undo.push(
-      () => told.off('sessionLost', lost),
+      () => emitter.off('sessionLost', lost),
       () => subscription.unsubscribe(),
     );
   }
 
-  private countHandled(event: AboutHandler, outcome: HandledOutcome): void {
-    this.set.handled.inc({ ...labelsOf(event), outcome });
+  private countHandled(event: HandlerIdentity, outcome: HandledOutcome): void {
+    this.set.handled.inc({ ...toLabels(event), outcome });
   }
 
   private countSkipped(event: DeliverySkippedEvent): void {
     const { reason } = event;
-    this.set.skipped.inc({ ...labelsOf(event), reason });
+    this.set.skipped.inc({ ...toLabels(event), reason });
     // Of an event with a gate it is what became of it, as a run is of others.
     if (reason === 'stale' || reason === 'duplicate') this.countHandled(event, reason);
   }
 
   private countPublish({ subject: given, tookMs, receipt }: PublishSettledEvent): void {
-    const subject = this.subjects.labelOf(given);
+    const subject = this.subjects.toLabel(given);
     const { published, publishDuration, publishResent } = this.set;
     if (receipt !== undefined) published.inc({ subject, outcome: 'stored' });
     // A subject's first failure is an increase if its series begins with 0.
@@ -142,8 +142,8 @@ export class StanMetrics {
 
   /** Both gauges ask at a scrape: the store is asked once. */
   private collectParked(): Promise<void> {
-    this.parkedUnderWay ??= this.readParked().finally(() => (this.parkedUnderWay = undefined));
-    return this.parkedUnderWay;
+    this.parkedInFlight ??= this.readParked().finally(() => (this.parkedInFlight = undefined));
+    return this.parkedInFlight;
   }
 
   /** Never rejects, and takes at most `parkedTimeoutMs`: the other metrics must not depend on the database. */
@@ -173,12 +173,12 @@ export class StanMetrics {
     }
     this.clients.forEach((client, index) => {
       const { count, bytes } = client.pending();
-      publishPending.set({ client: nameOf('client', index) }, count);
-      publishPendingBytes.set({ client: nameOf('client', index) }, bytes);
+      publishPending.set({ client: toClientLabel('client', index) }, count);
+      publishPendingBytes.set({ client: toClientLabel('client', index) }, bytes);
     });
     const names = [
-      ...this.servers.map((_, index) => nameOf('server', index)),
-      ...this.clients.map((_, index) => nameOf('client', index)),
+      ...this.servers.map((_, index) => toClientLabel('server', index)),
+      ...this.clients.map((_, index) => toClientLabel('client', index)),
     ];
     for (const client of names) sessionUp.set({ client }, this.statuses.get(client) === 'connected' ? 1 : 0);
   }
@@ -198,11 +198,11 @@ async function within(ms: number, found: Promise<(readonly ParkedStream[])[]>): 
   }
 }
 
-type AboutHandler = Pick<HandlerErrorEvent, 'subject' | 'pattern' | 'handler'>;
-type Timed = AboutHandler & Pick<HandlerErrorEvent, 'waitedMs' | 'tookMs'>;
+type HandlerIdentity = Pick<HandlerErrorEvent, 'subject' | 'pattern' | 'handler'>;
+type Timed = HandlerIdentity & Pick<HandlerErrorEvent, 'waitedMs' | 'tookMs'>;
 
 /** Of a handler by pattern the pattern, since each event may have a subject of its own. */
-function labelsOf({ subject, pattern = subject, handler }: AboutHandler): HandlerLabels {
+function toLabels({ subject, pattern = subject, handler }: HandlerIdentity): HandlerLabels {
   return { subject: pattern, handler };
 }
 
@@ -211,6 +211,6 @@ function toArray<T>(value: T | readonly T[]): readonly T[] {
 }
 
 /** Not the client id: a generated one would start a new series at each start of the process. */
-function nameOf(role: 'server' | 'client', index: number): string {
+function toClientLabel(role: 'server' | 'client', index: number): string {
   return index === 0 ? role : `${role}_${index + 1}`;
 }

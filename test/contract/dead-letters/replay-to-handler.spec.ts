@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { runDeadLetters } from '../../../lib/cli/dead-letters/run-dead-letters.js';
-import { deadLetterOf, replaySubject } from '../../../lib/core/delivery/dead-letter.js';
+import { createDeadLetter, replaySubject } from '../../../lib/core/delivery/dead-letter.js';
 import type { DeadLetter } from '../../../lib/core/delivery/dead-letter.js';
 import { NonRetriableException, durableQueue } from '../../../lib/index.js';
 import type { Contract } from '../../support/contract.js';
@@ -126,7 +126,7 @@ contract('replayed letters of a paused handler', (t) => {
     const facts = { handler: 'Listener.handle', service: 'orders', clientId: 'orders', deliveries: 1, error };
     const letterOf = (subject: string, sequence: number) => {
       const stored = { subject, sequence, timestampNs: 1.7e18, headerText: '', data: Buffer.from('{}') };
-      return deadLetterOf({ ...stored, redelivered: false, redeliveryCount: 0, native: undefined }, facts);
+      return createDeadLetter({ ...stored, redelivered: false, redeliveryCount: 0, native: undefined }, facts);
     };
     // More than the 64 that a subscription gets by default.
     const letters = Array.from({ length: 100 }, (_, index) => letterOf(paused, index + 1));

@@ -3,7 +3,7 @@ import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
 import { expect, it } from 'vitest';
 import { MetricsPage } from '../../../lib/cli/exporter/metrics-page.js';
-import type { ChannelFacts } from '../../../lib/core/channel-facts.js';
+import type { ChannelInfo } from '../../../lib/core/channel-facts.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
@@ -60,8 +60,8 @@ contract(
       for (const stream of [orders, backup]) await read(stream, 'report', { filter_subject: orders });
       await connection.request(orders, '1');
       const { server } = await t.app({ controllers: [] });
-      const channels: ChannelFacts[] = [];
-      for await (const one of (server.channelSource() as { channels(): AsyncIterable<ChannelFacts> }).channels())
+      const channels: ChannelInfo[] = [];
+      for await (const one of (server.channelSource() as { channels(): AsyncIterable<ChannelInfo> }).channels())
         channels.push(one);
       const lines = new MetricsPage().write(channels, undefined).split('\n');
       const series = lines.filter((line) => /^\w/.test(line)).map((line) => line.slice(0, line.lastIndexOf(' ')));

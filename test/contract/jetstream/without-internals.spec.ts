@@ -5,7 +5,7 @@ import { durableQueue } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 import { driverChoice } from '../../../lib/core/driver/driver.js';
 import { JetStreamDriver, jetStreamBroker } from '../../../lib/drivers/jetstream/jetstream-driver.js';
-import { streamNameOf } from '../../../lib/drivers/jetstream/jetstream-streams.js';
+import { toStreamName } from '../../../lib/drivers/jetstream/jetstream-streams.js';
 import type { VendorConnect } from '../../../lib/drivers/jetstream/connection/vendor-internals.js';
 import { contract, listenerFor } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
@@ -26,7 +26,7 @@ const connectShowing =
     });
 
 const driverOver = (vendorConnect: VendorConnect) => {
-  const streams = { streams: 'create', stream: { given: [] }, declare: [], streamName: streamNameOf } as const;
+  const streams = { streams: 'create', stream: { given: [] }, declare: [], streamName: toStreamName } as const;
   const options = { ...streams, domain: undefined };
   return driverChoice(
     jetStreamBroker,

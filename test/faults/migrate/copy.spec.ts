@@ -2,10 +2,10 @@ import { StanRecordBuilder } from 'nestjs-stan';
 import { describe, expect, it, vi } from 'vitest';
 import { copyChannels } from '../../../lib/migrate/copy/copy-channels.js';
 import type { CopyProgress } from '../../../lib/migrate/copy/copy-channels.js';
-import { streamNameOf } from '../../../lib/drivers/jetstream/jetstream-streams.js';
-import { openLevelStreams } from '../../../lib/migrate/open-streams.js';
+import { toStreamName } from '../../../lib/drivers/jetstream/jetstream-streams.js';
+import { openCaughtUpStreams } from '../../../lib/migrate/open-streams.js';
 import { planMove } from '../../../lib/migrate/plan-move.js';
-import { askForProblems } from '../../../lib/migrate/sides/copier-problems.js';
+import { requestProblems } from '../../../lib/migrate/sides/copier-problems.js';
 import { findCopiedStream, updateCopiedStream } from '../../../lib/migrate/sides/copied-stream.js';
 import { verifyCopy } from '../../../lib/migrate/verify-copy.js';
 import type { VerifiedChannel } from '../../../lib/migrate/verify-copy.js';
@@ -23,7 +23,7 @@ function copyOnce(scene: MigrationScene): Promise<CopyProgress> {
     copyChannels(sides, {
       ...{ once: true, replicas: 1, signal: new AbortController().signal },
       onProgress: () => undefined,
-      onNote: (note) => notes.push(note),
+      onWarning: (note) => notes.push(note),
     }),
   );
 }
@@ -60,7 +60,7 @@ describe('the copy of a channel', () => {
   it('can be written by nobody else, whatever another channel is called', async () => {
     const scene = await MigrationScene.start('embedded');
     const channel = fresh('ticket:created');
-    const others = ['m', 'gap', 'fence'].map((kind) => `_migrate.${streamNameOf(channel)}.${kind}`);
+    const others = ['m', 'gap', 'fence'].map((kind) => `_migrate.${toStreamName(channel)}.${kind}`);
     const driver = await scene.stanDriver(fresh('publisher'));
     for (const name of [channel, ...others]) await publish(driver, name, 5);
     expect(await copyOnce(scene)).toMatchObject({ copied: 20, problems: [] });
@@ -68,9 +68,9 @@ describe('the copy of a channel', () => {
       const { connection } = sides.jetstream;
       // Its publisher was restarted too early.
       for (const name of others) await expect(connection.request(name, '')).rejects.toThrow('no responders');
-      await openLevelStreams(sides);
+      await openCaughtUpStreams(sides);
       for (const name of [channel, ...others])
-        expect((await connection.request(name, '')).json()).toEqual({ stream: streamNameOf(name), seq: 6 });
+        expect((await connection.request(name, '')).json()).toEqual({ stream: toStreamName(name), seq: 6 });
     });
   });
 
@@ -80,7 +80,7 @@ describe('the copy of a channel', () => {
     const driver = await scene.stanDriver(fresh('publisher'));
     await publish(driver, channel, 5);
     await copyOnce(scene);
-    const start = `_migrate.${streamNameOf(channel)}`;
+    const start = `_migrate.${toStreamName(channel)}`;
     const subjects = [`${start}.m`, `${start}.gap`];
     await scene.run(async ({ jetstream }) => {
       const stream = await findCopiedStream(jetstream, channel);
@@ -90,7 +90,7 @@ describe('the copy of a channel', () => {
     await publish(driver, channel, 5);
     expect(await copyOnce(scene)).toMatchObject({ copied: 5, problems: [] });
     expect(await streamOf(scene, channel)).toMatchObject({ lastSequence: 10, config: { subjects } });
-    await scene.run((sides) => openLevelStreams(sides));
+    await scene.run((sides) => openCaughtUpStreams(sides));
     expect(await streamOf(scene, channel)).toMatchObject({ stage: 'open', copiedTo: 10 });
   });
 
@@ -108,7 +108,7 @@ describe('the copy of a channel', () => {
     await scene.nats.start();
     await scene.untilLevel(channel);
     const { message } = await scene.run(({ jetstream }) =>
-      jetstream.request<{ message: { hdrs: string } }>(`STREAM.MSG.GET.${streamNameOf(channel)}`, { seq: 2 }),
+      jetstream.request<{ message: { hdrs: string } }>(`STREAM.MSG.GET.${toStreamName(channel)}`, { seq: 2 }),
     );
     expect(Buffer.from(message.hdrs, 'base64').toString()).toMatch(/Stan-Headers: [^]*Stan-Timestamp: /);
   });
@@ -178,7 +178,7 @@ describe('the copy of a channel', () => {
     await publish(publisher, other, 5);
     await scene.untilLevel(other);
     await eventually(async () =>
-      expect(await scene.run(({ stan }) => askForProblems(stan))).toMatchObject([
+      expect(await scene.run(({ stan }) => requestProblems(stan))).toMatchObject([
         { channel, problem: expect.stringContaining('raise its max_payload') },
       ]),
     );
@@ -195,7 +195,7 @@ describe('the copy of a channel', () => {
     await scene.untilLevel(channel);
     await publish(publisher, channel, 40);
     await eventually(async () =>
-      expect(await scene.run(({ stan }) => askForProblems(stan))).toMatchObject([
+      expect(await scene.run(({ stan }) => requestProblems(stan))).toMatchObject([
         { channel, problem: expect.stringContaining('raise the limits of the stream') },
       ]),
     );

@@ -15,7 +15,7 @@ import { MigrationScene, publish } from './scene.js';
 function copy(scene: MigrationScene): () => Promise<unknown> {
   const stopped = new AbortController();
   const ignore = () => undefined;
-  const options = { once: false, replicas: 1, signal: stopped.signal, onProgress: ignore, onNote: ignore };
+  const options = { once: false, replicas: 1, signal: stopped.signal, onProgress: ignore, onWarning: ignore };
   const copying = scene.run((sides) => copyChannels(sides, options));
   const stop = () => {
     stopped.abort();
@@ -134,7 +134,7 @@ it('no event that waits in the server while its stream is opened gets another na
   await publishing;
   const names = () =>
     scene.run(async ({ jetstream }) => {
-      const name = await jetstream.api.streamOfSubject(channel);
+      const name = await jetstream.api.findStreamName(channel);
       const { state } = await jetstream.request<{ state: object }>(`STREAM.INFO.${name}`, { subjects_filter: '>' });
       return state;
     });

@@ -38,5 +38,5 @@ it('a step fails as it does without an answer if the connection to JetStream is 
     await scene.nats.kill();
     await jetstream.connection.flush();
   });
-  await expect(step).rejects.toMatchObject({ constructor: JetStreamApiError, isPassing: true });
+  await expect(step).rejects.toMatchObject({ constructor: JetStreamApiError, isTransient: true });
 });

@@ -5,7 +5,7 @@ import { describe, expect, it } from 'vitest';
 import { StanBroker } from 'nestjs-stan/broker';
 import { runMigrate } from '../../../lib/cli/migrate/run-migrate.js';
 import { findCopiedStream } from '../../../lib/migrate/sides/copied-stream.js';
-import { isCopierAtWork } from '../../../lib/migrate/sides/live-clients.js';
+import { isCopierRunning } from '../../../lib/migrate/sides/live-clients.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { fresh } from '../../support/fresh.js';
 import { startRealServer } from '../../support/real-server.js';
@@ -50,7 +50,7 @@ describe('a channel whose stream a moved service has made', () => {
     expect(await migrate(scene, 'open')).toMatchObject({ code: 1, output: expect.stringContaining(next) });
     const others = expect.stringContaining('next: nestjs-stan migrate status');
     expect(await migrate(scene, 'open', '--channel', dead)).toEqual({ code: 0, output: others });
-    const stream = await scene.run(({ jetstream }) => jetstream.api.streamOfSubject(dead));
+    const stream = await scene.run(({ jetstream }) => jetstream.api.findStreamName(dead));
     const { state } = await scene.run(({ jetstream }) =>
       jetstream.request<{ state: { messages: number } }>(`STREAM.INFO.${String(stream)}`),
     );
@@ -206,7 +206,7 @@ it('an event that STAN gets after the end of the move is missed, and "migrate co
   await scene.untilLevel(channel);
   for (const step of [['service', name], ['open'], ['service', name], ['finish']])
     expect(await migrate(scene, ...step)).toMatchObject({ code: 0 });
-  await eventually(async () => expect(await scene.run(({ stan }) => isCopierAtWork(stan))).toBe(false));
+  await eventually(async () => expect(await scene.run(({ stan }) => isCopierRunning(stan))).toBe(false));
   await send();
   const output = expect.stringContaining('next: nestjs-stan migrate copy');
   expect(await migrate(scene, 'status')).toEqual({ code: 1, output });

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { runMigrate } from '../../../lib/cli/migrate/run-migrate.js';
-import { askForProblems } from '../../../lib/migrate/sides/copier-problems.js';
-import { placeOf } from '../../../lib/migrate/positions/moved-consumer.js';
+import { requestProblems } from '../../../lib/migrate/sides/copier-problems.js';
+import { toConsumerRef } from '../../../lib/migrate/positions/moved-consumer.js';
 import { findCopiedStream } from '../../../lib/migrate/sides/copied-stream.js';
 import { fresh } from '../../support/fresh.js';
 import { eventually } from '../../support/wait.js';
@@ -131,7 +131,7 @@ describe('what the nats-server would refuse later', () => {
     expect(await migrate(scene, 'plan')).toEqual({ code: 0, output: expect.stringContaining(reason) });
     await scene.startCopying();
     await eventually(async () =>
-      expect(await scene.run(({ stan }) => askForProblems(stan))).toMatchObject([
+      expect(await scene.run(({ stan }) => requestProblems(stan))).toMatchObject([
         { channel, problem: expect.stringContaining('too many subscriptions') },
       ]),
     );
@@ -164,7 +164,7 @@ describe('what the nats-server would refuse later', () => {
       expect(await migrate(scene, 'service', service)).toMatchObject({ code: 0, output });
       expect(await migrate(scene, 'plan')).toMatchObject({ code: 0 });
     }
-    const { stream, consumer } = placeOf({ channel, durableName: service, queueGroup: service, clientId: undefined });
+    const { stream, consumer } = toConsumerRef({ channel, durableName: service, queueGroup: service, clientId: undefined });
     const found = await scene.run(({ jetstream }) => jetstream.api.consumerInfo(stream, consumer));
     expect(found.num_ack_pending).toBe(5);
   });

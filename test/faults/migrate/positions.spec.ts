@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { moveService, moveServiceBack } from '../../../lib/migrate/positions/move-service.js';
 import { inParallel } from '../../../lib/core/in-parallel.js';
 import type { Driver } from '../../../lib/core/driver/driver.js';
-import type { Sides } from '../../../lib/migrate/sides/sides.js';
+import type { Endpoints } from '../../../lib/migrate/sides/sides.js';
 import { fresh } from '../../support/fresh.js';
 import { between, seededRandom } from '../nemesis/random.js';
 import { MigrationScene, publish } from './scene.js';
@@ -27,7 +27,7 @@ describe.each(['real', 'embedded'] as const)('the position of a service that lea
   );
 });
 
-type Step = (sides: Sides) => Promise<unknown>;
+type Step = (sides: Endpoints) => Promise<unknown>;
 
 /** A service that is stopped in the middle of its work again and again, and goes on elsewhere. */
 class RandomMove {
@@ -47,8 +47,8 @@ class RandomMove {
   async run(): Promise<void> {
     const { random, service } = this;
     const { name } = this;
-    const toJetStream = (sides: Sides) => moveService(sides, { name }, () => undefined);
-    const toStan = (sides: Sides) => moveServiceBack(sides, { name }, () => undefined);
+    const toJetStream = (sides: Endpoints) => moveService(sides, { name }, () => undefined);
+    const toStan = (sides: Endpoints) => moveServiceBack(sides, { name }, () => undefined);
     await this.publishSome(1);
     await this.step('works on STAN', () => service.runMidway('stan', random));
     for (let rounds = between(random, 0, 2); rounds > 0; rounds -= 1) {
@@ -102,7 +102,7 @@ class RandomMove {
     this.publishedCount += count;
   }
 
-  private async runUnderKills(work: (sides: Sides) => Promise<unknown>): Promise<void> {
+  private async runUnderKills(work: (sides: Endpoints) => Promise<unknown>): Promise<void> {
     await this.scene.untilLevel(this.channel);
     for (let kills = between(this.random, 0, 2); kills > 0; kills -= 1) {
       const afterMs = between(this.random, 0, 250);

@@ -9,8 +9,8 @@ import { stanOptionNames } from '../../../lib/drivers/stan/stan-option-names.js'
 import { jetstream } from 'nestjs-stan/jetstream';
 import { copyChannels } from '../../../lib/migrate/copy/copy-channels.js';
 import { findCopiedStream } from '../../../lib/migrate/sides/copied-stream.js';
-import { withSides } from '../../../lib/migrate/sides/open-sides.js';
-import type { Sides } from '../../../lib/migrate/sides/sides.js';
+import { withEndpoints } from '../../../lib/migrate/sides/open-sides.js';
+import type { Endpoints } from '../../../lib/migrate/sides/sides.js';
 import { makeCertificate } from '../../support/certificate.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { fresh } from '../../support/fresh.js';
@@ -99,18 +99,18 @@ export class MigrationScene {
   }
 
   /** Runs one step as a command does: with connections of its own. */
-  run<Result>(work: (sides: Sides) => Promise<Result>): Promise<Result> {
+  run<Result>(work: (sides: Endpoints) => Promise<Result>): Promise<Result> {
     const { clusterId: cluster, monitoringUrl: monitoring = '' } = this.stan;
     const { stanUrl: servers, natsUrl: to, connection } = this;
     const options = { servers, cluster, monitoring, to, timeoutMs: 5_000 };
-    return withSides({ ...options, connection, toConnection: connection }, work);
+    return withEndpoints({ ...options, connection, toConnection: connection }, work);
   }
 
   /** Has all channels copied, new ones too, until the test ends. */
   async startCopying({ maxBytes }: { readonly maxBytes?: number } = {}): Promise<void> {
     const stopped = new AbortController();
     const ignore = () => undefined;
-    const options = { once: false, replicas: 1, maxBytes, signal: stopped.signal, onProgress: ignore, onNote: ignore };
+    const options = { once: false, replicas: 1, maxBytes, signal: stopped.signal, onProgress: ignore, onWarning: ignore };
     const copying = this.run((sides) => copyChannels(sides, options));
     cleanUpAfterTest(() => {
       stopped.abort();
@@ -132,7 +132,7 @@ export class MigrationScene {
   }
 
   /** Runs one step and ends it after a time as `kill -9` would: its connections break off, and nobody says goodbye. */
-  async runKilled(work: (sides: Sides) => Promise<unknown>, afterMs: number): Promise<'killed' | 'done'> {
+  async runKilled(work: (sides: Endpoints) => Promise<unknown>, afterMs: number): Promise<'killed' | 'done'> {
     const killed = latch();
     const running = this.run(async ({ stan, jetstream }) => {
       const drivers: Driver[] = [];

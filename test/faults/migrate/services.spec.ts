@@ -107,7 +107,7 @@ describe('moving a service', () => {
     }
     await expect(back()).rejects.toMatchObject({ problem: 'would-lose' });
     const { services } = await scene.run(listServices);
-    const places = services.find((one) => one.name === name)?.positions.map(({ place }) => place);
+    const places = services.find((one) => one.name === name)?.positions.map(({ location: place }) => place);
     expect(places).toEqual(['moved', 'moved']);
     await other.runToEnd('jetstream', 1, 5);
     await service.runToEnd('jetstream', 1, 50);
@@ -230,7 +230,7 @@ describe('moving a service', () => {
     await scene.untilLevel(channel);
     const placeNow = async () => {
       const { services } = await scene.run(listServices);
-      return services.find((one) => one.name === name)?.positions.map(({ place }) => place);
+      return services.find((one) => one.name === name)?.positions.map(({ location: place }) => place);
     };
     expect(await placeNow()).toEqual(['moved']);
     await service.runToEnd('stan', 1, 100);
@@ -261,7 +261,7 @@ describe('moving a service', () => {
     expect(all.filter(({ wasDone }) => wasDone).map(({ channel }) => channel)).toEqual([channels[3]]);
     expect(all.map(({ channel }) => channel).sort()).toEqual([...channels].sort());
     const { services: found } = await scene.run(listServices);
-    expect(found.find((service) => service.name === name)?.positions.map(({ place }) => place)).toEqual(
+    expect(found.find((service) => service.name === name)?.positions.map(({ location: place }) => place)).toEqual(
       channels.map(() => 'moved'),
     );
     await Promise.all(services.map((service) => service.runToEnd('jetstream', 1, 30)));

@@ -4,7 +4,7 @@ import { finishMove } from '../../../lib/migrate/finish-move.js';
 import { openStreams } from '../../../lib/migrate/open-streams.js';
 import { moveService, moveServiceBack } from '../../../lib/migrate/positions/move-service.js';
 import { readChannels } from '../../../lib/migrate/sides/channel-state.js';
-import type { Sides } from '../../../lib/migrate/sides/sides.js';
+import type { Endpoints } from '../../../lib/migrate/sides/sides.js';
 import { verifyCopy } from '../../../lib/migrate/verify-copy.js';
 import type { VerifiedChannel } from '../../../lib/migrate/verify-copy.js';
 import { eventually, quietFor } from '../../support/wait.js';
@@ -96,7 +96,7 @@ it.each(seeds.map((seed) => ({ seed, layout: layouts[seed % layouts.length] ?? '
 
 const ignore = (): void => undefined;
 
-async function verify(sides: Sides): Promise<void> {
+async function verify(sides: Endpoints): Promise<void> {
   const channels: VerifiedChannel[] = [];
   await verifyCopy(sides, (channel) => channels.push(channel));
   for (const found of channels) expect(found).toMatchObject({ missing: [], different: [] });

@@ -1,6 +1,6 @@
 // Every ack that leaves a consumer, seen in the bytes that are handed to the socket and not where the library decides.
 import { Socket } from 'node:net';
-import { talkSubject } from '../../../lib/core/group-members.js';
+import { discoverySubject } from '../../../lib/core/group-members.js';
 import type { Check } from './checker.js';
 import { Epochs } from './epochs.js';
 import type { AckRecord, HistoryRecord, ProcessName, SubscriptionName } from './history.js';
@@ -34,7 +34,7 @@ export function watchAcks(
     if (this.remotePort === port && Buffer.isBuffer(bytes)) {
       for (const [subject, payload] of publishesIn(bytes)) {
         // Publishes and requests go to subjects that begin with `_STAN`.
-        if (!subject.startsWith('_INBOX.') || subject === talkSubject) continue;
+        if (!subject.startsWith('_INBOX.') || subject === discoverySubject) continue;
         if (!inboxes.has(subject)) learn();
         const name = inboxes.get(subject);
         if (name === undefined) throw new Error(`an ack to ${subject}, which is no subscription's`);

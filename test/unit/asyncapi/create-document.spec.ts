@@ -24,7 +24,7 @@ import type { AsyncApiDocument, JsonSchema } from 'nestjs-stan/asyncapi';
 import { describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
 import oldZod from 'zod/v3';
-import { fitsInto } from '../../../lib/asyncapi/schema-inclusion.js';
+import { checkInclusion } from '../../../lib/asyncapi/schema-inclusion.js';
 
 const specification = JSON.parse(
   readFileSync(createRequire(import.meta.url).resolve('@asyncapi/specs/schemas/3.0.0.json'), 'utf8'),
@@ -362,8 +362,8 @@ describe('what fits', () => {
     ['another description below', { not: { const: 'a', title: 'b' } }, { not: { const: 'a' } }, true, true],
     ['another constant', { const: { title: 'a' } }, { const: { title: 'b' } }, false, false],
   ])('%s', (_what, older, newer, forward, backward) => {
-    expect(fitsInto(documentOf(older), documentOf(newer)).length === 0).toBe(forward);
-    expect(fitsInto(documentOf(newer), documentOf(older)).length === 0).toBe(backward);
+    expect(checkInclusion(documentOf(older), documentOf(newer)).length === 0).toBe(forward);
+    expect(checkInclusion(documentOf(newer), documentOf(older)).length === 0).toBe(backward);
   });
 
   it('is never claimed of a schema that refuses a value of the other [C22]', () => {
@@ -386,7 +386,7 @@ describe('what fits', () => {
     );
     fc.assert(
       fc.property(schemas, schemas, fc.array(values, { minLength: 20, maxLength: 20 }), (narrow, wide, samples) => {
-        fc.pre(fitsInto(documentOf(narrow), documentOf(wide)).length === 0);
+        fc.pre(checkInclusion(documentOf(narrow), documentOf(wide)).length === 0);
         const [isNarrow, isWide] = [ajv.compile(narrow), ajv.compile(wide)];
         for (const sample of samples) if (isNarrow(sample)) expect(isWide(sample)).toBe(true);
       }),
@@ -579,6 +579,6 @@ describe('changes between two documents', () => {
     const narrow = parse('{"allOf":[{"properties":{"id":{}}},{"properties":{"__proto__":{"type":"number"}}}]}');
     const wide = parse('{"properties":{"__proto__":{"type":"string"}}}');
     const document = { components: { messages: {}, schemas: {} } };
-    expect(fitsInto({ schema: narrow, document }, { schema: wide, document })).toMatchObject([{ path: '__proto__' }]);
+    expect(checkInclusion({ schema: narrow, document }, { schema: wide, document })).toMatchObject([{ path: '__proto__' }]);
   });
 });

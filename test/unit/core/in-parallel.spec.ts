@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { inParallel, Places } from '../../../lib/core/in-parallel.js';
+import { inParallel, Semaphore } from '../../../lib/core/in-parallel.js';
 import { settled } from '../../support/fake-clock.js';
 import { latch, nextTurn } from '../../support/wait.js';
 
@@ -39,7 +39,7 @@ describe('work on many items', () => {
 });
 
 it('works run a few at a time, in order, and one that fails leaves its place too', async () => {
-  const places = new Places(2);
+  const places = new Semaphore(2);
   const ends: (() => void)[] = [];
   const begun: number[] = [];
   const works = [0, 1, 2, 3].map((number) =>

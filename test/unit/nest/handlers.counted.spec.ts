@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import { resolveSubscriptionOptions } from '../../../lib/core/options/resolve-subscription.js';
 import type { StanSubscriptionOptions } from '../../../lib/core/options/subscription.js';
-import { countedHandlersOf, storeOf } from '../../../lib/nest/handlers.js';
+import { selectTransactionalHandlers, resolveStore } from '../../../lib/nest/handlers.js';
 import type { SubscribableHandler } from '../../../lib/nest/handlers.js';
 import { MemoryEventStore } from '../../../lib/testing/memory-event-store.js';
 
@@ -15,7 +15,7 @@ function handler(
   over: Partial<SubscribableHandler> = {},
 ): SubscribableHandler {
   return {
-    ...{ name, formerNames: [], service: 'orders', serviceLasts: true, subject: `ticket:${name}` },
+    ...{ name, formerNames: [], service: 'orders', hasStableService: true, subject: `ticket:${name}` },
     callback: () => Promise.resolve(),
     options: resolveSubscriptionOptions(options, {}, { owner: name }),
     contract: undefined,
@@ -27,13 +27,13 @@ describe('the handlers whose events count once', () => {
   it('are those with a version or an inbox', () => {
     const plain = handler('plain', {});
     const counted = [handler('created', { version }), handler('paid', { inbox })];
-    expect(countedHandlersOf([plain, ...counted])).toEqual(counted);
+    expect(selectTransactionalHandlers([plain, ...counted])).toEqual(counted);
   });
 
   for (const [option, options] of Object.entries({ version: { version }, inbox: { inbox } })) {
     it(`may not count in the name of a client id that is new at each start, with ${option}`, () => {
-      const lost = handler('created', options, { service: 'client-81c', serviceLasts: false });
-      expect(() => countedHandlersOf([lost])).toThrow(
+      const lost = handler('created', options, { service: 'client-81c', hasStableService: false });
+      expect(() => selectTransactionalHandlers([lost])).toThrow(
         expect.objectContaining({
           code: 'STAN_INVALID_OPTION',
           message: expect.stringMatching(new RegExp(`"${option}" of created: .*queueGroup.*client-81c`)) as string,
@@ -49,45 +49,45 @@ describe('the handlers whose events count once', () => {
     ['ticket.*', 'ticket.de.changed', true],
   ])('may have the patterns "%s" and "%s" for one stream of versions: %s', (one, other, isLegal) => {
     const two = [one, other].map((subject) => handler(subject, { version }, { subject }));
-    const check = () => countedHandlersOf(two);
+    const check = () => selectTransactionalHandlers(two);
     if (isLegal) expect(check()).toEqual(two);
     else expect(check).toThrow(expect.objectContaining({ code: 'STAN_HANDLER_CONFLICT' }));
   });
 
   it('may count in a name of their own, where the client id is new at each start', () => {
-    const named = handler('paid', { inbox: { ...inbox, consumer: 'books' } }, { serviceLasts: false });
-    expect(countedHandlersOf([named])).toEqual([named]);
+    const named = handler('paid', { inbox: { ...inbox, consumer: 'books' } }, { hasStableService: false });
+    expect(selectTransactionalHandlers([named])).toEqual([named]);
   });
 
   for (const other of [{ first: 1 }, { mode: 'latest' as const }]) {
     it(`of one service have the same rules for a stream, other than ${JSON.stringify(other)} beside none`, () => {
       const two = [handler('created', { version }), handler('updated', { version: { ...version, ...other } })];
-      expect(() => countedHandlersOf(two)).toThrow(
+      expect(() => selectTransactionalHandlers(two)).toThrow(
         expect.objectContaining({
           code: 'STAN_INVALID_OPTION',
           message: expect.stringMatching(/updated.*created/) as string,
         }),
       );
       const [created, updated] = two as [SubscribableHandler, SubscribableHandler];
-      expect(countedHandlersOf([created, { ...updated, service: 'billing' }])).toHaveLength(2);
+      expect(selectTransactionalHandlers([created, { ...updated, service: 'billing' }])).toHaveLength(2);
     });
   }
 
   it('of one service may share a stream on several subjects, with the same rules', () => {
     const two = [handler('created', { version }), handler('updated', { version })];
-    expect(countedHandlersOf(two)).toEqual(two);
+    expect(selectTransactionalHandlers(two)).toEqual(two);
   });
 
   it('may not take the same versions, or ids, from each other', () => {
     const at = { subject: 'ticket:created' };
     for (const options of [{ version }, { inbox }]) {
       const two = [handler('one', options, at), handler('two', options, at)];
-      expect(() => countedHandlersOf(two)).toThrow(
+      expect(() => selectTransactionalHandlers(two)).toThrow(
         expect.objectContaining({ code: 'STAN_HANDLER_CONFLICT', firstHandler: 'one', secondHandler: 'two' }),
       );
     }
     const shared = { inbox: { ...inbox, consumer: 'books' } };
-    expect(() => countedHandlersOf([handler('one', shared), handler('two', shared)])).toThrow(/one.*two/s);
+    expect(() => selectTransactionalHandlers([handler('one', shared), handler('two', shared)])).toThrow(/one.*two/s);
   });
 });
 
@@ -98,13 +98,13 @@ describe('the event store of a server', () => {
     const store = () => {
       throw new Error('asked for');
     };
-    expect(storeOf({ store }, [])).toBeUndefined();
+    expect(resolveStore({ store }, [])).toBeUndefined();
   });
 
   it('is the one that was given, or that the function gives', () => {
     const store = new MemoryEventStore();
-    expect(storeOf({ store }, needing)).toBe(store);
-    expect(storeOf({ store: () => store }, needing)).toBe(store);
+    expect(resolveStore({ store }, needing)).toBe(store);
+    expect(resolveStore({ store: () => store }, needing)).toBe(store);
   });
 
   for (const [what, store] of [
@@ -113,13 +113,13 @@ describe('the event store of a server', () => {
     ['something else', { transaction: () => undefined } as never],
   ] as const) {
     it(`is missed by name of the handler and its option, where there is ${what}`, () => {
-      expect(() => storeOf({ store }, needing)).toThrow(
+      expect(() => resolveStore({ store }, needing)).toThrow(
         expect.objectContaining({
           code: 'STAN_INVALID_OPTION',
           message: expect.stringMatching(/"store".*version of created/) as string,
         }),
       );
-      expect(() => storeOf({ store }, [handler('paid', { inbox })])).toThrow(/inbox of paid/);
+      expect(() => resolveStore({ store }, [handler('paid', { inbox })])).toThrow(/inbox of paid/);
     });
   }
 });

@@ -5,7 +5,7 @@ import type { StanServiceOptions } from 'nestjs-stan';
 import { StanLag } from 'nestjs-stan';
 import { describe, expect, it } from 'vitest';
 import { testEnvironment } from '../../../lib/environment/test-environment.js';
-import { clientIdOf, settingsOf } from '../../../lib/service/service-options.js';
+import { defaultClientId, resolveSettings } from '../../../lib/service/service-options.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 
 const pod = { KUBERNETES_SERVICE_HOST: '10.0.0.1' };
@@ -17,12 +17,12 @@ describe('the client id of a service', () => {
     ['ordering-0', 'orders-ordering-0'],
     ['worker.node', 'orders-worker-node'],
   ])('is, in the pod %s, %s', (host, id) => {
-    expect(clientIdOf('orders', pod, host)).toBe(id);
+    expect(defaultClientId('orders', pod, host)).toBe(id);
   });
 
   it('is another one at each start elsewhere, and for each process of pm2', () => {
     for (const env of [{}, { ...pod, NODE_APP_INSTANCE: '1' }]) {
-      const id = clientIdOf('orders', env, 'orders-0') as () => string;
+      const id = defaultClientId('orders', env, 'orders-0') as () => string;
       expect(id()).toMatch(/^orders-/);
       expect(id()).not.toBe(id());
     }
@@ -101,5 +101,5 @@ describe('the settings of a service', () => {
 });
 
 function within(variables: Record<string, string>, options: Partial<StanServiceOptions> = {}) {
-  return testEnvironment.run({ variables, options: {} }, () => settingsOf({ service: 'orders', ...options }));
+  return testEnvironment.run({ variables, options: {} }, () => resolveSettings({ service: 'orders', ...options }));
 }

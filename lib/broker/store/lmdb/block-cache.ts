@@ -1,8 +1,8 @@
 import type { MessageBlock } from './message-block.js';
 
-const mostBlocks = 64;
+const maxBlocks = 64;
 /** Larger ones hold a single message, which is not worth its memory. */
-const largestBytes = 64 * 1_024;
+const maxBytes = 64 * 1_024;
 
 /** The blocks that were last read from the file, of all channels: the next read mostly wants the next message. */
 export class BlockCache {
@@ -20,9 +20,9 @@ export class BlockCache {
   }
 
   add(block: MessageBlock): void {
-    if (block.byteLength > largestBytes) return;
+    if (block.byteLength > maxBytes) return;
     this.blocks.unshift(block);
-    if (this.blocks.length > mostBlocks) this.blocks.pop();
+    if (this.blocks.length > maxBlocks) this.blocks.pop();
   }
 
   clear(): void {

@@ -36,7 +36,7 @@ export async function findDamage(path: string): Promise<string | undefined> {
  * Refuses what LMDB would open although it is no file: a directory in the place of its lock file ends the process with
  * SIGSEGV, and a named pipe is waited for without end. What does not exist is made.
  */
-export async function refuseUnlessFile(path: string): Promise<void> {
+export async function assertFile(path: string): Promise<void> {
   const found = await stat(path).catch((error: unknown) => {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
     throw error;

@@ -11,11 +11,11 @@ import { StoreLockedError } from './store-locked.error.js';
 const lockName = 'broker.lock';
 /** How often a broker tries if several start at the same moment; in each round one of them gets the lock. */
 const attempts = 40;
-const longestPauseMs = 50;
+const maxPauseMs = 50;
 /** How long to wait for the holder's name. A holder that is busy or frozen keeps the lock. */
-const answerTimeoutMs = 300;
+const replyTimeoutMs = 300;
 /** The path of a socket may have about 100 bytes. A longer directory is reached through a file descriptor. */
-const longestPathBytes = 50;
+const maxPathBytes = 50;
 
 /**
  * Lets only one broker use a directory. Each broker listens on its own socket in there, and gets the lock if no other one
@@ -27,18 +27,18 @@ export class DirectoryLock {
   private isHeld = true;
 
   private constructor(
-    private readonly place: LockPlace,
+    private readonly location: LockLocation,
     private readonly claim: Claim,
   ) {}
 
   /** @throws StoreLockedError (STAN_BROKER_START_FAILED) while another broker holds it */
   static async take(directory: string): Promise<DirectoryLock> {
-    const place = await LockPlace.of(directory);
+    const location = await LockLocation.of(directory);
     try {
-      const claim = place.hasFiles ? await claimSocket(directory, place) : await claimPipe(directory, place);
-      return new DirectoryLock(place, claim);
+      const claim = location.hasFiles ? await claimSocket(directory, location) : await claimPipe(directory, location);
+      return new DirectoryLock(location, claim);
     } catch (error) {
-      await place.close();
+      await location.close();
       throw error;
     }
   }
@@ -48,7 +48,7 @@ export class DirectoryLock {
     if (!this.isHeld) return;
     this.isHeld = false;
     await this.claim.withdraw();
-    await this.place.close();
+    await this.location.close();
   }
 }
 
@@ -62,7 +62,7 @@ interface Holder {
 }
 
 /** Where the sockets of a directory are. */
-class LockPlace {
+class LockLocation {
   private constructor(
     readonly base: string,
     private readonly handle: FileHandle | undefined,
@@ -70,17 +70,17 @@ class LockPlace {
     readonly hasFiles: boolean,
   ) {}
 
-  static async of(directory: string): Promise<LockPlace> {
+  static async of(directory: string): Promise<LockLocation> {
     const real = await realpath(directory);
     if (process.platform === 'win32') {
       const name = createHash('sha256').update(real.toLowerCase()).digest('hex').slice(0, 32);
-      return new LockPlace(`\\\\.\\pipe\\nestjs-stan-${name}-`, undefined, false);
+      return new LockLocation(`\\\\.\\pipe\\nestjs-stan-${name}-`, undefined, false);
     }
-    if (process.platform !== 'linux' || Buffer.byteLength(real) <= longestPathBytes) {
-      return new LockPlace(real, undefined, true);
+    if (process.platform !== 'linux' || Buffer.byteLength(real) <= maxPathBytes) {
+      return new LockLocation(real, undefined, true);
     }
     const handle = await open(real, 'r');
-    return new LockPlace(`/proc/self/fd/${handle.fd}`, handle, true);
+    return new LockLocation(`/proc/self/fd/${handle.fd}`, handle, true);
   }
 
   path(name: string): string {
@@ -98,7 +98,7 @@ class Claim {
   isHolding = false;
   private readonly server: Server;
 
-  constructor(private readonly place: LockPlace) {
+  constructor(private readonly location: LockLocation) {
     this.server = createServer((socket) => {
       socket.on('error', () => socket.destroy());
       const { token, isHolding } = this;
@@ -108,33 +108,33 @@ class Claim {
   }
 
   get name(): string {
-    return this.place.hasFiles ? `${lockName}.${this.token}` : lockName;
+    return this.location.hasFiles ? `${lockName}.${this.token}` : lockName;
   }
 
   /** The socket gets its name when it listens: earlier it would look like that of a killed process. */
   async publish(): Promise<void> {
-    if (!this.place.hasFiles) {
-      await listen(this.server, this.place.path(this.name));
+    if (!this.location.hasFiles) {
+      await listen(this.server, this.location.path(this.name));
       return;
     }
-    const draft = this.place.path(`draft.${this.token}`);
+    const draft = this.location.path(`draft.${this.token}`);
     await listen(this.server, draft);
-    await rename(draft, this.place.path(this.name));
+    await rename(draft, this.location.path(this.name));
   }
 
   async withdraw(): Promise<void> {
-    if (this.place.hasFiles) await rm(this.place.path(this.name), { force: true });
+    if (this.location.hasFiles) await rm(this.location.path(this.name), { force: true });
     await new Promise<void>((resolve) => this.server.close(() => resolve()));
   }
 }
 
-async function claimSocket(directory: string, place: LockPlace): Promise<Claim> {
+async function claimSocket(directory: string, location: LockLocation): Promise<Claim> {
   let seen: Holder | undefined;
   for (let attempt = 0; attempt < attempts; attempt += 1) {
-    const claim = new Claim(place);
+    const claim = new Claim(location);
     try {
       await claim.publish();
-      seen = await rivalOf(claim, place);
+      seen = await findCompetingHolder(claim, location);
     } catch (error) {
       await claim.withdraw();
       throw error;
@@ -145,44 +145,44 @@ async function claimSocket(directory: string, place: LockPlace): Promise<Claim> 
     }
     await claim.withdraw();
     if (seen.isHolding) break;
-    await pause(randomInt(longestPauseMs));
+    await pause(randomInt(maxPauseMs));
   }
   throw new StoreLockedError(directory, seen?.pid ?? 0, seen?.host ?? '');
 }
 
 /** The broker that gets the lock instead, if any. Of brokers that start together, the one with the smallest token wins. */
-async function rivalOf(claim: Claim, place: LockPlace): Promise<Holder | undefined> {
+async function findCompetingHolder(claim: Claim, location: LockLocation): Promise<Holder | undefined> {
   for (let attempt = 0; attempt < attempts; attempt += 1) {
-    const others = await othersOf(claim, place);
+    const others = await listOtherHolders(claim, location);
     if (others.length === 0) return undefined;
     const stronger = others.find((other) => other.isHolding || other.token < claim.token);
     if (stronger !== undefined) return stronger;
-    await pause(randomInt(longestPauseMs));
+    await pause(randomInt(maxPauseMs));
   }
   return unknownHolder;
 }
 
-async function othersOf(claim: Claim, place: LockPlace): Promise<Holder[]> {
-  const names = (await readdir(place.base)).filter((name) => name.startsWith(`${lockName}.`) && name !== claim.name);
-  const found = await Promise.all(names.map((name) => askOrRemove(place.path(name))));
+async function listOtherHolders(claim: Claim, location: LockLocation): Promise<Holder[]> {
+  const names = (await readdir(location.base)).filter((name) => name.startsWith(`${lockName}.`) && name !== claim.name);
+  const found = await Promise.all(names.map((name) => queryOrRemove(location.path(name))));
   return found.filter((holder) => holder !== undefined);
 }
 
-async function askOrRemove(path: string): Promise<Holder | undefined> {
-  const holder = await holderOf(path);
+async function queryOrRemove(path: string): Promise<Holder | undefined> {
+  const holder = await queryHolder(path);
   if (holder === undefined) await rm(path, { force: true });
   return holder;
 }
 
-async function claimPipe(directory: string, place: LockPlace): Promise<Claim> {
-  const claim = new Claim(place);
+async function claimPipe(directory: string, location: LockLocation): Promise<Claim> {
+  const claim = new Claim(location);
   try {
     await claim.publish();
     claim.isHolding = true;
     return claim;
   } catch (error) {
-    if (codeOf(error) !== 'EADDRINUSE') throw error;
-    const holder = await holderOf(place.path(lockName));
+    if (getErrorCode(error) !== 'EADDRINUSE') throw error;
+    const holder = await queryHolder(location.path(lockName));
     throw new StoreLockedError(directory, holder?.pid ?? 0, holder?.host ?? '');
   }
 }
@@ -199,7 +199,7 @@ async function listen(server: Server, path: string): Promise<void> {
 }
 
 /** The broker that listens on a socket; undefined if there is none. */
-async function holderOf(path: string): Promise<Holder | undefined> {
+async function queryHolder(path: string): Promise<Holder | undefined> {
   return new Promise((resolve) => {
     let text = '';
     const socket = connect(path);
@@ -208,14 +208,14 @@ async function holderOf(path: string): Promise<Holder | undefined> {
       socket.destroy();
       resolve(holder);
     };
-    const timer = setTimeout(() => done(unknownHolder), answerTimeoutMs);
+    const timer = setTimeout(() => done(unknownHolder), replyTimeoutMs);
     socket.on('data', (chunk: Buffer) => {
       text += chunk.toString('utf8');
     });
     socket.on('end', () => done(parseHolder(text)));
     // With these errors no process listens. With any other one, such as a missing permission, one may.
     socket.on('error', (error) => {
-      done(['ECONNREFUSED', 'ENOENT', 'ENOTSOCK'].includes(codeOf(error) ?? '') ? undefined : unknownHolder);
+      done(['ECONNREFUSED', 'ENOENT', 'ENOTSOCK'].includes(getErrorCode(error) ?? '') ? undefined : unknownHolder);
     });
   });
 }
@@ -237,6 +237,6 @@ async function pause(ms: number): Promise<void> {
   });
 }
 
-function codeOf(error: unknown): string | undefined {
+function getErrorCode(error: unknown): string | undefined {
   return (error as NodeJS.ErrnoException).code;
 }

@@ -13,7 +13,7 @@ import { WriteAheadLog } from './write-ahead-log.js';
 const fullBytes = 4 * 1_024 * 1_024;
 const fullRows = 2_000;
 /** A larger log waits for the end of the checkpoint. */
-const mostBytes = 4 * fullBytes;
+const maxBytes = 4 * fullBytes;
 
 /**
  * Writes batches to the write-ahead log, and later many of them to LMDB in one transaction (a checkpoint). LMDB is never
@@ -48,7 +48,7 @@ export class DurableRows {
 
   /** Resolves when the batch is on disk. Call it for one batch at a time. */
   async commit(batch: Batch): Promise<void> {
-    if (this.log.byteLength > mostBytes) await this.checkpoint;
+    if (this.log.byteLength > maxBytes) await this.checkpoint;
     if (this.failure !== undefined) throw this.failure.cause;
     if (this.isFinished) throw new Error('it is being closed');
     this.isAppending = true;
@@ -138,7 +138,7 @@ async function replay(environment: LmdbEnvironment, dataFile: string): Promise<A
   const records = await asWritable(dataFile, WriteAheadLog.read(dataFile, record, logs));
   if (records.length === 0) return applied;
   const now = { record: record + records.length, logs };
-  const rows = newestOf(records.flatMap(({ changes }) => changes));
+  const rows = collectNewest(records.flatMap(({ changes }) => changes));
   await asWritable(dataFile, putInto(environment, rows, now));
   return now;
 }
@@ -149,7 +149,7 @@ async function beginLog(environment: LmdbEnvironment, dataFile: string, applied:
   const log = await WriteAheadLog.begin(dataFile, record, logs);
   if (logs !== undefined) return log;
   try {
-    await putInto(environment, newestOf([{ key: formatKey, row: sealRecord(currentFormat) }]), {
+    await putInto(environment, collectNewest([{ key: formatKey, row: sealRecord(currentFormat) }]), {
       record,
       logs: log.salts,
     });
@@ -164,7 +164,7 @@ function newCollected(): Collected {
   return { rows: new Map(), written: new Map(), deleted: [] };
 }
 
-function newestOf(changes: readonly RowChange[]): Map<string, RowChange> {
+function collectNewest(changes: readonly RowChange[]): Map<string, RowChange> {
   const newest = new Map<string, RowChange>();
   addNewest(newest, changes);
   return newest;

@@ -34,7 +34,7 @@ export type RowKind = keyof typeof kinds;
 
 const HIGH = 4_294_967_296;
 /** LMDB refuses keys of more than 1 978 bytes, and with one key the whole batch. */
-const longestKeyBytes = 1_900;
+const maxKeyBytes = 1_900;
 
 export const formatKey = Buffer.from(kinds.format);
 export const appliedKey = Buffer.from(kinds.applied);
@@ -42,7 +42,7 @@ export const serverKey = Buffer.from(kinds.server);
 
 export function clientKey(clientId: string): Buffer {
   const key = Buffer.from(kinds.client + clientId);
-  if (key.length <= longestKeyBytes) return key;
+  if (key.length <= maxKeyBytes) return key;
   // No client id has a `#`; the row itself holds the id.
   return Buffer.from(`${kinds.client}#${createHash('sha256').update(clientId).digest('hex')}`);
 }
@@ -63,7 +63,7 @@ export function messageKey(channel: number, lastSequence: number): Buffer {
 
 /** The first row of messages that ends at `sequence` or later. */
 export function messageRangeFrom(channel: number, sequence: number): { start: Buffer; end: Buffer; limit: number } {
-  return { start: messageKey(channel, sequence), end: rangeOf('message', channel).end, limit: 1 };
+  return { start: messageKey(channel, sequence), end: getKeyRange('message', channel).end, limit: 1 };
 }
 
 export function subscriptionKey(channel: number, id: number): Buffer {
@@ -80,30 +80,30 @@ export function pendingKey(channel: number, id: number, block: number): Buffer {
 }
 
 /** The channel number in a key that has one. */
-export function channelOf(key: Buffer): number {
+export function readChannel(key: Buffer): number {
   return key.readUInt32BE(1);
 }
 
 /** The subscription id of the key of a subscription or of pending deliveries, or the sequence of a message's. */
-export function firstNumberOf(key: Buffer): number {
+export function readFirstNumber(key: Buffer): number {
   return readSequence(key, 5);
 }
 
 /** The block in the key of pending deliveries. */
-export function secondNumberOf(key: Buffer): number {
+export function readSecondNumber(key: Buffer): number {
   return readSequence(key, 13);
 }
 
 /** All keys of a kind, or of one channel of it. */
-export function rangeOf(kind: RowKind, channel?: number): { start: Buffer; end: Buffer } {
-  const letter = kinds[kind];
-  if (channel !== undefined) return { start: numbered(letter, channel, 5), end: numbered(letter, channel + 1, 5) };
-  return { start: Buffer.from(letter), end: Buffer.from([letter.charCodeAt(0) + 1]) };
+export function getKeyRange(kind: RowKind, channel?: number): { start: Buffer; end: Buffer } {
+  const prefix = kinds[kind];
+  if (channel !== undefined) return { start: numbered(prefix, channel, 5), end: numbered(prefix, channel + 1, 5) };
+  return { start: Buffer.from(prefix), end: Buffer.from([prefix.charCodeAt(0) + 1]) };
 }
 
-function numbered(letter: string, channel: number, length: number): Buffer {
+function numbered(prefix: string, channel: number, length: number): Buffer {
   const key = Buffer.allocUnsafe(length);
-  key[0] = letter.charCodeAt(0);
+  key[0] = prefix.charCodeAt(0);
   key.writeUInt32BE(channel, 1);
   return key;
 }

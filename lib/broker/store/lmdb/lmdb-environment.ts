@@ -63,13 +63,13 @@ export async function commitRows(environment: LmdbEnvironment, changes: Iterable
       }
     });
   } catch (error) {
-    throw await reasonOf(error);
+    throw await unwrapCommitError(error);
   }
   environment.resetReadTxn();
 }
 
 /** lmdb's own error says only that a commit failed, and has a promise that rejects with the reason in the same turn. */
-async function reasonOf(error: unknown): Promise<unknown> {
+async function unwrapCommitError(error: unknown): Promise<unknown> {
   const { commitError } = (error ?? {}) as { readonly commitError?: unknown };
   if (!(commitError instanceof Promise)) return error;
   const endOfTurn = new Promise((resolve) => {

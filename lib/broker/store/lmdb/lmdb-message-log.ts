@@ -1,6 +1,6 @@
 import type { MessageLog } from '../store.js';
 import type { BlockCache } from './block-cache.js';
-import { channelKey, firstNumberOf, messageKey, messageRangeFrom } from './keys.js';
+import { channelKey, readFirstNumber, messageKey, messageRangeFrom } from './keys.js';
 import type { LmdbEnvironment } from './lmdb-environment.js';
 import { MessageBlock } from './message-block.js';
 import { sealRecord } from './rows.js';
@@ -62,19 +62,19 @@ export class LmdbMessageLog implements MessageLog, DirtyPart {
   }
 
   get(sequence: number): Uint8Array | undefined {
-    return this.blockOf(sequence)?.bytesOf(sequence);
+    return this.findBlock(sequence)?.getBytes(sequence);
   }
 
   timestampOf(sequence: number): bigint | undefined {
-    return this.blockOf(sequence)?.timestampOf(sequence);
+    return this.findBlock(sequence)?.getTimestamp(sequence);
   }
 
   removeThrough(sequence: number): void {
     if (this.first === 0 || sequence < this.first) return;
     const through = Math.min(sequence, this.last);
-    for (let block = this.blockOf(this.first); block !== undefined; block = this.blockOf(this.first)) {
+    for (let block = this.findBlock(this.first); block !== undefined; block = this.findBlock(this.first)) {
       const end = Math.min(through, block.lastSequence);
-      for (; this.first <= end; this.first += 1) this.heldBytes -= block.lengthOf(this.first);
+      for (; this.first <= end; this.first += 1) this.heldBytes -= block.getLength(this.first);
       if (end < block.lastSequence) break;
       this.drop(block);
       if (end === through) break;
@@ -109,7 +109,7 @@ export class LmdbMessageLog implements MessageLog, DirtyPart {
     this.handedOver = Math.max(0, this.handedOver - 1);
   }
 
-  private blockOf(sequence: number): MessageBlock | undefined {
+  private findBlock(sequence: number): MessageBlock | undefined {
     if (this.first === 0 || sequence < this.first || sequence > this.last) return undefined;
     return this.recentBlock(sequence) ?? this.source.cache.find(this.channel, sequence) ?? this.load(sequence);
   }
@@ -133,7 +133,7 @@ export class LmdbMessageLog implements MessageLog, DirtyPart {
   private load(sequence: number): MessageBlock | undefined {
     const { channel, source } = this;
     for (const { key, value } of source.environment().getRange(messageRangeFrom(channel, sequence))) {
-      const block = MessageBlock.of(channel, firstNumberOf(key), value, `message ${sequence} of ${this.name}`);
+      const block = MessageBlock.of(channel, readFirstNumber(key), value, `message ${sequence} of ${this.name}`);
       source.cache.add(block);
       return block;
     }

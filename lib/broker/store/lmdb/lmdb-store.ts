@@ -3,15 +3,15 @@ import { join } from 'node:path';
 import { errorText } from '../../../core/errors/describe.js';
 import { Expect, ExpectGiven, readOptionGroup } from '../../../core/options/rules.js';
 import { StanError } from '../../../core/errors/base.js';
-import { StoreCorruptError, brokerOptionPlace } from '../../base/errors.js';
+import { StoreCorruptError, brokerOptionPath } from '../../base/errors.js';
 import { setImmediate } from '../../base/real-timers.js';
 import type { ChannelStore, ClientRecord, RecoveredState, ServerRecord, Store, StoreReport } from '../store.js';
 import { BlockCache } from './block-cache.js';
-import { findDamage, refuseUnlessFile } from './data-file-check.js';
+import { findDamage, assertFile } from './data-file-check.js';
 import { DirectoryLock } from './directory-lock.js';
 import { DurableRows } from './durable-rows.js';
 import type { Batch, OnCheckpoint } from './durable-rows.js';
-import { channelKey, clientKey, deletedKey, rangeOf, serverKey } from './keys.js';
+import { channelKey, clientKey, deletedKey, getKeyRange, serverKey } from './keys.js';
 import { importLmdb, silenceDetails } from './lmdb-environment.js';
 import type { LmdbEnvironment, LmdbPackage, RowChange } from './lmdb-environment.js';
 import { emptyLog, LmdbMessageLog } from './lmdb-message-log.js';
@@ -94,7 +94,7 @@ export class LmdbStore implements Store {
 
   /** @throws BrokerOptionError (STAN_INVALID_OPTION) */
   constructor(options: LmdbStoreOptions) {
-    const given = readOptionGroup(LmdbStoreOptions, options, brokerOptionPlace('store')) as LmdbStoreOptions;
+    const given = readOptionGroup(LmdbStoreOptions, options, brokerOptionPath('store')) as LmdbStoreOptions;
     this.directory = given.directory;
     this.importLmdb = given.importLmdb ?? importLmdb;
   }
@@ -114,7 +114,7 @@ export class LmdbStore implements Store {
       this.lock = await DirectoryLock.take(this.directory);
       return this.take(await this.read(lmdb, report));
     } catch (error) {
-      await this.letGo();
+      await this.release();
       throw asStartError(this.directory, error);
     }
   }
@@ -165,7 +165,7 @@ export class LmdbStore implements Store {
       await this.flush();
       await this.rows?.finish().catch((cause: unknown) => Promise.reject(this.fail(cause)));
     } finally {
-      await this.letGo();
+      await this.release();
     }
   }
 
@@ -187,7 +187,7 @@ export class LmdbStore implements Store {
 
   private async read(lmdb: LmdbPackage, report: StoreReport): Promise<FoundState> {
     const path = join(this.directory, dataFile);
-    for (const suffix of ['', '-lock', '-wal0', '-wal1']) await refuseUnlessFile(path + suffix);
+    for (const suffix of ['', '-lock', '-wal0', '-wal1']) await assertFile(path + suffix);
     const damage = await findDamage(path);
     if (damage !== undefined) throw new StoreCorruptError(path, damage);
     try {
@@ -319,7 +319,7 @@ export class LmdbStore implements Store {
     const remove = (key: Buffer) => void environment.remove(key).catch(silenceDetails);
     let left = sweepRows;
     for (const kind of ['message', 'pending', 'subscription'] as const) {
-      for (const key of environment.getKeys({ ...rangeOf(kind, channel), limit: left })) {
+      for (const key of environment.getKeys({ ...getKeyRange(kind, channel), limit: left })) {
         remove(key);
         left -= 1;
       }
@@ -329,7 +329,7 @@ export class LmdbStore implements Store {
     this.toSweep.shift();
   }
 
-  private async letGo(): Promise<void> {
+  private async release(): Promise<void> {
     const { environment, rows, lock } = this;
     this.environment = undefined;
     this.rows = undefined;

@@ -34,7 +34,7 @@ export function fileHead(salt: Buffer): Buffer {
  * The salt of a file; undefined if it is empty, or if its first write was cut short.
  * @throws RowDamagedError for a file that is no log
  */
-export function saltOf(file: Buffer): Buffer | undefined {
+export function readSalt(file: Buffer): Buffer | undefined {
   const head = file.subarray(0, fileHeadBytes);
   if (file.length <= pageBytes && head.every((byte) => byte === 0)) return undefined;
   const isCut = head.length < fileHeadBytes;
@@ -77,14 +77,14 @@ function writeChange(record: Buffer, start: number, { key, row }: RowChange): nu
  * Every whole record of a file, in the order of their places: those of an earlier pass lie behind the newest ones, and one
  * that is damaged is passed over.
  */
-export function recordsOf(file: Buffer): LogRecord[] {
-  const salt = saltOf(file);
+export function decodeRecords(file: Buffer): LogRecord[] {
+  const salt = readSalt(file);
   const records: LogRecord[] = [];
   if (salt === undefined) return records;
   let at = file.indexOf(salt, fileHeadBytes);
   while (at >= 0) {
     const bytes = recordAt(file, at);
-    if (bytes !== undefined) records.push({ number: bytes.readUIntBE(numberAt, 6), changes: changesOf(bytes) });
+    if (bytes !== undefined) records.push({ number: bytes.readUIntBE(numberAt, 6), changes: decodeChanges(bytes) });
     at = file.indexOf(salt, at + (bytes?.length ?? 1));
   }
   return records;
@@ -103,7 +103,7 @@ function checksum(record: Buffer): number {
   return crc32(record.subarray(recordHeadBytes), crc32(record.subarray(0, checksumAt)));
 }
 
-function changesOf(record: Buffer): RowChange[] {
+function decodeChanges(record: Buffer): RowChange[] {
   const changes: RowChange[] = [];
   for (let at = recordHeadBytes; at < record.length;) {
     const keyEnd = at + changeHeadBytes + record.readUInt16BE(at);

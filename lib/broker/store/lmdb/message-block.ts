@@ -24,7 +24,7 @@ export class MessageBlock {
     ends: number[] = [],
   ) {
     this.ends = ends;
-    this.view = viewOf(buffer);
+    this.view = toDataView(buffer);
   }
 
   /** An empty block for `firstSequence` and what follows. */
@@ -86,19 +86,19 @@ export class MessageBlock {
     this.ends.push(end);
   }
 
-  bytesOf(sequence: number): Uint8Array {
+  getBytes(sequence: number): Uint8Array {
     const { buffer, byteOffset } = this.buffer;
-    const start = this.startOf(sequence) + messageHeadBytes;
+    const start = this.getStartOffset(sequence) + messageHeadBytes;
     // Not subarray(), which makes a Buffer: that takes twice as long, and no reader needs one.
-    return new Uint8Array(buffer, byteOffset + start, this.endOf(sequence) - start);
+    return new Uint8Array(buffer, byteOffset + start, this.getEndOffset(sequence) - start);
   }
 
-  lengthOf(sequence: number): number {
-    return this.endOf(sequence) - this.startOf(sequence) - messageHeadBytes;
+  getLength(sequence: number): number {
+    return this.getEndOffset(sequence) - this.getStartOffset(sequence) - messageHeadBytes;
   }
 
-  timestampOf(sequence: number): bigint {
-    return this.view.getBigInt64(this.startOf(sequence));
+  getTimestamp(sequence: number): bigint {
+    return this.view.getBigInt64(this.getStartOffset(sequence));
   }
 
   /** The row, whole and with its checksum; the block takes no further message. */
@@ -109,12 +109,12 @@ export class MessageBlock {
     return sealInPlace(row);
   }
 
-  private startOf(sequence: number): number {
+  private getStartOffset(sequence: number): number {
     const index = sequence - this.firstSequence;
     return index === 0 ? blockHeadBytes : (this.ends[index - 1] ?? blockHeadBytes);
   }
 
-  private endOf(sequence: number): number {
+  private getEndOffset(sequence: number): number {
     return this.ends[sequence - this.firstSequence] ?? blockHeadBytes;
   }
 
@@ -125,10 +125,10 @@ export class MessageBlock {
     const grown = Buffer.allocUnsafeSlow(Math.max(doubled, bytes));
     this.buffer.copy(grown, 0, 0, this.byteLength);
     this.buffer = grown;
-    this.view = viewOf(grown);
+    this.view = toDataView(grown);
   }
 }
 
-function viewOf(buffer: Buffer): DataView {
+function toDataView(buffer: Buffer): DataView {
   return new DataView(buffer.buffer, buffer.byteOffset, buffer.length);
 }

@@ -4,19 +4,19 @@ import { basename, dirname, join } from 'node:path';
 import type { StoreReport } from '../store.js';
 import {
   appliedKey,
-  channelOf,
-  firstNumberOf,
+  readChannel,
+  readFirstNumber,
   formatKey,
   messageKey,
   pendingKey,
-  rangeOf,
-  secondNumberOf,
+  getKeyRange,
+  readSecondNumber,
 } from './keys.js';
 import { commitRows, openEnvironment } from './lmdb-environment.js';
 import type { LmdbEnvironment, LmdbPackage, RowChange } from './lmdb-environment.js';
 import { MessageBlock } from './message-block.js';
 import { PendingBlocks } from './pending-blocks.js';
-import { currentFormat, layoutOf, recover } from './recover.js';
+import { currentFormat, readLayout, recover } from './recover.js';
 import { RowDamagedError, sealPending, sealRecord, unseal } from './rows.js';
 import { asWritable, syncDirectory } from './store-directory.js';
 import { StoreLockedError } from './store-locked.error.js';
@@ -38,7 +38,7 @@ export async function openDataFile(lmdb: LmdbPackage, path: string, report: Stor
   const found = openEnvironment(lmdb, path);
   let isCurrent = false;
   try {
-    isCurrent = layoutOf(found) !== 1;
+    isCurrent = readLayout(found) !== 1;
   } finally {
     if (!isCurrent) await found.close();
   }
@@ -55,7 +55,7 @@ async function migrate(lmdb: LmdbPackage, path: string, report: StoreReport): Pr
     report(`the store at ${path} is that of an earlier release: copying it from layout 1 to layout 2`);
     await removeDraft(draft); // of a migration that was killed
     const copied = await copyStore(lmdb, path, draft);
-    await giveRightsOf(path, draft);
+    await copyPermissions(path, draft);
     const kept = await keepOldFile(path);
     await rename(draft, path);
     await syncDirectory(dirname(path));
@@ -82,7 +82,7 @@ async function copyStore(lmdb: LmdbPackage, from: string, to: string): Promise<s
     try {
       await copyRows(old, fresh);
       const { channels } = recover(fresh); // nothing damaged may take the place of the old file
-      const events = channels.reduce((sum, { log }) => sum + countOf(log), 0);
+      const events = channels.reduce((sum, { log }) => sum + countMessages(log), 0);
       return `${events} events of ${channels.length} channels`;
     } finally {
       await fresh.close();
@@ -94,11 +94,11 @@ async function copyStore(lmdb: LmdbPackage, from: string, to: string): Promise<s
 
 /** Channels that were deleted stay behind, with the rows that they still have. */
 async function copyRows(old: LmdbEnvironment, fresh: LmdbEnvironment): Promise<void> {
-  const asItIs = (kind: Parameters<typeof rangeOf>[0], channel?: number): RowChange[] =>
-    [...old.getRange(rangeOf(kind, channel))].map(({ key, value }) => ({ key, row: value }));
+  const asItIs = (kind: Parameters<typeof getKeyRange>[0], channel?: number): RowChange[] =>
+    [...old.getRange(getKeyRange(kind, channel))].map(({ key, value }) => ({ key, row: value }));
   const channels = asItIs('channel');
   for (const { key } of channels) {
-    const channel = channelOf(key);
+    const channel = readChannel(key);
     await copyMessages(old, fresh, channel);
     await commitRows(fresh, [...asItIs('subscription', channel), ...pendingRows(old, channel)]);
   }
@@ -110,12 +110,12 @@ async function copyRows(old: LmdbEnvironment, fresh: LmdbEnvironment): Promise<v
 }
 
 async function copyMessages(old: LmdbEnvironment, fresh: LmdbEnvironment, channel: number): Promise<void> {
-  const { end } = rangeOf('message', channel);
+  const { end } = getKeyRange('message', channel);
   for (let next: number | undefined = 0; next !== undefined;) {
     const blocks: MessageBlock[] = [];
     let bytes = 0;
     for (const { key, value } of old.getRange({ start: messageKey(channel, next), end, limit: messagesAtOnce })) {
-      const sequence = firstNumberOf(key);
+      const sequence = readFirstNumber(key);
       const body = unseal(value, `message ${sequence} of channel ${channel}`);
       if (body.length < timestampBytes) throw new RowDamagedError(`message ${sequence} is cut short`);
       const encoded = body.subarray(timestampBytes);
@@ -143,11 +143,11 @@ function blockFor(blocks: MessageBlock[], channel: number, sequence: number, byt
 
 function pendingRows(old: LmdbEnvironment, channel: number): RowChange[] {
   const subscriptions = new Map<number, PendingBlocks>();
-  for (const key of old.getKeys(rangeOf('pending', channel))) {
-    const id = firstNumberOf(key);
+  for (const key of old.getKeys(getKeyRange('pending', channel))) {
+    const id = readFirstNumber(key);
     const pending = subscriptions.get(id) ?? new PendingBlocks();
     subscriptions.set(id, pending);
-    pending.add(secondNumberOf(key));
+    pending.add(readSecondNumber(key));
   }
   const rows: RowChange[] = [];
   for (const [id, pending] of subscriptions) {
@@ -158,12 +158,12 @@ function pendingRows(old: LmdbEnvironment, channel: number): RowChange[] {
   return rows;
 }
 
-function countOf(log: { readonly firstSequence: number; readonly lastSequence: number }): number {
+function countMessages(log: { readonly firstSequence: number; readonly lastSequence: number }): number {
   return log.firstSequence === 0 ? 0 : log.lastSequence - log.firstSequence + 1;
 }
 
 /** Gives the new file the owner and the permissions of the old one. */
-async function giveRightsOf(path: string, draft: string): Promise<void> {
+async function copyPermissions(path: string, draft: string): Promise<void> {
   const { mode, uid, gid } = await stat(path);
   await chown(draft, uid, gid).catch(() => undefined); // only root may give a file away
   await chmod(draft, mode);
@@ -196,7 +196,7 @@ async function copyWhole(from: string, to: string): Promise<void> {
  */
 async function lockAsLayout1(directory: string): Promise<string> {
   const path = join(directory, 'broker.lock');
-  const me = JSON.stringify({ pid: process.pid, startedAt: await startOf(process.pid), token: 'migration' });
+  const me = JSON.stringify({ pid: process.pid, startedAt: await readProcessStartTime(process.pid), token: 'migration' });
   for (;;) {
     const text = await readFile(path, 'utf8').catch(() => '');
     const holder = await livingHolder(text);
@@ -215,7 +215,7 @@ async function lockAsLayout1(directory: string): Promise<string> {
 async function livingHolder(text: string): Promise<number | undefined> {
   const { pid, startedAt } = parseHolder(text);
   if (typeof pid !== 'number' || pid < 1 || pid === process.pid || !isThere(pid)) return undefined;
-  return (await startOf(pid)) === startedAt ? pid : undefined;
+  return (await readProcessStartTime(pid)) === startedAt ? pid : undefined;
 }
 
 function parseHolder(text: string): { readonly pid?: unknown; readonly startedAt?: unknown } {
@@ -236,7 +236,7 @@ function isThere(pid: number): boolean {
 }
 
 /** When a process began, as its system says it; without /proc its id alone has to do. */
-async function startOf(pid: number): Promise<string> {
+async function readProcessStartTime(pid: number): Promise<string> {
   const line = await readFile(`/proc/${pid}/stat`, 'utf8').catch(() => '');
   // The name, in parentheses, may hold spaces; the start time is the 22nd field.
   return line.slice(line.lastIndexOf(')') + 2).split(' ')[19] ?? '';

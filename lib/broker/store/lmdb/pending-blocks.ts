@@ -26,7 +26,7 @@ export class PendingBlocks {
   }
 
   remove(sequence: number): void {
-    const block = this.blocks.get(numberOf(sequence));
+    const block = this.blocks.get(toBlockNumber(sequence));
     if (block !== undefined && clearBit(block, sequence)) this.mark(block);
   }
 
@@ -51,7 +51,7 @@ export class PendingBlocks {
   }
 
   private blockFor(sequence: number): Block {
-    const number = numberOf(sequence);
+    const number = toBlockNumber(sequence);
     let block = this.blocks.get(number);
     if (block === undefined) {
       block = { number, bits: new Uint8Array(blockBytes), count: 0, isChanged: false, isWritten: false };
@@ -77,7 +77,7 @@ interface Block {
 }
 
 /** The sequences of a row, ascending. */
-export function sequencesOf(block: number, bits: Uint8Array): number[] {
+export function decodeSequences(block: number, bits: Uint8Array): number[] {
   const sequences: number[] = [];
   for (const [index, byte] of bits.entries()) {
     for (let bit = 0; bit < 8; bit += 1) {
@@ -87,18 +87,18 @@ export function sequencesOf(block: number, bits: Uint8Array): number[] {
   return sequences;
 }
 
-function numberOf(sequence: number): number {
+function toBlockNumber(sequence: number): number {
   return Math.floor(sequence / blockSequences);
 }
 
 /** Returns false if the bit was set already. */
 function setBit(block: Block, sequence: number): boolean {
   const { bits } = block;
-  const place = sequence % blockSequences;
-  const byte = bits[place >> 3] ?? 0;
-  const mask = 1 << (place & 7);
+  const offset = sequence % blockSequences;
+  const byte = bits[offset >> 3] ?? 0;
+  const mask = 1 << (offset & 7);
   if ((byte & mask) !== 0) return false;
-  bits[place >> 3] = byte | mask;
+  bits[offset >> 3] = byte | mask;
   block.count += 1;
   return true;
 }
@@ -106,11 +106,11 @@ function setBit(block: Block, sequence: number): boolean {
 /** Returns false if the bit was not set. */
 function clearBit(block: Block, sequence: number): boolean {
   const { bits } = block;
-  const place = sequence % blockSequences;
-  const byte = bits[place >> 3] ?? 0;
-  const mask = 1 << (place & 7);
+  const offset = sequence % blockSequences;
+  const byte = bits[offset >> 3] ?? 0;
+  const mask = 1 << (offset & 7);
   if ((byte & mask) === 0) return false;
-  bits[place >> 3] = byte & ~mask;
+  bits[offset >> 3] = byte & ~mask;
   block.count -= 1;
   return true;
 }

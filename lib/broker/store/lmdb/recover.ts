@@ -1,9 +1,9 @@
 import type { ClientRecord, RecoveredSubscription, ServerRecord } from '../store.js';
-import { appliedKey, channelOf, firstNumberOf, formatKey, rangeOf, secondNumberOf, serverKey } from './keys.js';
+import { appliedKey, readChannel, readFirstNumber, formatKey, getKeyRange, readSecondNumber, serverKey } from './keys.js';
 import type { LmdbEnvironment } from './lmdb-environment.js';
 import type { FoundLog } from './lmdb-message-log.js';
 import { MessageBlock } from './message-block.js';
-import { sequencesOf } from './pending-blocks.js';
+import { decodeSequences } from './pending-blocks.js';
 import {
   NewerLayoutError,
   openApplied,
@@ -42,7 +42,7 @@ export interface FoundState {
  * @throws RowDamagedError
  */
 export function readApplied(environment: LmdbEnvironment): AppliedRow | undefined {
-  if (layoutOf(environment) === undefined) return undefined;
+  if (readLayout(environment) === undefined) return undefined;
   const applied = environment.getBinary(appliedKey);
   if (applied === undefined) throw new RowDamagedError('it does not say which part of its write-ahead log it has');
   return openApplied(applied);
@@ -52,7 +52,7 @@ export function readApplied(environment: LmdbEnvironment): AppliedRow | undefine
  * The number of the file's layout; undefined for a new file.
  * @throws NewerLayoutError if a newer release wrote it, and RowDamagedError if it is no broker's
  */
-export function layoutOf(environment: LmdbEnvironment): number | undefined {
+export function readLayout(environment: LmdbEnvironment): number | undefined {
   const row = environment.getBinary(formatKey);
   if (row === undefined) {
     if (!isEmpty(environment)) throw new RowDamagedError('it is an LMDB file that no broker wrote');
@@ -76,13 +76,13 @@ export function recover(environment: LmdbEnvironment): FoundState {
   if (server === undefined) throw new RowDamagedError('it does not name the cluster whose state it holds');
   return {
     server: openServer(server),
-    clients: [...environment.getRange(rangeOf('client'))].map(({ key, value }) =>
+    clients: [...environment.getRange(getKeyRange('client'))].map(({ key, value }) =>
       openClient(value, key.toString('utf8', 1)),
     ),
-    channels: [...environment.getRange(rangeOf('channel'))].map(({ key, value }) =>
-      recoverChannel(environment, channelOf(key), value),
+    channels: [...environment.getRange(getKeyRange('channel'))].map(({ key, value }) =>
+      recoverChannel(environment, readChannel(key), value),
     ),
-    deleted: [...environment.getKeys(rangeOf('deleted'))].map(channelOf),
+    deleted: [...environment.getKeys(getKeyRange('deleted'))].map(readChannel),
   };
 }
 
@@ -113,14 +113,14 @@ function checkMessages(
 ): number {
   let bytes = 0;
   let expected = first;
-  for (const { key, value } of environment.getRange(rangeOf('message', channel))) {
-    const lastSequence = firstNumberOf(key);
+  for (const { key, value } of environment.getRange(getKeyRange('message', channel))) {
+    const lastSequence = readFirstNumber(key);
     const what = `the row of message ${lastSequence} of channel ${name}`;
     const block = MessageBlock.open(channel, lastSequence, value, what);
     // Of the first block a limit may have removed some messages.
     const isNext = expected === first ? block.has(expected) : block.firstSequence === expected;
     if (!isNext) throw new RowDamagedError(`message ${expected} of channel ${name} is missing`);
-    for (; expected <= lastSequence; expected += 1) bytes += block.lengthOf(expected);
+    for (; expected <= lastSequence; expected += 1) bytes += block.getLength(expected);
   }
   const isWhole = last === 0 ? expected === first : expected === last + 1;
   if (!isWhole) throw new RowDamagedError(`channel ${name} ends at ${expected - 1} and not at ${last}`);
@@ -130,12 +130,12 @@ function checkMessages(
 /** The unacked sequences of each subscription, ascending. */
 function recoverPending(environment: LmdbEnvironment, channel: number): Map<number, number[]> {
   const pending = new Map<number, number[]>();
-  for (const { key, value } of environment.getRange(rangeOf('pending', channel))) {
-    const id = firstNumberOf(key);
+  for (const { key, value } of environment.getRange(getKeyRange('pending', channel))) {
+    const id = readFirstNumber(key);
     const bits = openPending(value, `the row of unacked deliveries of subscription ${id}`);
     const sequences = pending.get(id) ?? [];
     pending.set(id, sequences);
-    for (const sequence of sequencesOf(secondNumberOf(key), bits)) sequences.push(sequence);
+    for (const sequence of decodeSequences(readSecondNumber(key), bits)) sequences.push(sequence);
   }
   return pending;
 }
@@ -147,8 +147,8 @@ function recoverSubscriptions(
 ): RecoveredSubscription[] {
   const pending = recoverPending(environment, channel);
   const found: RecoveredSubscription[] = [];
-  for (const { key, value } of environment.getRange(rangeOf('subscription', channel))) {
-    const id = firstNumberOf(key);
+  for (const { key, value } of environment.getRange(getKeyRange('subscription', channel))) {
+    const id = readFirstNumber(key);
     const sequences = pending.get(id) ?? [];
     pending.delete(id);
     if ((sequences.at(-1) ?? 0) > lastSequence)

@@ -2,7 +2,7 @@ import { close, constants, fdatasync, ftruncate, open, write } from 'node:fs';
 import { open as openHandle } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import { basename, dirname } from 'node:path';
-import { encodeRecord, fileHead, fileHeadBytes, newSalt, recordsOf, saltOf } from './log-record.js';
+import { encodeRecord, fileHead, fileHeadBytes, newSalt, decodeRecords, readSalt } from './log-record.js';
 import type { RowChange } from './lmdb-environment.js';
 import type { LogRecord } from './log-record.js';
 import { RowDamagedError } from './rows.js';
@@ -41,10 +41,10 @@ export class WriteAheadLog {
    * @throws RowDamagedError if a record or a file is missing, or if a file is no such log
    */
   static async read(dataFile: string, applied: number, salts?: LogSalts): Promise<LogRecord[]> {
-    const paths = pathsOf(dataFile);
-    const files = await Promise.all(paths.map(readIfThere));
+    const paths = getLogPaths(dataFile);
+    const files = await Promise.all(paths.map(readIfExists));
     for (const [index, salt] of (salts ?? []).entries()) assertSalt(paths[index] ?? dataFile, files[index], salt);
-    const records = files.flatMap(recordsOf).filter(({ number }) => number > applied);
+    const records = files.flatMap(decodeRecords).filter(({ number }) => number > applied);
     records.sort((a, b) => a.number - b.number);
     for (const [index, { number }] of records.entries()) {
       const expected = applied + index + 1;
@@ -60,8 +60,8 @@ export class WriteAheadLog {
    * @throws RowDamagedError if there is the log of another data file
    */
   static async assertUnused(dataFile: string): Promise<void> {
-    const files = await Promise.all(pathsOf(dataFile).map(readIfThere));
-    if (files.some((file) => recordsOf(file).length > 0))
+    const files = await Promise.all(getLogPaths(dataFile).map(readIfExists));
+    if (files.some((file) => decodeRecords(file).length > 0))
       throw new RowDamagedError('its write-ahead log is there, and the data file that belongs to it is not');
   }
 
@@ -70,7 +70,7 @@ export class WriteAheadLog {
    * created, and the caller records their salts in the data file.
    */
   static async begin(dataFile: string, last: number, salts?: LogSalts): Promise<WriteAheadLog> {
-    const [one, two] = pathsOf(dataFile);
+    const [one, two] = getLogPaths(dataFile);
     const first = await openFile(one, salts?.[0]);
     try {
       const log = new WriteAheadLog(first, await openFile(two, salts?.[1]), last);
@@ -123,12 +123,12 @@ interface LogFile {
   position: number;
 }
 
-function pathsOf(dataFile: string): [string, string] {
+function getLogPaths(dataFile: string): [string, string] {
   return [`${dataFile}-wal0`, `${dataFile}-wal1`];
 }
 
 /** Also opens the file for writing, so that a read-only file is refused before anything is changed. */
-async function readIfThere(path: string): Promise<Buffer> {
+async function readIfExists(path: string): Promise<Buffer> {
   try {
     const file = await openHandle(path, 'r+');
     try {
@@ -143,7 +143,7 @@ async function readIfThere(path: string): Promise<Buffer> {
 }
 
 function assertSalt(path: string, file: Buffer | undefined, salt: string): void {
-  if (file !== undefined && saltOf(file)?.toString('hex') === salt) return;
+  if (file !== undefined && readSalt(file)?.toString('hex') === salt) return;
   throw new RowDamagedError(`its write-ahead log ${basename(path)} is missing or belongs to another data file`);
 }
 

@@ -8,7 +8,7 @@ import type { Dispatch } from './dispatch.js';
 import type { TaskGuard } from './task-guard.js';
 
 /** What {@link Acknowledging} needs. */
-export interface AcknowledgingNeeds {
+export interface AcknowledgingDeps {
   readonly bus: Bus;
   readonly faults: FaultPlan;
   readonly strings: StringCache;
@@ -20,11 +20,11 @@ export interface AcknowledgingNeeds {
 export class Acknowledging {
   private readonly listeners = new Map<Subscription, BusSubscription>();
 
-  constructor(private readonly needs: AcknowledgingNeeds) {}
+  constructor(private readonly deps: AcknowledgingDeps) {}
 
   /** Begins to receive acks on the subscription's current ack inbox, and on no earlier one. */
   listen(channel: Channel, subscription: Subscription): void {
-    const { bus, guard } = this.needs;
+    const { bus, guard } = this.deps;
     this.stop(subscription);
     const receive = (message: BusMessage): void => this.receive(channel, subscription, message);
     const listener: BusSubscription = {
@@ -41,13 +41,13 @@ export class Acknowledging {
     const listener = this.listeners.get(subscription);
     if (listener === undefined) return;
     this.listeners.delete(subscription);
-    this.needs.bus.unsubscribe(listener);
+    this.deps.bus.unsubscribe(listener);
   }
 
   private receive(channel: Channel, subscription: Subscription, message: BusMessage): void {
     const ack = tryDecode(decodeAck, message.payload);
     if (ack === undefined) return;
-    const { faults, strings } = this.needs;
+    const { faults, strings } = this.deps;
     if (strings.read(ack.bytes, ack.subject.start, ack.subject.end) !== channel.name) return;
     const { sequence } = ack;
     if (faults.isEmpty) {
@@ -59,6 +59,6 @@ export class Acknowledging {
   }
 
   private take(channel: Channel, subscription: Subscription, sequence: number): void {
-    if (!subscription.isOffline) this.needs.dispatch.ack(channel, subscription, sequence);
+    if (!subscription.isOffline) this.deps.dispatch.ack(channel, subscription, sequence);
   }
 }

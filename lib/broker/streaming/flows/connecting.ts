@@ -19,7 +19,7 @@ import type { FlushGate } from './flush-gate.js';
 const duplicateProbeMs = 500;
 
 /** What {@link Connecting} needs. */
-export interface ConnectingNeeds {
+export interface ConnectingDeps {
   readonly subjects: ServerSubjects;
   readonly clients: ClientRegistry;
   readonly heartbeats: Heartbeats;
@@ -36,28 +36,28 @@ export interface ConnectingNeeds {
 export class Connecting {
   private readonly probing = new Set<string>();
 
-  constructor(private readonly needs: ConnectingNeeds) {}
+  constructor(private readonly deps: ConnectingDeps) {}
 
   receiveConnect(message: BusMessage): void {
     const reply = message.reply ?? '';
     const request = tryDecode(decodeConnectRequest, message.payload);
     if (request === undefined || !fitsProtocolLine(request.heartbeatInbox)) {
-      this.refuse(reply, request?.clientId ?? '', stanErrorTexts.invalidConnectRequest);
+      this.reject(reply, request?.clientId ?? '', stanErrorTexts.invalidConnectRequest);
       return;
     }
     const { clientId } = request;
     if (!/^[a-zA-Z0-9_-]+$/.test(clientId)) {
-      this.refuse(reply, clientId, stanErrorTexts.invalidClientId);
+      this.reject(reply, clientId, stanErrorTexts.invalidClientId);
       return;
     }
-    const known = this.needs.clients.get(clientId);
+    const known = this.deps.clients.get(clientId);
     if (known === undefined) {
       this.register(request, reply, false);
       return;
     }
     // [STAN-CONN-3]
     if (this.probing.has(clientId)) {
-      this.refuse(reply, clientId, stanErrorTexts.invalidClient);
+      this.reject(reply, clientId, stanErrorTexts.invalidClient);
       return;
     }
     this.probe(known, request, reply);
@@ -68,18 +68,18 @@ export class Connecting {
     const { clientId } = request;
     this.probing.add(clientId);
     const target = { point: 'heartbeat', clientId, channel: '', sequence: 0 } as const;
-    this.needs.requester.request(target, known.record.heartbeatInbox, duplicateProbeMs, (answered) => {
+    this.deps.requester.request(target, known.record.heartbeatInbox, duplicateProbeMs, (replied) => {
       this.probing.delete(clientId);
-      if (answered) this.refuse(reply, clientId, stanErrorTexts.invalidClient);
+      if (replied) this.reject(reply, clientId, stanErrorTexts.invalidClient);
       else this.register(request, reply, true);
     });
   }
 
   private register(request: ConnectRequest, reply: string, replaced: boolean): void {
     const { clientId } = request;
-    const old = this.needs.clients.get(clientId);
+    const old = this.deps.clients.get(clientId);
     if (old !== undefined) this.close(old, 'replaced');
-    const client = this.needs.clients.register({
+    const client = this.deps.clients.register({
       clientId,
       heartbeatInbox: request.heartbeatInbox,
       connectionId: request.connectionId,
@@ -87,22 +87,22 @@ export class Connecting {
       pingIntervalSecs: request.pingIntervalSecs,
       pingMaxOut: request.pingMaxOut,
     });
-    this.needs.logger.debug(`[client ${clientId}] ${replaced ? 'replaced an old client' : 'connected'}`);
-    this.needs.flushGate.afterFlush((failure) => {
+    this.deps.logger.debug(`[client ${clientId}] ${replaced ? 'replaced an old client' : 'connected'}`);
+    this.deps.flushGate.afterFlush((failure) => {
       if (failure !== undefined) {
-        this.refuse(reply, clientId, failure.message);
+        this.reject(reply, clientId, failure.message);
         return;
       }
-      if (this.needs.events.hasListeners) this.needs.events.emit({ type: 'clientConnected', clientId, replaced });
-      if (client.isRegistered) this.needs.heartbeats.start(client);
+      if (this.deps.events.hasListeners) this.deps.events.emit({ type: 'clientConnected', clientId, replaced });
+      if (client.isRegistered) this.deps.heartbeats.start(client);
       this.accept(request, reply);
     });
   }
 
   private accept(request: ConnectRequest, reply: string): void {
-    const { subjects } = this.needs;
+    const { subjects } = this.deps;
     const sendsPings = request.protocol >= 1;
-    const payload = this.needs.encoder.connectResponse({
+    const payload = this.deps.encoder.connectResponse({
       pubPrefix: subjects.publish,
       subRequests: subjects.subscribe,
       unsubRequests: subjects.unsubscribe,
@@ -114,55 +114,55 @@ export class Connecting {
       protocol: 1,
     });
     const { clientId } = request;
-    this.needs.outlet.send({ point: 'connectResponse', clientId, channel: '', sequence: 0 }, reply, payload);
+    this.deps.outlet.send({ point: 'connectResponse', clientId, channel: '', sequence: 0 }, reply, payload);
   }
 
-  private refuse(reply: string, clientId: string, error: string): void {
-    this.needs.logger.error(`[client ${clientId}] connect refused: ${error}`);
-    if (this.needs.events.hasListeners) this.needs.events.emit({ type: 'clientRefused', clientId, error });
-    const payload = this.needs.encoder.connectError(error);
-    this.needs.outlet.send({ point: 'connectResponse', clientId, channel: '', sequence: 0 }, reply, payload);
+  private reject(reply: string, clientId: string, error: string): void {
+    this.deps.logger.error(`[client ${clientId}] connect refused: ${error}`);
+    if (this.deps.events.hasListeners) this.deps.events.emit({ type: 'clientRefused', clientId, error });
+    const payload = this.deps.encoder.connectError(error);
+    this.deps.outlet.send({ point: 'connectResponse', clientId, channel: '', sequence: 0 }, reply, payload);
   }
 
   receiveClose(message: BusMessage): void {
     const reply = message.reply ?? '';
     const clientId = tryDecode(decodeCloseRequest, message.payload);
     if (clientId === undefined) {
-      this.answerClose(reply, '', stanErrorTexts.invalidCloseRequest);
+      this.replyToClose(reply, '', stanErrorTexts.invalidCloseRequest);
       return;
     }
-    const client = this.needs.clients.get(clientId);
+    const client = this.deps.clients.get(clientId);
     if (client === undefined) {
-      this.answerClose(reply, clientId, stanErrorTexts.unknownClient);
+      this.replyToClose(reply, clientId, stanErrorTexts.unknownClient);
       return;
     }
     this.close(client, 'request');
-    this.needs.flushGate.afterFlush((failure) => this.answerClose(reply, clientId, failure?.message ?? ''));
+    this.deps.flushGate.afterFlush((failure) => this.replyToClose(reply, clientId, failure?.message ?? ''));
   }
 
-  private answerClose(reply: string, clientId: string, error: string): void {
-    const payload = this.needs.encoder.errorResponse(error);
-    this.needs.outlet.send({ point: 'closeResponse', clientId, channel: '', sequence: 0 }, reply, payload);
+  private replyToClose(reply: string, clientId: string, error: string): void {
+    const payload = this.deps.encoder.errorResponse(error);
+    this.deps.outlet.send({ point: 'closeResponse', clientId, channel: '', sequence: 0 }, reply, payload);
   }
 
   /** [STAN-CONN-5] Unregisters a client and closes its subscriptions; durables stay, offline. */
   close(client: Client, reason: 'request' | 'heartbeat' | 'replaced' | 'fault'): void {
     const clientId = client.id;
     // Before its subscriptions, so that the same id can come back at once with its durables.
-    this.needs.clients.unregister(client);
-    for (const subscription of client.subscriptions) this.needs.removal.remove(subscription, false);
-    this.needs.logger.debug(`[client ${clientId}] closed: ${reason}`);
-    if (this.needs.events.hasListeners) this.needs.events.emit({ type: 'clientClosed', clientId, reason });
+    this.deps.clients.unregister(client);
+    for (const subscription of client.subscriptions) this.deps.removal.remove(subscription, false);
+    this.deps.logger.debug(`[client ${clientId}] closed: ${reason}`);
+    if (this.deps.events.hasListeners) this.deps.events.emit({ type: 'clientClosed', clientId, reason });
   }
 
   receivePing(message: BusMessage): void {
     if (message.payload.length === 0) return;
     const connectionId = tryDecode(decodePing, message.payload);
     if (connectionId === undefined) return;
-    const client = this.needs.clients.getByConnection(connectionId);
-    if (client !== undefined) this.needs.heartbeats.checkNow(client);
-    const payload = this.needs.encoder.errorResponse(client !== undefined ? '' : stanErrorTexts.replacedClient);
+    const client = this.deps.clients.getByConnection(connectionId);
+    if (client !== undefined) this.deps.heartbeats.checkNow(client);
+    const payload = this.deps.encoder.errorResponse(client !== undefined ? '' : stanErrorTexts.replacedClient);
     const clientId = client?.id ?? '';
-    this.needs.outlet.send({ point: 'pingResponse', clientId, channel: '', sequence: 0 }, message.reply ?? '', payload);
+    this.deps.outlet.send({ point: 'pingResponse', clientId, channel: '', sequence: 0 }, message.reply ?? '', payload);
   }
 }

@@ -7,13 +7,13 @@ import type { QueueGroup } from '../state/queue-group.js';
 import type { Subscription } from '../state/subscription.js';
 import type { Traffic } from '../state/traffic.js';
 import type { Outlet } from './outlet.js';
-import { factsOf } from './subscription-facts.js';
+import { describeSubscription } from './subscription-facts.js';
 
 /** A message that expires within this span is taken along, so that the timer does not fire once per message. */
 const togetherMs = 15;
 
 /** What {@link Dispatch} needs. */
-export interface DispatchNeeds {
+export interface DispatchDeps {
   readonly clients: ClientRegistry;
   readonly outlet: Outlet;
   readonly encoder: StanEncoder;
@@ -25,7 +25,7 @@ export interface DispatchNeeds {
 
 /** Sends stored messages to subscriptions, within their max in flight, and sends them again until they are acked. */
 export class Dispatch {
-  constructor(private readonly needs: DispatchNeeds) {}
+  constructor(private readonly deps: DispatchDeps) {}
 
   /** Sends what has become available on a channel to all its subscriptions. */
   announce(channel: Channel): void {
@@ -35,7 +35,7 @@ export class Dispatch {
 
   /** Sends what is available to a subscription, or to its queue group. */
   sendAvailable(channel: Channel, subscription: Subscription): void {
-    const group = channel.subscriptions.groupOf(subscription);
+    const group = channel.subscriptions.getGroup(subscription);
     if (group !== undefined) this.sendNewToGroup(channel, group);
     else this.sendNew(channel, subscription);
   }
@@ -65,9 +65,9 @@ export class Dispatch {
     // [STAN-ACK-7] The message may have gone over to another member meanwhile: the ack counts for the group.
     const holder = subscription.isPending(sequence)
       ? subscription
-      : channel.subscriptions.groupOf(subscription)?.holderOf(sequence);
+      : channel.subscriptions.getGroup(subscription)?.findHolder(sequence);
     if (holder?.acked(sequence)) {
-      if (this.needs.events.hasListeners) this.needs.events.emit({ type: 'acked', sequence, ...factsOf(holder) });
+      if (this.deps.events.hasListeners) this.deps.events.emit({ type: 'acked', sequence, ...describeSubscription(holder) });
       holder.forgetRedeliveries(sequence);
     }
     this.fillUp(channel, subscription);
@@ -75,7 +75,7 @@ export class Dispatch {
 
   /** [STAN-ACK-8] Sends everything that an offline durable left unacked, when it comes back, whatever its max in flight. */
   redeliverAll(channel: Channel, subscription: Subscription): void {
-    if (this.needs.clients.has(subscription.clientId)) {
+    if (this.deps.clients.has(subscription.clientId)) {
       for (const sequence of subscription.pendingBySequence()) {
         const stored = this.lookup(channel, subscription, sequence);
         if (stored !== undefined && subscription.isPending(sequence))
@@ -87,7 +87,7 @@ export class Dispatch {
 
   /** Sends again what has waited for its ack too long. At a restart it goes to the member that had it before. */
   redeliverExpired(channel: Channel, subscription: Subscription, isStartup: boolean): void {
-    if (this.needs.stopped.aborted || !subscription.hasAckTimer) return;
+    if (this.deps.stopped.aborted || !subscription.hasAckTimer) return;
     if (subscription.pendingCount === 0) {
       subscription.clearAckTimer();
       return;
@@ -104,12 +104,12 @@ export class Dispatch {
   /** Sets when the subscription's pending messages are looked at again. */
   setAckTimer(channel: Channel, subscription: Subscription, delayMs: number): void {
     const onExpiry = (): void => this.redeliverExpired(channel, subscription, false);
-    subscription.setAckTimer(this.needs.clock.after(delayMs, onExpiry));
+    subscription.setAckTimer(this.deps.clock.after(delayMs, onExpiry));
   }
 
   /** Returns when the first message that is not due yet expires; 0 for none. */
   private redeliverDue(channel: Channel, subscription: Subscription, isStartup: boolean): number {
-    const limitMs = this.needs.clock.nowMs() + togetherMs;
+    const limitMs = this.deps.clock.nowMs() + togetherMs;
     for (const { sequence, expiresMs } of subscription.pendingByExpiry()) {
       const stored = this.lookup(channel, subscription, sequence);
       if (stored === undefined) continue;
@@ -127,7 +127,7 @@ export class Dispatch {
     isStartup: boolean,
   ): boolean {
     if (!subscription.isPending(sequence)) return true;
-    const group = isStartup ? undefined : channel.subscriptions.groupOf(subscription);
+    const group = isStartup ? undefined : channel.subscriptions.getGroup(subscription);
     const receiver = group !== undefined ? group.pick() : subscription;
     if (receiver === undefined) return false;
     const sent = this.send(channel, receiver, sequence, stored, true);
@@ -147,19 +147,19 @@ export class Dispatch {
     if (!isRedelivery && (subscription.isNewOnHold || subscription.stallIfFull())) return false;
     this.transmit(subscription, sequence, stored, isRedelivery);
     if (!subscription.hasAckTimer) this.setAckTimer(channel, subscription, subscription.ackWaitMs);
-    subscription.sent(sequence, this.needs.clock.nowMs());
+    subscription.sent(sequence, this.deps.clock.nowMs());
     if (!isRedelivery) subscription.stallIfFull();
     return true;
   }
 
   private transmit(subscription: Subscription, sequence: number, stored: Uint8Array, isRedelivery: boolean): void {
-    const { outlet, encoder, traffic, events } = this.needs;
+    const { outlet, encoder, traffic, events } = this.deps;
     const count = isRedelivery ? subscription.countRedelivery(sequence) : 0;
     const payload = count > 0 ? encoder.redelivered(stored, count) : stored;
     const { clientId, channel } = subscription;
     traffic.countOut(payload.length);
     if (events.hasListeners) {
-      events.emit({ type: 'delivered', sequence, redeliveryCount: count, ...factsOf(subscription) });
+      events.emit({ type: 'delivered', sequence, redeliveryCount: count, ...describeSubscription(subscription) });
     }
     outlet.send({ point: 'message', clientId, channel, sequence }, subscription.inbox, payload);
   }
@@ -188,7 +188,7 @@ export class Dispatch {
       subscription.clearAckTimer();
       return;
     }
-    const nowMs = this.needs.clock.nowMs();
+    const nowMs = this.deps.clock.nowMs();
     this.setAckTimer(channel, subscription, nextMs <= nowMs ? subscription.ackWaitMs : nextMs - nowMs);
   }
 }

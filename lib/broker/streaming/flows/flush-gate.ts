@@ -4,7 +4,7 @@ import type { Store } from '../../store/store.js';
 import type { TaskGuard } from './task-guard.js';
 
 /** What {@link FlushGate} needs. */
-export interface FlushGateNeeds {
+export interface FlushGateDeps {
   readonly store: Pick<Store, 'flush'>;
   readonly guard: TaskGuard;
   readonly logger: BrokerLogger;
@@ -17,7 +17,7 @@ export class FlushGate {
   private storeFailure: Error | undefined;
   private lastFlush: Promise<void> = Promise.resolve();
 
-  constructor(private readonly needs: FlushGateNeeds) {}
+  constructor(private readonly deps: FlushGateDeps) {}
 
   /** True while a flush is in progress; a virtual clock waits for it. */
   get isFlushing(): boolean {
@@ -39,7 +39,7 @@ export class FlushGate {
     this.flushing += 1;
     const finish = (): void => {
       this.flushing -= 1;
-      if (!this.needs.stopped.aborted) this.needs.guard.run('flush', () => done(this.storeFailure));
+      if (!this.deps.stopped.aborted) this.deps.guard.run('flush', () => done(this.storeFailure));
     };
     this.lastFlush = Promise.all([flushed, this.lastFlush]).then(finish, (error: unknown) => {
       this.fail(asError(error));
@@ -49,7 +49,7 @@ export class FlushGate {
 
   private startFlush(): Promise<void> | undefined {
     try {
-      return this.needs.store.flush();
+      return this.deps.store.flush();
     } catch (error) {
       this.fail(asError(error));
       return undefined;
@@ -58,6 +58,6 @@ export class FlushGate {
 
   private fail(failure: Error): void {
     this.storeFailure ??= failure;
-    this.needs.logger.error(`the store failed: ${failure.message}`);
+    this.deps.logger.error(`the store failed: ${failure.message}`);
   }
 }

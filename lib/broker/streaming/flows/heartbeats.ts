@@ -11,7 +11,7 @@ export interface HeartbeatSettings {
 }
 
 /** What {@link Heartbeats} needs. */
-export interface HeartbeatsNeeds {
+export interface HeartbeatsDeps {
   readonly settings: HeartbeatSettings;
   readonly clients: ClientRegistry;
   readonly requester: Requester;
@@ -22,12 +22,12 @@ export interface HeartbeatsNeeds {
 /** Finds dead clients: sends heartbeats, and reports a client that has missed too many in a row. */
 export class Heartbeats {
   constructor(
-    private readonly needs: HeartbeatsNeeds,
+    private readonly deps: HeartbeatsDeps,
     private readonly onDead: (client: Client) => void,
   ) {}
 
   start(client: Client): void {
-    if (!client.hasHeartbeatTimer) this.arm(client, this.needs.settings.heartbeatIntervalMs);
+    if (!client.hasHeartbeatTimer) this.arm(client, this.deps.settings.heartbeatIntervalMs);
   }
 
   /** [STAN-HB-3] A ping from a client that misses heartbeats: it is alive, so the next heartbeat goes out at once. */
@@ -36,21 +36,21 @@ export class Heartbeats {
   }
 
   private arm(client: Client, delayMs: number): void {
-    client.setHeartbeatTimer(this.needs.clock.after(delayMs, () => this.check(client)));
+    client.setHeartbeatTimer(this.deps.clock.after(delayMs, () => this.check(client)));
   }
 
   private check(client: Client): void {
-    const { clients, requester, settings } = this.needs;
+    const { clients, requester, settings } = this.deps;
     if (clients.get(client.id) !== client) return;
     const target = { point: 'heartbeat', clientId: client.id, channel: '', sequence: 0 } as const;
-    requester.request(target, client.record.heartbeatInbox, settings.heartbeatTimeoutMs, (answered) => {
-      if (client.isRegistered) this.judge(client, answered);
+    requester.request(target, client.record.heartbeatInbox, settings.heartbeatTimeoutMs, (replied) => {
+      if (client.isRegistered) this.recordResult(client, replied);
     });
   }
 
-  private judge(client: Client, answered: boolean): void {
-    const { settings, logger } = this.needs;
-    client.heartbeat(answered);
+  private recordResult(client: Client, replied: boolean): void {
+    const { settings, logger } = this.deps;
+    client.heartbeat(replied);
     if (client.missedHeartbeats > settings.maxFailedHeartbeats) {
       logger.error(`[client ${client.id}] timed out on heartbeats`);
       this.onDead(client);

@@ -21,7 +21,7 @@ import type { TaskGuard } from './task-guard.js';
 import type { FlushGate } from './flush-gate.js';
 
 /** What {@link Publishing} needs. */
-export interface PublishingNeeds {
+export interface PublishingDeps {
   readonly channels: ChannelRegistry;
   readonly clients: ClientRegistry;
   readonly dispatch: Dispatch;
@@ -50,7 +50,7 @@ interface Stored {
 export class Publishing {
   private batch: Stored[] = [];
 
-  constructor(private readonly needs: PublishingNeeds) {}
+  constructor(private readonly deps: PublishingDeps) {}
 
   /** True while publishes wait to be stored. */
   get isBusy(): boolean {
@@ -58,63 +58,63 @@ export class Publishing {
   }
 
   receive(request: BusMessage): void {
-    this.needs.traffic.countIn(request.payload.length);
+    this.deps.traffic.countIn(request.payload.length);
     const message = this.decode(request);
     if (message === undefined) return;
-    const { faults } = this.needs;
+    const { faults } = this.deps;
     if (faults.isEmpty) {
       this.process(message, request.reply ?? '');
       return;
     }
-    const target = { point: 'publish', clientId: this.clientIdOf(message), channel: this.channelOf(message) } as const;
+    const target = { point: 'publish', clientId: this.readClientId(message), channel: this.readChannel(message) } as const;
     faults.apply({ ...target, sequence: 0 }, () => this.process(message, request.reply ?? ''));
   }
 
   private decode(request: BusMessage): PubMsg | undefined {
     const message = tryDecode(decodePubMsg, request.payload);
     if (message === undefined) {
-      this.needs.logger.error('received a publish that is not a PubMsg');
-      const payload = this.needs.encoder.pubAck(Buffer.alloc(0), nowhere, stanErrorTexts.invalidPublishRequest);
-      this.answer(payload, request.reply ?? '', '', '');
+      this.deps.logger.error('received a publish that is not a PubMsg');
+      const payload = this.deps.encoder.pubAck(Buffer.alloc(0), nowhere, stanErrorTexts.invalidPublishRequest);
+      this.sendReply(payload, request.reply ?? '', '', '');
     }
     return message;
   }
 
   private process(message: PubMsg, reply: string): void {
-    const channel = this.channelOf(message);
+    const channel = this.readChannel(message);
     if (isEmpty(message.guid) || !this.isChannel(channel) || !this.isFromKnownClient(message)) {
-      this.refuse(message, reply, stanErrorTexts.invalidPublishRequest);
+      this.reject(message, reply, stanErrorTexts.invalidPublishRequest);
       return;
     }
     try {
       this.store(channel, message, reply);
     } catch (error) {
-      this.refuse(message, reply, asError(error).message);
+      this.reject(message, reply, asError(error).message);
     }
   }
 
   /** A channel that exists has a valid name: only others are checked. */
   private isChannel(name: string): boolean {
-    return this.needs.channels.get(name) !== undefined || isChannelName(name);
+    return this.deps.channels.get(name) !== undefined || isChannelName(name);
   }
 
   /** [STAN-PUB-4] A client that names its connection is known by that alone, so that a replaced one is refused. */
   private isFromKnownClient(message: PubMsg): boolean {
-    if (isEmpty(message.connectionId)) return this.needs.clients.has(this.clientIdOf(message));
-    return this.needs.clients.hasConnection(message.bytes, message.connectionId);
+    if (isEmpty(message.connectionId)) return this.deps.clients.has(this.readClientId(message));
+    return this.deps.clients.hasConnection(message.bytes, message.connectionId);
   }
 
-  private clientIdOf({ bytes, clientId }: PubMsg): string {
-    return this.needs.strings.read(bytes, clientId.start, clientId.end);
+  private readClientId({ bytes, clientId }: PubMsg): string {
+    return this.deps.strings.read(bytes, clientId.start, clientId.end);
   }
 
-  private channelOf({ bytes, subject }: PubMsg): string {
-    return this.needs.strings.read(bytes, subject.start, subject.end);
+  private readChannel({ bytes, subject }: PubMsg): string {
+    return this.deps.strings.read(bytes, subject.start, subject.end);
   }
 
   private store(channelName: string, message: PubMsg, reply: string): void {
-    const { faults, flushGate, encoder, guard } = this.needs;
-    const channel = this.needs.channels.getOrCreate(channelName);
+    const { faults, flushGate, encoder, guard } = this.deps;
+    const channel = this.deps.channels.getOrCreate(channelName);
     if (faults.storeRefusal !== undefined) throw new Error(faults.storeRefusal);
     if (flushGate.failure !== undefined) throw flushGate.failure;
     const sequence = channel.nextSequence;
@@ -129,9 +129,9 @@ export class Publishing {
   endBatch(): void {
     const { batch } = this;
     this.batch = [];
-    if (this.needs.stopped.aborted || batch.length === 0) return;
-    this.needs.flushGate.afterFlush((failure) =>
-      failure !== undefined ? this.refuseAll(batch, failure) : this.complete(batch),
+    if (this.deps.stopped.aborted || batch.length === 0) return;
+    this.deps.flushGate.afterFlush((failure) =>
+      failure !== undefined ? this.rejectAll(batch, failure) : this.complete(batch),
     );
   }
 
@@ -141,45 +141,45 @@ export class Publishing {
       channel.stored(sequence);
       touched.add(channel);
     }
-    if (this.needs.events.hasListeners) this.report(batch);
+    if (this.deps.events.hasListeners) this.report(batch);
     for (const channel of touched) {
       channel.used();
-      this.needs.dispatch.announce(channel);
+      this.deps.dispatch.announce(channel);
     }
     // [STAN-PUB-2] Publishers come after subscribers.
     for (const { message, reply, channel } of batch) this.acknowledge(message, reply, channel.name);
   }
 
   private acknowledge(message: PubMsg, reply: string, channel: string): void {
-    const payload = this.needs.encoder.pubAck(message.bytes, message.guid, '');
-    this.answer(payload, reply, this.clientIdOf(message), channel);
+    const payload = this.deps.encoder.pubAck(message.bytes, message.guid, '');
+    this.sendReply(payload, reply, this.readClientId(message), channel);
   }
 
   private report(batch: readonly Stored[]): void {
     for (const { message, channel, sequence } of batch) {
-      const clientId = this.clientIdOf(message);
+      const clientId = this.readClientId(message);
       const data = message.bytes.subarray(message.data.start, message.data.end);
       const reply = message.bytes.toString('utf8', message.reply.start, message.reply.end);
-      this.needs.events.emit({ type: 'published', channel: channel.name, clientId, sequence, data, reply });
+      this.deps.events.emit({ type: 'published', channel: channel.name, clientId, sequence, data, reply });
     }
   }
 
-  private refuseAll(batch: readonly Stored[], failure: Error): void {
-    for (const { message, reply } of batch) this.refuse(message, reply, failure.message);
+  private rejectAll(batch: readonly Stored[], failure: Error): void {
+    for (const { message, reply } of batch) this.reject(message, reply, failure.message);
   }
 
-  private refuse(message: PubMsg, reply: string, error: string): void {
-    const clientId = this.clientIdOf(message);
-    const channel = this.channelOf(message);
-    this.needs.logger.error(`[client ${clientId}] publish to "${channel}" refused: ${error}`);
-    if (this.needs.events.hasListeners) {
-      this.needs.events.emit({ type: 'publishRefused', channel, clientId, error });
+  private reject(message: PubMsg, reply: string, error: string): void {
+    const clientId = this.readClientId(message);
+    const channel = this.readChannel(message);
+    this.deps.logger.error(`[client ${clientId}] publish to "${channel}" refused: ${error}`);
+    if (this.deps.events.hasListeners) {
+      this.deps.events.emit({ type: 'publishRefused', channel, clientId, error });
     }
-    this.answer(this.needs.encoder.pubAck(message.bytes, message.guid, error), reply, clientId, channel);
+    this.sendReply(this.deps.encoder.pubAck(message.bytes, message.guid, error), reply, clientId, channel);
   }
 
-  private answer(payload: Uint8Array, reply: string, clientId: string, channel: string): void {
-    this.needs.outlet.send({ point: 'publishAck', clientId, channel, sequence: 0 }, reply, payload);
+  private sendReply(payload: Uint8Array, reply: string, clientId: string, channel: string): void {
+    this.deps.outlet.send({ point: 'publishAck', clientId, channel, sequence: 0 }, reply, payload);
   }
 }
 

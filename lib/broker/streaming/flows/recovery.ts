@@ -9,7 +9,7 @@ import type { Acknowledging } from './acknowledging.js';
 import type { Dispatch } from './dispatch.js';
 
 /** What {@link Recovery} needs. */
-export interface RecoveryNeeds {
+export interface RecoveryDeps {
   readonly channels: ChannelRegistry;
   readonly clients: ClientRegistry;
   readonly acknowledging: Acknowledging;
@@ -26,25 +26,25 @@ interface OnlineSubscription {
 export class Recovery {
   private readonly online: OnlineSubscription[] = [];
 
-  constructor(private readonly needs: RecoveryNeeds) {}
+  constructor(private readonly deps: RecoveryDeps) {}
 
   restore(state: RecoveredState): void {
-    for (const client of state.clients) this.needs.clients.recover(client);
+    for (const client of state.clients) this.deps.clients.recover(client);
     for (const channel of state.channels) this.restoreChannel(channel);
   }
 
   private restoreChannel(recovered: RecoveredChannel): void {
-    const channel = this.needs.channels.recover(recovered.store);
+    const channel = this.deps.channels.recover(recovered.store);
     for (const found of recovered.subscriptions) this.restoreSubscription(channel, found);
     channel.watchInactivity();
   }
 
   private restoreSubscription(channel: Channel, { record, pending }: RecoveredSubscription): void {
     const subscription = channel.subscriptions.recover(record, pending);
-    const hasClient = !record.isClosed && this.needs.clients.addSubscription(record.clientId, subscription);
+    const hasClient = !record.isClosed && this.deps.clients.addSubscription(record.clientId, subscription);
     if (hasClient) {
       channel.subscriptions.add(subscription);
-      this.needs.acknowledging.listen(channel, subscription);
+      this.deps.acknowledging.listen(channel, subscription);
       this.online.push({ channel, subscription });
     } else if (record.durableName !== '') {
       channel.subscriptions.addOffline(subscription);
@@ -57,14 +57,14 @@ export class Recovery {
 
   /** Sends again what was unacked, then lets new messages follow. */
   redeliver(): void {
-    const { dispatch, channels, logger } = this.needs;
+    const { dispatch, channels, logger } = this.deps;
     const groups = new Map<QueueGroup, Channel>();
     for (const { channel, subscription } of this.online) {
       subscription.start();
       dispatch.setAckTimer(channel, subscription, subscription.ackWaitMs);
       dispatch.redeliverExpired(channel, subscription, true);
       subscription.releaseNew();
-      const group = channel.subscriptions.groupOf(subscription);
+      const group = channel.subscriptions.getGroup(subscription);
       if (group !== undefined) groups.set(group, channel);
       else dispatch.sendAvailable(channel, subscription);
     }

@@ -10,7 +10,7 @@ import type { Dispatch } from './dispatch.js';
 const handOverDelayMs = 100;
 
 /** What {@link Removal} needs. */
-export interface RemovalNeeds {
+export interface RemovalDeps {
   readonly channels: ChannelRegistry;
   readonly acknowledging: Acknowledging;
   readonly dispatch: Dispatch;
@@ -19,16 +19,16 @@ export interface RemovalNeeds {
 
 /** Closes subscriptions (a durable stays, offline) or removes them for good. */
 export class Removal {
-  constructor(private readonly needs: RemovalNeeds) {}
+  constructor(private readonly deps: RemovalDeps) {}
 
   /** Removes one subscription from its channel. The caller has removed it from its client. */
   remove(subscription: Subscription, unsubscribe: boolean): void {
-    const channel = this.needs.channels.get(subscription.channel);
+    const channel = this.deps.channels.get(subscription.channel);
     if (channel === undefined) return;
     const { subscriptions } = channel;
-    const group = subscriptions.groupOf(subscription);
+    const group = subscriptions.getGroup(subscription);
     subscription.goOffline();
-    this.needs.acknowledging.stop(subscription);
+    this.deps.acknowledging.stop(subscription);
     const endsDurable = unsubscribe && subscription.durableKey !== '';
     if (!subscription.isDurable || endsDurable) subscriptions.forget(subscription);
     subscriptions.remove(subscription);
@@ -50,7 +50,7 @@ export class Removal {
   }
 
   private leaveToOthers(channel: Channel, group: QueueGroup, member: Subscription): void {
-    const { clock, dispatch } = this.needs;
+    const { clock, dispatch } = this.deps;
     const wasAhead = member.lastSent === group.lastSent;
     const { receivers, includesLastSent } = group.handOver(member, clock.nowMs() - 1_000);
     // [STAN-QUEUE-6] In the order of the members; at the real server the order is random.

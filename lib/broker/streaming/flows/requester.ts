@@ -6,7 +6,7 @@ import { newInbox } from '../../base/strings.js';
 import type { TaskGuard } from './task-guard.js';
 
 /** What {@link Requester} needs. */
-export interface RequesterNeeds {
+export interface RequesterDeps {
   readonly bus: Bus;
   readonly faults: FaultPlan;
   readonly clock: Clock;
@@ -18,7 +18,7 @@ export interface RequesterNeeds {
 export class Requester {
   private openRequests = 0;
 
-  constructor(private readonly needs: RequesterNeeds) {}
+  constructor(private readonly deps: RequesterDeps) {}
 
   /** True while a request has no reply yet; a virtual clock gives it real time to arrive. */
   get awaitsReply(): boolean {
@@ -28,17 +28,17 @@ export class Requester {
   /**
    * Calls `done` once: true with the reply, false after `timeoutMs` or at once if the inbox has no subscriber.
    */
-  request(target: FaultTarget, inbox: string, timeoutMs: number, done: (answered: boolean) => void): void {
-    const { bus, clock, faults, guard, stopped } = this.needs;
+  request(target: FaultTarget, inbox: string, timeoutMs: number, done: (replied: boolean) => void): void {
+    const { bus, clock, faults, guard, stopped } = this.deps;
     const reply = newInbox();
     let open = true;
-    const finish = (answered: boolean): void => {
+    const finish = (replied: boolean): void => {
       if (!open) return;
       open = false;
       this.openRequests -= 1;
       timer.cancel();
       bus.unsubscribe(listener);
-      if (!stopped.aborted) done(answered);
+      if (!stopped.aborted) done(replied);
     };
     const listener: BusSubscription = {
       subject: reply,

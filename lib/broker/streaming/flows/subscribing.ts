@@ -15,17 +15,17 @@ import type { Channel } from '../state/channel.js';
 import type { ChannelRegistry } from '../state/channel-registry.js';
 import type { ClientRegistry } from '../state/client-registry.js';
 import { lastSentAtStart } from '../state/start-position.js';
-import { durableKeyOf } from '../state/subscription.js';
+import { createDurableKey } from '../state/subscription.js';
 import type { Subscription, SubscriptionSettings } from '../state/subscription.js';
 import type { Acknowledging } from './acknowledging.js';
 import type { Dispatch } from './dispatch.js';
 import type { Outlet } from './outlet.js';
 import type { Removal } from './removal.js';
-import { factsOf } from './subscription-facts.js';
+import { describeSubscription } from './subscription-facts.js';
 import type { FlushGate } from './flush-gate.js';
 
 /** What {@link Subscribing} needs. */
-export interface SubscribingNeeds {
+export interface SubscribingDeps {
   readonly channels: ChannelRegistry;
   readonly clients: ClientRegistry;
   readonly dispatch: Dispatch;
@@ -41,33 +41,33 @@ export interface SubscribingNeeds {
 
 /** Makes subscriptions, resumes durables, and ends both. */
 export class Subscribing {
-  constructor(private readonly needs: SubscribingNeeds) {}
+  constructor(private readonly deps: SubscribingDeps) {}
 
   receiveSubscribe(message: BusMessage): void {
     const reply = message.reply ?? '';
     const request = tryDecode(decodeSubscriptionRequest, message.payload);
     if (request === undefined || (request.inbox !== '' && !fitsProtocolLine(request.inbox))) {
-      this.refuse(reply, request, stanErrorTexts.invalidSubscriptionRequest);
+      this.reject(reply, request, stanErrorTexts.invalidSubscriptionRequest);
       return;
     }
-    const fault = this.faultOf(request);
+    const fault = this.validate(request);
     if (fault !== undefined) {
-      this.refuse(reply, request, fault);
+      this.reject(reply, request, fault);
       return;
     }
     let channel: Channel | undefined;
     try {
-      channel = this.needs.channels.getOrCreate(request.subject);
+      channel = this.deps.channels.getOrCreate(request.subject);
       channel.stopWatchingInactivity();
       this.subscribe(channel, request, reply);
     } catch (error) {
       channel?.watchInactivity();
-      this.refuse(reply, request, asError(error).message);
+      this.reject(reply, request, asError(error).message);
     }
   }
 
   /** The server's own order of checks: a request with several faults is refused for the first. */
-  private faultOf(request: SubscriptionRequest): string | undefined {
+  private validate(request: SubscriptionRequest): string | undefined {
     if (request.clientId === '') return stanErrorTexts.missingClient;
     if (request.ackWaitSecs <= 0) return stanErrorTexts.invalidAckWait;
     if (request.maxInFlight <= 0) return stanErrorTexts.invalidMaxInFlight;
@@ -75,7 +75,7 @@ export class Subscribing {
       return stanErrorTexts.invalidStart;
     }
     if (!isChannelName(request.subject)) return stanErrorTexts.invalidSubject;
-    if (!this.needs.clients.has(request.clientId)) return stanErrorTexts.unknownClient;
+    if (!this.deps.clients.has(request.clientId)) return stanErrorTexts.unknownClient;
     return undefined;
   }
 
@@ -86,17 +86,17 @@ export class Subscribing {
     const known = isQueue ? wakeGroup(channel, request) : this.offlineDurable(channel, request);
     if (known !== undefined) this.resume(channel, known, request);
     const subscription = known ?? this.create(channel, request);
-    this.needs.clients.addSubscription(request.clientId, subscription);
-    this.needs.acknowledging.listen(channel, subscription);
-    this.needs.flushGate.afterFlush((failure) => {
-      if (failure !== undefined) this.refuse(reply, request, failure.message);
+    this.deps.clients.addSubscription(request.clientId, subscription);
+    this.deps.acknowledging.listen(channel, subscription);
+    this.deps.flushGate.afterFlush((failure) => {
+      if (failure !== undefined) this.reject(reply, request, failure.message);
       else this.begin(channel, subscription, reply, known !== undefined);
     });
   }
 
   private offlineDurable(channel: Channel, request: SubscriptionRequest): Subscription | undefined {
     if (request.durableName === '') return undefined;
-    const key = durableKeyOf(request.clientId, channel.name, request.durableName);
+    const key = createDurableKey(request.clientId, channel.name, request.durableName);
     const durable = channel.subscriptions.durable(key);
     if (durable !== undefined && !durable.isOffline) throw new Refusal(stanErrorTexts.duplicateDurable);
     return durable;
@@ -107,31 +107,31 @@ export class Subscribing {
     if (limits.maxSubscriptions > 0 && subscriptions.count >= limits.maxSubscriptions) {
       throw new Refusal(stanErrorTexts.tooManySubscriptions);
     }
-    const queueGroup = groupNameOf(request);
+    const queueGroup = getGroupName(request);
     const joinsGroup = queueGroup !== '' && subscriptions.groups.has(queueGroup);
     return subscriptions.create({
-      ...settingsOf(request),
+      ...toSettings(request),
       queueGroup,
       durableName: queueGroup === '' ? request.durableName : '',
-      lastSent: joinsGroup ? 0 : lastSentAtStart(channel.messages, request, this.needs.clock),
+      lastSent: joinsGroup ? 0 : lastSentAtStart(channel.messages, request, this.deps.clock),
       isDurable: request.durableName !== '',
     });
   }
 
   /** [STAN-DUR-4] Resumes a durable at its position, with new inboxes and settings; the start position is ignored. */
   private resume(channel: Channel, subscription: Subscription, request: SubscriptionRequest): void {
-    subscription.resume(settingsOf(request));
+    subscription.resume(toSettings(request));
     if (subscription.pendingCount > 0) {
-      this.needs.dispatch.setAckTimer(channel, subscription, subscription.ackWaitMs);
+      this.deps.dispatch.setAckTimer(channel, subscription, subscription.ackWaitMs);
     }
     channel.subscriptions.resume(subscription);
   }
 
   /** [STAN-SUB-6] Answers the subscriber, and only then sends messages. */
   private begin(channel: Channel, subscription: Subscription, reply: string, resumed: boolean): void {
-    const { events, encoder, outlet, dispatch } = this.needs;
+    const { events, encoder, outlet, dispatch } = this.deps;
     const { clientId } = subscription;
-    if (events.hasListeners) events.emit({ type: 'subscribed', resumed, ...factsOf(subscription) });
+    if (events.hasListeners) events.emit({ type: 'subscribed', resumed, ...describeSubscription(subscription) });
     const payload = encoder.subscriptionResponse(subscription.ackInbox, '');
     outlet.send({ point: 'subscribeResponse', clientId, channel: channel.name, sequence: 0 }, reply, payload);
     subscription.start();
@@ -139,13 +139,13 @@ export class Subscribing {
     dispatch.sendAvailable(channel, subscription);
   }
 
-  private refuse(reply: string, request: SubscriptionRequest | undefined, error: string): void {
+  private reject(reply: string, request: SubscriptionRequest | undefined, error: string): void {
     const clientId = request?.clientId ?? '';
     const channel = request?.subject ?? '';
-    this.needs.logger.error(`[client ${clientId}] subscription to "${channel}" refused: ${error}`);
-    if (this.needs.events.hasListeners) this.needs.events.emit({ type: 'subscribeRefused', channel, clientId, error });
-    const payload = this.needs.encoder.subscriptionResponse('', error);
-    this.needs.outlet.send({ point: 'subscribeResponse', clientId, channel, sequence: 0 }, reply, payload);
+    this.deps.logger.error(`[client ${clientId}] subscription to "${channel}" refused: ${error}`);
+    if (this.deps.events.hasListeners) this.deps.events.emit({ type: 'subscribeRefused', channel, clientId, error });
+    const payload = this.deps.encoder.subscriptionResponse('', error);
+    this.deps.outlet.send({ point: 'subscribeResponse', clientId, channel, sequence: 0 }, reply, payload);
   }
 
   receiveUnsubscribe(message: BusMessage): void {
@@ -157,50 +157,50 @@ export class Subscribing {
   }
 
   private end(message: BusMessage, unsubscribe: boolean): void {
-    const answer = (error: string, clientId = '', channel = ''): void => {
-      const payload = this.needs.encoder.subscriptionResponse('', error);
+    const respond = (error: string, clientId = '', channel = ''): void => {
+      const payload = this.deps.encoder.subscriptionResponse('', error);
       const target = { point: 'unsubscribeResponse', clientId, channel, sequence: 0 } as const;
-      this.needs.outlet.send(target, message.reply ?? '', payload);
+      this.deps.outlet.send(target, message.reply ?? '', payload);
     };
     const request = tryDecode(decodeUnsubscribeRequest, message.payload);
     if (request === undefined) {
-      answer(stanErrorTexts.invalidUnsubscribeRequest);
+      respond(stanErrorTexts.invalidUnsubscribeRequest);
       return;
     }
     const { clientId, subject } = request;
-    const channel = this.needs.channels.get(subject);
+    const channel = this.deps.channels.get(subject);
     if (channel === undefined) {
-      answer(stanErrorTexts.unknownChannel, clientId, subject);
+      respond(stanErrorTexts.unknownChannel, clientId, subject);
       return;
     }
     const subscription = channel.subscriptions.find(request.inbox);
     if (subscription === undefined) {
-      answer(stanErrorTexts.invalidSubscription, clientId, subject);
+      respond(stanErrorTexts.invalidSubscription, clientId, subject);
       return;
     }
-    if (!this.needs.clients.removeSubscription(clientId, subscription)) {
-      answer(stanErrorTexts.unknownClient, clientId, subject);
+    if (!this.deps.clients.removeSubscription(clientId, subscription)) {
+      respond(stanErrorTexts.unknownClient, clientId, subject);
       return;
     }
-    this.needs.removal.remove(subscription, unsubscribe);
-    if (this.needs.events.hasListeners) {
+    this.deps.removal.remove(subscription, unsubscribe);
+    if (this.deps.events.hasListeners) {
       const type = unsubscribe ? 'unsubscribed' : 'subscriptionClosed';
-      this.needs.events.emit({ type, ...factsOf(subscription) });
+      this.deps.events.emit({ type, ...describeSubscription(subscription) });
     }
-    this.needs.flushGate.afterFlush((failure) => answer(failure?.message ?? '', clientId, subject));
+    this.deps.flushGate.afterFlush((failure) => respond(failure?.message ?? '', clientId, subject));
   }
 }
 
-function groupNameOf(request: SubscriptionRequest): string {
+function getGroupName(request: SubscriptionRequest): string {
   const { queueGroup, durableName } = request;
   return queueGroup === '' || durableName === '' ? queueGroup : `${durableName}:${queueGroup}`;
 }
 
 /** [STAN-QUEUE-4] */
 function wakeGroup(channel: Channel, request: SubscriptionRequest): Subscription | undefined {
-  return channel.subscriptions.groups.get(groupNameOf(request))?.wake();
+  return channel.subscriptions.groups.get(getGroupName(request))?.wake();
 }
 
-function settingsOf({ clientId, inbox, maxInFlight, ackWaitSecs }: SubscriptionRequest): SubscriptionSettings {
+function toSettings({ clientId, inbox, maxInFlight, ackWaitSecs }: SubscriptionRequest): SubscriptionSettings {
   return { clientId, inbox, ackInbox: newInbox(), maxInFlight, ackWaitSecs };
 }

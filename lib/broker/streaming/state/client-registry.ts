@@ -21,7 +21,7 @@ export class ClientRegistry {
   }
 
   getByConnection(connectionId: Uint8Array): Client | undefined {
-    return this.byConnection.get(keyOf(connectionId));
+    return this.byConnection.get(toKey(connectionId));
   }
 
   all(): Client[] {
@@ -46,14 +46,14 @@ export class ClientRegistry {
   recover(record: ClientRecord): Client {
     const client = new Client(record);
     this.byId.set(record.clientId, client);
-    if (record.connectionId.length > 0) this.byConnection.set(keyOf(record.connectionId), client);
+    if (record.connectionId.length > 0) this.byConnection.set(toKey(record.connectionId), client);
     return client;
   }
 
   unregister(client: Client): void {
     client.unregister();
     this.byId.delete(client.id);
-    this.byConnection.delete(keyOf(client.record.connectionId));
+    this.byConnection.delete(toKey(client.record.connectionId));
     this.store.deleteClient(client.id);
   }
 
@@ -74,6 +74,6 @@ export class ClientRegistry {
   }
 }
 
-function keyOf(connectionId: Uint8Array): string {
+function toKey(connectionId: Uint8Array): string {
   return Buffer.from(connectionId.buffer, connectionId.byteOffset, connectionId.length).toString('latin1');
 }

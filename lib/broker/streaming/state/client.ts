@@ -49,9 +49,9 @@ export class Client {
   }
 
   /** Counts the outcome of a heartbeat. While any is missing, the client's subscriptions come last in their groups. */
-  heartbeat(answered: boolean): void {
+  heartbeat(replied: boolean): void {
     const hadMissed = this.missedInARow > 0;
-    this.missedInARow = answered ? 0 : this.missedInARow + 1;
+    this.missedInARow = replied ? 0 : this.missedInARow + 1;
     const hasMissed = this.missedInARow > 0;
     if (hasMissed === hadMissed) return;
     for (const subscription of this.list) subscription.heartbeatsMissed(hasMissed);

@@ -43,7 +43,7 @@ export class QueueGroup {
   }
 
   /** The member that holds a message unacked. */
-  holderOf(sequence: number): Subscription | undefined {
+  findHolder(sequence: number): Subscription | undefined {
     return this.list.find((member) => member.isPending(sequence));
   }
 

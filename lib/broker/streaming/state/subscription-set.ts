@@ -36,7 +36,7 @@ export class SubscriptionSet {
   }
 
   /** The group of a subscription; undefined for one without a group. */
-  groupOf(subscription: Subscription): QueueGroup | undefined {
+  getGroup(subscription: Subscription): QueueGroup | undefined {
     return subscription.isInGroup ? this.groupsByName.get(subscription.queueGroup) : undefined;
   }
 

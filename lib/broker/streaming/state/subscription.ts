@@ -45,7 +45,7 @@ export class Subscription {
     this.queueGroup = record.queueGroup;
     this.durableName = record.durableName;
     this.isDurable = record.isDurable;
-    this.settings = settingsOf(record, record.clientId);
+    this.settings = copySettings(record, record.clientId);
     this.position = record.lastSent;
     this.isClosed = record.isClosed;
     for (const sequence of unacked) this.pending.set(sequence, 0);
@@ -117,7 +117,7 @@ export class Subscription {
 
   /** The key by which a durable is found again; empty for everything but a durable without a queue group. */
   get durableKey(): string {
-    return durableKeyOf(this.ownerId, this.channel, this.durableName);
+    return createDurableKey(this.ownerId, this.channel, this.durableName);
   }
 
   get pendingCount(): number {
@@ -245,7 +245,7 @@ export class Subscription {
   /** Its client is gone. */
   goOffline(): void {
     this.formerClientId = this.clientId;
-    this.settings = settingsOf(this.settings, '');
+    this.settings = copySettings(this.settings, '');
     this.clearAckTimer();
   }
 
@@ -263,7 +263,7 @@ export class Subscription {
 
   /** Resumes an offline durable at its position; unacked messages go before new ones. */
   resume(settings: SubscriptionSettings): void {
-    this.settings = settingsOf(settings, settings.clientId);
+    this.settings = copySettings(settings, settings.clientId);
     this.stalled = false;
     this.isClosed = false;
     this.missesHeartbeats = false;
@@ -292,12 +292,12 @@ export class Subscription {
 }
 
 /** Always the same shape: these fields are read for every message. */
-function settingsOf(source: SubscriptionSettings, clientId: string): SubscriptionSettings {
+function copySettings(source: SubscriptionSettings, clientId: string): SubscriptionSettings {
   const { inbox, ackInbox, maxInFlight, ackWaitSecs } = source;
   return { clientId, inbox, ackInbox, maxInFlight, ackWaitSecs };
 }
 
 /** The key of a durable without a queue group; empty for none. */
-export function durableKeyOf(clientId: string, channel: string, durableName: string): string {
+export function createDurableKey(clientId: string, channel: string, durableName: string): string {
   return durableName === '' ? '' : `${clientId}-${channel}-${durableName}`;
 }

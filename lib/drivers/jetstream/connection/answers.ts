@@ -1,22 +1,22 @@
-import type { Meaning } from '../../shared/nats-answers.js';
+import type { ErrorKind } from '../../shared/nats-answers.js';
 
 /**
  * Beside what every server's answers mean, `missing`: what is asked for is not there, and is looked for or made again.
  * `taken`: somebody has just made it.
  */
-export type JetStreamMeaning = Meaning | 'missing' | 'taken';
+export type JetStreamErrorKind = ErrorKind | 'missing' | 'taken';
 
 /** What one of JetStream's errors means, and what the user can do about it. */
-export interface ApiAnswer {
-  readonly means: JetStreamMeaning;
+export interface ApiErrorClass {
+  readonly kind: JetStreamErrorKind;
   readonly advice?: string;
 }
 
-const passes: ApiAnswer = { means: 'passes' };
-const final: ApiAnswer = { means: 'final' };
-const missing: ApiAnswer = { means: 'missing' };
-const taken: ApiAnswer = { means: 'taken' };
-const setup = (advice: string): ApiAnswer => ({ means: 'setup', advice });
+const transient: ApiErrorClass = { kind: 'passes' };
+const final: ApiErrorClass = { kind: 'final' };
+const missing: ApiErrorClass = { kind: 'missing' };
+const alreadyExists: ApiErrorClass = { kind: 'taken' };
+const setup = (advice: string): ApiErrorClass => ({ kind: 'setup', advice });
 
 const moreResources = 'give JetStream more memory or storage, or remove streams';
 const accountLimits = "raise the account's limits for JetStream";
@@ -30,42 +30,42 @@ const upgrade = 'upgrade the server that has the stream';
  * {@link codesOfOtherRequests}.
  * Source: nats-server 2.15.2 server/errors.json.
  */
-export const apiErrors: ReadonlyMap<number, ApiAnswer> = new Map([
+export const apiErrors: ReadonlyMap<number, ApiErrorClass> = new Map([
   // The server, its cluster or its queue is busy.
-  [10_004, passes], // incomplete results
-  [10_007, passes], // JetStream cluster not assigned to this server
-  [10_008, passes], // JetStream system temporarily unavailable
-  [10_009, passes], // JetStream cluster can not handle request
-  [10_041, passes], // {a reason of raft}
-  [10_048, passes], // {why the cluster could not place the stream}
-  [10_118, passes], // stream is offline
-  [10_119, passes], // consumer is offline
-  [10_124, passes], // stream move already in progress
-  [10_129, passes], // stream reconfiguration not in progress
-  [10_158, passes], // duplicate message id is in process
-  [10_167, passes], // too many requests
-  [10_202, passes], // cluster member change is in progress
-  [10_226, passes], // stream reconfiguration already in progress
+  [10_004, transient], // incomplete results
+  [10_007, transient], // JetStream cluster not assigned to this server
+  [10_008, transient], // JetStream system temporarily unavailable
+  [10_009, transient], // JetStream cluster can not handle request
+  [10_041, transient], // {a reason of raft}
+  [10_048, transient], // {why the cluster could not place the stream}
+  [10_118, transient], // stream is offline
+  [10_119, transient], // consumer is offline
+  [10_124, transient], // stream move already in progress
+  [10_129, transient], // stream reconfiguration not in progress
+  [10_158, transient], // duplicate message id is in process
+  [10_167, transient], // too many requests
+  [10_202, transient], // cluster member change is in progress
+  [10_226, transient], // stream reconfiguration already in progress
   // From a cluster that does not know all its servers yet, or is too small for the replicas [JS-CONN-3].
-  [10_005, { means: 'passes', advice: 'ask for no more replicas than servers with room are there' }],
+  [10_005, { kind: 'passes', advice: 'ask for no more replicas than servers with room are there' }],
 
   // What could not be written or made, for a reason that the text gives; see `storeProblems`.
-  [10_012, passes], // {why the consumer could not be made}
-  [10_049, passes], // {why the stream could not be made}
-  [10_051, passes], // {a reason}
-  [10_077, passes], // {why the event could not be stored}
-  [10_096, passes], // stream not valid
-  [10_104, passes], // error creating store for consumer: {a reason}
+  [10_012, transient], // {why the consumer could not be made}
+  [10_049, transient], // {why the stream could not be made}
+  [10_051, transient], // {a reason}
+  [10_077, transient], // {why the event could not be stored}
+  [10_096, transient], // stream not valid
+  [10_104, transient], // error creating store for consumer: {a reason}
 
   [10_014, missing], // consumer not found
   [10_037, missing], // no message found
   [10_059, missing], // stream not found
   [10_149, missing], // consumer does not exist
 
-  [10_013, taken], // consumer name already in use
-  [10_058, taken], // stream name already in use with a different configuration
-  [10_105, taken], // consumer already exists and is still active
-  [10_148, taken], // consumer already exists
+  [10_013, alreadyExists], // consumer name already in use
+  [10_058, alreadyExists], // stream name already in use with a different configuration
+  [10_105, alreadyExists], // consumer already exists and is still active
+  [10_148, alreadyExists], // consumer already exists
 
   // Limits and set-ups of an operator.
   [10_002, setup(accountLimits)], // resource limits exceeded for account
@@ -132,7 +132,7 @@ export const codesOfOtherRequests: ReadonlySet<number> = new Set([
 ]);
 
 /** Texts of the server's stores, which stand in an error of a general code. Source: nats-server 2.15.2 server/store.go. */
-const storeProblems: readonly (readonly [RegExp, ApiAnswer])[] = [
+const storeProblems: readonly (readonly [RegExp, ApiErrorClass])[] = [
   [
     /^maximum (messages|bytes|messages per subject) exceeded/,
     setup('raise the limits of the stream, or have it drop old events'),
@@ -147,13 +147,13 @@ const storeProblems: readonly (readonly [RegExp, ApiAnswer])[] = [
 const codesWithReason: ReadonlySet<number> = new Set([10_012, 10_049, 10_051, 10_077, 10_104]);
 
 /** What an error of JetStream means. A code that only newer servers know is judged by its status, as HTTP has them. */
-export function answerOf(errorCode: number, status: number, description: string): ApiAnswer {
+export function classifyApiError(errorCode: number, status: number, description: string): ApiErrorClass {
   if (codesWithReason.has(errorCode)) {
     const known = storeProblems.find(([pattern]) => pattern.test(description));
     if (known !== undefined) return known[1];
   }
   const isTemporary = status >= 500 || status === 429 || status === 409 || status === 408;
-  return apiErrors.get(errorCode) ?? (isTemporary && !codesOfOtherRequests.has(errorCode) ? passes : final);
+  return apiErrors.get(errorCode) ?? (isTemporary && !codesOfOtherRequests.has(errorCode) ? transient : final);
 }
 
 /**
@@ -163,14 +163,14 @@ export function answerOf(errorCode: number, status: number, description: string)
  * `lost`: the consumer has gone, or moved, and is looked for again. `limit`: the request asks for more than the consumer
  * allows, and is made again with less. `setup`: somebody has changed the consumer so that it cannot be read from.
  */
-export type PullMeaning = 'alive' | 'over' | 'large' | 'busy' | 'lost' | 'limit' | 'setup';
+export type PullStatusKind = 'alive' | 'over' | 'large' | 'busy' | 'lost' | 'limit' | 'setup';
 
 /** A status for a request for events. Source: nats-server 2.15.2 server/consumer.go, jetstream.go, client.go. */
 export interface PullStatus {
   readonly code: number;
   /** How its text begins. */
   readonly text: string;
-  readonly means: PullMeaning;
+  readonly kind: PullStatusKind;
   readonly advice?: string;
 }
 
@@ -178,33 +178,33 @@ const pullConsumer =
   'make it a pull consumer without priority groups again; if other members of the group have singleActive, set it here too';
 
 export const pullStatuses: readonly PullStatus[] = [
-  { code: 100, text: 'Idle Heartbeat', means: 'alive' },
-  { code: 100, text: 'FlowControl Request', means: 'alive' },
-  { code: 400, text: 'Bad Request', means: 'setup', advice: pullConsumer },
-  { code: 404, text: 'No Messages', means: 'over' },
-  { code: 408, text: 'Request Timeout', means: 'over' },
-  { code: 408, text: 'Interest Expired', means: 'over' },
-  { code: 408, text: 'Requests Pending', means: 'over' },
-  { code: 409, text: 'Batch Completed', means: 'over' },
-  { code: 409, text: 'Message Size Exceeds MaxBytes', means: 'large' },
-  { code: 409, text: 'Leadership Change', means: 'busy' },
-  { code: 409, text: 'Server Shutdown', means: 'busy' },
-  { code: 409, text: 'Exceeded MaxWaiting', means: 'busy', advice: 'raise max_waiting of the consumer' },
-  { code: 409, text: 'Exceeded MaxRequestBatch', means: 'limit' },
-  { code: 409, text: 'Exceeded MaxRequestExpires', means: 'limit' },
-  { code: 409, text: 'Exceeded MaxRequestMaxBytes', means: 'limit' },
-  { code: 409, text: 'Consumer Deleted', means: 'lost' },
-  { code: 409, text: 'Consumer is push based', means: 'setup', advice: pullConsumer },
-  { code: 412, text: 'Required Api Level', means: 'setup', advice: upgrade },
-  { code: 423, text: 'Nats-Wrong-Pin-Id', means: 'setup', advice: pullConsumer },
-  { code: 423, text: 'Nats-Pin-Id mismatch', means: 'setup', advice: pullConsumer },
+  { code: 100, text: 'Idle Heartbeat', kind: 'alive' },
+  { code: 100, text: 'FlowControl Request', kind: 'alive' },
+  { code: 400, text: 'Bad Request', kind: 'setup', advice: pullConsumer },
+  { code: 404, text: 'No Messages', kind: 'over' },
+  { code: 408, text: 'Request Timeout', kind: 'over' },
+  { code: 408, text: 'Interest Expired', kind: 'over' },
+  { code: 408, text: 'Requests Pending', kind: 'over' },
+  { code: 409, text: 'Batch Completed', kind: 'over' },
+  { code: 409, text: 'Message Size Exceeds MaxBytes', kind: 'large' },
+  { code: 409, text: 'Leadership Change', kind: 'busy' },
+  { code: 409, text: 'Server Shutdown', kind: 'busy' },
+  { code: 409, text: 'Exceeded MaxWaiting', kind: 'busy', advice: 'raise max_waiting of the consumer' },
+  { code: 409, text: 'Exceeded MaxRequestBatch', kind: 'limit' },
+  { code: 409, text: 'Exceeded MaxRequestExpires', kind: 'limit' },
+  { code: 409, text: 'Exceeded MaxRequestMaxBytes', kind: 'limit' },
+  { code: 409, text: 'Consumer Deleted', kind: 'lost' },
+  { code: 409, text: 'Consumer is push based', kind: 'setup', advice: pullConsumer },
+  { code: 412, text: 'Required Api Level', kind: 'setup', advice: upgrade },
+  { code: 423, text: 'Nats-Wrong-Pin-Id', kind: 'setup', advice: pullConsumer },
+  { code: 423, text: 'Nats-Pin-Id mismatch', kind: 'setup', advice: pullConsumer },
   // No listener: the consumer, its stream or JetStream itself has gone.
-  { code: 503, text: '', means: 'lost' },
+  { code: 503, text: '', kind: 'lost' },
 ];
 
 /** What a status means. An unknown one, from a newer server, ends the request; the next one follows after a pause. */
-export function pullStatusOf(code: number, text: string): PullStatus {
+export function classifyPullStatus(code: number, text: string): PullStatus {
   return (
-    pullStatuses.find((known) => known.code === code && text.startsWith(known.text)) ?? { code, text, means: 'busy' }
+    pullStatuses.find((known) => known.code === code && text.startsWith(known.text)) ?? { code, text, kind: 'busy' }
   );
 }

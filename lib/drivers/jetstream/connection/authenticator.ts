@@ -1,16 +1,16 @@
-import { signedLoginOf } from '../../shared/signed-login.js';
+import { createSignedLogin } from '../../shared/signed-login.js';
 import type { NatsOptions } from './vendor-internals.js';
 
 type Authenticator = Extract<NatsOptions['authenticator'], (...args: never[]) => unknown>;
 
 /** How the client logs in if the server asks for a signature: the user's `authenticator`, or the options of the STAN client. */
-export function authenticatorOf(connection: Readonly<Record<string, unknown>>): Pick<NatsOptions, 'authenticator'> {
+export function createAuthenticator(connection: Readonly<Record<string, unknown>>): Pick<NatsOptions, 'authenticator'> {
   const given = (connection['authenticator'] ?? fromStanOptions(connection)) as NatsOptions['authenticator'];
-  return given === undefined ? {} : { authenticator: [given].flat().map((one) => tryingAgain(one)) };
+  return given === undefined ? {} : { authenticator: [given].flat().map((one) => withRetryOnError(one)) };
 }
 
 function fromStanOptions(connection: Readonly<Record<string, unknown>>): Authenticator | undefined {
-  const signLogin = signedLoginOf(connection);
+  const signLogin = createSignedLogin(connection);
   if (signLogin === undefined) return undefined;
   return (nonce = '') => {
     if (nonce === '') return undefined;
@@ -23,7 +23,7 @@ function fromStanOptions(connection: Readonly<Record<string, unknown>>): Authent
  * If an authenticator throws while the client connects again, the client closes for good. Without a login the server refuses
  * the client, which then tries again.
  */
-function tryingAgain(authenticator: Authenticator): Authenticator {
+function withRetryOnError(authenticator: Authenticator): Authenticator {
   let hasLoggedIn = false;
   return (nonce) => {
     try {

@@ -22,7 +22,7 @@ export class InboundMessage {
 }
 
 /** Converts a message that the client has parsed. */
-export function inboundOf(native: NatsMessage, reply: string): InboundMessage {
+export function toInboundMessage(native: NatsMessage, reply: string): InboundMessage {
   const headers = native.headers === undefined ? noBytes : headerBytes(native.headers);
   const message = new InboundMessage();
   const subject = Buffer.from(native.subject);
@@ -48,15 +48,15 @@ function headerBytes(headers: NonNullable<NatsMessage['headers']>): Buffer {
 export type MessageReceiver = (message: InboundMessage, nowMs: number) => boolean;
 
 /** If more bytes than this are missing, the command is left to the client, which collects chunks without copying. */
-const mostBytesToWaitFor = 65_536;
+const maxBytesToWaitFor = 65_536;
 const space = 0x20;
 const lineFeed = 0x0a;
 const carriageReturn = 0x0d;
-const letterH = 0x48;
-const letterM = 0x4d;
+const charH = 0x48;
+const charM = 0x4d;
 const zero = 0x30;
 const lineEndLength = 2;
-const mostTokens = 5;
+const maxTokens = 5;
 
 /** What was found in the stream: a message for a receiver, another complete command, an incomplete or an unknown one. */
 type Found = 'message' | 'other' | 'part' | 'unknown';
@@ -71,7 +71,7 @@ export class JetStreamInboundMessages {
   // The result of find(), in fields, so that nothing is allocated per message.
   private readonly message = new InboundMessage();
   private receiver: MessageReceiver | undefined;
-  private readonly tokenStarts = new Int32Array(mostTokens + 1);
+  private readonly tokenStarts = new Int32Array(maxTokens + 1);
 
   constructor(
     private readonly protocol: ClientProtocol,
@@ -126,8 +126,8 @@ export class JetStreamInboundMessages {
   }
 
   private find(bytes: Buffer, start: number): Found {
-    const hasHeaders = bytes[start] === letterH;
-    if (!hasHeaders && bytes[start] !== letterM) return this.findLine(bytes, start);
+    const hasHeaders = bytes[start] === charH;
+    if (!hasHeaders && bytes[start] !== charM) return this.findLine(bytes, start);
     const { tokenStarts } = this;
     let at = start + (hasHeaders ? 5 : 4);
     if (at <= bytes.length && bytes[at - 1] !== space) return 'unknown';
@@ -137,7 +137,7 @@ export class JetStreamInboundMessages {
       const byte = bytes[at];
       if (byte === carriageReturn) break;
       if (byte !== space) continue;
-      if (count === mostTokens) return 'unknown';
+      if (count === maxTokens) return 'unknown';
       tokenStarts[count++] = at + 1;
     }
     // The line itself is incomplete.
@@ -156,13 +156,13 @@ export class JetStreamInboundMessages {
     const sid = this.numberAt(bytes, 1);
     if (size < 0 || headerSize < 0 || headerSize > size || sid < 0) return 'unknown';
     const { message, tokenStarts } = this;
-    const [subjectFrom = 0, sidFrom = 0, replyFrom = 0, behindReply = 0] = tokenStarts;
+    const [subjectFrom = 0, sidFrom = 0, replyFrom = 0, afterReply = 0] = tokenStarts;
     message.bytes = bytes;
     message.from = start;
     message.subjectFrom = subjectFrom;
     message.subjectTo = sidFrom - 1;
     message.replyFrom = replyFrom;
-    message.replyTo = hasReply ? behindReply - 1 : replyFrom;
+    message.replyTo = hasReply ? afterReply - 1 : replyFrom;
     message.headersFrom = lineEnd + lineEndLength;
     message.dataFrom = message.headersFrom + headerSize;
     message.dataTo = message.headersFrom + size;
@@ -182,7 +182,7 @@ export class JetStreamInboundMessages {
 
   private waitFor(bytes: Buffer, start: number): Found {
     this.message.to = bytes.length + 1;
-    return bytes.length - start > mostBytesToWaitFor ? 'unknown' : 'part';
+    return bytes.length - start > maxBytesToWaitFor ? 'unknown' : 'part';
   }
 
   /** The decimal number in a token; negative if it is not a number. */
@@ -237,7 +237,7 @@ class StreamReader {
     const { at, missing } = this.read(bytes);
     if (missing === 0) return;
     const rest = bytes.subarray(at);
-    if (missing <= mostBytesToWaitFor) this.kept = rest;
+    if (missing <= maxBytesToWaitFor) this.kept = rest;
     else {
       this.owedToClient = missing;
       this.leaveToClient(rest);

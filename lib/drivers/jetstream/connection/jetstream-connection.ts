@@ -11,10 +11,10 @@ import {
   SubscribeTimeoutError,
 } from '../../../core/errors/connection.js';
 import type { ResolvedConnectionOptions } from '../../../core/options/connection.js';
-import { authenticatorOf } from './authenticator.js';
+import { createAuthenticator } from './authenticator.js';
 import { JetStreamApi, JetStreamApiError } from '../jetstream-api.js';
-import { connectAnswerOf } from '../../shared/nats-answers.js';
-import { tlsOptionsOf } from '../../shared/server-identity.js';
+import { classifyConnectError } from '../../shared/nats-answers.js';
+import { createTlsOptions } from '../../shared/server-identity.js';
 import { importNats } from './vendor-internals.js';
 import type { NatsConnection, NatsOptions, VendorConnect } from './vendor-internals.js';
 import { isOlder } from './server-version.js';
@@ -60,19 +60,19 @@ export async function closeConnection(connection: NatsConnection): Promise<void>
 }
 
 /** The client's option `inboxPrefix`, which keeps the users of one account out of each other's inboxes. */
-export function inboxPrefixOf({ connection }: ResolvedConnectionOptions): string {
+export function getInboxPrefix({ connection }: ResolvedConnectionOptions): string {
   const { inboxPrefix } = connection;
   return typeof inboxPrefix === 'string' && inboxPrefix !== '' ? inboxPrefix : '_INBOX';
 }
 
 function toNatsOptions(options: ResolvedConnectionOptions, reconnectDelayMs: () => number): NatsOptions {
   const { clientId, servers, connection, connectTimeoutMs, pingIntervalMs, maxPingsOut } = options;
-  const tls = tlsOptionsOf(servers, connection['tls']);
+  const tls = createTlsOptions(servers, connection['tls']);
   return {
     name: clientId,
-    ...(hasLogin(connection) ? {} : loginIn(servers)),
+    ...(hasLogin(connection) ? {} : parseLogin(servers)),
     ...connection,
-    ...authenticatorOf(connection),
+    ...createAuthenticator(connection),
     ...(tls !== undefined && { tls }),
     // The client would read part of a password as the port.
     servers: servers.map(withoutLogin),
@@ -100,7 +100,7 @@ function withoutLogin(server: string): string {
  * User and password, or the token, in the URLs. The client uses the same login for all servers.
  * @throws ConnectFailedError (STAN_CONNECT_FAILED) if the URLs name different ones
  */
-function loginIn(servers: readonly string[]): Pick<NatsOptions, 'user' | 'pass' | 'token'> {
+function parseLogin(servers: readonly string[]): Pick<NatsOptions, 'user' | 'pass' | 'token'> {
   const logins = servers
     .map((server) => new URL(server))
     .filter(({ username, password }) => username + password !== '');
@@ -136,15 +136,15 @@ async function assertJetStream(
   } catch (cause) {
     const problem = cause instanceof JetStreamApiError ? cause : undefined;
     if (problem?.isTimeout === true) throw toTimeout(options, cause);
-    if (problem?.isNobodyThere === true) {
+    if (problem?.isNoResponders === true) {
       // Behind a leaf node, or in a cluster, the servers with JetStream may still be starting.
       const retryable = domain !== undefined || info?.cluster !== undefined;
       const reason =
         domain === undefined ? 'JetStream is not enabled there' : `no JetStream of domain "${domain}" answers`;
-      const ofStan = `${advice}; for NATS Streaming leave out driver: jetstream()`;
-      throw new ConnectFailedError(options.servers, reason, { retryable, advice: ofStan, cause });
+      const stanAdvice = `${advice}; for NATS Streaming leave out driver: jetstream()`;
+      throw new ConnectFailedError(options.servers, reason, { retryable, advice: stanAdvice, cause });
     }
-    const details = { retryable: problem?.isPassing ?? false, advice: problem?.answer.advice ?? advice, cause };
+    const details = { retryable: problem?.isTransient ?? false, advice: problem?.classification.advice ?? advice, cause };
     throw new ConnectFailedError(options.servers, (cause as Error).message, details);
   }
 }
@@ -161,9 +161,9 @@ function toConnectError(error: unknown, options: ResolvedConnectionOptions): Sta
   if (error instanceof StanError) return error;
   if (error instanceof Error && error.name === 'TimeoutError') return toTimeout(options, error);
   const reason = errorText(error);
-  const known = connectAnswerOf(reason);
+  const known = classifyConnectError(reason);
   const isWrongOption = error instanceof Error && error.name === 'InvalidArgumentError';
-  const retryable = known === undefined ? !isWrongOption : known.means === 'passes';
+  const retryable = known === undefined ? !isWrongOption : known.kind === 'passes';
   const details = { retryable, advice: known?.advice ?? advice, cause: error };
   return new ConnectFailedError(options.servers, reason === '' ? 'no answer' : reason, details);
 }
@@ -187,7 +187,7 @@ export function toSubscribeError(subject: string, timeoutMs: number, error: unkn
   const reason = errorText(error);
   if (!(error instanceof JetStreamApiError))
     return new SubscribeFailedError(subject, reason, { retryable: true, cause: error });
-  const { isPassing: retryable, answer, errorCode } = error;
+  const { isTransient: retryable, classification: answer, errorCode } = error;
   // Without a code it is no answer of the server.
   const about = errorCode === 0 ? { about: `cannot subscribe to "${subject}"` } : {};
   return new SubscribeFailedError(subject, reason, { retryable, advice: answer.advice, cause: error, ...about });
@@ -196,7 +196,7 @@ export function toSubscribeError(subject: string, timeoutMs: number, error: unkn
 const opened = new AsyncLocalStorage<Set<Socket>>();
 
 /** The running connects. The storage is disabled after the last one, since it slows down every promise of the process. */
-const underWay = new Set<Set<Socket>>();
+const pendingConnects = new Set<Set<Socket>>();
 
 /** Node publishes each new socket on this channel, in the async context of the caller. */
 const channel = 'net.client.socket';
@@ -212,7 +212,7 @@ export function withoutLeakedSockets<Result>(connect: () => Promise<Result>): Pr
     if (opened.getStore() === sockets) sockets.add((message as { readonly socket: Socket }).socket);
   };
   subscribe(channel, keep);
-  underWay.add(sockets);
+  pendingConnects.add(sockets);
   return opened.run(sockets, async () => {
     try {
       return await connect();
@@ -222,8 +222,8 @@ export function withoutLeakedSockets<Result>(connect: () => Promise<Result>): Pr
     } finally {
       unsubscribe(channel, keep);
       sockets.clear();
-      underWay.delete(sockets);
-      if (underWay.size === 0) opened.disable();
+      pendingConnects.delete(sockets);
+      if (pendingConnects.size === 0) opened.disable();
     }
   });
 }

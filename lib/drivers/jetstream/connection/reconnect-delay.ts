@@ -32,8 +32,8 @@ export class ReconnectDelay {
   /** The same until the outage has lasted much longer. */
   currentMs(): number {
     const { initialDelayMs, maxDelayMs } = this.options;
-    const awayMs = this.lostAtMs === undefined ? 0 : this.clock.nowMs() - this.lostAtMs;
-    const delayMs = Math.min(maxDelayMs, Math.max(initialDelayMs, awayMs * shareOfOutage));
+    const downMs = this.lostAtMs === undefined ? 0 : this.clock.nowMs() - this.lostAtMs;
+    const delayMs = Math.min(maxDelayMs, Math.max(initialDelayMs, downMs * shareOfOutage));
     return Math.round(delayMs * this.spread);
   }
 }

@@ -48,7 +48,7 @@ const protocolMembers = {
 const parserMembers = { state: 'a number', parse: 'a function' } as const;
 
 /** The internals of an open connection, or an error that says why they cannot be used. */
-export function protocolOf(connection: NatsConnection): ClientProtocol | IncompatibleDependencyError {
+export function getProtocol(connection: NatsConnection): ClientProtocol | IncompatibleDependencyError {
   const { protocol } = connection as { readonly protocol?: ClientProtocol };
   return (
     mismatch('NatsConnectionImpl', { protocol: 'an object' }, connection) ??
@@ -64,19 +64,19 @@ export function protocolOf(connection: NatsConnection): ClientProtocol | Incompa
  */
 export function readNative(protocol: ClientProtocol, command: Uint8Array): NatsMessage | undefined {
   let message: NatsMessage | undefined;
-  const taker = {
+  const subscription = {
     received: 0,
     callback: (_error: unknown, taken: NatsMessage) => {
       message = taken;
     },
   };
-  const beside: unknown = Object.create(protocol, {
-    subscriptions: { value: { sidCounter: 1, get: () => taker } },
+  const protocolCopy: unknown = Object.create(protocol, {
+    subscriptions: { value: { sidCounter: 1, get: () => subscription } },
     inMsgs: { value: 0, writable: true },
     inBytes: { value: 0, writable: true },
   });
   const Parser = protocol.parser.constructor as new (dispatcher: unknown) => ClientParser;
-  new Parser(beside).parse(command);
+  new Parser(protocolCopy).parse(command);
   return message;
 }
 
@@ -86,14 +86,14 @@ function mismatch(of: string, members: Members, owner: object): IncompatibleDepe
   const wrong = findWrongMember(members, owner);
   if (wrong === undefined) return undefined;
   const version = installedVersion(dependency, ['@nats-io/transport-node']);
-  const facts = {
+  const details = {
     dependency,
     version,
     testedVersion: '3.3.1',
     member: `${of}.${wrong.name}`,
     expected: wrong.expected,
   };
-  return new IncompatibleDependencyError(facts, { got: wrong.got, fallback });
+  return new IncompatibleDependencyError(details, { got: wrong.got, fallback });
 }
 
 export type NatsPackage = typeof Nats;

@@ -2,13 +2,13 @@ import { pauseFor } from '../../../core/clock.js';
 import type { Clock } from '../../../core/clock.js';
 import { covers } from '../../../core/options/subject-patterns.js';
 import {
-  headersOf,
+  decodeHeaders,
   holds,
   isForbidden,
   isMissing,
-  isTaken,
+  isAlreadyExists,
   JetStreamApiError,
-  refusal,
+  configurationError,
   unlessMissing,
 } from '../jetstream-api.js';
 import type { JetStreamApi, StoredEvent, StreamConfig, StreamInfo, StreamSource } from '../jetstream-api.js';
@@ -20,7 +20,7 @@ import { isOlder } from '../connection/server-version.js';
 /** The stream of the events that go out later, unless an operator has given its subjects to another one. */
 export const laterStream = 'later';
 /** Where an event waits: `_later.<subject>.<id>`. */
-const waitingPrefix = '_later';
+const schedulePrefix = '_later';
 /** Where the server puts it when it is due; the stream of its subject takes it from there. */
 const duePrefix = '_due';
 
@@ -34,12 +34,12 @@ const sourcePollMs = 20;
 const oldestServer = [2, 12] as const;
 
 /** Where an event waits for its time. An id is one token, so that no two events share a place. */
-export function waitingSubjectOf(subject: string, id: string): string {
-  return `${waitingPrefix}.${subject}.${escapeName(id)}`;
+export function toScheduleSubject(subject: string, id: string): string {
+  return `${schedulePrefix}.${subject}.${escapeName(id)}`;
 }
 
 /** The headers that make a stored event wait; each ends its line. */
-export function waitingHeaders(subject: string, atMs: number, ttl: string | undefined): string {
+export function createScheduleHeaders(subject: string, atMs: number, ttl: string | undefined): string {
   const life = ttl === undefined ? '' : `Nats-Schedule-TTL: ${ttl}\r\n`;
   const time = new Date(atMs).toISOString();
   // Without a limit of its own it would be gone after the time for which events are kept that were due.
@@ -47,13 +47,13 @@ export function waitingHeaders(subject: string, atMs: number, ttl: string | unde
 }
 
 /** When the event of this id goes out; `undefined` if none waits, or if this user must not see it. */
-export async function dueTimeOf(api: JetStreamApi, subject: string, id: string): Promise<string | undefined> {
-  const waiting = waitingSubjectOf(subject, id);
+export async function findDueTime(api: JetStreamApi, subject: string, id: string): Promise<string | undefined> {
+  const waiting = toScheduleSubject(subject, id);
   try {
-    const stream = await api.streamOfSubject(waiting);
+    const stream = await api.findStreamName(waiting);
     if (stream === undefined) return undefined;
-    const event = await api.ask<StoredEvent>(`STREAM.MSG.GET.${stream}`, { last_by_subj: waiting });
-    return /^Nats-Schedule: @at (\S+)/m.exec(headersOf(event))?.[1];
+    const event = await api.request<StoredEvent>(`STREAM.MSG.GET.${stream}`, { last_by_subj: waiting });
+    return /^Nats-Schedule: @at (\S+)/m.exec(decodeHeaders(event))?.[1];
   } catch (error) {
     if (isMissing(error) || isForbidden(error)) return undefined;
     throw error;
@@ -61,12 +61,12 @@ export async function dueTimeOf(api: JetStreamApi, subject: string, id: string):
 }
 
 /** Whether a stream is the one of the events that go out later: no service reads from it. */
-export function isLaterStream(config: Pick<StreamConfig, 'subjects'>): boolean {
-  return holds(config, `${waitingPrefix}.any.id`) && holds(config, `${duePrefix}.any`);
+export function isScheduleStream(config: Pick<StreamConfig, 'subjects'>): boolean {
+  return holds(config, `${schedulePrefix}.any.id`) && holds(config, `${duePrefix}.any`);
 }
 
 /** Whether a stream copies events of others, beside those of its own that were due. */
-export function hasCopies({ sources = [] }: Pick<StreamConfig, 'sources'>): boolean {
+export function hasForeignSources({ sources = [] }: Pick<StreamConfig, 'sources'>): boolean {
   const isDue = ({ src }: { readonly src: string }): boolean => src.startsWith(`${duePrefix}.`);
   return sources.some(({ subject_transforms: taken }) => taken?.every(isDue) !== true);
 }
@@ -82,14 +82,14 @@ interface Prepared {
  *
  * They cannot wait in the stream of their subject: its limits, and its retention, would delete them there.
  */
-export class JetStreamLater {
+export class DelayedEvents {
   private readonly prepared = new Map<string, Prepared>();
 
   constructor(
     private readonly api: JetStreamApi,
     private readonly streams: JetStreamStreams,
     private readonly options: ResolvedJetStreamOptions,
-    private readonly server: LaterHost,
+    private readonly server: DelayedEventsHost,
   ) {}
 
   /** The stream where events for a subject wait, as far as it is known; `undefined` asks for {@link find}. */
@@ -116,10 +116,10 @@ export class JetStreamLater {
   /** Removes an event that waits; resolves with false if there is none. Rejects with a `JetStreamApiError`. */
   async cancel(subject: string, id: string): Promise<boolean> {
     this.refuseOldServer();
-    const waiting = waitingSubjectOf(subject, id);
-    const name = this.known(subject)?.name ?? (await this.api.streamOfSubject(waiting));
+    const waiting = toScheduleSubject(subject, id);
+    const name = this.known(subject)?.name ?? (await this.api.findStreamName(waiting));
     if (name === undefined) return false;
-    const purge = this.api.ask<{ readonly purged?: number }>(`STREAM.PURGE.${name}`, { filter: waiting });
+    const purge = this.api.request<{ readonly purged?: number }>(`STREAM.PURGE.${name}`, { filter: waiting });
     const { purged = 0 } = (await unlessMissing(purge)) ?? {};
     return purged > 0;
   }
@@ -129,10 +129,10 @@ export class JetStreamLater {
     const later = await this.findLater(subject);
     const { name, isClosed, isMirror } = await this.streams.find(subject);
     if (isMirror === true)
-      throw refusal(`the stream "${name}" is a mirror`, 'publish where the stream is that it copies');
+      throw configurationError(`the stream "${name}" is a mirror`, 'publish where the stream is that it copies');
     if (isClosed) throw new JetStreamApiError(`the stream "${name}" is still being copied from STAN`, 503);
     await this.connect(name, later, subject);
-    return this.streams.learn(waitingPrefix, { name: later, isClosed: false });
+    return this.streams.remember(schedulePrefix, { name: later, isClosed: false });
   }
 
   private refuseOldServer(): void {
@@ -142,12 +142,12 @@ export class JetStreamLater {
 
   /** The name of the stream where events wait, which is made if there is none. */
   private async findLater(subject: string): Promise<string> {
-    const found = await this.api.findStream(waitingSubjectOf(subject, 'id'));
+    const found = await this.api.findStream(toScheduleSubject(subject, 'id'));
     if (found === undefined) return this.makeLater();
     const { name, allow_msg_schedules: canWait, allow_msg_ttl: canExpire } = found.config;
-    if (canWait === true && canExpire === true && isLaterStream(found.config)) return name;
-    throw refusal(
-      `the stream "${name}" takes "${waitingPrefix}.${subject}", and keeps no event for later`,
+    if (canWait === true && canExpire === true && isScheduleStream(found.config)) return name;
+    throw configurationError(
+      `the stream "${name}" takes "${schedulePrefix}.${subject}", and keeps no event for later`,
       `take the subject out of it, or make it like ${JSON.stringify(this.laterConfig())}`,
     );
   }
@@ -155,7 +155,7 @@ export class JetStreamLater {
   private async makeLater(): Promise<string> {
     const config = this.laterConfig();
     if (this.options.streams === 'require') {
-      throw refusal(
+      throw configurationError(
         "no stream keeps events for later, and streams: 'require' does not create one",
         `add ${JSON.stringify(config)}`,
       );
@@ -164,24 +164,24 @@ export class JetStreamLater {
       const { config: made } = await this.api.createStream(config);
       if (made.allow_msg_schedules === true) return laterStream;
     } catch (error) {
-      if (!isTaken(error)) throw error;
+      if (!isAlreadyExists(error)) throw error;
       const { config: other } = await this.api.streamInfo(laterStream);
       // Another process has just made it.
-      if (isLaterStream(other)) return laterStream;
-      throw refusal(
+      if (isScheduleStream(other)) return laterStream;
+      throw configurationError(
         `the stream "${laterStream}" has other events than those that go out later`,
         `make a stream of another name for these: ${JSON.stringify({ ...config, name: 'for-later' })}`,
       );
     }
     // An older server, behind this one, ignores what it does not know.
-    await this.api.ask(`STREAM.DELETE.${laterStream}`);
+    await this.api.request(`STREAM.DELETE.${laterStream}`);
     throw tooOld('the server that would have the stream');
   }
 
   private laterConfig(): StreamConfig {
     return {
       name: laterStream,
-      subjects: [`${waitingPrefix}.>`, `${duePrefix}.>`],
+      subjects: [`${schedulePrefix}.>`, `${duePrefix}.>`],
       storage: 'file',
       num_replicas: this.options.stream.replicas ?? 1,
       max_age: dueIsKeptMs * nsPerMs,
@@ -214,9 +214,9 @@ export class JetStreamLater {
       ({ name, subject_transforms: taken }) =>
         name === later && taken?.some(({ src }) => covers(`${duePrefix}.${pattern}`, src)) === true,
     );
-    const source = sourceOf(later, isPartlyTaken ? subject : pattern, created);
+    const source = createSource(later, isPartlyTaken ? subject : pattern, created);
     if (this.options.streams === 'require') {
-      throw refusal(
+      throw configurationError(
         `the stream "${config.name}" does not take events from "${later}" when they are due, and streams: 'require' changes none`,
         `add to its sources ${JSON.stringify(source)}`,
       );
@@ -226,7 +226,7 @@ export class JetStreamLater {
 }
 
 /** What it has to know of its server. */
-export interface LaterHost {
+export interface DelayedEventsHost {
   readonly clock: Clock;
   readonly timeoutMs: number;
   /** The version of the server that it is connected to. */
@@ -242,7 +242,7 @@ function takes(
 }
 
 /** What was due before the stream was made belongs to one of the same name that is gone. */
-function sourceOf(later: string, pattern: string, created: string): StreamSource {
+function createSource(later: string, pattern: string, created: string): StreamSource {
   let wildcards = 0;
   const dest = pattern.replace(/(?<=^|\.)\*(?=\.|$)/g, () => `{{wildcard(${(wildcards += 1)})}}`);
   return {
@@ -253,13 +253,13 @@ function sourceOf(later: string, pattern: string, created: string): StreamSource
 }
 
 function tooOld(server: string): JetStreamApiError {
-  return refusal(
+  return configurationError(
     `${server} keeps no event for later`,
     `upgrade it to ${oldestServer.join('.')} or later, or have the handler throw RetryLaterException until the time has come`,
   );
 }
 
 /** What the server takes for a time to live; it counts whole seconds. */
-export function ttlOf(ttlMs: number): string {
+export function formatTtl(ttlMs: number): string {
   return `${Math.ceil(ttlMs / 1_000)}s`;
 }

@@ -1,17 +1,17 @@
 import { errorText } from '../../../core/errors/describe.js';
 import { OpenAttempts } from '../../shared/open-attempts.js';
 import { queueMicrotask, systemClock } from '../../../core/clock.js';
-import type { PublishAttemptDone, PublishAttemptError, PublishTerms } from '../../../core/driver/driver.js';
+import type { PublishAttemptDone, PublishAttemptError, PublishSchedule } from '../../../core/driver/driver.js';
 import { PayloadTooLargeError, PublishRefusedError } from '../../../core/errors/publish.js';
 import type { StanError } from '../../../core/errors/base.js';
 import type { EncodedData } from '../../../core/encoded-data.js';
 import { headersPrefix } from '../../../core/payload/headers.js';
 import type { PubAck } from './ack-source.js';
-import { answerOf } from '../connection/answers.js';
-import { JetStreamApiError, objectIn } from '../jetstream-api.js';
+import { classifyApiError } from '../connection/answers.js';
+import { JetStreamApiError, parseJsonObject } from '../jetstream-api.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
-import { ttlOf, waitingHeaders, waitingSubjectOf } from './jetstream-later.js';
-import type { JetStreamLater } from './jetstream-later.js';
+import { formatTtl, createScheduleHeaders, toScheduleSubject } from './jetstream-later.js';
+import type { DelayedEvents } from './jetstream-later.js';
 import type { JetStreamStreams, KnownStream } from '../jetstream-streams.js';
 import type { JetStreamWire } from '../connection/outbound-commands.js';
 import { rawHeaders } from '../connection/vendor-internals.js';
@@ -29,14 +29,14 @@ interface Publish {
   readonly headerText: string;
   /** The id that the publisher gave the event; empty if there is none, or if the event must be stored again. */
   readonly eventId: string;
-  readonly terms: SentTerms | undefined;
+  readonly terms: SendOptions | undefined;
 }
 
 /** What a publisher asks for besides storing the event, as it is sent. */
-interface SentTerms {
+interface SendOptions {
   /** Where the event waits if it goes out later; else its subject. */
   readonly address: string;
-  readonly goesOutLater: boolean;
+  readonly isDelayed: boolean;
   readonly expires: boolean;
   /** Each ends its line. */
   readonly headers: string;
@@ -50,7 +50,7 @@ const zero = 0x30;
 const maxRememberedSubjects = 1_000;
 
 /** How long a refusal waits for the ack of another JetStream. */
-const rivalMs = 250;
+const otherDomainWaitMs = 250;
 
 /** The header that holds an event's headers in their text form. */
 export const headersName = 'Stan-Headers';
@@ -69,7 +69,7 @@ export class JetStreamPublisher {
    */
   constructor(
     private readonly streams: JetStreamStreams,
-    private readonly later: JetStreamLater,
+    private readonly later: DelayedEvents,
     private readonly connection: () => NatsConnection | undefined,
     private readonly inbox: string,
     private readonly idPrefix: string,
@@ -89,12 +89,12 @@ export class JetStreamPublisher {
     headerText: string,
     id: number,
     isRepeated = false,
-    givenTerms?: PublishTerms,
+    givenTerms?: PublishSchedule,
   ): void {
     const messageId = `${this.idPrefix}.${id}`;
-    const terms = givenTerms === undefined ? undefined : toSentTerms(subject, givenTerms, messageId);
+    const terms = givenTerms === undefined ? undefined : toSendOptions(subject, givenTerms, messageId);
     // An event that waits replaces the one of its id, which must not make it a duplicate.
-    const eventId = headerText === '' || isRepeated || terms?.goesOutLater === true ? '' : eventIdIn(headerText);
+    const eventId = headerText === '' || isRepeated || terms?.isDelayed === true ? '' : extractEventId(headerText);
     const publish: Publish = { subject, stream: undefined, messageId, done, data, headerText, eventId, terms };
     if (terms !== undefined) {
       this.publishOnTerms(publish, terms);
@@ -110,13 +110,13 @@ export class JetStreamPublisher {
     else this.send(publish, stream);
   }
 
-  private publishOnTerms(publish: Publish, terms: SentTerms): void {
-    const { goesOutLater, headers } = terms;
+  private publishOnTerms(publish: Publish, terms: SendOptions): void {
+    const { isDelayed: goesOutLater, headers } = terms;
     const { subject, data, headerText, done, messageId } = publish;
     const limitBytes = this.connection()?.info?.max_payload ?? Infinity;
-    const mostBytes = JetStreamPublisher.maxDataBytes(limitBytes, headerText.length + headers.length);
-    if (data.length > mostBytes) {
-      const cause = new PayloadTooLargeError(subject, data.length, mostBytes);
+    const maxBytes = JetStreamPublisher.maxDataBytes(limitBytes, headerText.length + headers.length);
+    if (data.length > maxBytes) {
+      const cause = new PayloadTooLargeError(subject, data.length, maxBytes);
       queueMicrotask(() => done({ outcome: 'not-sent', cause }, messageId));
       return;
     }
@@ -128,14 +128,14 @@ export class JetStreamPublisher {
     else this.sendOnceThereIsAStream(publish, order, this.findFor(subject, terms));
   }
 
-  private knownFor(subject: string, { goesOutLater, expires }: SentTerms): KnownStream | undefined {
+  private knownFor(subject: string, { isDelayed: goesOutLater, expires }: SendOptions): KnownStream | undefined {
     const expiring = expires ? this.streams.knownExpiring(subject) : undefined;
     if (expires && expiring === undefined) return undefined;
     return goesOutLater ? this.later.known(subject) : expiring;
   }
 
   /** An event for later that also expires needs a stream of its subject that lets events expire: another one would keep it for ever. */
-  private async findFor(subject: string, { goesOutLater, expires }: SentTerms): Promise<KnownStream> {
+  private async findFor(subject: string, { isDelayed: goesOutLater, expires }: SendOptions): Promise<KnownStream> {
     const expiring = expires ? await this.streams.findExpiring(subject) : undefined;
     return goesOutLater || expiring === undefined ? this.later.find(subject) : expiring;
   }
@@ -158,29 +158,29 @@ export class JetStreamPublisher {
   }
 
   /** Handles any other answer. */
-  onAnswer(message: NatsMessage): void {
+  onReply(message: NatsMessage): void {
     const key = Number(message.subject.slice(this.inbox.length));
     const publish = this.open.at(key);
     if (publish?.stream === undefined) return;
     const { subject, stream, messageId } = publish;
-    if (message.headers?.code === nobodyThere) {
+    if (message.headers?.code === noResponders) {
       this.open.take(key);
       this.streams.forget(subject);
-      if (publish.terms?.goesOutLater === true) this.later.forget(subject);
-      publish.done(this.refusalByNobody(subject, stream), messageId);
+      if (publish.terms?.isDelayed === true) this.later.forget(subject);
+      publish.done(this.toNoRespondersError(subject, stream), messageId);
       return;
     }
-    const ack = objectIn<PubAck>(message);
+    const ack = parseJsonObject<PubAck>(message);
     // Another subscriber of the subject may have answered. The stream's answer is still to come.
     if (ack === undefined || (ack.stream === undefined && ack.error?.code === undefined)) return;
     if (!stream.acks.hasSent(ack)) {
-      if (publish.terms?.goesOutLater === true) this.later.forget(subject);
+      if (publish.terms?.isDelayed === true) this.later.forget(subject);
       else void this.settleIfMoved(key, publish, stream, ack);
       return;
     }
-    if (ack.error !== undefined && this.streams.mayHaveRival(stream)) {
+    if (ack.error !== undefined && this.streams.mayExistInOtherDomain(stream)) {
       // It may be from a stream of the same name in another domain, and the ack still to come.
-      systemClock.after(rivalMs, () => {
+      systemClock.after(otherDomainWaitMs, () => {
         if (this.open.at(key) === publish) this.settle(key, publish, ack);
       });
       return;
@@ -190,8 +190,8 @@ export class JetStreamPublisher {
   }
 
   /** The server has refused a publish because of permissions: the oldest to this subject, since it reads them in order. */
-  refuse(subject: string, reason: string): void {
-    const number = this.open.numbers().find((open) => addressOf(this.open.at(open)) === subject);
+  rejectForbidden(subject: string, reason: string): void {
+    const number = this.open.numbers().find((open) => getAddress(this.open.at(open)) === subject);
     const attempt = number === undefined ? undefined : this.open.take(number);
     const advice = "add the subject to the user's permissions to publish";
     const cause = new PublishRefusedError(subject, reason, { advice });
@@ -199,7 +199,7 @@ export class JetStreamPublisher {
   }
 
   /** The subjects of unanswered publishes. */
-  unansweredSubjects(): ReadonlySet<string> {
+  unackedSubjects(): ReadonlySet<string> {
     return new Set(this.open.numbers().map((number) => this.open.at(number)?.subject ?? ''));
   }
 
@@ -229,16 +229,16 @@ export class JetStreamPublisher {
     };
     finding.then(
       (stream) => {
-        this.onStream(subject, stream.isClosed ? this.refusalByNobody(subject, stream).cause : undefined);
+        this.onStream(subject, stream.isClosed ? this.toNoRespondersError(subject, stream).cause : undefined);
         settle((publish) => this.send(publish, stream));
       },
-      (error: unknown) => settle(({ done, messageId }) => done(toStreamRefusal(subject, error), messageId)),
+      (error: unknown) => settle(({ done, messageId }) => done(toLookupError(subject, error), messageId)),
     );
   }
 
   /** Another stream has answered, which counts if the subject was moved there. */
   private async settleIfMoved(key: number, publish: Publish, from: KnownStream, ack: PubAck): Promise<void> {
-    const stream = await this.streams.lookAgain(from, publish.subject);
+    const stream = await this.streams.recheck(from, publish.subject);
     if (stream?.acks.hasSent(ack) === true && this.open.at(key) === publish) this.settle(key, publish, ack);
   }
 
@@ -246,11 +246,11 @@ export class JetStreamPublisher {
     this.open.take(key);
     // `{"seq":0,"duplicate":true}` means that the event is known, but not stored by a majority.
     if (ack.error === undefined && ack.seq !== undefined && ack.seq > 0) done(undefined, messageId, ack.duplicate);
-    else done(toRefusal(subject, ack), messageId);
+    else done(toPublishError(subject, ack), messageId);
   }
 
   /** No stream took it. */
-  private refusalByNobody(subject: string, { name, isClosed, isMirror }: KnownStream): PublishAttemptError {
+  private toNoRespondersError(subject: string, { name, isClosed, isMirror }: KnownStream): PublishAttemptError {
     let reason = 'no stream accepts it at the moment';
     if (isMirror) reason = `the stream "${name}" is a mirror: publish where the stream is that it copies`;
     else if (isClosed)
@@ -267,7 +267,7 @@ export class JetStreamPublisher {
     return isTooLong ? messageId : id;
   }
 
-  private commandOf(subject: string): string {
+  private getCommand(subject: string): string {
     const known = this.commands.get(subject);
     if (known !== undefined) return known;
     if (this.commands.size >= maxRememberedSubjects) this.commands.clear();
@@ -284,7 +284,7 @@ export class JetStreamPublisher {
     const own = headerText === '' ? '' : `${headersName}: ${headerText}\r\n`;
     const headers = `NATS/1.0\r\nNats-Msg-Id: ${messageId}\r\n${own}${terms?.headers ?? ''}\r\n`;
     const address = terms?.address ?? subject;
-    if (this.wire?.publish(`${this.commandOf(address)}${key} `, headers, data) === true) return;
+    if (this.wire?.publish(`${this.getCommand(address)}${key} `, headers, data) === true) return;
     try {
       this.connection()?.publish(address, data, { reply: this.inbox + String(key), headers: rawHeaders(headers) });
     } catch (error) {
@@ -297,15 +297,15 @@ export class JetStreamPublisher {
   }
 }
 
-function toSentTerms(subject: string, { atMs, id, ttlMs }: PublishTerms, messageId: string): SentTerms {
-  const ttl = ttlMs === undefined ? undefined : ttlOf(ttlMs);
+function toSendOptions(subject: string, { atMs, id, ttlMs }: PublishSchedule, messageId: string): SendOptions {
+  const ttl = ttlMs === undefined ? undefined : formatTtl(ttlMs);
   const expires = ttl !== undefined;
-  if (atMs === undefined) return { address: subject, goesOutLater: false, expires, headers: `Nats-TTL: ${ttl}\r\n` };
-  const address = waitingSubjectOf(subject, id ?? messageId);
-  return { address, goesOutLater: true, expires, headers: waitingHeaders(subject, atMs, ttl) };
+  if (atMs === undefined) return { address: subject, isDelayed: false, expires, headers: `Nats-TTL: ${ttl}\r\n` };
+  const address = toScheduleSubject(subject, id ?? messageId);
+  return { address, isDelayed: true, expires, headers: createScheduleHeaders(subject, atMs, ttl) };
 }
 
-const addressOf = (publish: Publish | undefined): string | undefined => publish?.terms?.address ?? publish?.subject;
+const getAddress = (publish: Publish | undefined): string | undefined => publish?.terms?.address ?? publish?.subject;
 
 /** The decimal number in a range of bytes, which must be digits. */
 function readNumber(bytes: Uint8Array, from: number, to: number): number {
@@ -315,35 +315,35 @@ function readNumber(bytes: Uint8Array, from: number, to: number): number {
 }
 
 /** What a refused publish means for the event. */
-function toRefusal(subject: string, { error }: PubAck): PublishAttemptError {
-  const { code = underWay, err_code: errorCode = 0, description = 'it is not stored by a majority yet' } = error ?? {};
-  const { means, advice } = answerOf(errorCode, code, description);
+function toPublishError(subject: string, { error }: PubAck): PublishAttemptError {
+  const { code = inProgress, err_code: errorCode = 0, description = 'it is not stored by a majority yet' } = error ?? {};
+  const { kind: means, advice } = classifyApiError(errorCode, code, description);
   // An earlier attempt to publish the same event is being stored.
-  const isUnderWay = code === underWay;
-  const retryable = isUnderWay || means === 'passes' || means === 'missing';
-  const cause = new PublishRefusedError(subject, description, { retryable, mayBeStored: isUnderWay, advice });
-  return { outcome: isUnderWay ? 'unknown' : 'refused', cause };
+  const isInProgress = code === inProgress;
+  const retryable = isInProgress || means === 'passes' || means === 'missing';
+  const cause = new PublishRefusedError(subject, description, { retryable, mayBeStored: isInProgress, advice });
+  return { outcome: isInProgress ? 'unknown' : 'refused', cause };
 }
 
 /** The failure of an event that was not sent because its subject has no stream. */
-function toStreamRefusal(subject: string, error: unknown): PublishAttemptError {
+function toLookupError(subject: string, error: unknown): PublishAttemptError {
   const reason = errorText(error);
   const isKnown = error instanceof JetStreamApiError;
-  const retryable = !isKnown || error.isPassing;
-  const advice = isKnown ? error.answer.advice : undefined;
+  const retryable = !isKnown || error.isTransient;
+  const advice = isKnown ? error.classification.advice : undefined;
   return { outcome: 'not-sent', cause: new PublishRefusedError(subject, reason, { retryable, advice }) };
 }
 
 /** The status of an event that is being stored. */
-const underWay = 409;
+const inProgress = 409;
 
 /** The status if nothing subscribes to the subject. */
-const nobodyThere = 503;
+const noResponders = 503;
 
 const idStart = `${headersPrefix}id=`;
 
 /** The id that the publisher gave the event, in a form that is legal in a NATS header; empty if there is none. */
-function eventIdIn(headerText: string): string {
+function extractEventId(headerText: string): string {
   // The id comes first, unless a hook of the app has set other headers.
   const id = headerText.startsWith(idStart)
     ? (/^[^&]*/.exec(headerText.slice(idStart.length))?.[0] ?? '')

@@ -1,7 +1,7 @@
-import { Places, subscribeConcurrency } from '../../../core/in-parallel.js';
+import { Semaphore, subscribeConcurrency } from '../../../core/in-parallel.js';
 import { StanError } from '../../../core/errors/base.js';
 import type { ResolvedConnectionOptions } from '../../../core/options/connection.js';
-import type { Reconnecting } from '../../shared/reconnecting.js';
+import type { Reconnector } from '../../shared/reconnecting.js';
 import { toSubscribeError } from '../connection/jetstream-connection.js';
 import type { JetStreamSubscription } from './jetstream-subscription.js';
 
@@ -15,12 +15,12 @@ interface AttachedSubscriptionsHost {
 /** The subscriptions of a connection: each is attached to its consumer at the start, and again whenever that was lost. */
 export class AttachedSubscriptions {
   /** How many ask the server at a time. */
-  readonly places = new Places(subscribeConcurrency);
+  readonly semaphore = new Semaphore(subscribeConcurrency);
   private readonly subscriptions = new Set<JetStreamSubscription>();
   private readonly attaching = new Map<JetStreamSubscription, Promise<void>>();
 
   constructor(
-    private readonly life: Reconnecting,
+    private readonly reconnector: Reconnector,
     private readonly options: ResolvedConnectionOptions,
     private readonly host: AttachedSubscriptionsHost,
   ) {}
@@ -53,8 +53,8 @@ export class AttachedSubscriptions {
   attachAgain(subscription: JetStreamSubscription): void {
     this.attach(subscription, () => subscription.isClosed())
       .catch((error: unknown) => {
-        if (!subscription.isClosed() && !this.life.stopped.aborted && error instanceof StanError)
-          this.life.emit({ type: 'warning', error });
+        if (!subscription.isClosed() && !this.reconnector.stopped.aborted && error instanceof StanError)
+          this.reconnector.emit({ type: 'warning', error });
       })
       .finally(() => this.reportIfConnected());
   }
@@ -69,9 +69,9 @@ export class AttachedSubscriptions {
     isFinal: (error: StanError) => boolean,
     limitMs?: number,
   ): Promise<void> {
-    const underWay = this.attaching.get(subscription);
-    if (underWay !== undefined) return underWay;
-    const attached = this.life
+    const pending = this.attaching.get(subscription);
+    if (pending !== undefined) return pending;
+    const attached = this.reconnector
       .attach(subscription, subscription.subject, () => this.attachOnce(subscription), { isFinal, limitMs })
       .finally(() => this.attaching.delete(subscription));
     this.attaching.set(subscription, attached);
@@ -80,9 +80,9 @@ export class AttachedSubscriptions {
 
   private async attachOnce(subscription: JetStreamSubscription): Promise<void> {
     while (!subscription.isClosed()) {
-      await this.life.untilUp('subscribe');
+      await this.reconnector.untilUp('subscribe');
       try {
-        await this.places.use(() => subscription.attach());
+        await this.semaphore.use(() => subscription.attach());
         this.host.onAttached();
       } catch (error) {
         throw toSubscribeError(subscription.subject, this.options.connectTimeoutMs, error);
@@ -95,7 +95,7 @@ export class AttachedSubscriptions {
 
   /** A connection that was lost is back once every subscription is in place, whichever of them comes last. */
   private reportIfConnected(): void {
-    if (!this.host.isUp() || this.life.stopped.aborted) return;
-    if ([...this.subscriptions].every((one) => one.isClosed() || one.isReading())) this.life.setStatus('connected');
+    if (!this.host.isUp() || this.reconnector.stopped.aborted) return;
+    if ([...this.subscriptions].every((one) => one.isClosed() || one.isReading())) this.reconnector.setStatus('connected');
   }
 }

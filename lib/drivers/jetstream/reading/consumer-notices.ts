@@ -1,16 +1,16 @@
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StanError } from '../../../core/errors/base.js';
 import { resumeCommand } from '../../../core/errors/typed-command.js';
-import type { Reconnecting } from '../../shared/reconnecting.js';
+import type { Reconnector } from '../../shared/reconnecting.js';
 import type { NewStart } from './followed-stream.js';
-import { lastSentTo } from '../jetstream-api.js';
+import { getLastDelivered } from '../jetstream-api.js';
 import type { ConsumerConfig, ConsumerInfo, StreamInfo } from '../jetstream-api.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
 
 /** What it needs of the driver. */
 interface ConsumerNoticesHost {
   readonly clientId: string;
-  readonly problems: Pick<Reconnecting, 'note' | 'solve'>;
+  readonly problems: Pick<Reconnector, 'note' | 'solve'>;
   onWarning(error: StanError): void;
 }
 
@@ -36,27 +36,27 @@ export class ConsumerNotices {
   }
 
   /** At the start of the process. */
-  tellLimits(config: ConsumerConfig): void {
-    this.warnOfShortLife(config);
+  reportLimits(config: ConsumerConfig): void {
+    this.warnOfInactiveThreshold(config);
     this.warnOfShortAckWait(config);
   }
 
   /** With its consumer the server has forgotten what had still to be sent again. */
-  tellForgotten({ why, advice }: NewStart): void {
+  reportRecreated({ why, advice }: NewStart): void {
     if (why !== undefined && advice !== undefined) this.warn(why, advice);
   }
 
-  tellLost(consumer: ConsumerInfo, { config, state }: StreamInfo): void {
+  reportLost(consumer: ConsumerInfo, { config, state }: StreamInfo): void {
     // In a stream with several subjects the missing events may belong to any of them.
     const [subject, another] = config.subjects ?? [];
     if (subject !== this.request.subject || another !== undefined) return;
-    const lastSent = lastSentTo(consumer);
+    const lastSent = getLastDelivered(consumer);
     const lost = state.first_seq - 1 - lastSent;
     if (lost > 0) this.request.onLost?.({ lastSent, lost });
   }
 
   /** Somebody's decision, and no failure: health shows it, and nothing warns. */
-  notePause(until: string | undefined): void {
+  recordPause(until: string | undefined): void {
     this.pausedUntilMs = until === undefined ? 0 : Date.parse(until);
     if (until === undefined) {
       this.host.problems.solve(this);
@@ -71,7 +71,7 @@ export class ConsumerNotices {
   }
 
   /** A stream's `consumer_limits` count for durables, too. */
-  private warnOfShortLife({ inactive_threshold: thresholdNs = 0 }: ConsumerConfig): void {
+  private warnOfInactiveThreshold({ inactive_threshold: thresholdNs = 0 }: ConsumerConfig): void {
     const { durableName } = this.request;
     if (durableName === undefined || thresholdNs === 0) return;
     this.warn(

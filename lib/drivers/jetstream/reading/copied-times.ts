@@ -1,7 +1,7 @@
 import type { StartAt } from '../../../core/options/subscription.js';
-import { headersOf, unlessMissing } from '../jetstream-api.js';
+import { decodeHeaders, unlessMissing } from '../jetstream-api.js';
 import type { JetStreamApi, StoredEvent, StreamConfig } from '../jetstream-api.js';
-import { stageName } from '../jetstream-streams.js';
+import { stageKey } from '../jetstream-streams.js';
 
 /** Stream and sequence from which an event was copied. Source: nats-server 2.15.2 server/stream.go (genSourceHeader). */
 export const sourceHeader = /^Nats-Stream-Source: ([^\s:]+)\S* (\d+)/m;
@@ -10,7 +10,7 @@ export const sourceHeader = /^Nats-Stream-Source: ([^\s:]+)\S* (\d+)/m;
 const timestampHeader = /^Stan-Timestamp: (\d+)/m;
 
 /** The last event that was copied, once publishers may write to the stream (`lib/migrate/sides/copied-stream.ts`). */
-const copiedToName = 'nestjs-stan.copied-to';
+const copiedToKey = 'nestjs-stan.copied-to';
 
 /**
  * Where to begin in a stream that was copied from STAN: to the server all events in it are as young as the copy, so a time
@@ -22,10 +22,10 @@ export async function startInCopy(
   subject: string,
   startAt: StartAt,
 ): Promise<StartAt> {
-  if (typeof startAt !== 'object' || 'sequence' in startAt || metadata?.[stageName] === undefined) return startAt;
+  if (typeof startAt !== 'object' || 'sequence' in startAt || metadata?.[stageKey] === undefined) return startAt;
   const fromMs = 'time' in startAt ? startAt.time.getTime() : Date.now() - startAt.agoMs;
   const { state } = await api.streamInfo(name);
-  const copiedTo = Number(metadata[copiedToName] ?? state.last_seq);
+  const copiedTo = Number(metadata[copiedToKey] ?? state.last_seq);
   const range = { from: state.first_seq, to: copiedTo };
   const next = await firstWhere(api, { stream: name, subject, ...range }, ({ storedAtMs }) => storedAtMs >= fromMs);
   return next > copiedTo ? startAt : { sequence: next };
@@ -51,7 +51,7 @@ export async function firstWhere(
   let [next, end] = [from, to + 1];
   while (next < end) {
     const middle = Math.floor((next + end) / 2);
-    const event = await eventFrom(api, stream, subject, middle);
+    const event = await getNextEvent(api, stream, subject, middle);
     if (event === undefined || event.sequence > to || isWanted(event)) end = middle;
     else next = event.sequence + 1;
   }
@@ -65,7 +65,7 @@ export interface FoundEvent {
 }
 
 /** The first event from a sequence on. Rejects with a `JetStreamApiError`. */
-export function eventFrom(
+export function getNextEvent(
   api: JetStreamApi,
   stream: string,
   subject: string,
@@ -75,15 +75,15 @@ export function eventFrom(
 }
 
 /** The last event of a subject. Rejects with a `JetStreamApiError`. */
-export function lastEventOf(api: JetStreamApi, stream: string, subject: string): Promise<FoundEvent | undefined> {
+export function getLastEvent(api: JetStreamApi, stream: string, subject: string): Promise<FoundEvent | undefined> {
   return find(api, stream, { last_by_subj: subject });
 }
 
 async function find(api: JetStreamApi, stream: string, which: object): Promise<FoundEvent | undefined> {
-  const event = await unlessMissing(api.ask<StoredEvent>(`STREAM.MSG.GET.${stream}`, which));
+  const event = await unlessMissing(api.request<StoredEvent>(`STREAM.MSG.GET.${stream}`, which));
   if (event === undefined) return undefined;
   const { seq, time } = event.message;
-  const headers = headersOf(event);
+  const headers = decodeHeaders(event);
   const timestampNs = timestampHeader.exec(headers)?.[1];
   const storedAtMs = timestampNs === undefined ? Date.parse(time) : Number(timestampNs) / 1e6;
   return { sequence: seq, storedAtMs, headers };

@@ -9,7 +9,7 @@ export class DeliveryCredit {
   /** The unanswered messages in order of arrival, and some answered ones that were not removed yet. */
   private held: JetStreamMessage[] = [];
   private openCount = 0;
-  private askedCount = 0;
+  private requestedCount = 0;
   private cancelSweep: (() => void) | undefined;
 
   constructor(
@@ -20,17 +20,17 @@ export class DeliveryCredit {
     private readonly onRoom: () => void,
   ) {}
 
-  get isAsking(): boolean {
-    return this.askedCount > 0;
+  get isRequesting(): boolean {
+    return this.requestedCount > 0;
   }
 
   /** How many requested messages have not arrived. */
   get outstandingCount(): number {
-    return this.askedCount;
+    return this.requestedCount;
   }
 
   /** An event that came twice counts once. */
-  unansweredSequences(): ReadonlySet<number> {
+  unackedSequences(): ReadonlySet<number> {
     return new Set(this.held.filter(({ isOpen }) => isOpen).map(({ sequence }) => sequence));
   }
 
@@ -38,28 +38,28 @@ export class DeliveryCredit {
    * How many messages to request now. While a request is open it returns 0 until a quarter of the room is free, since a
    * request per ack would cost as much as the ack.
    */
-  toAskFor(): number {
-    const room = this.maxInFlight - this.openCount - this.askedCount;
-    if (room <= 0 || (this.askedCount > 0 && room * 4 < this.maxInFlight)) return 0;
+  available(): number {
+    const room = this.maxInFlight - this.openCount - this.requestedCount;
+    if (room <= 0 || (this.requestedCount > 0 && room * 4 < this.maxInFlight)) return 0;
     return room;
   }
 
-  asked(count: number): void {
-    this.askedCount += count;
+  requested(count: number): void {
+    this.requestedCount += count;
   }
 
   /** This many requested messages will not come. */
-  givenBack(count: number): void {
-    this.askedCount = Math.max(0, this.askedCount - count);
+  release(count: number): void {
+    this.requestedCount = Math.max(0, this.requestedCount - count);
   }
 
   /** The open requests are gone, with their connection or consumer. */
-  forgetAsked(): void {
-    this.askedCount = 0;
+  resetRequested(): void {
+    this.requestedCount = 0;
   }
 
   arrived(message: JetStreamMessage): void {
-    if (this.askedCount > 0) this.askedCount -= 1;
+    if (this.requestedCount > 0) this.requestedCount -= 1;
     this.openCount += 1;
     this.held.push(message);
     if (this.held.length > this.maxInFlight * 2 + 64) this.held = this.held.filter(({ isOpen }) => isOpen);
@@ -67,13 +67,13 @@ export class DeliveryCredit {
   }
 
   /** Records that a message is settled. */
-  answered(message: JetStreamMessage): void {
+  settled(message: JetStreamMessage): void {
     message.isOpen = false;
     this.openCount -= 1;
   }
 
   /** Removes and returns all unanswered messages. */
-  takeUnanswered(): JetStreamMessage[] {
+  takeUnacked(): JetStreamMessage[] {
     this.cancelSweep?.();
     this.cancelSweep = undefined;
     const open = this.held.filter(({ isOpen }) => isOpen);
@@ -92,7 +92,7 @@ export class DeliveryCredit {
     let oldest: JetStreamMessage | undefined;
     for (const message of this.held) {
       if (!message.isOpen) continue;
-      if (message.arrivedAtMs <= overAtMs) this.answered(message);
+      if (message.arrivedAtMs <= overAtMs) this.settled(message);
       else if (oldest === undefined || message.arrivedAtMs < oldest.arrivedAtMs) oldest = message;
     }
     this.held = this.held.filter(({ isOpen }) => isOpen);

@@ -1,12 +1,12 @@
-import { eventFrom, firstWhere, lastEventOf, sourceHeader } from './copied-times.js';
+import { getNextEvent, firstWhere, getLastEvent, sourceHeader } from './copied-times.js';
 import type { FoundEvent } from './copied-times.js';
 import { hasEvents, isForbidden, JetStreamApiError, unlessMissing } from '../jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, StreamInfo } from '../jetstream-api.js';
-import { consumerNotes } from './service-consumer.js';
-import type { StreamSurvey } from './stream-survey.js';
+import { consumerMetadata } from './service-consumer.js';
+import type { StreamIndex } from './stream-survey.js';
 
 /** The subject of a stopped service was moved to another stream, and back: its events of that time are there. */
-export interface Detour {
+export interface MovedSubject {
   readonly stream: string;
   /** When its first event there was stored that is unread, and its last one. */
   readonly fromMs: number;
@@ -14,7 +14,7 @@ export interface Detour {
 }
 
 /** Who reads what. */
-export interface DetourReader {
+export interface MovedSubjectReader {
   readonly api: JetStreamApi;
   readonly subject: string;
   readonly consumer: string;
@@ -24,37 +24,37 @@ export interface DetourReader {
  * Finds the first detour that a consumer has missed: it was there all the time, and has no counterpart in the other stream that
  * has read the events there. Rejects with a `JetStreamApiError`.
  */
-export async function findDetour(
-  reader: DetourReader,
-  leftSubjects: StreamSurvey,
+export async function findMovedSubject(
+  reader: MovedSubjectReader,
+  formerSubjects: StreamIndex,
   { stream: home, consumer }: { readonly stream: StreamInfo; readonly consumer: ConsumerInfo },
-): Promise<Detour | undefined> {
-  const sinceMs = readElsewhereTo(consumer);
-  const detours: Detour[] = [];
+): Promise<MovedSubject | undefined> {
+  const sinceMs = getReadElsewhereMs(consumer);
+  const moves: MovedSubject[] = [];
   try {
-    for (const name of await leftSubjects.streamsWith(reader.subject)) {
-      const detour = name === home.config.name ? undefined : await unreadIn(reader, name, sinceMs);
-      if (detour !== undefined && !(await hasEventsOf(reader, home, detour))) detours.push(detour);
+    for (const name of await formerSubjects.streamsWith(reader.subject)) {
+      const move = name === home.config.name ? undefined : await unreadIn(reader, name, sinceMs);
+      if (move !== undefined && !(await hasEventsDuring(reader, home, move))) moves.push(move);
     }
   } catch (error) {
     // This user must not read single events, or a stream is away: the next start looks again.
-    if (!isForbidden(error) && !(error instanceof JetStreamApiError && error.isPassing)) throw error;
+    if (!isForbidden(error) && !(error instanceof JetStreamApiError && error.isTransient)) throw error;
   }
-  return detours.sort((one, other) => one.fromMs - other.fromMs)[0];
+  return moves.sort((one, other) => one.fromMs - other.fromMs)[0];
 }
 
 /** Up to when a consumer has missed nothing of what was stored in other streams. */
-export function readElsewhereTo({ created, config }: ConsumerInfo): number {
-  return Date.parse(config.metadata?.[consumerNotes.elsewhere] ?? created);
+export function getReadElsewhereMs({ created, config }: ConsumerInfo): number {
+  return Date.parse(config.metadata?.[consumerMetadata.elsewhere] ?? created);
 }
 
 /** The detour is over: notes that at the consumer, and removes those of the other streams. Never rejects. */
-export async function endDetour(
-  { api, consumer: name }: DetourReader,
-  { home, toMs, streams }: Detour & { readonly home: string; readonly streams: readonly string[] },
+export async function finishMovedSubject(
+  { api, consumer: name }: MovedSubjectReader,
+  { home, toMs, streams }: MovedSubject & { readonly home: string; readonly streams: readonly string[] },
   { config }: ConsumerInfo,
 ): Promise<void> {
-  const metadata = { ...config.metadata, [consumerNotes.elsewhere]: new Date(Math.ceil(toMs)).toISOString() };
+  const metadata = { ...config.metadata, [consumerMetadata.elsewhere]: new Date(Math.ceil(toMs)).toISOString() };
   try {
     await api.putConsumer(home, { ...config, metadata }, 'update');
     for (const stream of streams) await unlessMissing(api.deleteConsumer(stream, name));
@@ -65,21 +65,21 @@ export async function endDetour(
 
 /** Whether a consumer still has events from before the detour. Rejects with a `JetStreamApiError`. */
 export async function hasEarlierEvents(
-  { api, subject }: DetourReader,
+  { api, subject }: MovedSubjectReader,
   { config }: StreamInfo,
   { ack_floor: ackFloor }: ConsumerInfo,
-  { fromMs }: Detour,
+  { fromMs }: MovedSubject,
 ): Promise<boolean> {
-  const next = await eventFrom(api, config.name, subject, (ackFloor?.stream_seq ?? 0) + 1);
+  const next = await getNextEvent(api, config.name, subject, (ackFloor?.stream_seq ?? 0) + 1);
   return next !== undefined && next.storedAtMs < fromMs;
 }
 
 async function unreadIn(
-  { api, subject, consumer }: DetourReader,
+  { api, subject, consumer }: MovedSubjectReader,
   name: string,
   sinceMs: number,
-): Promise<Detour | undefined> {
-  const last = await lastEventOf(api, name, subject);
+): Promise<MovedSubject | undefined> {
+  const last = await getLastEvent(api, name, subject);
   if (last === undefined || last.storedAtMs <= sinceMs) return undefined;
   const there = await unlessMissing(api.consumerInfo(name, consumer));
   if (there !== undefined && !hasEvents(there)) return undefined;
@@ -88,10 +88,10 @@ async function unreadIn(
 }
 
 /** Then the other stream has only copies, or is one: a subject has one place at a time. */
-async function hasEventsOf(
-  { api, subject }: DetourReader,
+async function hasEventsDuring(
+  { api, subject }: MovedSubjectReader,
   home: StreamInfo,
-  { stream, fromMs, toMs }: Detour,
+  { stream, fromMs, toMs }: MovedSubject,
 ): Promise<boolean> {
   const first = await firstSince(api, home, subject, fromMs);
   return first !== undefined && (first.storedAtMs <= toMs || sourceHeader.exec(first.headers)?.[1] === stream);
@@ -105,5 +105,5 @@ async function firstSince(
 ): Promise<FoundEvent | undefined> {
   const range = { stream: name, subject, from: state.first_seq, to: state.last_seq };
   const next = await firstWhere(api, range, ({ storedAtMs }) => storedAtMs >= sinceMs);
-  return eventFrom(api, name, subject, next);
+  return getNextEvent(api, name, subject, next);
 }

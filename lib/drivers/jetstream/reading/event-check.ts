@@ -4,7 +4,7 @@ import type { InboundMessage } from '../connection/inbound-messages.js';
 import type { JetStreamMessage } from './jetstream-message.js';
 
 /** What it needs of the subscription. */
-interface EventCheckHost {
+interface DeliveryFilterHost {
   /** Then an ack deletes an event for everybody. */
   isWorkQueue(): boolean;
   /** Somebody has changed a setting of the consumer, with this effect. */
@@ -20,25 +20,25 @@ const sizeHeader = '\r\nNats-Msg-Size:';
 const markerHeader = '\r\nNats-Marker-Reason:';
 
 /** Keeps from a handler what is no event of its subject, and answers it. */
-export class EventCheck {
+export class DeliveryFilter {
   private readonly subjectBytes: Buffer;
   private readonly hasPattern: boolean;
 
   constructor(
     private readonly subject: string,
-    private readonly host: EventCheckHost,
+    private readonly host: DeliveryFilterHost,
   ) {
     this.subjectBytes = Buffer.from(subject);
     this.hasPattern = isPattern(subject);
   }
 
-  isForHandler(place: InboundMessage, message: JetStreamMessage): boolean {
-    if (!(this.hasPattern ? this.takeSubject(place, message) : isSubject(place, this.subjectBytes))) {
-      this.refuse(message);
+  isForHandler(inbound: InboundMessage, message: JetStreamMessage): boolean {
+    if (!(this.hasPattern ? this.takeSubject(inbound, message) : isSubject(inbound, this.subjectBytes))) {
+      this.rejectOtherSubject(message);
       return false;
     }
-    if (place.dataTo > place.dataFrom || place.dataFrom === place.headersFrom) return true;
-    const headers = place.bytes.toString('latin1', place.headersFrom, place.dataFrom);
+    if (inbound.dataTo > inbound.dataFrom || inbound.dataFrom === inbound.headersFrom) return true;
+    const headers = inbound.bytes.toString('latin1', inbound.headersFrom, inbound.dataFrom);
     if (headers.includes(sizeHeader)) {
       // It comes again, with its data.
       message.retryAfter(withoutDataPauseMs);
@@ -57,7 +57,7 @@ export class EventCheck {
     return covers(this.subject, message.subject);
   }
 
-  private refuse(message: JetStreamMessage): void {
+  private rejectOtherSubject(message: JetStreamMessage): void {
     // Out of a work queue an ack would delete it: that is for the consumer that it is meant for.
     if (this.host.isWorkQueue()) message.retryAfter(notOursPauseMs);
     else message.ack();

@@ -1,8 +1,8 @@
 import { backoffDelayMs } from '../../../core/backoff.js';
 import type { Clock } from '../../../core/clock.js';
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
-import type { Reconnecting } from '../../shared/reconnecting.js';
-import { pullStatusOf } from '../connection/answers.js';
+import type { Reconnector } from '../../shared/reconnecting.js';
+import { classifyPullStatus } from '../connection/answers.js';
 import { bytesPerRequest } from '../connection/bytes-per-request.js';
 import { DeliveryCredit } from './delivery-credit.js';
 import type { ConsumerConfig, JetStreamApi } from '../jetstream-api.js';
@@ -16,7 +16,7 @@ export interface RequestHost {
   readonly api: JetStreamApi;
   readonly clock: Clock;
   /** Takes the problems that keep events from being handled. */
-  readonly problems: Pick<Reconnecting, 'report' | 'note' | 'solve'>;
+  readonly problems: Pick<Reconnector, 'report' | 'note' | 'solve'>;
   connection(): NatsConnection | undefined;
   wire(): JetStreamWire | undefined;
   isReady(): boolean;
@@ -28,45 +28,45 @@ export const heartbeatMs = 3_000;
 /** A server that sends nothing for so long has forgotten the request. */
 const silenceMs = heartbeatMs * 2.5;
 const pauseAfterRefusal = { delayMs: 250, maxDelayMs: 10_000, jitter: 0 };
-const shortestPullMs = 100;
+const minExpiresMs = 100;
 /** The same after a request that had one answer: maybe no other can come. */
 const silenceAfterOneMs = heartbeatMs * 1.5;
 const silenceAdvice =
   'check that the user may publish to $JS.API.CONSUMER.MSG.NEXT.> and subscribe to its inboxes, and max_waiting of the consumer';
-const oneAnswerAdvice =
+const singleReplyAdvice =
   'if JetStream is imported from another account, export $JS.API.> there with response_type: stream';
 const nsPerMs = 1_000_000;
 /** The status for a request by a name that is not, or no more, the reader's. */
-const wrongReader = 423;
+const pinMismatch = 423;
 
 /** What may be asked for, by a group whose members take turns. */
-interface Standing {
+interface PullPolicy {
   /** How many events at a time. With 1, one request is open at most. */
-  readonly most: number;
+  readonly maxBatch: number;
   readonly group?: string;
   /** The name that the server has given to the reader. */
   readonly id?: string | undefined;
 }
 
 /** Asks a consumer for events, as many as there is room for, and watches that the server answers. */
-export class EventRequests {
+export class PullRequests {
   private readonly credit: DeliveryCredit;
-  private place: { readonly stream: string; readonly consumer: string } | undefined;
+  private target: { readonly stream: string; readonly consumer: string } | undefined;
   /** The most that the consumer lets one request ask for, and for how long. */
-  private mostPerPull = Infinity;
-  private mostBytesPerPull = Infinity;
-  private longestPullMs = pullExpiresMs;
+  private maxBatch = Infinity;
+  private maxBytesPerPull = Infinity;
+  private maxExpiresMs = pullExpiresMs;
   /** How often in a row a request was refused, or had no answer. */
   private refusalCount = 0;
-  private heardAtMs = 0;
+  private lastActivityAtMs = 0;
   /** How many events the last request has asked for, and how many heartbeats have come since. */
   private lastBatch = 0;
   private heartbeatCount = 0;
   /** How many requests in a row had a single answer. */
-  private singleAnswerCount = 0;
+  private singleReplyCount = 0;
   private cancelPause: (() => void) | undefined;
-  private standing: Standing = { most: Infinity };
-  private askedAtMs = 0;
+  private policy: PullPolicy = { maxBatch: Infinity };
+  private lastPullAtMs = 0;
 
   constructor(
     private readonly request: Pick<DriverSubscriptionRequest, 'subject' | 'maxInFlight' | 'ackWaitMs'>,
@@ -82,24 +82,24 @@ export class EventRequests {
   }
 
   isOpen(): boolean {
-    return this.place !== undefined;
+    return this.target !== undefined;
   }
 
-  isAsking(): boolean {
-    return this.credit.isAsking;
+  isRequesting(): boolean {
+    return this.credit.isRequesting;
   }
 
   /** How many different events are here without an answer. */
-  unansweredCount(): number {
-    return this.credit.unansweredSequences().size;
+  unackedCount(): number {
+    return this.credit.unackedSequences().size;
   }
 
-  askedAgoMs(): number {
-    return this.host.clock.nowMs() - this.askedAtMs;
+  msSinceLastPull(): number {
+    return this.host.clock.nowMs() - this.lastPullAtMs;
   }
 
-  setStanding(standing: Standing): void {
-    this.standing = standing;
+  setPolicy(policy: PullPolicy): void {
+    this.policy = policy;
   }
 
   /** How many requested events have not arrived. */
@@ -109,22 +109,22 @@ export class EventRequests {
 
   /** Begins to ask a consumer. */
   open(stream: string, consumer: string): void {
-    this.place = { stream, consumer };
-    this.heardAtMs = this.host.clock.nowMs();
+    this.target = { stream, consumer };
+    this.lastActivityAtMs = this.host.clock.nowMs();
     this.pull();
   }
 
   /** Asks for nothing more. What was asked for has gone with its connection or consumer. */
   close(): void {
-    this.place = undefined;
-    this.credit.forgetAsked();
+    this.target = undefined;
+    this.credit.resetRequested();
     this.cancelPause?.();
     this.cancelPause = undefined;
   }
 
   /** Asks for nothing more; what was asked for may still come. */
-  stopAsking(): void {
-    this.place = undefined;
+  stopPulling(): void {
+    this.target = undefined;
     this.cancelPause?.();
   }
 
@@ -133,74 +133,74 @@ export class EventRequests {
     this.host.problems.solve(this.problemName);
   }
 
-  takeLimits({ max_batch: most = 0, max_expires: longest = 0, max_bytes: mostBytes = 0 }: ConsumerConfig): void {
-    this.mostPerPull = most > 0 ? most : Infinity;
-    this.mostBytesPerPull = mostBytes > 0 ? mostBytes : Infinity;
-    this.longestPullMs = longest > 0 ? Math.min(longest / nsPerMs, pullExpiresMs) : pullExpiresMs;
+  applyLimits({ max_batch: maxBatch = 0, max_expires: maxExpires = 0, max_bytes: maxBytes = 0 }: ConsumerConfig): void {
+    this.maxBatch = maxBatch > 0 ? maxBatch : Infinity;
+    this.maxBytesPerPull = maxBytes > 0 ? maxBytes : Infinity;
+    this.maxExpiresMs = maxExpires > 0 ? Math.min(maxExpires / nsPerMs, pullExpiresMs) : pullExpiresMs;
   }
 
   arrived(message: JetStreamMessage, nowMs: number): void {
-    this.heardAtMs = nowMs;
+    this.lastActivityAtMs = nowMs;
     this.credit.arrived(message);
     if (this.refusalCount > 0) this.served();
   }
 
   /** Asks for more if nothing is under way. */
   pullIfIdle(): void {
-    if (!this.credit.isAsking) this.pull();
+    if (!this.credit.isRequesting) this.pull();
   }
 
-  answered(message: JetStreamMessage): void {
+  settled(message: JetStreamMessage): void {
     if (!message.isOpen) return;
-    this.credit.answered(message);
+    this.credit.settled(message);
     this.pull();
   }
 
   /** In the order of the stream: the server sends them again in the order in which it gets them back. */
-  takeUnanswered(): JetStreamMessage[] {
-    return this.credit.takeUnanswered().sort((one, other) => one.sequence - other.sequence);
+  takeUnacked(): JetStreamMessage[] {
+    return this.credit.takeUnacked().sort((one, other) => one.sequence - other.sequence);
   }
 
   /** Takes what the server sends to the inbox beside events. */
   onStatus({ headers }: NatsMessage): void {
-    this.heardAtMs = this.host.clock.nowMs();
+    this.lastActivityAtMs = this.host.clock.nowMs();
     if (headers === undefined) return;
-    if (headers.code === wrongReader && this.standing.group !== undefined) {
-      this.credit.forgetAsked();
+    if (headers.code === pinMismatch && this.policy.group !== undefined) {
+      this.credit.resetRequested();
       this.onReplaced();
       this.pullLater();
       return;
     }
-    const { means, advice } = pullStatusOf(headers.code, headers.description);
+    const { kind: means, advice } = classifyPullStatus(headers.code, headers.description);
     if (means === 'alive') {
       this.heartbeatCount += 1;
       if (this.refusalCount > 0) this.served();
       return;
     }
     const unsentCount = Number(headers.get('Nats-Pending-Messages')) || 0;
-    this.credit.givenBack(unsentCount);
+    this.credit.release(unsentCount);
     if (means === 'large' && unsentCount >= this.lastBatch) this.pullOne();
     else if (means === 'over' || means === 'large') this.pull();
     else if (means === 'lost') this.onLost();
     else {
       if (means === 'limit') this.lowerLimits(headers.description);
       if (means === 'setup') this.reportUnread(headers.description, advice);
-      this.credit.forgetAsked();
+      this.credit.resetRequested();
       this.pullLater();
     }
   }
 
   isSilent(): boolean {
-    const limitMs = this.singleAnswerCount > 0 ? silenceAfterOneMs : silenceMs;
-    return this.host.clock.nowMs() - this.heardAtMs >= limitMs;
+    const limitMs = this.singleReplyCount > 0 ? silenceAfterOneMs : silenceMs;
+    return this.host.clock.nowMs() - this.lastActivityAtMs >= limitMs;
   }
 
-  lookForSilence(): void {
-    if (!this.isOpen() || !this.credit.isAsking || !this.isSilent()) return;
-    const answerCount = this.lastBatch - this.credit.outstandingCount + this.heartbeatCount;
-    this.singleAnswerCount = answerCount === 1 ? this.singleAnswerCount + 1 : 0;
+  checkHeartbeats(): void {
+    if (!this.isOpen() || !this.credit.isRequesting || !this.isSilent()) return;
+    const replyCount = this.lastBatch - this.credit.outstandingCount + this.heartbeatCount;
+    this.singleReplyCount = replyCount === 1 ? this.singleReplyCount + 1 : 0;
     this.refusalCount += 1;
-    if (this.singleAnswerCount > 1) this.reportUnread('each request for events has one answer only', oneAnswerAdvice);
+    if (this.singleReplyCount > 1) this.reportUnread('each request for events has one answer only', singleReplyAdvice);
     else if (this.refusalCount > 1) this.reportUnread('no answer to requests for events', silenceAdvice);
     this.onLost();
   }
@@ -208,9 +208,9 @@ export class EventRequests {
   /** "Exceeded MaxRequestBatch of 50"; somebody has changed the consumer since it was opened. */
   private lowerLimits(refusal: string): void {
     const [, kind, limit] = /MaxRequest(Batch|MaxBytes) of (\d+)/.exec(refusal) ?? [];
-    if (kind === 'Batch') this.mostPerPull = Number(limit);
-    else if (kind === 'MaxBytes') this.mostBytesPerPull = Number(limit);
-    else this.longestPullMs = Math.max(shortestPullMs, this.longestPullMs / 2);
+    if (kind === 'Batch') this.maxBatch = Number(limit);
+    else if (kind === 'MaxBytes') this.maxBytesPerPull = Number(limit);
+    else this.maxExpiresMs = Math.max(minExpiresMs, this.maxExpiresMs / 2);
   }
 
   private reportUnread(reason: string, advice: string | undefined): void {
@@ -224,7 +224,7 @@ export class EventRequests {
   /** The server has taken a request, or sends events. */
   private served(): void {
     // An event a request is too little.
-    if (this.singleAnswerCount > 1 && this.heartbeatCount < 2) return;
+    if (this.singleReplyCount > 1 && this.heartbeatCount < 2) return;
     this.refusalCount = 0;
     this.forgetProblem();
   }
@@ -242,40 +242,40 @@ export class EventRequests {
 
   private pull(): void {
     if (this.cancelPause !== undefined) return;
-    const batch = Math.min(this.mayAskFor(), this.mostPerPull);
-    if (batch > 0) this.ask(batch, this.longestPullMs);
+    const batch = Math.min(this.nextBatchSize(), this.maxBatch);
+    if (batch > 0) this.sendPull(batch, this.maxExpiresMs);
   }
 
   /** An event is larger than a limit that was set since it was stored, or by an operator: it comes if the request has none. */
   private pullOne(): void {
-    if (this.cancelPause === undefined && this.mayAskFor() > 0) this.ask(1, this.longestPullMs, { hasLimit: false });
+    if (this.cancelPause === undefined && this.nextBatchSize() > 0) this.sendPull(1, this.maxExpiresMs, { hasLimit: false });
     this.pull();
   }
 
-  private mayAskFor(): number {
-    const { most } = this.standing;
-    return most === 1 && this.credit.isAsking ? 0 : Math.min(this.credit.toAskFor(), most);
+  private nextBatchSize(): number {
+    const { maxBatch } = this.policy;
+    return maxBatch === 1 && this.credit.isRequesting ? 0 : Math.min(this.credit.available(), maxBatch);
   }
 
   /** Makes one request. A short one needs no heartbeats. */
-  ask(batch: number, expiresMs: number, { hasLimit = true, hasHeartbeats = true } = {}): void {
-    const { place, standing } = this;
-    if (place === undefined || !this.host.isReady()) return;
+  sendPull(batch: number, expiresMs: number, { hasLimit = true, hasHeartbeats = true } = {}): void {
+    const { target, policy } = this;
+    if (target === undefined || !this.host.isReady()) return;
     const request = {
       batch,
       expires: expiresMs * nsPerMs,
-      ...(hasLimit && { max_bytes: Math.min(bytesPerRequest(this.host.connection()), this.mostBytesPerPull) }),
+      ...(hasLimit && { max_bytes: Math.min(bytesPerRequest(this.host.connection()), this.maxBytesPerPull) }),
       ...(hasHeartbeats && { idle_heartbeat: Math.min(heartbeatMs, expiresMs / 2) * nsPerMs }),
-      ...(standing.group !== undefined && { group: standing.group, id: standing.id }),
+      ...(policy.group !== undefined && { group: policy.group, id: policy.id }),
     };
     try {
       // Send acks first: they free delivery slots.
       this.host.wire()?.flush();
-      const subject = this.host.api.nextSubject(place.stream, place.consumer);
+      const subject = this.host.api.nextSubject(target.stream, target.consumer);
       this.host.connection()?.publish(subject, JSON.stringify(request), { reply: this.inboxName });
-      this.askedAtMs = this.host.clock.nowMs();
-      if (!this.credit.isAsking) this.heardAtMs = this.askedAtMs;
-      this.credit.asked(batch);
+      this.lastPullAtMs = this.host.clock.nowMs();
+      if (!this.credit.isRequesting) this.lastActivityAtMs = this.lastPullAtMs;
+      this.credit.requested(batch);
       this.lastBatch = batch;
       this.heartbeatCount = 0;
     } catch {

@@ -3,37 +3,37 @@ import type { Clock } from '../../../core/clock.js';
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StanError } from '../../../core/errors/base.js';
 import type { StartAt } from '../../../core/options/subscription.js';
-import type { Reconnecting } from '../../shared/reconnecting.js';
-import { eventFrom, firstWhere, sourceHeader } from './copied-times.js';
+import type { Reconnector } from '../../shared/reconnecting.js';
+import { getNextEvent, firstWhere, sourceHeader } from './copied-times.js';
 import type { FoundEvent } from './copied-times.js';
-import { endDetour, findDetour, hasEarlierEvents, readElsewhereTo } from './detour.js';
-import type { Detour, DetourReader } from './detour.js';
+import { finishMovedSubject, findMovedSubject, hasEarlierEvents, getReadElsewhereMs } from './detour.js';
+import type { MovedSubject, MovedSubjectReader } from './detour.js';
 import { hasEvents, holds, isForbidden, unlessMissing } from '../jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, StreamConfig, StreamInfo } from '../jetstream-api.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
-import { hasCopies } from '../publishing/jetstream-later.js';
+import { hasForeignSources } from '../publishing/jetstream-later.js';
 import type { JetStreamMessage } from './jetstream-message.js';
 import type { JetStreamStreams } from '../jetstream-streams.js';
-import { StreamMemory } from './stream-memory.js';
+import { StreamPosition } from './stream-memory.js';
 import type { FollowOptions } from './stream-memory.js';
-import type { StreamSurvey } from './stream-survey.js';
+import type { StreamIndex } from './stream-survey.js';
 
 /** What it needs of the driver. */
 interface FollowedStreamHost {
   readonly api: JetStreamApi;
   readonly streams: JetStreamStreams;
-  readonly consumersByStream: StreamSurvey;
+  readonly consumersByStream: StreamIndex;
   /** Subjects that a stream takes no more. */
-  readonly leftSubjects: StreamSurvey;
+  readonly formerSubjects: StreamIndex;
   readonly clock: Clock;
-  readonly problems: Pick<Reconnecting, 'report' | 'solve'>;
+  readonly problems: Pick<Reconnector, 'report' | 'solve'>;
   /** Then none is deleted here. */
-  readonly hasOperatorsConsumers: boolean;
+  readonly hasExternalConsumers: boolean;
   onWarning(error: StanError): void;
 }
 
 /** Where a subscription reads. */
-export interface ReadPlace {
+export interface ReadTarget {
   readonly stream: StreamInfo;
   /** `undefined` if there is none, or none that can go on. */
   readonly consumer?: ConsumerInfo | undefined;
@@ -52,14 +52,14 @@ const nsPerMs = 1_000_000;
 /** How far the clock of a server may be behind that of the one before. What comes twice by that is known here. */
 const clockDifferenceMs = 5_000;
 /** A server that has just started may not know yet how far a stream goes; an operator may be replacing a consumer. */
-const lookAgainMs = 1_000;
+const recheckMs = 1_000;
 
 /**
  * Where one subscription reads: operators move its subject to other streams, delete streams and consumers, and set them
- * back. Whether those are still the same is decided by {@link StreamMemory}.
+ * back. Whether those are still the same is decided by {@link StreamPosition}.
  */
 export class FollowedStream {
-  private readonly memory: StreamMemory;
+  private readonly position: StreamPosition;
   private readonly beganAtMs = Date.now();
   /** The subject belonged to the stream. To mirrors, and to copies from STAN, it does not. */
   private hadSubject = false;
@@ -70,7 +70,7 @@ export class FollowedStream {
   /** The stream that had the subject for a while, after the one that is followed and before the one that has it now. */
   private between: string | undefined;
   /** What the subject has missed elsewhere, until the subscription is back in its stream. */
-  private detour: (Detour & { readonly home: string; readonly streams: readonly string[] }) | undefined;
+  private move: (MovedSubject & { readonly home: string; readonly streams: readonly string[] }) | undefined;
   /** What has become of the stream since it was followed; `undefined` if that is the same. */
   private change: string | undefined;
   /** A consumer that could not go on, and was removed. */
@@ -84,117 +84,117 @@ export class FollowedStream {
     private readonly consumer: string,
     private readonly host: FollowedStreamHost,
   ) {
-    this.memory = new StreamMemory(host.api);
+    this.position = new StreamPosition(host.api);
   }
 
   get lastSequence(): number {
-    return this.memory.lastSequence;
+    return this.position.lastSequence;
   }
 
   /** Whether it goes on elsewhere as soon as it has read what is left where it is. */
-  get isOnDetour(): boolean {
-    return this.detour !== undefined;
+  get isFollowingMove(): boolean {
+    return this.move !== undefined;
   }
 
   /** When the consumer was made that the next one goes on from. */
-  get consumerMade(): string | undefined {
-    return this.memory.consumerMade;
+  get consumerCreatedAt(): string | undefined {
+    return this.position.consumerCreatedAt;
   }
 
   /** Returns false for an event that comes too early: others have to be read before it in another stream. */
   arrived(message: JetStreamMessage): boolean {
-    if (this.detour !== undefined && message.timestampNs > (this.detour.toMs + 1) * nsPerMs) return false;
-    this.memory.arrived(message);
+    if (this.move !== undefined && message.timestampNs > (this.move.toMs + 1) * nsPerMs) return false;
+    this.position.arrived(message);
     return true;
   }
 
   /** Called at each heartbeat of a connection, `count` times within an ack wait. */
   heartbeat(count: number): void {
-    this.memory.heartbeat(count);
+    this.position.heartbeat(count);
   }
 
   isWantedAgain(message: JetStreamMessage): boolean {
-    return this.memory.isWantedAgain(message);
+    return this.position.isWantedAgain(message);
   }
 
   /**
    * Finds the stream to read from, and the consumer there if it can go on: the stream that has the subject; or the one that
    * had it, as long as the consumer has events there, or no other has it. Rejects with a `JetStreamApiError`.
    */
-  async find(): Promise<ReadPlace> {
+  async find(): Promise<ReadTarget> {
     for (let isSure = false; ; isSure = true) {
-      const place = await this.findPlace();
-      const { stream, consumer } = place;
+      const target = await this.findTarget();
+      const { stream, consumer } = target;
       this.change =
         stream.config.name === this.between
           ? `its subject belonged to the stream "${this.between}" for a while`
-          : await this.memory.whatChanged(stream);
+          : await this.position.whatChanged(stream);
       const isAhead =
-        consumer !== undefined && (this.memory.isAhead(stream, consumer, this.change) || this.hasSkipped(place));
-      if (!isAhead && !this.mayComeBack(place)) {
+        consumer !== undefined && (this.position.isAhead(stream, consumer, this.change) || this.hasSkipped(target));
+      if (!isAhead && !this.mayComeBack(target)) {
         // What was remembered of the stream before is of no use.
         if (consumer !== undefined && this.change !== undefined && this.request.durableName === undefined)
           this.request.resumeAt(true);
-        return place;
+        return target;
       }
       if (isSure) {
         // Asked once more, since it must have counted each event that the stream has.
         this.outdated =
           (await unlessMissing(this.host.api.consumerInfo(stream.config.name, this.consumer))) ?? consumer;
-        if (isAhead && !this.host.hasOperatorsConsumers)
+        if (isAhead && !this.host.hasExternalConsumers)
           await unlessMissing(this.host.api.deleteConsumer(stream.config.name, this.consumer));
         return { stream };
       }
-      await pauseFor(this.host.clock, lookAgainMs);
+      await pauseFor(this.host.clock, recheckMs);
     }
   }
 
   /** Where to begin if there is no consumer, or none that can go on. Rejects with a `JetStreamApiError`. */
   async start(stream: StreamInfo): Promise<NewStart> {
-    const { detour } = this;
-    if (detour !== undefined && stream.config.name === detour.stream) return startOfDetour(detour, stream);
-    const isFirst = this.memory.name === undefined && this.outdated === undefined;
+    const { move } = this;
+    if (move !== undefined && stream.config.name === move.stream) return startInOtherStream(move, stream);
+    const isFirst = this.position.name === undefined && this.outdated === undefined;
     const start = isFirst ? { startAt: this.request.startAt } : await this.startAgain(stream);
     return { ...start, startAt: noLaterThanNext(start.startAt, stream) };
   }
 
   /** Takes what was found, or made here to go on, for what is read from now. */
   follow(stream: StreamInfo, consumer: ConsumerInfo, how: FollowOptions): void {
-    const { name } = this.memory;
+    const { name } = this.position;
     const isMoved = name !== undefined && name !== stream.config.name;
     // Members that start later would look for events there. On a detour it shows them that there are none.
-    if (isMoved && this.isDone && !this.host.hasOperatorsConsumers && this.detour === undefined)
+    if (isMoved && this.isDone && !this.host.hasExternalConsumers && this.move === undefined)
       this.host.api.deleteConsumer(name, this.consumer).catch(() => undefined);
-    const hasSubject = holds(stream.config, this.request.subject);
-    if (isMoved && stream.config.name === this.detour?.home) {
-      void endDetour(this.reader, this.detour, consumer);
-      this.detour = undefined;
+    const ownsSubject = holds(stream.config, this.request.subject);
+    if (isMoved && stream.config.name === this.move?.home) {
+      void finishMovedSubject(this.reader, this.move, consumer);
+      this.move = undefined;
     }
     const isBetween = stream.config.name === this.between;
-    this.hadSubject = hasSubject || isBetween || (this.hadSubject && !isMoved && this.change === undefined);
+    this.hadSubject = ownsSubject || isBetween || (this.hadSubject && !isMoved && this.change === undefined);
     this.between = undefined;
-    this.memory.follow(stream, consumer, { ...how, isSameStream: name !== undefined && this.change === undefined });
+    this.position.follow(stream, consumer, { ...how, isSameStream: name !== undefined && this.change === undefined });
     this.change = undefined;
     this.outdated = undefined;
-    if (hasSubject) void this.memory.learnTime();
+    if (ownsSubject) void this.position.loadTimestamp();
   }
 
   /** The subscription has ended. */
-  solve(): void {
+  clearProblem(): void {
     this.host.problems.solve(this);
   }
 
-  private async findPlace(): Promise<ReadPlace> {
+  private async findTarget(): Promise<ReadTarget> {
     const { subject, durableName } = this.request;
     const { streams } = this.host;
-    const { name } = this.memory;
-    const before = name === undefined ? undefined : await unlessMissing(this.lookAt(name));
+    const { name } = this.position;
+    const before = name === undefined ? undefined : await unlessMissing(this.inspect(name));
     if (before === undefined) {
       if (name !== undefined) streams.forget(subject);
       const current = await streams.ensure(subject);
-      const place = (await this.findBetween(current)) ?? (await this.lookAt(current));
-      const isNew = name === undefined && durableName !== undefined && place.consumer === undefined;
-      return (isNew ? await this.findLeftBehind(place.stream.config.name) : await this.lookForDetour(place)) ?? place;
+      const target = (await this.findBetween(current)) ?? (await this.inspect(current));
+      const isNew = name === undefined && durableName !== undefined && target.consumer === undefined;
+      return (isNew ? await this.findLeftBehind(target.stream.config.name) : await this.checkForMove(target)) ?? target;
     }
     const hasLostSubject = this.hadSubject && !holds(before.stream.config, subject);
     this.isDone = hasLostSubject && before.consumer !== undefined && !hasEvents(before.consumer);
@@ -203,8 +203,8 @@ export class FollowedStream {
       this.left.set(config.name, { created, sentTo: before.consumer?.delivered.stream_seq ?? 0 });
     }
     if (!hasLostSubject || (before.consumer !== undefined && !this.isDone)) {
-      this.solve();
-      return (await this.makeDetour(before)) ?? before;
+      this.clearProblem();
+      return (await this.followMove(before)) ?? before;
     }
     const next = await streams.check(subject);
     const between = await this.findBetween(next?.name);
@@ -213,49 +213,49 @@ export class FollowedStream {
       this.reportNoStream(before.stream.config.name);
       return before;
     }
-    this.solve();
-    return this.lookAt(next.name);
+    this.clearProblem();
+    return this.inspect(next.name);
   }
 
   /** At the start of the process: the subject may have been elsewhere, and be back. */
-  private async lookForDetour(place: ReadPlace): Promise<ReadPlace | undefined> {
-    const { leftSubjects, hasOperatorsConsumers } = this.host;
-    const { stream, consumer } = place;
-    if (this.memory.name !== undefined || this.request.durableName === undefined) return undefined;
-    this.detour = undefined;
-    if (consumer === undefined || hasOperatorsConsumers || !holds(stream.config, this.request.subject))
+  private async checkForMove(target: ReadTarget): Promise<ReadTarget | undefined> {
+    const { formerSubjects, hasExternalConsumers } = this.host;
+    const { stream, consumer } = target;
+    if (this.position.name !== undefined || this.request.durableName === undefined) return undefined;
+    this.move = undefined;
+    if (consumer === undefined || hasExternalConsumers || !holds(stream.config, this.request.subject))
       return undefined;
     // If another member reads, the group was not stopped. Members that take turns look all the same: each may be the next reader.
     if (consumer.num_waiting > 0 && this.request.singleActive !== true) return undefined;
-    const detour = await findDetour(this.reader, leftSubjects, { stream, consumer });
-    if (detour === undefined) return undefined;
-    this.detour = { ...detour, home: stream.config.name, streams: [detour.stream] };
-    return this.makeDetour(place);
+    const move = await findMovedSubject(this.reader, formerSubjects, { stream, consumer });
+    if (move === undefined) return undefined;
+    this.move = { ...move, home: stream.config.name, streams: [move.stream] };
+    return this.followMove(target);
   }
 
   /** Resolves with the other stream, once all is handled here that was stored before. */
-  private async makeDetour({ stream, consumer }: ReadPlace): Promise<ReadPlace | undefined> {
-    const { detour } = this;
-    if (detour === undefined || consumer === undefined || stream.config.name !== detour.home) return undefined;
-    if (await hasEarlierEvents(this.reader, stream, consumer, detour)) return undefined;
-    const place = await unlessMissing(this.lookAt(detour.stream));
+  private async followMove({ stream, consumer }: ReadTarget): Promise<ReadTarget | undefined> {
+    const { move } = this;
+    if (move === undefined || consumer === undefined || stream.config.name !== move.home) return undefined;
+    if (await hasEarlierEvents(this.reader, stream, consumer, move)) return undefined;
+    const target = await unlessMissing(this.inspect(move.stream));
     // Other members may have been there, and be back.
     const isOver = async (): Promise<boolean> =>
-      readElsewhereTo(await this.host.api.consumerInfo(detour.home, this.consumer)) >= detour.toMs;
-    if (place === undefined || (place.consumer === undefined && (await isOver()))) {
-      this.detour = undefined;
+      getReadElsewhereMs(await this.host.api.consumerInfo(move.home, this.consumer)) >= move.toMs;
+    if (target === undefined || (target.consumer === undefined && (await isOver()))) {
+      this.move = undefined;
       return undefined;
     }
-    this.between = detour.stream;
-    return place;
+    this.between = move.stream;
+    return target;
   }
 
-  private extendDetour(stream: string, toMs: number): void {
-    if (this.detour === undefined) return;
-    this.detour = { ...this.detour, toMs, streams: [...this.detour.streams, stream] };
+  private extendMove(stream: string, toMs: number): void {
+    if (this.move === undefined) return;
+    this.move = { ...this.move, toMs, streams: [...this.move.streams, stream] };
   }
 
-  private get reader(): DetourReader {
+  private get reader(): MovedSubjectReader {
     return { api: this.host.api, subject: this.request.subject, consumer: this.consumer };
   }
 
@@ -263,31 +263,31 @@ export class FollowedStream {
    * The subject may have been moved more than once since the last look. Resolves with the first stream that had it after the one
    * that is followed, if it has events of that time.
    */
-  private async findBetween(current: string | undefined): Promise<ReadPlace | undefined> {
-    const { memory, host } = this;
-    const { name } = memory;
+  private async findBetween(current: string | undefined): Promise<ReadTarget | undefined> {
+    const { position, host } = this;
+    const { name } = position;
     this.between = undefined;
-    if (name === undefined || host.hasOperatorsConsumers) return undefined;
+    if (name === undefined || host.hasExternalConsumers) return undefined;
     const which = { last_by_subj: this.request.subject };
-    const sinceMs = await memory.lastLeftAtMs(which);
+    const sinceMs = await position.lastLeftAtMs(which);
     let untilMs = Infinity;
-    for (const stream of await host.leftSubjects.streamsWith(this.request.subject)) {
-      const lastMs = stream === name || stream === current ? undefined : await memory.storedAtMs(stream, which);
+    for (const stream of await host.formerSubjects.streamsWith(this.request.subject)) {
+      const lastMs = stream === name || stream === current ? undefined : await position.storedAtMs(stream, which);
       if (lastMs === undefined || lastMs <= sinceMs || lastMs >= untilMs) continue;
       untilMs = lastMs;
       this.between = stream;
     }
     if (this.between === undefined) return undefined;
-    this.extendDetour(this.between, untilMs);
-    return this.lookAt(this.between);
+    this.extendMove(this.between, untilMs);
+    return this.inspect(this.between);
   }
 
   /**
    * Whether somebody has taken the subject out of the consumer's filter while it was read: the consumer has passed over
    * events then. A stream with retention "interest" has not kept them.
    */
-  private hasSkipped({ stream, consumer }: ReadPlace): boolean {
-    if (consumer === undefined || this.memory.name === undefined || this.host.hasOperatorsConsumers) return false;
+  private hasSkipped({ stream, consumer }: ReadTarget): boolean {
+    if (consumer === undefined || this.position.name === undefined || this.host.hasExternalConsumers) return false;
     if (stream.config.retention === 'interest') return false;
     const { filter_subject: one = '', filter_subjects: several = [] } = consumer.config;
     const filters = one === '' ? several : [one];
@@ -295,13 +295,13 @@ export class FollowedStream {
   }
 
   /** The program that has deleted the consumer may be about to make another. With retention "interest" events are lost meanwhile. */
-  private mayComeBack({ stream, consumer }: ReadPlace): boolean {
-    if (consumer !== undefined || this.memory.name === undefined || this.change !== undefined) return false;
+  private mayComeBack({ stream, consumer }: ReadTarget): boolean {
+    if (consumer !== undefined || this.position.name === undefined || this.change !== undefined) return false;
     return this.request.durableName !== undefined && stream.config.retention !== 'interest';
   }
 
   /** The consumer is asked for first, so that the stream cannot seem to have fewer events than that has sent. */
-  private async lookAt(name: string): Promise<ReadPlace> {
+  private async inspect(name: string): Promise<ReadTarget> {
     const { api } = this.host;
     const consumer = await unlessMissing(api.consumerInfo(name, this.consumer));
     return { stream: await api.streamInfo(name), consumer };
@@ -311,7 +311,7 @@ export class FollowedStream {
    * The subject may have been moved while there was no reader: then the consumer is in another stream, and what it has left there
    * comes first. Resolves with `undefined` if nothing is left.
    */
-  private async findLeftBehind(current: string): Promise<ReadPlace | undefined> {
+  private async findLeftBehind(current: string): Promise<ReadTarget | undefined> {
     const { api, consumersByStream } = this.host;
     const found: { readonly stream: string; readonly consumer: ConsumerInfo }[] = [];
     for (const stream of await consumersByStream.streamsWith(this.consumer)) {
@@ -324,11 +324,11 @@ export class FollowedStream {
     if (left === undefined) return undefined;
     const { consumer } = left;
     const stream = await api.streamInfo(left.stream);
-    this.memory.follow(stream, consumer, { isMadeHere: false, isReading: false, isSameStream: false });
+    this.position.follow(stream, consumer, { isMadeHere: false, isReading: false, isSameStream: false });
     this.hadSubject = true;
     this.isDone = !hasEvents(consumer);
     if (this.isDone) {
-      await this.memory.learnTime({ last_by_subj: this.request.subject });
+      await this.position.loadTimestamp({ last_by_subj: this.request.subject });
       return this.findBetween(current);
     }
     const reason = `its subject was moved from the stream "${left.stream}" to "${current}"`;
@@ -343,30 +343,30 @@ export class FollowedStream {
     const { config } = info;
     const why =
       change ?? (outdated === undefined ? 'its consumer was deleted' : 'its consumer would have skipped events');
-    const told = { why, advice: this.adviceFor(config) };
+    const notice = { why, advice: this.adviceFor(config) };
     if (this.request.durableName === undefined) return { startAt: this.resumeAt(outdated !== undefined), why };
     // A work queue has deleted what was handled, and the server accepts no other start.
-    if (config.retention === 'workqueue') return { startAt: 'first', ...told };
-    const { sequence, timestampNs } = this.memory.handledTo;
-    if (outdated !== undefined || (change !== undefined && this.memory.isOlderCopy(info))) {
+    if (config.retention === 'workqueue') return { startAt: 'first', ...notice };
+    const { sequence, timestampNs } = this.position.handledTo;
+    if (outdated !== undefined || (change !== undefined && this.position.isOlderCopy(info))) {
       const ackFloor = outdated?.ack_floor?.stream_seq ?? sequence;
-      const handledTo = this.memory.name === undefined ? ackFloor : Math.min(ackFloor, sequence);
-      return { startAt: { sequence: await this.behindLoss(info, handledTo) }, ...told };
+      const handledTo = this.position.name === undefined ? ackFloor : Math.min(ackFloor, sequence);
+      return { startAt: { sequence: await this.sequenceAfterLoss(info, handledTo) }, ...notice };
     }
-    if (change === undefined) return { startAt: { sequence: sequence + 1 }, ...told };
+    if (change === undefined) return { startAt: { sequence: sequence + 1 }, ...notice };
     const left = this.left.get(config.name);
-    if (left?.created === info.created) return { startAt: { sequence: left.sentTo + 1 }, ...told };
-    if (hasCopies(config) || (await this.beginsWithCopies(info)))
-      return { startAt: { sequence: await this.behindCopies(info, sequence) }, ...told };
+    if (left?.created === info.created) return { startAt: { sequence: left.sentTo + 1 }, ...notice };
+    if (hasForeignSources(config) || (await this.beginsWithCopies(info)))
+      return { startAt: { sequence: await this.sequenceAfterCopies(info, sequence) }, ...notice };
     // Sequences begin with 1 again there, but time goes on.
-    if (timestampNs === 0) return { startAt: 'first', ...told };
-    return { startAt: { time: new Date(timestampNs / nsPerMs - clockDifferenceMs) }, ...told };
+    if (timestampNs === 0) return { startAt: 'first', ...notice };
+    return { startAt: { time: new Date(timestampNs / nsPerMs - clockDifferenceMs) }, ...notice };
   }
 
   /** With its consumer the server has forgotten what had still to be sent again. */
   private adviceFor({ retention }: StreamConfig): string {
     if (this.isDone) return 'it goes on there';
-    const { sequence } = this.memory.handledTo;
+    const { sequence } = this.position.handledTo;
     const isKnown = this.change === undefined && this.outdated === undefined && sequence > 0;
     const which = isKnown ? `events up to ${sequence}` : 'events';
     const forgotten = `its consumer was made again; publish ${which} again if they had failed or were put off`;
@@ -387,11 +387,11 @@ export class FollowedStream {
    * Where a stream goes on that was set back, or has lost its last events: behind what is handled of the rest, and before all
    * that was stored since. That has numbers which were handled under other events.
    */
-  private async behindLoss({ config, state }: StreamInfo, handledTo: number): Promise<number> {
+  private async sequenceAfterLoss({ config, state }: StreamInfo, handledTo: number): Promise<number> {
     // A consumer that has survived counts what was stored since as unsent.
     const next = Math.min(handledTo, state.last_seq - (this.outdated?.num_pending ?? 0)) + 1;
     const lastSentAtMs = Date.parse(this.outdated?.delivered.last_active ?? '');
-    const sinceMs = this.memory.name === undefined ? lastSentAtMs : (this.memory.lastStoredAtMs ?? this.beganAtMs);
+    const sinceMs = this.position.name === undefined ? lastSentAtMs : (this.position.lastStoredAtMs ?? this.beganAtMs);
     if (Number.isNaN(sinceMs)) return next;
     const range = { stream: config.name, subject: this.request.subject, from: state.first_seq, to: state.last_seq };
     const isNew = ({ storedAtMs }: FoundEvent): boolean => storedAtMs >= sinceMs - clockDifferenceMs;
@@ -401,8 +401,8 @@ export class FollowedStream {
   /** Its sources may have been removed since. */
   private async beginsWithCopies({ config, state }: StreamInfo): Promise<boolean> {
     try {
-      const first = await eventFrom(this.host.api, config.name, this.request.subject, state.first_seq);
-      return sourceHeader.exec(first?.headers ?? '')?.[1] === this.memory.name;
+      const first = await getNextEvent(this.host.api, config.name, this.request.subject, state.first_seq);
+      return sourceHeader.exec(first?.headers ?? '')?.[1] === this.position.name;
     } catch (error) {
       if (isForbidden(error)) return false;
       throw error;
@@ -410,12 +410,12 @@ export class FollowedStream {
   }
 
   /** Where a stream goes on that has copied events of the one before: behind those that were handled there. */
-  private behindCopies({ config, state }: StreamInfo, handledTo: number): Promise<number> {
+  private sequenceAfterCopies({ config, state }: StreamInfo, handledTo: number): Promise<number> {
     const lastHandled = this.isDone ? Infinity : handledTo;
     const range = { stream: config.name, subject: this.request.subject, from: state.first_seq, to: state.last_seq };
     return firstWhere(this.host.api, range, ({ headers }) => {
       const [, stream, sequence] = sourceHeader.exec(headers) ?? [];
-      return stream !== this.memory.name || Number(sequence) > lastHandled;
+      return stream !== this.position.name || Number(sequence) > lastHandled;
     });
   }
 
@@ -432,7 +432,7 @@ function noLaterThanNext(startAt: StartAt, { state }: StreamInfo): StartAt {
   return { sequence: Math.min(startAt.sequence, state.last_seq + 1) };
 }
 
-function startOfDetour({ home, fromMs }: Detour & { readonly home: string }, { config }: StreamInfo): NewStart {
+function startInOtherStream({ home, fromMs }: MovedSubject & { readonly home: string }, { config }: StreamInfo): NewStart {
   const why = `its subject was moved from the stream "${home}" to "${config.name}", and back`;
   const startAt = config.retention === 'workqueue' ? 'first' : { time: new Date(fromMs) };
   return { startAt, why, advice: 'the events that are left there are handled now' };

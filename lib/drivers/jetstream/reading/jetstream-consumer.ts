@@ -1,15 +1,15 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../../../core/clock.js';
-import { typedCommand, typedOption } from '../../../core/errors/typed-command.js';
+import { formatShellCommand, formatShellOption } from '../../../core/errors/typed-command.js';
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StartAt } from '../../../core/options/subscription.js';
-import { oneReaderAtATime } from './active-reader.js';
+import { pinnedClientPolicy } from './active-reader.js';
 import { startInCopy } from './copied-times.js';
-import { holds, isMissing, isTaken, JetStreamApiError, refusal } from '../jetstream-api.js';
+import { holds, isMissing, isAlreadyExists, JetStreamApiError, configurationError } from '../jetstream-api.js';
 import type { ConsumerConfig, ConsumerInfo, JetStreamApi, StreamConfig } from '../jetstream-api.js';
-import { stageName } from '../jetstream-streams.js';
-import { checkOperatorsConsumer } from './operators-consumer.js';
-import { consumerNotes, contentOf, limitsOf, noteOf, serviceConsumer } from './service-consumer.js';
+import { stageKey } from '../jetstream-streams.js';
+import { assertExternalConsumer } from './operators-consumer.js';
+import { consumerMetadata, getDeliverySettings, getConsumerLimits, getAckWaitMetadata, serviceConsumer } from './service-consumer.js';
 
 const nsPerMs = 1_000_000;
 
@@ -23,7 +23,7 @@ export const shortAckWaitTakesMs = 150;
 const tooManyAckPending = 10_121;
 
 /** Where the consumer is, and what it is for. */
-export interface ConsumerPlace {
+export interface ConsumerTarget {
   readonly stream: StreamConfig;
   readonly consumer: string;
   readonly clientId: string;
@@ -59,53 +59,53 @@ export interface OpenedConsumer {
  */
 export async function openConsumer(
   api: JetStreamApi,
-  place: ConsumerPlace,
+  target: ConsumerTarget,
   request: DriverSubscriptionRequest,
   { found, startAt, wantsPendingNow, isReading, clock, isOperators }: OpenOptions,
 ): Promise<OpenedConsumer> {
-  refuseRenamed(place.stream, request);
+  assertNoSubjectTransform(target.stream, request);
   if (isOperators) {
-    if (found === undefined) throw missing(place, configOf(place, request, await startAt()));
-    refuseInMigration(found);
-    checkOperatorsConsumer(found, place.stream, request);
+    if (found === undefined) throw toMissingConsumerError(target, createConsumerConfig(target, request, await startAt()));
+    assertNotMigrating(found);
+    assertExternalConsumer(found, target.stream, request);
     return { consumer: found, isNew: false };
   }
   for (let isRetried = false; ; isRetried = true) {
     try {
-      const info = isRetried ? await api.consumerInfo(place.stream.name, place.consumer) : found;
+      const info = isRetried ? await api.consumerInfo(target.stream.name, target.consumer) : found;
       const isHurried = wantsPendingNow && request.queueGroup === undefined;
       if (info !== undefined) {
-        const consumer = await use({ api, place, request, clock, isHurried, isReading }, info);
+        const consumer = await reuseConsumer({ api, place: target, request, clock, isHurried, isReading }, info);
         return { consumer, isNew: false };
       }
     } catch (error) {
       if (!isMissing(error)) throw error;
     }
-    if (request.durableName !== undefined) refuseBeforeMove(place, request);
+    if (request.durableName !== undefined) assertMigrated(target, request);
     try {
-      const start = await startInCopy(api, place.stream, request.subject, await startAt());
-      const consumer = await putWithinLimits(api, place.stream.name, configOf(place, request, start), 'create');
+      const start = await startInCopy(api, target.stream, request.subject, await startAt());
+      const consumer = await putWithinLimits(api, target.stream.name, createConsumerConfig(target, request, start), 'create');
       return { consumer, isNew: true };
     } catch (error) {
       // Another member of the group has just made it.
-      if (!isTaken(error) || isRetried) throw error;
+      if (!isAlreadyExists(error) || isRetried) throw error;
     }
   }
 }
 
-function missing({ stream, consumer }: ConsumerPlace, { metadata, ...config }: ConsumerConfig): JetStreamApiError {
-  const notes: Record<string, string> = { ...metadata };
+function toMissingConsumerError({ stream, consumer }: ConsumerTarget, { metadata, ...config }: ConsumerConfig): JetStreamApiError {
+  const ownMetadata: Record<string, string> = { ...metadata };
   // eslint-disable-next-line @typescript-eslint/no-dynamic-delete -- a fixed key
-  delete notes[consumerNotes.reader];
-  const wanted = JSON.stringify({ ...config, metadata: notes });
-  return refusal(
+  delete ownMetadata[consumerMetadata.reader];
+  const wanted = JSON.stringify({ ...config, metadata: ownMetadata });
+  return configurationError(
     `the stream "${stream.name}" has no consumer "${consumer}", and consumers: 'require' makes none`,
     `add ${wanted}, or name another one by jetstream({ consumerName })`,
   );
 }
 
 /** Consumers know events by the subject under which they are stored: this one would get none. */
-function refuseRenamed(
+function assertNoSubjectTransform(
   { name, subject_transform: renamed }: StreamConfig,
   { subject }: DriverSubscriptionRequest,
 ): void {
@@ -120,14 +120,14 @@ function refuseRenamed(
  * Until a service has moved, its durable is on STAN. A new one on JetStream would not have its position, and the service could
  * handle every old event again.
  */
-function refuseBeforeMove({ stream, clientId }: ConsumerPlace, request: DriverSubscriptionRequest): void {
-  const stage = stream.metadata?.[stageName];
+function assertMigrated({ stream, clientId }: ConsumerTarget, request: DriverSubscriptionRequest): void {
+  const stage = stream.metadata?.[stageKey];
   if (stage !== 'copying' && stage !== 'closing') return;
   const { queueGroup, durableName = '' } = request;
-  const command = typedCommand(
+  const command = formatShellCommand(
     'nestjs-stan migrate service',
     [queueGroup ?? durableName],
-    queueGroup === undefined ? [typedOption('client-id', clientId)] : [],
+    queueGroup === undefined ? [formatShellOption('client-id', clientId)] : [],
   );
   throw new JetStreamApiError(`its position is still on STAN; move it with "${command}" while it is stopped`, 503);
 }
@@ -142,14 +142,14 @@ export async function putWithinLimits(
   try {
     return await api.putConsumer(stream, config, action);
   } catch (error) {
-    const limit = ackPendingLimitIn(error);
+    const limit = parseAckPendingLimit(error);
     if (limit === undefined || limit >= config.max_ack_pending) throw error;
     return api.putConsumer(stream, { ...config, max_ack_pending: limit }, action);
   }
 }
 
 /** The limit on unacked events that a refused consumer was above; `undefined` if that was not the reason. */
-export function ackPendingLimitIn(error: unknown): number | undefined {
+export function parseAckPendingLimit(error: unknown): number | undefined {
   if (!(error instanceof JetStreamApiError) || error.errorCode !== tooManyAckPending) return undefined;
   // "consumer max ack pending exceeds system limit of 20"
   const limit = Number(/\d+$/.exec(error.message)?.[0]);
@@ -171,45 +171,45 @@ export async function expireAckWait(
   return putWithinLimits(api, stream, config, 'update');
 }
 
-interface Use {
+interface ReuseOptions {
   readonly api: JetStreamApi;
-  readonly place: ConsumerPlace;
+  readonly place: ConsumerTarget;
   readonly request: DriverSubscriptionRequest;
   readonly isHurried: boolean;
   readonly isReading: boolean;
   readonly clock: Clock;
 }
 
-async function use(
-  { api, place, request, clock, isHurried, isReading }: Use,
+async function reuseConsumer(
+  { api, place: target, request, clock, isHurried, isReading }: ReuseOptions,
   info: ConsumerInfo,
 ): Promise<ConsumerInfo> {
   const { config, num_ack_pending: pendingCount } = info;
-  const stream = place.stream.name;
-  refuseInMigration(info);
-  refuseWithoutAcks(place, config);
+  const stream = target.stream.name;
+  assertNotMigrating(info);
+  assertExplicitAck(target, config);
   const content = {
-    ...contentOf(request.subject),
-    ...(request.singleActive === true && oneReaderAtATime),
-    ...keptOf(place, request),
+    ...getDeliverySettings(request.subject),
+    ...(request.singleActive === true && pinnedClientPolicy),
+    ...getRetentionSettings(target, request),
   };
-  const limits = limitsOf(request);
-  if (isReading) return takeBack(api, stream, info, { ...content, ack_wait: limits.ack_wait });
-  const settings = { ...limits, ...content, ...turnsOf(request) };
-  const notes = { ...noteOf(settings), ...readerOf(place, request) };
-  const wanted = { ...settings, metadata: { ...config.metadata, ...notes } };
+  const limits = getConsumerLimits(request);
+  if (isReading) return restoreSettings(api, stream, info, { ...content, ack_wait: limits.ack_wait });
+  const settings = { ...limits, ...content, ...getPinSettings(request) };
+  const ownMetadata = { ...getAckWaitMetadata(settings), ...getReaderMetadata(target, request) };
+  const wanted = { ...settings, metadata: { ...config.metadata, ...ownMetadata } };
   // One without a note of its ack wait is right as it is: this user may not be allowed to change it.
-  const noted: Readonly<Record<string, string>> = { ...noteOf(settings), ...config.metadata };
-  const isNoted = Object.entries(notes).every(([name, value]) => noted[name] === value);
-  if (isHurried && pendingCount > 0 && !(await hasOtherReader(api, info, place.inbox))) {
+  const recorded: Readonly<Record<string, string>> = { ...getAckWaitMetadata(settings), ...config.metadata };
+  const isRecorded = Object.entries(ownMetadata).every(([name, value]) => recorded[name] === value);
+  if (isHurried && pendingCount > 0 && !(await hasOtherReader(api, info, target.inbox))) {
     // STAN sends a reader that comes back what it has not acked at once; so does this.
     return expireAckWait(api, stream, { ...config, ...wanted }, clock);
   }
-  return hasAll(config, settings) && isNoted ? info : putWithinLimits(api, stream, { ...config, ...wanted }, 'update');
+  return hasAll(config, settings) && isRecorded ? info : putWithinLimits(api, stream, { ...config, ...wanted }, 'update');
 }
 
 /** Takes back what somebody has changed while events are read. */
-async function takeBack(
+async function restoreSettings(
   api: JetStreamApi,
   stream: string,
   info: ConsumerInfo,
@@ -217,7 +217,7 @@ async function takeBack(
 ): Promise<ConsumerInfo> {
   const { config } = info;
   // Another member of the group may have started with another one since.
-  const ackWaitNs = Number(config.metadata?.[consumerNotes.ackWait] ?? own.ack_wait);
+  const ackWaitNs = Number(config.metadata?.[consumerMetadata.ackWait] ?? own.ack_wait);
   const settings = { ...own, ack_wait: ackWaitNs };
   if (hasAll(config, settings)) return info;
   const wanted = { ...config, ...settings };
@@ -227,8 +227,8 @@ async function takeBack(
   return putWithinLimits(api, stream, wanted, 'update');
 }
 
-function refuseInMigration({ config }: ConsumerInfo): void {
-  const stage = config.metadata?.[stageName];
+function assertNotMigrating({ config }: ConsumerInfo): void {
+  const stage = config.metadata?.[stageKey];
   if (stage === 'back') {
     throw new JetStreamApiError('the service has gone back to STAN with "nestjs-stan migrate back"', 503);
   }
@@ -246,13 +246,13 @@ function hasAll(config: ConsumerConfig, settings: Partial<ConsumerConfig>): bool
 }
 
 /** A durable is not forgotten while its service is away, unless the stream asks for that. */
-function keptOf({ stream }: ConsumerPlace, { durableName }: DriverSubscriptionRequest): Partial<ConsumerConfig> {
+function getRetentionSettings({ stream }: ConsumerTarget, { durableName }: DriverSubscriptionRequest): Partial<ConsumerConfig> {
   const mayBeForgotten = durableName === undefined || (stream.consumer_limits?.inactive_threshold ?? 0) > 0;
   return mayBeForgotten ? {} : { inactive_threshold: undefined };
 }
 
 /** The server would take every event for handled that it has sent, or every earlier one: what fails would not come again. */
-function refuseWithoutAcks({ stream, consumer }: ConsumerPlace, { ack_policy: policy }: ConsumerConfig): void {
+function assertExplicitAck({ stream, consumer }: ConsumerTarget, { ack_policy: policy }: ConsumerConfig): void {
   if (policy === 'explicit') return;
   throw new JetStreamApiError(
     `its consumer "${consumer}" in the stream "${stream.name}" has ack_policy "${policy}", and needs "explicit": delete ` +
@@ -267,45 +267,45 @@ async function hasOtherReader(
   { config, num_waiting: waitingCount }: ConsumerInfo,
   inbox: string,
 ): Promise<boolean> {
-  const reader = config.metadata?.[consumerNotes.reader];
+  const reader = config.metadata?.[consumerMetadata.reader];
   if (reader === inbox) return false;
   const hasListener = reader === undefined ? undefined : await api.hasListener(reader);
   return hasListener ?? waitingCount > 0;
 }
 
 /** With `singleActive` the server holds back more than one member can have, since what is unacked stays in order. */
-function turnsOf({ singleActive = false, maxInFlight }: DriverSubscriptionRequest): Partial<ConsumerConfig> {
-  if (singleActive) return { ...oneReaderAtATime, max_ack_pending: maxInFlight };
+function getPinSettings({ singleActive = false, maxInFlight }: DriverSubscriptionRequest): Partial<ConsumerConfig> {
+  if (singleActive) return { ...pinnedClientPolicy, max_ack_pending: maxInFlight };
   return { priority_groups: undefined, priority_policy: undefined, priority_timeout: undefined };
 }
 
 /** Older servers ignore what they do not know. */
-export function refuseWithoutTurns(
+export function assertPinningSupported(
   { config }: ConsumerInfo,
   { singleActive = false }: DriverSubscriptionRequest,
 ): void {
-  if (!singleActive || config.priority_policy === oneReaderAtATime.priority_policy) return;
+  if (!singleActive || config.priority_policy === pinnedClientPolicy.priority_policy) return;
   throw new JetStreamApiError('singleActive needs nats-server 2.11 or later: upgrade it, or use version instead', 400);
 }
 
-function readerOf({ inbox }: ConsumerPlace, { queueGroup }: DriverSubscriptionRequest): Record<string, string> {
-  return queueGroup === undefined ? { [consumerNotes.reader]: inbox } : {};
+function getReaderMetadata({ inbox }: ConsumerTarget, { queueGroup }: DriverSubscriptionRequest): Record<string, string> {
+  return queueGroup === undefined ? { [consumerMetadata.reader]: inbox } : {};
 }
 
-function configOf(place: ConsumerPlace, request: DriverSubscriptionRequest, startAt: StartAt): ConsumerConfig {
-  const { stream, consumer, clientId, after } = place;
-  const config = serviceConsumer(consumer, { ...request, clientId }, limitsOf(request));
-  const longestMs = (stream.consumer_limits?.inactive_threshold ?? 0) / nsPerMs || Infinity;
+function createConsumerConfig(target: ConsumerTarget, request: DriverSubscriptionRequest, startAt: StartAt): ConsumerConfig {
+  const { stream, consumer, clientId, after } = target;
+  const config = serviceConsumer(consumer, { ...request, clientId }, getConsumerLimits(request));
+  const maxMs = (stream.consumer_limits?.inactive_threshold ?? 0) / nsPerMs || Infinity;
   const isKept = request.durableName !== undefined;
   return {
     ...config,
-    ...turnsOf(request),
+    ...getPinSettings(request),
     ...toDeliverPolicy(startAt),
-    ...(!isKept && { inactive_threshold: Math.min(inactiveThresholdMs, longestMs) * nsPerMs }),
+    ...(!isKept && { inactive_threshold: Math.min(inactiveThresholdMs, maxMs) * nsPerMs }),
     metadata: {
       ...config.metadata,
-      ...readerOf(place, request),
-      ...(after !== undefined && { [consumerNotes.after]: after }),
+      ...getReaderMetadata(target, request),
+      ...(after !== undefined && { [consumerMetadata.after]: after }),
     },
   };
 }

@@ -12,11 +12,11 @@ export interface MessageOrigin {
   /** Acks a delivery; returns false if the subscription has ended. Never throws. */
   ack(message: JetStreamMessage): boolean;
   /** Sends another answer to a delivery; returns false if the subscription has ended. Never throws. */
-  answer(message: JetStreamMessage, text: Uint8Array): boolean;
+  respond(message: JetStreamMessage, text: Uint8Array): boolean;
   /** Has the ack wait of a delivery start over; resolves with whether the server has heard it. Never rejects. */
   extend(message: JetStreamMessage): Promise<boolean>;
   /** Keeps a delivery and has it sent again later; returns false if the subscription has ended. Never throws. */
-  putOff(message: ReaderMessage, ms: number): boolean;
+  defer(message: PinnedMessage, ms: number): boolean;
   /** Whether the server sends a handled event as if for the first time, since somebody has set the consumer back. */
   isSetBack(message: JetStreamMessage): boolean;
   /** Parses a command with the client, and returns the client's message. */
@@ -47,7 +47,7 @@ export class JetStreamMessage implements DriverMessage {
   private readonly dataTo: number;
 
   constructor(
-    place: InboundMessage,
+    inbound: InboundMessage,
     ack: AckSubject,
     protected readonly origin: MessageOrigin,
     /** When its ack wait began: at its arrival, or when it was last extended. */
@@ -58,14 +58,14 @@ export class JetStreamMessage implements DriverMessage {
     this.sequence = ack.sequence;
     this.timestampNs = ack.timestampNs;
     this.redeliveryCount = ack.deliveries - 1;
-    this.bytes = place.bytes;
-    this.replyFrom = place.replyFrom;
-    this.replyTo = place.replyTo;
-    this.from = place.from;
-    this.to = place.to;
-    this.headersFrom = place.headersFrom;
-    this.dataFrom = place.dataFrom;
-    this.dataTo = place.dataTo;
+    this.bytes = inbound.bytes;
+    this.replyFrom = inbound.replyFrom;
+    this.replyTo = inbound.replyTo;
+    this.from = inbound.from;
+    this.to = inbound.to;
+    this.headersFrom = inbound.headersFrom;
+    this.dataFrom = inbound.dataFrom;
+    this.dataTo = inbound.dataTo;
   }
 
   get native(): unknown {
@@ -107,7 +107,7 @@ export class JetStreamMessage implements DriverMessage {
   }
 
   retryAfter(ms: number): boolean {
-    return this.origin.answer(this, Buffer.from(`-NAK {"delay":${Math.round(ms * nsPerMs)}}`));
+    return this.origin.respond(this, Buffer.from(`-NAK {"delay":${Math.round(ms * nsPerMs)}}`));
   }
 }
 
@@ -122,20 +122,20 @@ export class ExtendableMessage extends JetStreamMessage {
 }
 
 /** A message for the only reader of a group. */
-export class ReaderMessage extends ExtendableMessage {
+export class PinnedMessage extends ExtendableMessage {
   override retryAfter(ms: number): boolean {
-    return this.origin.putOff(this, ms);
+    return this.origin.defer(this, ms);
   }
 
-  giveBack(): boolean {
-    return this.isOpen && this.origin.answer(this, nakText);
+  release(): boolean {
+    return this.isOpen && this.origin.respond(this, nakText);
   }
 }
 
 /** How many dots the two forms have. The long one has domain and account before the stream, and may get further parts. */
 const shortForm = 8;
 const longFormAtLeast = 10;
-const mostDots = 16;
+const maxDots = 16;
 const prefix = Buffer.from('$JS.ACK.');
 const dot = 0x2e;
 const zero = 0x30;
@@ -149,7 +149,7 @@ export class AckSubject {
   deliveries = 0;
   sequence = 0;
   timestampNs = 0;
-  private readonly dots = new Int32Array(mostDots);
+  private readonly dots = new Int32Array(maxDots);
 
   /** Reads a range of bytes; returns false if it is no such subject. */
   read(bytes: Uint8Array, from: number, to: number): boolean {
@@ -158,7 +158,7 @@ export class AckSubject {
     let count = 0;
     for (let at = from; at < to; at += 1) {
       if (bytes[at] !== dot) continue;
-      if (count === mostDots) return false;
+      if (count === maxDots) return false;
       dots[count] = at;
       count += 1;
     }

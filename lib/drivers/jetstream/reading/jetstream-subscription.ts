@@ -4,39 +4,39 @@ import type { DriverMessage, DriverSubscription, DriverSubscriptionRequest } fro
 import { CloseTimeoutError } from '../../../core/errors/connection.js';
 import type { StanError } from '../../../core/errors/base.js';
 import type { StartAt } from '../../../core/options/subscription.js';
-import { ActiveReader, oneReaderAtATime } from './active-reader.js';
+import { PinnedClient, pinnedClientPolicy } from './active-reader.js';
 import { ConsumerNotices } from './consumer-notices.js';
-import { EventCheck } from './event-check.js';
-import { EventRequests, heartbeatMs } from './event-requests.js';
+import { DeliveryFilter } from './event-check.js';
+import { PullRequests, heartbeatMs } from './event-requests.js';
 import type { RequestHost } from './event-requests.js';
 import { FollowedStream } from './followed-stream.js';
 import type { NewStart } from './followed-stream.js';
-import { inboundOf } from '../connection/inbound-messages.js';
+import { toInboundMessage } from '../connection/inbound-messages.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
 import { hasEvents, JetStreamApiError } from '../jetstream-api.js';
 import type { StreamConfig } from '../jetstream-api.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
-import { openConsumer, refuseWithoutTurns } from './jetstream-consumer.js';
-import { AckSubject, ExtendableMessage, JetStreamMessage, nakText, ReaderMessage } from './jetstream-message.js';
+import { openConsumer, assertPinningSupported } from './jetstream-consumer.js';
+import { AckSubject, ExtendableMessage, JetStreamMessage, nakText, PinnedMessage } from './jetstream-message.js';
 import type { MessageOrigin } from './jetstream-message.js';
 import type { JetStreamStreams } from '../jetstream-streams.js';
-import { consumerNameOf } from './service-consumer.js';
+import { toConsumerName } from './service-consumer.js';
 import type { ConsumerIdentity } from './service-consumer.js';
-import type { StreamSurvey } from './stream-survey.js';
+import type { StreamIndex } from './stream-survey.js';
 import type { NatsMessage, NatsSubscription } from '../connection/vendor-internals.js';
 
 /** What a subscription needs of the driver. */
 export interface SubscriptionHost extends RequestHost {
   readonly streams: JetStreamStreams;
-  readonly consumersByStream: StreamSurvey;
-  readonly leftSubjects: StreamSurvey;
+  readonly consumersByStream: StreamIndex;
+  readonly formerSubjects: StreamIndex;
   readonly clientId: string;
   /** What the names of inboxes begin with. */
   readonly inboxPrefix: string;
   readonly extendAckWait: boolean;
   readonly consumerName: ((subscription: ConsumerIdentity) => string) | undefined;
   /** An operator makes the consumers, and they stay as they are. */
-  readonly hasOperatorsConsumers: boolean;
+  readonly hasExternalConsumers: boolean;
   readonly closeTimeoutMs: number;
   /** A name that no other inbox has. */
   newName(): string;
@@ -62,21 +62,21 @@ export interface ConsumerAdvisory {
 const ackText = Buffer.from('+ACK');
 const inProgressText = Buffer.from('+WPI');
 /** Acks kept while the connection is away. The server sends again what it does not hear of. */
-const maxLateAnswers = 65_536;
+const maxBufferedAcks = 65_536;
 
 /** After so many heartbeats without a new event a subscription looks whether it can still get any; then every minute. */
-const looksAfter: ReadonlySet<number> = new Set([3, 6, 10]);
-const looksEvery = 20;
+const checksAfter: ReadonlySet<number> = new Set([3, 6, 10]);
+const checksEvery = 20;
 
 /** How long an event is put off that has to wait for those in another stream. */
 const tooEarlyPauseMs = 1_000;
 /** How long an event is put off that came to more than one reader. */
-const turnsPauseMs = 1_000;
+const unpinnedPauseMs = 1_000;
 /** One subscription: a consumer of its own or of its group, and what becomes of the events that it sends. */
 export class JetStreamSubscription implements DriverSubscription, MessageOrigin {
-  private readonly requests: EventRequests;
+  private readonly requests: PullRequests;
   private readonly consumer: string;
-  private readonly check: EventCheck;
+  private readonly filter: DeliveryFilter;
   private readonly notices: ConsumerNotices;
   private readonly followed: FollowedStream;
   /** Where its events are; `undefined` before the first consumer was found. */
@@ -84,14 +84,14 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   private inbox: NatsSubscription | undefined;
   private readonly inboxName: string;
   /** With `singleActive`: whether this member is the reader. */
-  private readonly active: ActiveReader | undefined;
+  private readonly pinned: PinnedClient | undefined;
   private readonly Message: typeof JetStreamMessage;
   private readonly ackSubject = new AckSubject();
-  private lateAnswers: [string, Uint8Array][] = [];
+  private bufferedAcks: [string, Uint8Array][] = [];
   private hadEvents: boolean | undefined;
   private quietCount = 0;
   private sequenceAtHeartbeat = 0;
-  private looking: Promise<void> | undefined;
+  private checking: Promise<void> | undefined;
   private extending: Promise<boolean> | undefined;
   private isDraining = false;
   private closing: Promise<void> | undefined;
@@ -104,25 +104,25 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   ) {
     const identity = { ...request, clientId: host.clientId };
     const name = request.durableName === undefined ? undefined : host.consumerName?.(identity);
-    this.consumer = name ?? consumerNameOf(identity) ?? `${host.clientId}_7c__${host.newName()}`;
-    this.check = new EventCheck(request.subject, {
+    this.consumer = name ?? toConsumerName(identity) ?? `${host.clientId}_7c__${host.newName()}`;
+    this.filter = new DeliveryFilter(request.subject, {
       isWorkQueue: () => this.stream?.retention === 'workqueue',
-      onChanged: (effect, setting) => this.lookAfterChange(effect, setting),
+      onChanged: (effect, setting) => this.checkAfterChange(effect, setting),
     });
     this.notices = new ConsumerNotices(request, host);
     this.inboxName = `${host.inboxPrefix}.${host.newName()}`;
     this.followed = new FollowedStream(request, this.consumer, host);
-    this.requests = new EventRequests(
+    this.requests = new PullRequests(
       request,
       this.inboxName,
       host,
       () => this.lost(),
-      () => this.active?.standBy(),
+      () => this.pinned?.standBy(),
     );
     this.Message = host.extendAckWait ? ExtendableMessage : JetStreamMessage;
     if (request.singleActive === true) {
-      this.Message = ReaderMessage;
-      this.active = this.takeTurns();
+      this.Message = PinnedMessage;
+      this.pinned = this.createPinnedClient();
     }
     this.startWatch();
   }
@@ -154,18 +154,18 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
 
   /** Finds or makes the consumer and asks for messages. Rejects with a `JetStreamApiError`. */
   async attach(): Promise<void> {
-    await this.looking;
+    await this.checking;
     await this.findConsumer();
     if (this.isClosed()) return;
     this.openInbox();
-    this.sendLateAnswers();
+    this.flushBufferedAcks();
     this.read();
   }
 
-  hear({ stream, consumer, paused, pause_until: until, stream_seq: sequence, deliveries }: ConsumerAdvisory): void {
+  onAdvisory({ stream, consumer, paused, pause_until: until, stream_seq: sequence, deliveries }: ConsumerAdvisory): void {
     if (stream !== this.stream?.name || consumer !== this.consumer) return;
     if (sequence === undefined) {
-      this.notices.notePause(paused === true ? until : undefined);
+      this.notices.recordPause(paused === true ? until : undefined);
       return;
     }
     const reason = `event ${sequence} was sent ${String(deliveries)} times, and is not sent again`;
@@ -173,7 +173,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
       reason,
       'publish it again; somebody has set max_deliver of the consumer, which is taken back now',
     );
-    this.look();
+    this.checkConsumer();
   }
 
   /** The server answers one that is sent again behind all others of this turn. */
@@ -188,19 +188,19 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     }
   }
 
-  private takeTurns(): ActiveReader {
+  private createPinnedClient(): PinnedClient {
     const { api, clock } = this.host;
-    return new ActiveReader({
+    return new PinnedClient({
       clock,
       requests: this.requests,
       ackWaitMs: this.request.ackWaitMs,
       pendingCount: async () => (await api.consumerInfo(this.stream?.name ?? '', this.consumer)).num_ack_pending,
       deliver: (message) => this.onMessage(message),
-      onTurnLost: () => this.request.onTurnLost?.(),
-      onStoodStill: () => this.lost(),
-      onEveryReader: (message) => {
-        message.retryAfter(turnsPauseMs);
-        this.look();
+      onTurnLost: () => this.request.onPinLost?.(),
+      onStalled: () => this.lost(),
+      onUnpinnedDelivery: (message) => {
+        message.retryAfter(unpinnedPauseMs);
+        this.checkConsumer();
       },
     });
   }
@@ -208,7 +208,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   /** Begins to ask for events where they are. */
   private read(): void {
     if (this.stream === undefined) return;
-    this.active?.begin();
+    this.pinned?.begin();
     this.requests.open(this.stream.name, this.consumer);
   }
 
@@ -223,57 +223,57 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
       newStart = await followed.start(stream);
       return newStart.startAt;
     };
-    const place = { stream: stream.config, consumer: this.consumer, clientId, inbox: this.inboxName };
-    const { consumer, isNew } = await openConsumer(api, { ...place, after: followed.consumerMade }, request, {
-      ...{ found, startAt, isReading, clock, isOperators: this.host.hasOperatorsConsumers },
+    const inbound = { stream: stream.config, consumer: this.consumer, clientId, inbox: this.inboxName };
+    const { consumer, isNew } = await openConsumer(api, { ...inbound, after: followed.consumerCreatedAt }, request, {
+      ...{ found, startAt, isReading, clock, isOperators: this.host.hasExternalConsumers },
       // Only a restarted process asks for its pending events at once: one that was cut off still has them.
       wantsPendingNow: isFirst,
     });
-    refuseWithoutTurns(consumer, request);
-    if (newStart !== undefined && isNew) this.notices.tellForgotten(newStart);
-    this.requests.takeLimits(consumer.config);
-    if (isFirst) this.notices.tellLimits(consumer.config);
-    this.notices.notePause(consumer.paused === true ? consumer.config.pause_until : undefined);
-    this.notices.tellLost(consumer, stream);
+    assertPinningSupported(consumer, request);
+    if (newStart !== undefined && isNew) this.notices.reportRecreated(newStart);
+    this.requests.applyLimits(consumer.config);
+    if (isFirst) this.notices.reportLimits(consumer.config);
+    this.notices.recordPause(consumer.paused === true ? consumer.config.pause_until : undefined);
+    this.notices.reportLost(consumer, stream);
     followed.follow(stream, consumer, { isMadeHere: isNew, isReading });
     this.hadEvents ??= hasEvents(consumer);
     this.stream = stream.config;
   }
 
   /** Looks whether events can still come, and goes on where they are. */
-  private look(): void {
-    if (this.looking !== undefined || !this.isReading() || this.isClosed()) return;
+  private checkConsumer(): void {
+    if (this.checking !== undefined || !this.isReading() || this.isClosed()) return;
     const { problems } = this.host;
     const before = this.stream?.name;
-    const looking = async (): Promise<void> => {
+    const checking = async (): Promise<void> => {
       try {
         await this.findConsumer();
-        problems.solve(this.check);
+        problems.solve(this.filter);
         if (this.stream?.name === before || !this.isReading()) return;
         this.requests.close();
         this.read();
       } catch (error) {
         // The next look, or the next connection, brings it to light.
-        if (!(error instanceof JetStreamApiError) || error.isPassing) return;
-        const { message, answer } = error;
-        problems.report(this.check, subscriptionProblem(this.subject, message, answer.advice));
+        if (!(error instanceof JetStreamApiError) || error.isTransient) return;
+        const { message, classification: answer } = error;
+        problems.report(this.filter, subscriptionProblem(this.subject, message, answer.advice));
       }
     };
-    this.looking = looking().finally(() => (this.looking = undefined));
+    this.checking = checking().finally(() => (this.checking = undefined));
   }
 
   ack(message: JetStreamMessage): boolean {
     const wire = this.host.isReady() ? this.host.wire() : undefined;
-    if (wire === undefined || this.isDraining) return this.answer(message, ackText);
+    if (wire === undefined || this.isDraining) return this.respond(message, ackText);
     wire.ack(message);
-    this.requests.answered(message);
+    this.requests.settled(message);
     return true;
   }
 
-  answer(message: JetStreamMessage, text: Uint8Array): boolean {
+  respond(message: JetStreamMessage, text: Uint8Array): boolean {
     if (this.isDraining) return false;
     const isSent = this.send(message.reply, text);
-    this.requests.answered(message);
+    this.requests.settled(message);
     return isSent;
   }
 
@@ -284,8 +284,8 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     return this.extending;
   }
 
-  putOff(message: ReaderMessage, ms: number): boolean {
-    return !this.isClosed() && this.active?.putOff(message, ms) === true;
+  defer(message: PinnedMessage, ms: number): boolean {
+    return !this.isClosed() && this.pinned?.defer(message, ms) === true;
   }
 
   isSetBack(message: JetStreamMessage): boolean {
@@ -309,7 +309,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     const connection = this.host.connection();
     if (connection === undefined || !this.host.isReady()) {
       // Still good afterwards: an ack belongs to the consumer, not to the connection.
-      if (this.lateAnswers.length < maxLateAnswers) this.lateAnswers.push([reply, text]);
+      if (this.bufferedAcks.length < maxBufferedAcks) this.bufferedAcks.push([reply, text]);
       return true;
     }
     try {
@@ -321,8 +321,8 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     }
   }
 
-  private sendLateAnswers(): void {
-    for (const [reply, text] of this.lateAnswers.splice(0)) this.send(reply, text);
+  private flushBufferedAcks(): void {
+    for (const [reply, text] of this.bufferedAcks.splice(0)) this.send(reply, text);
   }
 
   private openInbox(): void {
@@ -346,52 +346,52 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   /** What the client has parsed: statuses, and all if its internals are not the known ones. */
   private receiveParsed(native: NatsMessage): void {
     const { reply = '' } = native;
-    if (reply !== '' && this.receive(inboundOf(native, reply), this.host.clock.nowMs(), native)) return;
+    if (reply !== '' && this.receive(toInboundMessage(native, reply), this.host.clock.nowMs(), native)) return;
     this.requests.onStatus(native);
   }
 
   /** Returns false if the message is not a delivery. */
-  private receive(place: InboundMessage, nowMs: number, native: NatsMessage | undefined): boolean {
+  private receive(inbound: InboundMessage, nowMs: number, native: NatsMessage | undefined): boolean {
     const { ackSubject } = this;
-    if (!ackSubject.read(place.bytes, place.replyFrom, place.replyTo)) return false;
-    const message = new this.Message(place, ackSubject, this, nowMs, native);
+    if (!ackSubject.read(inbound.bytes, inbound.replyFrom, inbound.replyTo)) return false;
+    const message = new this.Message(inbound, ackSubject, this, nowMs, native);
     this.requests.arrived(message, nowMs);
     if (!this.followed.arrived(message)) {
       message.retryAfter(tooEarlyPauseMs);
-      this.look();
+      this.checkConsumer();
       return true;
     }
-    if (this.isClosed() || !this.check.isForHandler(place, message)) return true;
+    if (this.isClosed() || !this.filter.isForHandler(inbound, message)) return true;
     if (!this.request.manualAck) message.ack();
-    if (this.active === undefined) this.onMessage(message);
-    else this.active.take(message as ReaderMessage, place);
+    if (this.pinned === undefined) this.onMessage(message);
+    else this.pinned.take(message as PinnedMessage, inbound);
     this.requests.pullIfIdle();
     return true;
   }
 
   /** An operator's own consumer stays as it is, and the look says what is wrong with it. */
-  private lookAfterChange(effect: string, setting: string): void {
-    if (this.looking !== undefined) return;
-    if (!this.host.hasOperatorsConsumers)
+  private checkAfterChange(effect: string, setting: string): void {
+    if (this.checking !== undefined) return;
+    if (!this.host.hasExternalConsumers)
       this.notices.warn(effect, `somebody has changed ${setting}, which is taken back now`);
-    this.look();
+    this.checkConsumer();
   }
 
   private startWatch(): void {
     this.watch = this.host.clock.startTimer(heartbeatMs, () => {
       this.startWatch();
       if (this.isReading()) this.followed.heartbeat(this.request.ackWaitMs / heartbeatMs);
-      this.requests.lookForSilence();
-      this.lookIfQuiet();
+      this.requests.checkHeartbeats();
+      this.checkIfIdle();
     });
   }
 
-  private lookIfQuiet(): void {
-    const { lastSequence, isOnDetour } = this.followed;
+  private checkIfIdle(): void {
+    const { lastSequence, isFollowingMove } = this.followed;
     this.quietCount = lastSequence === this.sequenceAtHeartbeat ? this.quietCount + 1 : 0;
     this.sequenceAtHeartbeat = lastSequence;
     if (this.quietCount === 0) return;
-    if (isOnDetour || looksAfter.has(this.quietCount) || this.quietCount % looksEvery === 0) this.look();
+    if (isFollowingMove || checksAfter.has(this.quietCount) || this.quietCount % checksEvery === 0) this.checkConsumer();
   }
 
   private lost(): void {
@@ -403,29 +403,29 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
 
   private async end(): Promise<void> {
     this.watch?.cancel();
-    this.active?.end();
-    this.requests.stopAsking();
+    this.pinned?.end();
+    this.requests.stopPulling();
     const { inbox } = this;
     // Those on their way are given back with the rest, so that another member need not wait for ack wait.
     if (inbox !== undefined && this.host.isReady()) await this.drain(inbox);
     this.isDraining = true;
     this.requests.forgetProblem();
-    this.followed.solve();
-    this.host.problems.solve(this.check);
-    this.notices.notePause(undefined);
-    const unanswered = this.requests.takeUnanswered();
-    for (const { reply } of unanswered) this.send(reply, nakText);
+    this.followed.clearProblem();
+    this.host.problems.solve(this.filter);
+    this.notices.recordPause(undefined);
+    const unacked = this.requests.takeUnacked();
+    for (const { reply } of unacked) this.send(reply, nakText);
     this.requests.close();
-    if (this.active?.isReader === true) await this.leaveTurn();
-    if (this.request.durableName === undefined) await this.remove(unanswered.length);
+    if (this.pinned?.isPinned === true) await this.unpin();
+    if (this.request.durableName === undefined) await this.remove(unacked.length);
     this.host.onClosed(this);
   }
 
   /** Otherwise the next reader would wait until this one is missed. */
-  private async leaveTurn(): Promise<void> {
+  private async unpin(): Promise<void> {
     if (this.stream === undefined || !this.host.isReady()) return;
-    const { priority_groups: [group] = [] } = oneReaderAtATime;
-    await this.host.api.ask(`CONSUMER.UNPIN.${this.stream.name}.${this.consumer}`, { group }).catch(() => undefined);
+    const { priority_groups: [group] = [] } = pinnedClientPolicy;
+    await this.host.api.request(`CONSUMER.UNPIN.${this.stream.name}.${this.consumer}`, { group }).catch(() => undefined);
   }
 
   private async drain(inbox: NatsSubscription): Promise<void> {
@@ -455,14 +455,14 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   }
 
   /** Without a durable name it ends with its last reader; what cannot be said to the server ends by its own threshold. */
-  private async remove(unansweredCount: number): Promise<void> {
+  private async remove(unackedCount: number): Promise<void> {
     const { stream, consumer } = this;
     if (stream === undefined || !this.host.isReady()) return;
     const { api } = this.host;
     try {
       if (this.request.queueGroup !== undefined) {
         const info = await api.consumerInfo(stream.name, consumer);
-        if (info.num_waiting > 0 || info.num_ack_pending > unansweredCount) return;
+        if (info.num_waiting > 0 || info.num_ack_pending > unackedCount) return;
       }
       await api.deleteConsumer(stream.name, consumer);
     } catch {

@@ -1,12 +1,12 @@
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
-import { refusal } from '../jetstream-api.js';
+import { configurationError } from '../jetstream-api.js';
 import type { ConsumerConfig, ConsumerInfo, StreamConfig } from '../jetstream-api.js';
 
 /**
  * Takes a consumer that belongs to an operator as it is. Refuses one that would lose events, and says what to change.
  * Rejects with a `JetStreamApiError`.
  */
-export function checkOperatorsConsumer(
+export function assertExternalConsumer(
   { name, config }: ConsumerInfo,
   stream: StreamConfig,
   { subject }: DriverSubscriptionRequest,
@@ -14,21 +14,21 @@ export function checkOperatorsConsumer(
   const wrong = wrongSettings(config, stream, subject)[0];
   if (wrong === undefined) return;
   const [setting, effect, remedy] = wrong;
-  throw refusal(`the consumer "${name}" has ${setting}, so ${effect}`, remedy);
+  throw configurationError(`the consumer "${name}" has ${setting}, so ${effect}`, remedy);
 }
 
 type WrongSetting = readonly [setting: string, effect: string, remedy: string];
 
 function wrongSettings(config: ConsumerConfig, { subjects = [] }: StreamConfig, subject: string): WrongSetting[] {
-  const { ack_policy: policy, max_deliver: most, headers_only: isEmpty = false, deliver_subject: target = '' } = config;
+  const { ack_policy: policy, max_deliver: maxDeliver, headers_only: isEmpty = false, deliver_subject: target = '' } = config;
   const { filter_subject: filter = '', filter_subjects: filters = filter === '' ? subjects : [filter] } = config;
   const wrong: WrongSetting[] = [];
   if (target !== '') wrong.push(['a deliver_subject', 'it cannot be asked for events', 'make it a pull consumer']);
   if (policy !== 'explicit')
     wrong.push([`ack_policy "${policy}"`, 'an event that fails does not come again', 'make it with "explicit"']);
-  if (most > 0)
+  if (maxDeliver > 0)
     wrong.push([
-      `max_deliver ${most}`,
+      `max_deliver ${maxDeliver}`,
       'an event that fails so often is dropped',
       'set it to -1 and use maxDeliveries',
     ]);

@@ -1,14 +1,14 @@
 import type { Clock } from '../../../core/clock.js';
 import { maxTimerMs } from '../../../core/options/rules.js';
-import type { ReaderMessage } from './jetstream-message.js';
+import type { PinnedMessage } from './jetstream-message.js';
 
 /**
  * Events that the only reader of a group is to get again later. They stay here until they are due: if the server kept them,
  * the next reader would wait for them, and begin nothing meanwhile.
  */
-export class PutOffEvents {
+export class DeferredEvents {
   /** With what cancels their return. */
-  private readonly events = new Map<ReaderMessage, () => void>();
+  private readonly events = new Map<PinnedMessage, () => void>();
   private cancelExtending: (() => void) | undefined;
 
   constructor(
@@ -16,17 +16,17 @@ export class PutOffEvents {
     private readonly ackWaitMs: number,
   ) {}
 
-  add(message: ReaderMessage, ms: number): void {
-    const giveBack = (): void => {
+  add(message: PinnedMessage, ms: number): void {
+    const release = (): void => {
       this.events.delete(message);
-      message.giveBack();
+      message.release();
     };
-    this.events.set(message, this.clock.after(Math.min(ms, maxTimerMs), giveBack));
+    this.events.set(message, this.clock.after(Math.min(ms, maxTimerMs), release));
     if (this.cancelExtending === undefined) this.extendLater();
   }
 
   /** Returns them, for another reader. */
-  takeAll(): ReaderMessage[] {
+  takeAll(): PinnedMessage[] {
     const taken = [...this.events.keys()];
     for (const cancel of this.events.values()) cancel();
     this.events.clear();

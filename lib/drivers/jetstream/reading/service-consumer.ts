@@ -18,7 +18,7 @@ export interface ConsumerIdentity {
 export type ConsumerLimits = Pick<ConsumerConfig, 'ack_wait' | 'max_ack_pending'>;
 
 /** What this package notes in the metadata of its consumers. */
-export const consumerNotes = {
+export const consumerMetadata = {
   client: 'nestjs-stan.client',
   durable: 'nestjs-stan.durable',
   group: 'nestjs-stan.group',
@@ -38,7 +38,7 @@ export const consumerNotes = {
  * The name of the consumer that a subscription reads from, the same after every start; `undefined` if the subscription
  * has neither a durable nor a group, and so nothing to come back to.
  */
-export function consumerNameOf({ clientId, subject, queueGroup, durableName }: ConsumerIdentity): string | undefined {
+export function toConsumerName({ clientId, subject, queueGroup, durableName }: ConsumerIdentity): string | undefined {
   if (queueGroup !== undefined) return escapeName(`${durableName ?? ''}|${queueGroup}|${subject}`);
   return durableName === undefined ? undefined : escapeName(`${clientId}|${durableName}|${subject}`);
 }
@@ -52,19 +52,19 @@ export function serviceConsumer(
   return {
     durable_name: name,
     ack_policy: 'explicit',
-    ...contentOf(subject),
+    ...getDeliverySettings(subject),
     ...limits,
     metadata: {
-      [consumerNotes.client]: clientId,
-      [consumerNotes.durable]: durableName ?? '',
-      [consumerNotes.group]: queueGroup ?? '',
-      ...noteOf(limits),
+      [consumerMetadata.client]: clientId,
+      [consumerMetadata.durable]: durableName ?? '',
+      [consumerMetadata.group]: queueGroup ?? '',
+      ...getAckWaitMetadata(limits),
     },
   };
 }
 
 /** Which events a consumer sends, and how. If an operator has changed it, events come of other subjects, or without data. */
-export function contentOf(
+export function getDeliverySettings(
   subject: string,
 ): Pick<ConsumerConfig, 'filter_subject' | 'filter_subjects' | 'headers_only' | 'backoff' | 'max_deliver'> {
   return {
@@ -78,8 +78,8 @@ export function contentOf(
 }
 
 /** What is noted of the limits. */
-export function noteOf({ ack_wait: ackWaitNs }: Pick<ConsumerLimits, 'ack_wait'>): Record<string, string> {
-  return { [consumerNotes.ackWait]: String(ackWaitNs) };
+export function getAckWaitMetadata({ ack_wait: ackWaitNs }: Pick<ConsumerLimits, 'ack_wait'>): Record<string, string> {
+  return { [consumerMetadata.ackWait]: String(ackWaitNs) };
 }
 
 interface ServiceLimits {
@@ -88,19 +88,19 @@ interface ServiceLimits {
   readonly maxInFlight: number;
 }
 
-export function limitsOf({ queueGroup, ackWaitMs, maxInFlight }: ServiceLimits): ConsumerLimits {
+export function getConsumerLimits({ queueGroup, ackWaitMs, maxInFlight }: ServiceLimits): ConsumerLimits {
   // Each member of a group has its own limit, which it keeps itself: by what it asks for.
   return { ack_wait: ackWaitMs * nsPerMs, max_ack_pending: queueGroup === undefined ? maxInFlight : -1 };
 }
 
 /** The service that owns the consumer. If another program has made it, only its name is known. */
-export function ownerOf({
+export function getConsumerOwner({
   name,
   config: { metadata = {} },
 }: Pick<ConsumerInfo, 'name' | 'config'>): Partial<ConsumerIdentity> {
-  const clientId = metadata[consumerNotes.client];
-  const queueGroup = metadata[consumerNotes.group] ?? '';
-  const durableName = metadata[consumerNotes.durable] ?? name;
+  const clientId = metadata[consumerMetadata.client];
+  const queueGroup = metadata[consumerMetadata.group] ?? '';
+  const durableName = metadata[consumerMetadata.durable] ?? name;
   return {
     ...(queueGroup !== '' && { queueGroup }),
     ...(durableName !== '' && { durableName }),

@@ -1,8 +1,8 @@
 import { isForbidden, isMissing } from '../jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, StoredEvent, StreamInfo } from '../jetstream-api.js';
 import type { JetStreamMessage } from './jetstream-message.js';
-import { stageName } from '../jetstream-streams.js';
-import { consumerNotes } from './service-consumer.js';
+import { stageKey } from '../jetstream-streams.js';
+import { consumerMetadata } from './service-consumer.js';
 
 /** An event of a stream. After a restore its sequence may belong to another event; its time does not. */
 interface Mark {
@@ -26,7 +26,7 @@ const nsPerMs = 1_000_000;
  * and make them again, set them back, or restore an older copy of the disk. Only this class decides whether they are still
  * the ones whose events have come.
  */
-export class StreamMemory {
+export class StreamPosition {
   private stream: { readonly name: string; readonly created: string } | undefined;
   private consumerCreated: string | undefined;
   private last: Mark = { sequence: 0, timestampNs: 0 };
@@ -45,7 +45,7 @@ export class StreamMemory {
     return this.stream?.name;
   }
 
-  get consumerMade(): string | undefined {
+  get consumerCreatedAt(): string | undefined {
     return this.consumerCreated;
   }
 
@@ -109,7 +109,7 @@ export class StreamMemory {
     if (change !== undefined && this.isFollowed(consumer) && position >= this.last.sequence) return true;
     // A start beyond the end was chosen by an operator, or by a migration whose copy is behind; never by a service.
     const isOfService =
-      config.metadata?.[consumerNotes.client] !== undefined && config.metadata[stageName] === undefined;
+      config.metadata?.[consumerMetadata.client] !== undefined && config.metadata[stageKey] === undefined;
     if (position > state.last_seq) return isOfService || position >= (config.opt_start_seq ?? 0);
     // The stream has grown past that event since. The server has counted the new events as unsent, and would skip them.
     const unsentAtMost = state.last_seq - position;
@@ -123,14 +123,14 @@ export class StreamMemory {
     { isMadeHere, isReading, isSameStream }: FollowOptions & { readonly isSameStream: boolean },
   ): void {
     const { sequence: before } = this.last;
-    const goesOn = isMadeHere || (isSameStream && this.goesOn(consumer));
+    const continues = isMadeHere || (isSameStream && this.isContinuation(consumer));
     const { stream_seq: position, consumer_seq: sentCount } = consumer.delivered;
-    if (!goesOn) this.sentAgainTo = 0;
+    if (!continues) this.sentAgainTo = 0;
     else if (position < before && (isMadeHere || !isReading)) this.sentAgainTo = Math.max(before, this.sentAgainTo);
     this.stream = { name: config.name, created };
     this.consumerCreated = consumer.created;
     const handledTo = consumer.ack_floor?.stream_seq ?? 0;
-    const isKept = isSameStream && goesOn;
+    const isKept = isSameStream && continues;
     if (isMadeHere) this.servedTo = [this.handledTo];
     // Other members of the group may have handled more.
     if (!isKept || handledTo > before) this.last = { sequence: handledTo, timestampNs: 0 };
@@ -139,10 +139,10 @@ export class StreamMemory {
   }
 
   /** Asks when the last event was stored if that came to others, or to a process before this one. Never rejects. */
-  async learnTime(which: object = { seq: this.last.sequence }): Promise<void> {
+  async loadTimestamp(which: object = { seq: this.last.sequence }): Promise<void> {
     const { stream, last } = this;
     if (stream === undefined || last.sequence === 0 || last.timestampNs > 0) return;
-    const timestampNs = await this.timeOf(stream.name, which).catch(() => undefined);
+    const timestampNs = await this.getStoredTimeNs(stream.name, which).catch(() => undefined);
     if (timestampNs === undefined) return;
     const known = { ...last, timestampNs };
     this.servedTo = this.servedTo.map((mark) => (mark === last ? known : mark));
@@ -161,7 +161,7 @@ export class StreamMemory {
 
   /** When an event was stored; `undefined` if there is none, or if this user must not ask. */
   async storedAtMs(stream: string, which: object): Promise<number | undefined> {
-    const timestampNs = await this.timeOf(stream, which);
+    const timestampNs = await this.getStoredTimeNs(stream, which);
     return timestampNs === undefined ? undefined : timestampNs / nsPerMs;
   }
 
@@ -169,15 +169,15 @@ export class StreamMemory {
   private async hasAnotherEvent(stream: string): Promise<boolean> {
     const { sequence, timestampNs } = this.last;
     if (timestampNs === 0) return false;
-    const found = await this.timeOf(stream, { seq: sequence });
+    const found = await this.getStoredTimeNs(stream, { seq: sequence });
     return found !== undefined && Math.abs(found - timestampNs) > nsPerMs;
   }
 
   /** `undefined` if the event has gone, or if this user must not ask. */
-  private async timeOf(stream: string, which: object): Promise<number | undefined> {
+  private async getStoredTimeNs(stream: string, which: object): Promise<number | undefined> {
     if (!this.mayReadEvents) return undefined;
     try {
-      const { message } = await this.api.ask<StoredEvent>(`STREAM.MSG.GET.${stream}`, which);
+      const { message } = await this.api.request<StoredEvent>(`STREAM.MSG.GET.${stream}`, which);
       return Date.parse(message.time) * nsPerMs;
     } catch (error) {
       if (isForbidden(error)) this.mayReadEvents = false;
@@ -191,9 +191,9 @@ export class StreamMemory {
   }
 
   /** Whether a consumer is the one before, or was made by another member of the group to go on from there. */
-  private goesOn(consumer: ConsumerInfo): boolean {
+  private isContinuation(consumer: ConsumerInfo): boolean {
     const { config, delivered } = consumer;
-    const madeAfter = config.metadata?.[consumerNotes.after];
+    const madeAfter = config.metadata?.[consumerMetadata.after];
     if (!this.isFollowed(consumer)) return madeAfter !== undefined && isSameTime(madeAfter, this.consumerCreated ?? '');
     // A server that was killed has lost what it had sent in the last moments, and no more.
     const isAsBefore = delivered.consumer_seq > 0 || this.last === this.followedFrom;

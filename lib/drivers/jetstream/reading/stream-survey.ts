@@ -4,16 +4,16 @@ import { isForbidden, unlessMissing } from '../jetstream-api.js';
 import type { JetStreamApi } from '../jetstream-api.js';
 
 /** In which streams each name is. */
-type Places = ReadonlyMap<string, readonly string[]>;
+type StreamsByName = ReadonlyMap<string, readonly string[]>;
 
 /** Subscriptions that look at the same time share an answer for so long. */
-const keptMs = 10_000;
+const cacheMs = 10_000;
 /** How many streams are asked at a time. */
-const askedAtATime = 64;
+const concurrency = 64;
 
 /** Asks all streams for what they have: consumers, or subjects. */
-export class StreamSurvey {
-  private asked: { readonly places: Promise<Places>; readonly atMs: number } | undefined;
+export class StreamIndex {
+  private cached: { readonly index: Promise<StreamsByName>; readonly atMs: number } | undefined;
 
   constructor(
     private readonly api: JetStreamApi,
@@ -27,33 +27,33 @@ export class StreamSurvey {
    */
   async streamsWith(name: string): Promise<readonly string[]> {
     const nowMs = this.clock.nowMs();
-    if (this.asked === undefined || nowMs - this.asked.atMs > keptMs) {
-      const places = this.ask();
-      this.asked = { places, atMs: nowMs };
-      places.catch(() => (this.asked = undefined));
+    if (this.cached === undefined || nowMs - this.cached.atMs > cacheMs) {
+      const index = this.load();
+      this.cached = { index, atMs: nowMs };
+      index.catch(() => (this.cached = undefined));
     }
-    const places = await this.asked.places;
-    const maybe = places.get('>') ?? [];
-    if (!isPattern(name)) return [...(places.get(name) ?? []), ...maybe];
-    return [...new Set([...places].flatMap(([found, streams]) => (covers(name, found) ? streams : maybe)))];
+    const index = await this.cached.index;
+    const maybe = index.get('>') ?? [];
+    if (!isPattern(name)) return [...(index.get(name) ?? []), ...maybe];
+    return [...new Set([...index].flatMap(([found, streams]) => (covers(name, found) ? streams : maybe)))];
   }
 
-  private async ask(): Promise<Places> {
-    const places = new Map<string, string[]>();
-    const look = async (stream: string): Promise<void> => {
+  private async load(): Promise<StreamsByName> {
+    const index = new Map<string, string[]>();
+    const scan = async (stream: string): Promise<void> => {
       // The stream may just have been deleted.
       const names = await unlessMissing(this.namesIn(stream));
-      for (const name of names ?? []) places.set(name, [...(places.get(name) ?? []), stream]);
+      for (const name of names ?? []) index.set(name, [...(index.get(name) ?? []), stream]);
     };
     const [first, ...others] = await this.api.allStreamNames();
     try {
       // The server logs each forbidden request, so one is enough.
-      if (first !== undefined) await look(first);
-      for (let from = 0; from < others.length; from += askedAtATime)
-        await Promise.all(others.slice(from, from + askedAtATime).map(look));
+      if (first !== undefined) await scan(first);
+      for (let from = 0; from < others.length; from += concurrency)
+        await Promise.all(others.slice(from, from + concurrency).map(scan));
     } catch (error) {
       if (!isForbidden(error)) throw error;
     }
-    return places;
+    return index;
   }
 }

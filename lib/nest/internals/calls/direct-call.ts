@@ -5,7 +5,7 @@ import { shorterCall } from './shorter-call.js';
 import type { ContextCreator, Creator, DirectCall, NotedParts } from './shorter-call.js';
 
 /** A shorter way to the method of a handler, if there is one. */
-export function directCallOf(handler: MessageHandler): DirectCall | undefined {
+export function getDirectCall(handler: MessageHandler): DirectCall | undefined {
   // If another handler is linked to it, Nest has to call both.
   return handler.next === undefined ? (handler as { [directCallKey]?: DirectCall })[directCallKey] : undefined;
 }

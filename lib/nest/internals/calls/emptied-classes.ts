@@ -6,15 +6,15 @@ import type { NotedParts, Parameter } from './shorter-call.js';
 
 /** Notes on a handler the classes of which a pipe removes each property that class-validator does not know. */
 export function noteWhitelisted(handler: object, { pipes, params }: NotedParts): void {
-  const whitelisted = listOf<Parameter>(params).filter(
-    ({ type, pipes: own }) => type === payloadType && listOf<Pipe>(pipes).concat(own).some(isWhitelisting),
+  const whitelisted = asArray<Parameter>(params).filter(
+    ({ type, pipes: own }) => type === payloadType && asArray<Pipe>(pipes).concat(own).some(isWhitelisting),
   );
   Object.defineProperty(handler, whitelistedKey, { value: whitelisted.map(({ metatype }) => metatype) });
 }
 
 /** The names of those that have no decorator of class-validator: the handler would get `{}`, and the event would be done. */
-export function emptiedClassesOf(handler: MessageHandler): string[] {
-  const classes = listOf<unknown>((handler as { [whitelistedKey]?: unknown })[whitelistedKey]);
+export function findEmptiedClasses(handler: MessageHandler): string[] {
+  const classes = asArray<unknown>((handler as { [whitelistedKey]?: unknown })[whitelistedKey]);
   return classes.filter(isOwnClass).flatMap((type) => (hasRules(type) ? [] : [type.name]));
 }
 
@@ -30,7 +30,7 @@ function isWhitelisting({ validatorOptions }: Pipe): boolean {
   return validatorOptions?.whitelist === true && validatorOptions.forbidNonWhitelisted !== true;
 }
 
-function listOf<T>(value: unknown): readonly T[] {
+function asArray<T>(value: unknown): readonly T[] {
   return Array.isArray(value) ? (value as readonly T[]) : [];
 }
 

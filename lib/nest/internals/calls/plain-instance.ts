@@ -18,7 +18,7 @@ const simpleTypes = ['string', 'number', 'boolean'];
 
 /** Whether neither the class nor a base of it has a decorator of the class-transformer to which this function belongs. */
 export function isUndecorated(type: unknown, plainToInstance: unknown): boolean {
-  const { transformer, notes } = classPackages.transformerWithNotes();
+  const { transformer, notes } = classPackages.transformerWithMetadata();
   if (transformer?.plainToInstance !== plainToInstance) return false;
   const kinds = ['_typeMetadatas', '_transformMetadatas', '_exposeMetadatas', '_excludeMetadatas'].map(
     (kind) => notes?.[kind],

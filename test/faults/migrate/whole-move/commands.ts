@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { join } from 'node:path';
-import type { Sides } from '../../../../lib/migrate/sides/sides.js';
+import type { Endpoints } from '../../../../lib/migrate/sides/sides.js';
 import { cleanUpAfterTest, showWhenTestFails } from '../../../support/cleanup.js';
 import { latch, quietFor } from '../../../support/wait.js';
 import { between } from '../../nemesis/random.js';
@@ -71,7 +71,7 @@ export class KilledCommands {
   }
 
   /** `work` is killed once or not at all; then it may be refused for as long as a server is away, or a copy behind. */
-  async run(name: string, work: (sides: Sides) => Promise<unknown>): Promise<void> {
+  async run(name: string, work: (sides: Endpoints) => Promise<unknown>): Promise<void> {
     this.note(name);
     if (this.random() < 0.5) {
       const afterMs = between(this.random, 10, 3_000);

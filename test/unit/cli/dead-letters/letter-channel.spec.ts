@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { countOpenLetters, LetterChannel } from '../../../../lib/cli/dead-letters/letter-channel.js';
+import { countOpenDeadLetters, DeadLetterChannel } from '../../../../lib/cli/dead-letters/letter-channel.js';
 import { encodeDoneMarker } from '../../../../lib/core/delivery/dead-letter.js';
 import { FakeDriver } from '../../../support/fake-driver.js';
 
@@ -31,7 +31,7 @@ describe('a channel of dead letters', () => {
     ['in parts if it is larger than the memory for it', 100, 4],
   ])('is read %s', async (_title, partBytes, readings) => {
     const driver = await driverWith(channel);
-    const opened = await LetterChannel.open(driver, 'dead', partBytes);
+    const opened = await DeadLetterChannel.open(driver, 'dead', partBytes);
     expect(opened.letters.map(({ sequence, done: marker }) => [sequence, marker?.action])).toEqual([
       [1, undefined],
       [2, 'dropped'],
@@ -46,6 +46,6 @@ describe('a channel of dead letters', () => {
   });
 
   it('has those open that no marker names', async () => {
-    expect(await countOpenLetters(await driverWith(channel), 'dead')).toBe(3);
+    expect(await countOpenDeadLetters(await driverWith(channel), 'dead')).toBe(3);
   });
 });

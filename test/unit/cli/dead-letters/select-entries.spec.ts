@@ -1,15 +1,15 @@
 import { describe, expect, it } from 'vitest';
 import { CommandError, UsageError } from '../../../../lib/cli/shared/cli-io.js';
-import type { KnownLetter } from '../../../../lib/cli/dead-letters/letter-channel.js';
+import type { EntrySummary } from '../../../../lib/cli/dead-letters/letter-channel.js';
 import type { Selection } from '../../../../lib/cli/dead-letters/select-entries.js';
 import { selectEntries } from '../../../../lib/cli/dead-letters/select-entries.js';
 
 const done = { version: 1, kind: 'done', sequence: 2, action: 'replayed', at: 'noon', by: 'a@b' } as const;
 
 /** Entries 1 to 5, of which 2 is done. */
-const entries = [1, 2, 3, 4, 5].map((sequence): KnownLetter => ({
+const entries = [1, 2, 3, 4, 5].map((sequence): EntrySummary => ({
   sequence,
-  ...{ isLetter: sequence === 1, isReadable: sequence === 1 },
+  ...{ isDeadLetter: sequence === 1, isReadable: sequence === 1 },
   done: sequence === 2 ? done : undefined,
 }));
 

@@ -3,7 +3,7 @@ import { examine } from '../../../../lib/cli/doctor/rules.js';
 
 const healthy = { state: 'STANDALONE', storeType: 'FILE', channels: 1, maxChannels: 100, open_fds: 10, max_fds: 1_000 };
 const rulesFor = (server) =>
-  examine({ server: { ...healthy, ...server }, channels: [], away: [], deadLetters: new Map(), pauses: new Map() }).map(
+  examine({ server: { ...healthy, ...server }, channels: [], unavailable: [], deadLetters: new Map(), pauses: new Map() }).map(
     ({ rule }) => rule,
   );
 
@@ -24,12 +24,12 @@ it('has the worst findings of a rule first', () => {
     ['b:dead', 9],
     ['c:dead', 4],
   ]);
-  const found = examine({ server: healthy, channels: [], away: [], deadLetters, pauses: new Map() });
+  const found = examine({ server: healthy, channels: [], unavailable: [], deadLetters, pauses: new Map() });
   expect(found.map(({ subject }) => subject)).toEqual(['b:dead', 'c:dead', 'a:dead']);
 });
 
 it('names commands that reach the same server', () => {
-  const facts = { channels: [], away: [], deadLetters: new Map([['-dead', 1]]), pauses: new Map() };
+  const facts = { channels: [], unavailable: [], deadLetters: new Map([['-dead', 1]]), pauses: new Map() };
   const [found] = examine({ ...facts, typedFlags: ['--driver jetstream'] });
   expect(found?.remedy).toBe('nestjs-stan dead-letters list --subject=-dead --driver jetstream');
 });
@@ -47,7 +47,7 @@ it('says where nobody hears of events that limits drop', () => {
   };
   const rulesOf = (facts) =>
     examine({
-      ...{ channels: [{ ...channel, ...facts }] as never, away: [] },
+      ...{ channels: [{ ...channel, ...facts }] as never, unavailable: [] },
       ...{ deadLetters: new Map<string, number>(), pauses: new Map() },
     }).map(({ severity, rule }) => `${severity} ${rule}`);
   expect(rulesOf({ isShared: true, limits: { ...noLimits, maxAgeMs: 1_000 } })).toEqual(['info loss-unknown']);
@@ -63,7 +63,7 @@ it('names streams of JetStream without any limit, with their growth, and not tho
     { ...channel, subject: 'tickets', bytesPerDay: 2_500_000 },
     { ...channel, subject: 'limited', limits: { ...noLimits, maxAgeMs: 1 } },
   ];
-  const facts = { channels, away: [], deadLetters: new Map([['orders:dead', 0]]), pauses: new Map() };
+  const facts = { channels, unavailable: [], deadLetters: new Map([['orders:dead', 0]]), pauses: new Map() };
   expect(examine(facts)).toMatchObject([
     { severity: 'info', rule: 'no-limits', subject: 'tickets', finding: expect.stringContaining('by 2.5 MB a day') },
     { severity: 'info', rule: 'no-limits', subject: 'orders', finding: 'its stream keeps every event' },
@@ -84,7 +84,7 @@ describe('the doctor, of services by their names', () => {
     readers: clientIds.map((clientId) => ({ clientId, isOffline: false, maxInFlight: 64, ackWaitMs: 30_000 })),
   });
   const find = (channels, deadLetters = new Map()) =>
-    examine({ server: healthy, channels, away: [], deadLetters, pauses: new Map() });
+    examine({ server: healthy, channels, unavailable: [], deadLetters, pauses: new Map() });
 
   it('finds two that share a name by their subjects', () => {
     const found = find([channel('tickets', ['a', 'b']), channel('payments', ['a']), channel('mails', ['b'])]);

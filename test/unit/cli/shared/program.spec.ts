@@ -3,12 +3,12 @@ import { CommandError } from '../../../../lib/cli/shared/cli-io.js';
 import type { ConnectionFlags } from '../../../../lib/cli/shared/connection.js';
 import {
   addConnectionFlags,
-  connectionOptionsOf,
-  monitoringOf,
-  monitoringUrlOf,
+  toConnectionOptions,
+  createMonitoring,
+  resolveMonitoringUrl,
 } from '../../../../lib/cli/shared/connection.js';
 import {
-  makeProgram,
+  createProgram,
   onRun,
   runProgram,
   toDuration,
@@ -25,7 +25,7 @@ interface Options {
 /** Runs `lag` with the shared flags; `work` gets what was read. */
 async function run(argv: string[], { env = {}, work = () => Promise.resolve() }: Options = {}) {
   const io = testIo({ env });
-  const program = addConnectionFlags(makeProgram('lag', 'shows how far services are behind', io), io);
+  const program = addConnectionFlags(createProgram('lag', 'shows how far services are behind', io), io);
   let flags = {} as ConnectionFlags;
   onRun(program, (options: ConnectionFlags) => ((flags = options), work(options) as Promise<number>));
   return { exitCode: await runProgram(program, argv, io), flags, out: io.out(), err: io.err() };
@@ -86,18 +86,18 @@ describe('the connection flags', () => {
 
   it('become the options of a client, for either broker', async () => {
     const { flags } = await run(['--user', 'a', '--password', 'b', '--tls-ca', 'package.json', '--client-id', 'me']);
-    const options = await connectionOptionsOf(flags);
+    const options = await toConnectionOptions(flags);
     expect(options).toMatchObject({ clusterId: 'test-cluster', clientId: 'me', driver: undefined });
     expect(options.connection).toMatchObject({
       user: 'a',
       pass: 'b',
       tls: { ca: expect.stringContaining('nestjs-stan') as string },
     });
-    expect((await connectionOptionsOf({ ...flags, driver: 'jetstream' })).driver).toBeDefined();
+    expect((await toConnectionOptions({ ...flags, driver: 'jetstream' })).driver).toBeDefined();
   });
 
   it('refuse a file that is not there, and a driver that the environment misspells', async () => {
-    const work = (flags: ConnectionFlags) => connectionOptionsOf(flags);
+    const work = (flags: ConnectionFlags) => toConnectionOptions(flags);
     expect((await run(['--creds', 'nowhere.creds'], { work })).err).toMatch(/^error: --creds cannot be read: /);
     const wrong = await run([], { work, env: { NATS_DRIVER: 'kafka' } });
     expect(wrong).toMatchObject({ exitCode: 2, err: expect.stringContaining('"kafka"') as string });
@@ -105,7 +105,7 @@ describe('the connection flags', () => {
 
   it('mean none if a script passes an empty variable on', async () => {
     const { flags } = await run(['--token', '', '--creds', '', '--tls-ca', ''], { env: { NATS_TOKEN: 'x' } });
-    expect((await connectionOptionsOf(flags)).connection).toEqual({});
+    expect((await toConnectionOptions(flags)).connection).toEqual({});
   });
 
   it.each([
@@ -113,7 +113,7 @@ describe('the connection flags', () => {
     [{ servers: 'stan' }, 'http://stan:8222'],
     [{ servers: 'stan', monitoring: 'http://m:1/streaming/' }, 'http://m:1'],
   ])('find the monitoring port: %j', (flags, url) => {
-    expect(monitoringUrlOf(flags)).toBe(url);
+    expect(resolveMonitoringUrl(flags)).toBe(url);
   });
 
   it.each([
@@ -137,7 +137,7 @@ describe('the connection flags', () => {
   it.each(['nats://a:secret@stan:4222', 'stan:port', '8222', ''])(
     'refuse the monitoring URL "%s" by the name of the flag',
     async (url) => {
-      const work = (flags: ConnectionFlags) => Promise.resolve(monitoringOf(flags));
+      const work = (flags: ConnectionFlags) => Promise.resolve(createMonitoring(flags));
       const { exitCode, err } = await run(['--monitoring', url], { work });
       expect([exitCode, err]).toEqual([2, expect.stringMatching(/^error: --monitoring .* takes a URL/)]);
       expect(err).not.toContain('secret');

@@ -5,7 +5,7 @@ import {
   decodePayload,
   encodeDeadLetter,
   encodePayload,
-  letterHeaders,
+  toHeadersField,
   parseDeadLetter,
 } from '../../../../lib/core/delivery/dead-letter.js';
 import { describeError } from '../../../../lib/core/errors/describe.js';
@@ -64,8 +64,8 @@ describe('what a dead letter keeps of its event', () => {
   });
 
   it('is its headers, and no such field where it has none', () => {
-    expect(letterHeaders('stan-headers/1?id=1&tenant=a')).toEqual({ headers: { id: '1', tenant: 'a' } });
-    expect(Object.keys(letterHeaders(''))).toEqual([]);
+    expect(toHeadersField('stan-headers/1?id=1&tenant=a')).toEqual({ headers: { id: '1', tenant: 'a' } });
+    expect(Object.keys(toHeadersField(''))).toEqual([]);
     const headers = { id: '1', tenant: 'a' };
     expect(parseDeadLetter(encodeDeadLetter({ ...letter, headers }))?.headers).toEqual(headers);
     expect(parseDeadLetter(encodeDeadLetter({ ...letter, headers: {} }))?.headers).toEqual({});

@@ -81,7 +81,7 @@ describe('a broker that does not hear that events are still here', () => {
     await settled();
     return { clock: harness.clock, runs: harness.runs, harness, toldAtMs };
   }
-  const takesTurns = { giveBack: () => true };
+  const takesTurns = { release: () => true };
 
   it('sends them again, so what has not begun within its ack wait does not begin', async () => {
     const { clock, runs, harness } = await cutOff(() => false);
@@ -126,7 +126,7 @@ describe('a broker that sends events to one member at a time', () => {
     const givenBack: number[] = [];
     const accept = (id: number): void =>
       harness.pipeline.accept(
-        Object.assign(makeMessage(id, { data: String(id) }), { giveBack: () => givenBack.push(id) > 0 }),
+        Object.assign(makeMessage(id, { data: String(id) }), { release: () => givenBack.push(id) > 0 }),
       );
     ids.forEach(accept);
     return { ...harness, pipeline: harness.pipeline, runs: harness.runs, givenBack, accept };
@@ -135,7 +135,7 @@ describe('a broker that sends events to one member at a time', () => {
   it('gets back in order what has not begun, while what has begun ends here', async () => {
     const { pipeline, runs, givenBack } = harnessOf(1, 2, 3, 4, 5);
     await settled();
-    pipeline.giveBack();
+    pipeline.releaseWaiting();
     expect(givenBack).toEqual([3, 4, 5]);
     expect(pipeline.waitingCount()).toBe(0);
     for (const run of runs) await run.succeed();
@@ -145,7 +145,7 @@ describe('a broker that sends events to one member at a time', () => {
   it('keeps the lane of what still runs here if its events come back', async () => {
     const { pipeline, runs, accept } = harnessOf(1, 3);
     await settled();
-    pipeline.giveBack();
+    pipeline.releaseWaiting();
     accept(3);
     await settled();
     expect(runs).toHaveLength(1);
@@ -157,7 +157,7 @@ describe('a broker that sends events to one member at a time', () => {
     const { pipeline, runs, givenBack, accept } = harnessOf(1, 3);
     await settled();
     await runs[0]!.fail(new Error('not yet'));
-    pipeline.giveBack();
+    pipeline.releaseWaiting();
     expect(givenBack).toEqual([1, 3]);
     accept(3);
     await settled();

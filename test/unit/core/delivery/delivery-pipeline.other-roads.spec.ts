@@ -28,7 +28,7 @@ describe('an event that the server has not delivered', () => {
     harness.pipeline.pause();
     const told = await take(harness, 1, 'parked');
     expect([harness.runs.length, harness.pipeline.waitingCount(), told]).toEqual([0, 1, []]);
-    harness.pipeline.goOn();
+    harness.pipeline.resume();
     await settled();
     await harness.lastRun().succeed();
     expect([harness.pipeline.waitingCount(), told]).toEqual([0, ['settled']]);
@@ -41,7 +41,7 @@ describe('an event that the server has not delivered', () => {
       harness.pipeline.pause();
       await harness.lastRun().succeed();
       expect([harness.runs.length, told]).toEqual([1, [['settled'], []]]);
-      harness.pipeline.goOn();
+      harness.pipeline.resume();
       await settled();
       await harness.lastRun().succeed();
       expect([harness.runs.length, told[1]]).toEqual([2, ['settled']]);
@@ -64,7 +64,7 @@ describe('an event that the server has not delivered', () => {
     harness.pipeline.pause();
     const told = await take(harness, 1, 'replayed', 1_000);
     await harness.clock.advance(1_000);
-    harness.pipeline.goOn();
+    harness.pipeline.resume();
     await settled();
     expect([harness.runs.length, told]).toEqual([0, ['left']]);
   });
@@ -75,7 +75,7 @@ describe('an event that the server has not delivered', () => {
     await harness.clock.advance(5_000);
     await harness.lastRun().fail(new Error('not now'));
     expect(told).toEqual(['postponed 1 undefined', 'left']);
-    expect([harness.pipeline.isHeldUp(), harness.eventsOf('ackWaitNear')]).toEqual([false, []]);
+    expect([harness.pipeline.isStalled(), harness.eventsOf('ackWaitNear')]).toEqual([false, []]);
     expect(harness.eventsOf('handlerError')).toMatchObject([{ next: 'parked' }]);
   });
 

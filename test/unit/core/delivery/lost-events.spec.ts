@@ -6,7 +6,7 @@ function told(...looks: [number, number][]) {
   const events: [number, number, number][] = [];
   const lostEvents = new LostEvents(({ from, to, count }) => events.push([from, to, count]));
   for (const [lastSent, lost] of looks)
-    lostEvents.see({ subject: 'ticket:created', queueGroup: 'orders', durableName: 'orders', lost, lastSent });
+    lostEvents.observe({ subject: 'ticket:created', queueGroup: 'orders', durableName: 'orders', lost, lastSent });
   return events;
 }
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { OutageWatch } from '../../../../lib/core/delivery/outage-watch.js';
+import { OutageDetector } from '../../../../lib/core/delivery/outage-watch.js';
 import type { Suspicion } from '../../../../lib/core/delivery/outage-watch.js';
 
 describe('an outage', () => {
@@ -14,7 +14,7 @@ describe('an outage', () => {
   it('that ends for a moment speaks against no event yet', () => {
     const { watch, fail } = scene();
     let suspicion = fail(undefined);
-    watch.passed();
+    watch.succeeded();
     suspicion = fail(suspicion);
     suspicion = fail(suspicion);
     expect(watch.isAtFault(suspicion)).toBe(false);
@@ -26,8 +26,8 @@ describe('an outage', () => {
     for (let moment = 1; moment <= 10; moment += 1) {
       for (let count = 0; count < 10; count += 1) suspicion = fail(suspicion);
       expect(watch.isAtFault(suspicion as Suspicion)).toBe(false);
-      watch.passed(moment * 10);
-      watch.passed();
+      watch.succeeded(moment * 10);
+      watch.succeeded();
     }
   });
 
@@ -37,7 +37,7 @@ describe('an outage', () => {
     expect(watch.isOutage()).toBe(false);
     fail(undefined);
     expect(watch.isOutage()).toBe(true);
-    watch.passed();
+    watch.succeeded();
     expect(watch.isOutage()).toBe(false);
   });
 
@@ -48,7 +48,7 @@ describe('an outage', () => {
     expect(lines(100)).toHaveLength(11);
     clock.nowMs += 1_000;
     expect(lines(100)).toHaveLength(1);
-    watch.passed();
+    watch.succeeded();
     expect(lines(5)).toHaveLength(5);
   });
 
@@ -65,7 +65,7 @@ it('an event that fails while others pass is at fault', () => {
   let suspicion = fail(undefined);
   for (let count = 0; count < 3; count += 1) {
     expect(watch.isAtFault(suspicion)).toBe(false);
-    watch.passed();
+    watch.succeeded();
     suspicion = fail(suspicion);
   }
   expect(watch.isAtFault(suspicion)).toBe(true);
@@ -73,7 +73,7 @@ it('an event that fails while others pass is at fault', () => {
 
 function scene() {
   const clock = { nowMs: 0 };
-  const watch = new OutageWatch({ maxDeliveries: 10, ackWaitMs: 1_000 }, () => clock.nowMs);
+  const watch = new OutageDetector({ maxDeliveries: 10, ackWaitMs: 1_000 }, () => clock.nowMs);
   const fail = (before: Suspicion | undefined): Suspicion => {
     watch.failed();
     return watch.suspect(before);

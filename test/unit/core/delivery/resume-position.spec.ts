@@ -49,8 +49,8 @@ describe('on a server that may have started over', () => {
     position.received(makeMessage(8, { timestampNs: 8_000 }));
     position.settled(makeMessage(8, { timestampNs: 8_000 }));
     expect(position.resumeAt(true)).toBe('first');
-    expect(position.isPassedOver(makeMessage(8, { timestampNs: 8_000 }))).toBe(true);
-    expect(position.isPassedOver(makeMessage(1, { timestampNs: 9_000 }))).toBe(false);
+    expect(position.shouldSkip(makeMessage(8, { timestampNs: 8_000 }))).toBe(true);
+    expect(position.shouldSkip(makeMessage(1, { timestampNs: 9_000 }))).toBe(false);
   });
 
   it('does not pass over what was not settled', () => {
@@ -59,8 +59,8 @@ describe('on a server that may have started over', () => {
     position.received(makeMessage(8, { timestampNs: 8_000 }));
     position.settled(makeMessage(8, { timestampNs: 8_000 }));
     position.resumeAt(true);
-    expect(position.isPassedOver(makeMessage(7, { timestampNs: 7_000 }))).toBe(false);
-    expect(position.isPassedOver(makeMessage(6, { timestampNs: 6_000 }))).toBe(true);
+    expect(position.shouldSkip(makeMessage(7, { timestampNs: 7_000 }))).toBe(false);
+    expect(position.shouldSkip(makeMessage(6, { timestampNs: 6_000 }))).toBe(true);
   });
 
   it('does not take an event of the server before for the one that has its sequence now', () => {
@@ -100,9 +100,9 @@ describe('what it remembers', () => {
       position.settled(makeMessage(sequence));
     }
     expect(position.resumeAt(false)).toEqual({ sequence: 1 });
-    expect(position.isPassedOver(makeMessage(1))).toBe(false);
-    expect(position.isPassedOver(makeMessage(2))).toBe(true);
-    expect(position.isPassedOver(makeMessage(5_000))).toBe(true);
+    expect(position.shouldSkip(makeMessage(1))).toBe(false);
+    expect(position.shouldSkip(makeMessage(2))).toBe(true);
+    expect(position.shouldSkip(makeMessage(5_000))).toBe(true);
   });
 
   it('holds no more unsettled events than the server lets out, so that other members of a group cannot make it grow', () => {
@@ -123,7 +123,7 @@ function remembering(startAt: ConstructorParameters<typeof ResumePosition>[0], s
 }
 
 const passes = (position: ResumePosition, sequence: number, timestampNs = sequence): boolean =>
-  position.isPassedOver({ sequence, timestampNs });
+  position.shouldSkip({ sequence, timestampNs });
 
 describe('what another server sends of long ago', () => {
   it('is passed over where all of it was settled, also where no memory of it is left', () => {
@@ -160,7 +160,7 @@ describe('what another server sends of long ago', () => {
   it('is still passed over where the server changes again before it has come by', () => {
     const position = remembering('new', { from: 8, to: 8 });
     position.resumeAt(true);
-    position.passed({ sequence: 1, timestampNs: 1 });
+    position.skipped({ sequence: 1, timestampNs: 1 });
     position.resumeAt(true);
     expect([2, 7, 8, 9].map((sequence) => passes(position, sequence))).toEqual([true, true, true, false]);
   });
@@ -301,6 +301,6 @@ describe('a subscription with many events under way', () => {
       position.settled(makeMessage(sequence));
     }
     for (let sequence = 2; sequence <= 2_400; sequence += 2)
-      expect(position.isPassedOver(makeMessage(sequence))).toBe(true);
+      expect(position.shouldSkip(makeMessage(sequence))).toBe(true);
   });
 });

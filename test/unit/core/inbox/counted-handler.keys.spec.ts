@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { entityOf, messageIdOf } from '../../../../lib/core/inbox/counted-handler.js';
+import { getEntity, getMessageId } from '../../../../lib/core/inbox/counted-handler.js';
 import type { InboxOptions, ResolvedVersionOptions } from '../../../../lib/core/options/counting.js';
 import { resolveSubscriptionOptions } from '../../../../lib/core/options/resolve-subscription.js';
 
@@ -18,7 +18,7 @@ function versionOptions(over: Partial<ResolvedVersionOptions> = {}): ResolvedVer
 }
 
 const entity = (over: Partial<ResolvedVersionOptions>, data: unknown = {}) =>
-  entityOf(versionOptions(over), 'orders', data, message);
+  getEntity(versionOptions(over), 'orders', data, message);
 
 describe('the entity and version of an event', () => {
   it('are what the options take from its payload', () => {
@@ -62,7 +62,7 @@ describe('the entity and version of an event', () => {
 
 describe('the id of an event', () => {
   const idOf = (id: InboxOptions['id'], headers?: ReadonlyMap<string, string>, data: unknown = {}) =>
-    messageIdOf({ id }, data, { message, headers, ack: () => undefined, isSettled: () => false });
+    getMessageId({ id }, data, { message, headers, ack: () => undefined, isSettled: () => false });
 
   it('is the one in its headers', () => {
     expect(idOf('header', new Map([['id', 'e1']]))).toBe('e1');

@@ -6,8 +6,8 @@ import type { StanSubscriptionOptions } from '../../../../lib/core/options/subsc
 import { StoreReadOnlyError } from '../../../../lib/core/errors/stores-and-tools.js';
 import { DeliveryPipeline } from '../../../../lib/core/delivery/delivery-pipeline.js';
 import type { HandlerDelivery } from '../../../../lib/core/delivery/delivery.js';
-import type { CountedHandler } from '../../../../lib/core/inbox/counted-handler.js';
-import { Counting } from '../../../../lib/core/inbox/counting.js';
+import type { GatedHandler } from '../../../../lib/core/inbox/counted-handler.js';
+import { Gates } from '../../../../lib/core/inbox/counting.js';
 import { MemoryEventStore } from '../../../../lib/testing/memory-event-store.js';
 import { FakeClock, settled } from '../../../support/fake-clock.js';
 import { eventually, latch, quietFor } from '../../../support/wait.js';
@@ -49,8 +49,8 @@ class Orders {
   readonly failures = new Map<string, Error>();
   /** What the handler waits for. */
   isReady: Promise<void> | undefined;
-  readonly counting: Counting;
-  private readonly handler: CountedHandler;
+  readonly counting: Gates;
+  private readonly handler: GatedHandler;
   /** The way in of parked events. */
   readonly pipeline: DeliveryPipeline;
 
@@ -87,14 +87,14 @@ class Orders {
         return Promise.resolve();
       },
     };
-    this.counting = new Counting(setup, [this.handler], (error) => void this.sweepFailures.push(error));
+    this.counting = new Gates(setup, [this.handler], (error) => void this.sweepFailures.push(error));
     this.pipeline = new DeliveryPipeline({
       ...setup,
       ...{ options: this.handler.options, service: 'orders', handlerName: name },
       decode: ({ data }) => JSON.parse(data.toString()) as unknown,
-      handle: this.counting.gateOf(this.handler),
+      handle: this.counting.createGate(this.handler),
       hasListeners: () => false,
-      traceIdOf: () => undefined,
+      getTraceId: () => undefined,
     });
     afterEachTest.push(this.counting);
   }
@@ -106,7 +106,7 @@ class Orders {
       ack: () => void this.acked.push(data.join('.')),
       isSettled: () => false,
     };
-    return this.counting.gateOf(this.handler)(data, delivery);
+    return this.counting.createGate(this.handler)(data, delivery);
   }
 
   /** As the server does it, on the whole way to the handler. */
@@ -142,7 +142,7 @@ class Orders {
   }
 }
 
-const afterEachTest: Counting[] = [];
+const afterEachTest: Gates[] = [];
 afterEach(async () => {
   for (const counting of afterEachTest.splice(0)) await counting.stop();
 });
@@ -519,7 +519,7 @@ describe('the sweeper', () => {
       await orders.untilAtRest();
     }
     expect([orders.pipeline.waitingCount(), orders.ran]).toEqual([200, []]);
-    orders.pipeline.goOn();
+    orders.pipeline.resume();
     await eventually(async () => {
       await orders.clock.advance(100);
       return orders.ran.length === 450;

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { warningOfTransactionLimit } from '../../../../lib/core/inbox/transaction-limit.js';
+import { checkTransactionLimit } from '../../../../lib/core/inbox/transaction-limit.js';
 import { resolveSubscriptionOptions } from '../../../../lib/core/options/resolve-subscription.js';
 import { MemoryEventStore } from '../../../../lib/testing/memory-event-store.js';
 
@@ -13,14 +13,14 @@ describe('a handler that may run for longer than the database lets a transaction
   it('is named with the setting', async () => {
     const limit = { setting: 'transaction_timeout', value: '10s', ms: 10_000 };
     const limited = Object.assign(new MemoryEventStore(), { transactionLimit: async () => limit });
-    const warning = await warningOfTransactionLimit(limited, handlers);
+    const warning = await checkTransactionLimit(limited, handlers);
     expect(warning).toMatch(/^Orders\.handler1 and 1 more may run for 30 s .* after 10s \(transaction_timeout\)/);
-    expect(await warningOfTransactionLimit(limited, handlers.slice(0, 1))).toBeUndefined();
+    expect(await checkTransactionLimit(limited, handlers.slice(0, 1))).toBeUndefined();
   });
 
   it('is not known if the database does not answer, or has no limit', async () => {
     const away = Object.assign(new MemoryEventStore(), { transactionLimit: () => Promise.reject(new Error('away')) });
-    expect(await warningOfTransactionLimit(away, handlers)).toBeUndefined();
-    expect(await warningOfTransactionLimit(store, handlers)).toBeUndefined();
+    expect(await checkTransactionLimit(away, handlers)).toBeUndefined();
+    expect(await checkTransactionLimit(store, handlers)).toBeUndefined();
   });
 });

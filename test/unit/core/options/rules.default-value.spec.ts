@@ -11,7 +11,7 @@ import {
   StanDrainOptions,
 } from '../../../../lib/core/options/server-and-client.js';
 import { DeadLetterOptions, RetryOptions, StanSubscriptionOptions } from '../../../../lib/core/options/subscription.js';
-import { namesOf } from '../../../../lib/core/options/rules.js';
+import { getOptionNames } from '../../../../lib/core/options/rules.js';
 import { StanMonitoringOptions } from '../../../../lib/monitoring/monitoring-options.js';
 
 const folder = new URL('../../../../lib/core/options/', import.meta.url);
@@ -76,6 +76,6 @@ describe.each([...groups, ...brokerGroups])('%s, %o', (file, group) => {
   });
 
   it('gives every option a docstring and a rule', () => {
-    expect(options.map(({ name }) => name)).toEqual(namesOf(group));
+    expect(options.map(({ name }) => name)).toEqual(getOptionNames(group));
   });
 });

@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { namesOf } from '../../../../lib/core/options/rules.js';
+import { getOptionNames } from '../../../../lib/core/options/rules.js';
 import { ReconnectOptions } from '../../../../lib/core/options/connection.js';
 import { clientOptionGroups, serverOptionGroups } from '../../../../lib/core/options/server-and-client.js';
 import { RetryOptions, StanSubscriptionOptions } from '../../../../lib/core/options/subscription.js';
@@ -30,7 +30,7 @@ describe('the option names of a client', () => {
 
   it('lead to options that there are', () => {
     const groups = [...serverOptionGroups, ...clientOptionGroups];
-    const known = [...groups, ReconnectOptions, StanSubscriptionOptions, RetryOptions].flatMap(namesOf);
+    const known = [...groups, ReconnectOptions, StanSubscriptionOptions, RetryOptions].flatMap(getOptionNames);
     const unknown = Object.keys(otherNames).filter((name) => !known.includes(name) && !passedOn.includes(name));
     expect(unknown).toEqual([]);
   });

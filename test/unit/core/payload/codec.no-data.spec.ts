@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 
 import { SerializationFailedError } from '../../../../lib/core/errors/publish.js';
 import { assertEmittable } from '../../../../lib/core/payload/json-limits.js';
-import { encodeJson, encoderOf } from '../../../../lib/core/payload/codec.js';
+import { encodeJson, createEncoder } from '../../../../lib/core/payload/codec.js';
 
 const textOf = (bytes: unknown): string => (bytes as Buffer).toString();
 
@@ -81,7 +81,7 @@ describe('data that JSON would turn into {}', () => {
 
   it('is stored inside of data, with one warning per subject and property', () => {
     const warnings: string[] = [];
-    const encoder = encoderOf(undefined, (text) => warnings.push(text));
+    const encoder = createEncoder(undefined, (text) => warnings.push(text));
     const event = { id: 1, tags: new Set(['a']), seats: new Map() };
     for (const subject of ['orders', 'orders', 'tickets'])
       expect(textOf(encoder.encode(subject, event))).toBe('{"id":1,"tags":{},"seats":{}}');
@@ -94,14 +94,14 @@ describe('data that JSON would turn into {}', () => {
 
   it('is warned of through a serializer that returns data as well', () => {
     const warnings: string[] = [];
-    const encoder = encoderOf({ serialize: ({ data }) => data }, (text) => warnings.push(text));
+    const encoder = createEncoder({ serialize: ({ data }) => data }, (text) => warnings.push(text));
     expect(textOf(encoder.encode('orders', { tags: new Set() }))).toBe('{"tags":{}}');
     expect(warnings).toHaveLength(1);
   });
 
   it('fills no memory with the names of properties that are always new', () => {
     const warnings: string[] = [];
-    const encoder = encoderOf(undefined, (text) => warnings.push(text));
+    const encoder = createEncoder(undefined, (text) => warnings.push(text));
     for (let at = 0; at < 1_000; at += 1) void encoder.encode('orders', { [`tag${String(at)}`]: new Set() });
     expect(warnings).toHaveLength(200);
   });

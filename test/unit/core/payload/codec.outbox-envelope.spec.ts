@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { DecodedEvent, decoderOf, headersOf, outboxEnvelope } from '../../../../lib/core/payload/codec.js';
+import { DecodedEvent, createDecoder, mergeHeaders, outboxEnvelope } from '../../../../lib/core/payload/codec.js';
 import { encodeHeaders } from '../../../../lib/core/payload/headers.js';
 
 const subject = 'order:placed';
@@ -12,7 +12,7 @@ const envelope = {
   createdAt: 1_790_000_000_000,
   payload: { orderId: 1 },
 };
-const decode = (value: unknown) => decoderOf(outboxEnvelope()).decode(subject, json(value));
+const decode = (value: unknown) => createDecoder(outboxEnvelope()).decode(subject, json(value));
 
 describe("an event in the envelope of Nest's outbox", () => {
   it('is its payload, with id, key and headers beside it', () => {
@@ -53,14 +53,14 @@ describe("an event in the envelope of Nest's outbox", () => {
   });
 
   it('is undefined where there are no bytes, and refused where they are no JSON', () => {
-    expect(decoderOf(outboxEnvelope()).decode(subject, Buffer.alloc(0))).toBeUndefined();
-    expect(() => decoderOf(outboxEnvelope()).decode(subject, Buffer.from('{'))).toThrow(SyntaxError);
+    expect(createDecoder(outboxEnvelope()).decode(subject, Buffer.alloc(0))).toBeUndefined();
+    expect(() => createDecoder(outboxEnvelope()).decode(subject, Buffer.from('{'))).toThrow(SyntaxError);
   });
 });
 
 describe('the metadata of a packet', () => {
   const decodePacket = (metadata: unknown) =>
-    decoderOf({ deserialize: () => ({ pattern: subject, data: 1, metadata }) }).decode(subject, Buffer.alloc(1));
+    createDecoder({ deserialize: () => ({ pattern: subject, data: 1, metadata }) }).decode(subject, Buffer.alloc(1));
 
   it('gives headers, by names in lower case; what is no header is left out', () => {
     const headers = { 'X-Tenant': 'a', 'no name': 'b', number: 7, id: 'no id', key: 'no key', __proto__x: 'c' };
@@ -83,7 +83,7 @@ describe('the metadata of a packet', () => {
   it('is read from a promise of a packet too', async () => {
     const deserializer = { deserialize: async () => ({ pattern: subject, data: 1, metadata: { id: '7' } }) };
     const expected = new DecodedEvent(1, new Map([['id', '7']]));
-    expect(await decoderOf(deserializer).decode(subject, Buffer.alloc(1))).toEqual(expected);
+    expect(await createDecoder(deserializer).decode(subject, Buffer.alloc(1))).toEqual(expected);
   });
 
   it('goes over the headers that were sent beside the payload, one by one', () => {
@@ -94,12 +94,12 @@ describe('the metadata of a packet', () => {
         ['tenant', 'a'],
       ]),
     );
-    expect(headersOf(beside, new Map([['id', 'inner']]))).toEqual(
+    expect(mergeHeaders(beside, new Map([['id', 'inner']]))).toEqual(
       new Map([
         ['id', 'inner'],
         ['tenant', 'a'],
       ]),
     );
-    expect(headersOf('', undefined).size).toBe(0);
+    expect(mergeHeaders('', undefined).size).toBe(0);
   });
 });

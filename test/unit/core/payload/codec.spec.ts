@@ -2,7 +2,7 @@ import { IdentityDeserializer, IncomingRequestDeserializer } from '@nestjs/micro
 import { IdentitySerializer } from '@nestjs/microservices/serializers/identity.serializer.js';
 import { describe, expect, it } from 'vitest';
 import { SerializationFailedError } from '../../../../lib/core/errors/publish.js';
-import { decoderOf, encoderOf, isPromise, jsonCodec } from '../../../../lib/core/payload/codec.js';
+import { createDecoder, createEncoder, isPromise, jsonCodec } from '../../../../lib/core/payload/codec.js';
 
 const subject = 'ticket:created';
 const json = (value: unknown) => Buffer.from(JSON.stringify(value));
@@ -11,8 +11,8 @@ const sent = (encoded: unknown) => Buffer.from(encoded as string);
 
 describe('without plugins', () => {
   it('both directions are JSON and synchronous', () => {
-    expect(encoderOf(undefined)).toBe(jsonCodec);
-    expect(decoderOf(undefined)).toBe(jsonCodec);
+    expect(createEncoder(undefined)).toBe(jsonCodec);
+    expect(createDecoder(undefined)).toBe(jsonCodec);
     const bytes = sent(jsonCodec.encode(subject, { id: 1 }));
     expect(bytes).toEqual(json({ id: 1 }));
     expect(jsonCodec.decode(subject, bytes)).toEqual({ id: 1 });
@@ -22,7 +22,7 @@ describe('without plugins', () => {
 describe('a plugged-in serializer', () => {
   it('gets the packet and the subject as Nest passes them', () => {
     const seen: unknown[] = [];
-    const encoder = encoderOf({ serialize: (...received) => (seen.push(...received), 'x') });
+    const encoder = createEncoder({ serialize: (...received) => (seen.push(...received), 'x') });
     expect(sent(encoder.encode(subject, { id: 1 }))).toEqual(Buffer.from('x'));
     expect(seen).toEqual([{ pattern: subject, data: { id: 1 } }, { channel: subject }]);
     expect(Object.keys(seen[0] as object)).toEqual(['pattern', 'data']);
@@ -30,7 +30,7 @@ describe('a plugged-in serializer', () => {
 
   it('sees what a dispatch hook has put beside the data', () => {
     const seen: unknown[] = [];
-    const encoder = encoderOf({ serialize: (packet) => (seen.push(packet), 'x') });
+    const encoder = createEncoder({ serialize: (packet) => (seen.push(packet), 'x') });
     expect(sent(encoder.encode(subject, { id: 1 }, { tenant: 'a' }))).toEqual(Buffer.from('x'));
     expect(seen).toEqual([{ pattern: subject, data: { id: 1 }, metadata: { tenant: 'a' } }]);
   });
@@ -42,14 +42,14 @@ describe('a plugged-in serializer', () => {
     ['a packet is sent as the JSON of its data', { pattern: subject, data: { id: 2 } }, json({ id: 2 })],
     ['any other value is sent as its JSON', { id: 3 }, json({ id: 3 })],
   ])('%s, sync or async', async (_what, output, bytes) => {
-    expect(sent(encoderOf({ serialize: () => output }).encode(subject, {}))).toEqual(bytes);
-    const later = encoderOf({ serialize: () => Promise.resolve(output) }).encode(subject, {});
+    expect(sent(createEncoder({ serialize: () => output }).encode(subject, {}))).toEqual(bytes);
+    const later = createEncoder({ serialize: () => Promise.resolve(output) }).encode(subject, {});
     expect(isPromise(later)).toBe(true);
     expect(sent(await later)).toEqual(bytes);
   });
 
   it("may be Nest's own identity serializer, and then the payload is plain JSON", () => {
-    expect(sent(encoderOf(new IdentitySerializer()).encode(subject, { id: 4 }))).toEqual(json({ id: 4 }));
+    expect(sent(createEncoder(new IdentitySerializer()).encode(subject, { id: 4 }))).toEqual(json({ id: 4 }));
   });
 
   it.each<[string, unknown]>([
@@ -59,21 +59,21 @@ describe('a plugged-in serializer', () => {
     const fail = () => {
       throw thrown as Error;
     };
-    expect(() => encoderOf({ serialize: fail }).encode(subject, 1)).toThrow(SerializationFailedError);
-    const later = encoderOf({ serialize: async () => fail() }).encode(subject, 1);
+    expect(() => createEncoder({ serialize: fail }).encode(subject, 1)).toThrow(SerializationFailedError);
+    const later = createEncoder({ serialize: async () => fail() }).encode(subject, 1);
     await expect(later).rejects.toThrow(/serializer failed: schema/);
     await expect(later).rejects.toMatchObject({ cause: thrown });
     await expect(later).rejects.toBeInstanceOf(SerializationFailedError);
   });
 
   it('fails with a typed error when what it returns cannot be written, and keeps a typed error as it is', async () => {
-    expect(() => encoderOf({ serialize: () => undefined }).encode(subject, 1)).toThrow(SerializationFailedError);
-    await expect(encoderOf({ serialize: () => Promise.resolve(undefined) }).encode(subject, 1)).rejects.toBeInstanceOf(
+    expect(() => createEncoder({ serialize: () => undefined }).encode(subject, 1)).toThrow(SerializationFailedError);
+    await expect(createEncoder({ serialize: () => Promise.resolve(undefined) }).encode(subject, 1)).rejects.toBeInstanceOf(
       SerializationFailedError,
     );
     const own = new SerializationFailedError('mine');
     expect(() =>
-      encoderOf({
+      createEncoder({
         serialize: () => {
           throw own;
         },
@@ -85,7 +85,7 @@ describe('a plugged-in serializer', () => {
 describe('a plugged-in deserializer', () => {
   it('gets the bytes and the subject', () => {
     const seen: unknown[] = [];
-    decoderOf({ deserialize: (...received) => seen.push(...received) }).decode(subject, Buffer.from('x'));
+    createDecoder({ deserialize: (...received) => seen.push(...received) }).decode(subject, Buffer.from('x'));
     expect(seen).toEqual([Buffer.from('x'), { channel: subject }]);
   });
 
@@ -96,8 +96,8 @@ describe('a plugged-in deserializer', () => {
     ['null is data', null, null],
     ['a number is data', 7, 7],
   ])('%s, sync or async', async (_what, output, data) => {
-    expect(decoderOf({ deserialize: () => output }).decode(subject, Buffer.alloc(0))).toEqual(data);
-    const later = decoderOf({ deserialize: () => Promise.resolve(output) }).decode(subject, Buffer.alloc(0));
+    expect(createDecoder({ deserialize: () => output }).decode(subject, Buffer.alloc(0))).toEqual(data);
+    const later = createDecoder({ deserialize: () => Promise.resolve(output) }).decode(subject, Buffer.alloc(0));
     expect(isPromise(later)).toBe(true);
     expect(await later).toEqual(data);
   });
@@ -106,7 +106,7 @@ describe('a plugged-in deserializer', () => {
     "may be one of Nest's own that only hand on the bytes, and then the handler gets the bytes",
     (deserializer) => {
       const bytes = Buffer.from([0, 255]);
-      expect(decoderOf(deserializer).decode(subject, bytes)).toBe(bytes);
+      expect(createDecoder(deserializer).decode(subject, bytes)).toBe(bytes);
     },
   );
 
@@ -114,8 +114,8 @@ describe('a plugged-in deserializer', () => {
     const fail = () => {
       throw new RangeError('bad schema');
     };
-    expect(() => decoderOf({ deserialize: fail }).decode(subject, Buffer.alloc(1))).toThrow(RangeError);
-    await expect(decoderOf({ deserialize: async () => fail() }).decode(subject, Buffer.alloc(1))).rejects.toThrow(
+    expect(() => createDecoder({ deserialize: fail }).decode(subject, Buffer.alloc(1))).toThrow(RangeError);
+    await expect(createDecoder({ deserialize: async () => fail() }).decode(subject, Buffer.alloc(1))).rejects.toThrow(
       RangeError,
     );
   });

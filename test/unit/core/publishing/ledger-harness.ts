@@ -1,5 +1,5 @@
 import type { StanError } from '../../../../lib/core/errors/base.js';
-import { defaultsOf } from '../../../../lib/core/options/rules.js';
+import { getDefaults } from '../../../../lib/core/options/rules.js';
 import { StanPublishOptions } from '../../../../lib/core/options/publish.js';
 import type { ResolvedPublishOptions, PublishReceipt } from '../../../../lib/core/options/publish.js';
 import { PublishLedger } from '../../../../lib/core/publishing/publish-ledger.js';
@@ -28,7 +28,7 @@ export class LedgerHarness {
     this.driver = new FakeDriver(driver);
     this.ledger = new PublishLedger({
       driver: this.driver,
-      options: { ...defaultsOf(StanPublishOptions), ...options },
+      options: { ...getDefaults(StanPublishOptions), ...options },
       clock: this.clock,
     });
   }

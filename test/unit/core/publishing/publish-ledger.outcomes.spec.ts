@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { NotConnectedError, StanClosedError, SessionLostError } from '../../../../lib/core/errors/connection.js';
 import { PublishRefusedError, PayloadTooLargeError } from '../../../../lib/core/errors/publish.js';
 import { PublishEntry } from '../../../../lib/core/publishing/publish-queue.js';
-import { defaultsOf } from '../../../../lib/core/options/rules.js';
+import { getDefaults } from '../../../../lib/core/options/rules.js';
 import { StanPublishOptions } from '../../../../lib/core/options/publish.js';
 import { PublishLedger, publishOverheadBytes } from '../../../../lib/core/publishing/publish-ledger.js';
 import { nextTurn } from '../../../support/wait.js';
@@ -299,7 +299,7 @@ describe('a driver without pings', () => {
         on: (listener) => driver.on(listener),
         maxDataBytes: () => driver.maxDataBytes(),
       },
-      options: { ...defaultsOf(StanPublishOptions), ackTimeoutMs: 1_000 },
+      options: { ...getDefaults(StanPublishOptions), ackTimeoutMs: 1_000 },
       clock,
     });
     ledger.publish('ticket:created', Buffer.from('a'), ignored);

@@ -1,20 +1,20 @@
 // What a publisher asks for besides storing the event: bad values are refused with what is expected.
 import { describe, expect, it, vi } from 'vitest';
 import type { StanEmitOptions } from '../../../../lib/core/payload/headers.js';
-import { assertCancelable, termsOf } from '../../../../lib/core/publishing/publish-terms.js';
+import { assertCancelable, parseTiming } from '../../../../lib/core/publishing/publish-terms.js';
 
 describe('the terms of an event', () => {
   it('are none for one that goes out at once and is kept', () => {
-    expect(termsOf({ id: '1', key: 'a', headers: {} }, false)).toBeUndefined();
-    expect(termsOf({ delayMs: undefined, at: undefined, ttlMs: undefined }, true)).toBeUndefined();
+    expect(parseTiming({ id: '1', key: 'a', headers: {} }, false)).toBeUndefined();
+    expect(parseTiming({ delayMs: undefined, at: undefined, ttlMs: undefined }, true)).toBeUndefined();
   });
 
   it('name the time at which it goes out', () => {
     vi.useFakeTimers({ now: 1_000 });
     try {
-      expect(termsOf({ id: '1', delayMs: 0.5 }, false)).toEqual({ atMs: 1_001, id: '1' });
-      expect(termsOf({ at: new Date(5), ttlMs: 1_000 }, false)).toEqual({ atMs: 5, ttlMs: 1_000 });
-      expect(termsOf({ id: '1', ttlMs: 2_500 }, false)).toEqual({ ttlMs: 2_500 });
+      expect(parseTiming({ id: '1', delayMs: 0.5 }, false)).toEqual({ atMs: 1_001, id: '1' });
+      expect(parseTiming({ at: new Date(5), ttlMs: 1_000 }, false)).toEqual({ atMs: 5, ttlMs: 1_000 });
+      expect(parseTiming({ id: '1', ttlMs: 2_500 }, false)).toEqual({ ttlMs: 2_500 });
     } finally {
       vi.useRealTimers();
     }
@@ -33,13 +33,13 @@ describe('the terms of an event', () => {
     ['a life beyond what the server counts', { ttlMs: 1e13 }, /"ttlMs".*to 9000000000000/],
     ['a life as text', { ttlMs: '5000' }, /"ttlMs".*from 1000/],
   ])('are refused with %s', (_, options, message) => {
-    expect(() => termsOf(options as StanEmitOptions, false)).toThrow(message);
+    expect(() => parseTiming(options as StanEmitOptions, false)).toThrow(message);
   });
 
   it('are refused on NATS Streaming, with the way that works there', () => {
-    expect(() => termsOf({ delayMs: 5 }, true)).toThrow(/"delayMs".*jetstream\(\).*2\.12.*RetryLaterException/);
-    expect(() => termsOf({ at: new Date() }, true)).toThrow(/"at".*RetryLaterException/);
-    expect(() => termsOf({ ttlMs: 5_000 }, true)).toThrow(/"ttlMs".*jetstream\(\)/);
+    expect(() => parseTiming({ delayMs: 5 }, true)).toThrow(/"delayMs".*jetstream\(\).*2\.12.*RetryLaterException/);
+    expect(() => parseTiming({ at: new Date() }, true)).toThrow(/"at".*RetryLaterException/);
+    expect(() => parseTiming({ ttlMs: 5_000 }, true)).toThrow(/"ttlMs".*jetstream\(\)/);
     expect(() => assertCancelable('ticket', '1', true)).toThrow(/jetstream\(\)/);
   });
 

@@ -1,10 +1,10 @@
 // JavaScript and casts get past the types: a misspelt option of an event must not do nothing in silence.
 import { describe, expect, it } from 'vitest';
-import { warnOfUnknownOptions } from '../../../../lib/core/publishing/unknown-emit-options.js';
+import { createUnknownOptionCheck } from '../../../../lib/core/publishing/unknown-emit-options.js';
 
 const warningsFor = (...given: unknown[]) => {
   const warnings: string[] = [];
-  const check = warnOfUnknownOptions((text) => warnings.push(text));
+  const check = createUnknownOptionCheck((text) => warnings.push(text));
   for (const options of given) check(options);
   return warnings;
 };

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { AckSubject } from '../../../../lib/drivers/jetstream/reading/jetstream-message.js';
-import { streamNameOf } from '../../../../lib/drivers/jetstream/jetstream-streams.js';
-import { consumerNameOf } from '../../../../lib/drivers/jetstream/reading/service-consumer.js';
+import { toStreamName } from '../../../../lib/drivers/jetstream/jetstream-streams.js';
+import { toConsumerName } from '../../../../lib/drivers/jetstream/reading/service-consumer.js';
 import { JetStreamPublisher } from '../../../../lib/drivers/jetstream/publishing/jetstream-publisher.js';
 
 describe('the name of a stream', () => {
@@ -12,12 +12,12 @@ describe('the name of a stream', () => {
     ['a-b9', 'a-b9'],
     ['créé', 'cr_e9__e9_'],
   ])('of "%s" is "%s"', (subject, name) => {
-    expect(streamNameOf(subject)).toBe(name);
+    expect(toStreamName(subject)).toBe(name);
   });
 
   it('is another one for each subject', () => {
     const subjects = ['a:b', 'a_3a_b', 'a.b', 'a_b', 'a-b', 'ab'];
-    expect(new Set(subjects.map(streamNameOf)).size).toBe(subjects.length);
+    expect(new Set(subjects.map(toStreamName)).size).toBe(subjects.length);
   });
 });
 
@@ -25,15 +25,15 @@ describe('the name of a consumer', () => {
   const base = { clientId: 'orders-0', subject: 'a', queueGroup: undefined, durableName: undefined };
 
   it('is shared by a group, whoever its members are', () => {
-    const name = consumerNameOf({ ...base, queueGroup: 'g', durableName: 'd' });
-    expect(consumerNameOf({ ...base, clientId: 'orders-1', queueGroup: 'g', durableName: 'd' })).toBe(name);
-    expect(consumerNameOf({ ...base, queueGroup: 'g' })).not.toBe(name);
+    const name = toConsumerName({ ...base, queueGroup: 'g', durableName: 'd' });
+    expect(toConsumerName({ ...base, clientId: 'orders-1', queueGroup: 'g', durableName: 'd' })).toBe(name);
+    expect(toConsumerName({ ...base, queueGroup: 'g' })).not.toBe(name);
   });
 
   it('belongs to the client id where there is no group, and does not stay without a durable', () => {
-    const name = consumerNameOf({ ...base, durableName: 'd' });
-    expect(consumerNameOf({ ...base, clientId: 'orders-1', durableName: 'd' })).not.toBe(name);
-    expect(consumerNameOf(base)).toBeUndefined();
+    const name = toConsumerName({ ...base, durableName: 'd' });
+    expect(toConsumerName({ ...base, clientId: 'orders-1', durableName: 'd' })).not.toBe(name);
+    expect(toConsumerName(base)).toBeUndefined();
   });
 });
 
@@ -68,10 +68,10 @@ describe('the most data of an event', () => {
   });
 
   it('are cut at what the server takes, and stay apart', () => {
-    const [one, other] = ['a', 'b'].map((end) => streamNameOf('order_placed.'.repeat(20) + end));
+    const [one, other] = ['a', 'b'].map((end) => toStreamName('order_placed.'.repeat(20) + end));
     expect([one!.length, other!.length]).toEqual([255, 255]);
     expect(one).toMatch(/^order_5f_placed_2e_order[\w-]+$/);
     expect(one).not.toBe(other);
-    expect(streamNameOf('x'.repeat(255))).toBe('x'.repeat(255));
+    expect(toStreamName('x'.repeat(255))).toBe('x'.repeat(255));
   });
 });

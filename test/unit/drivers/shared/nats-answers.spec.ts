@@ -2,14 +2,14 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import {
-  answerOf,
+  classifyApiError,
   apiErrors,
   codesOfOtherRequests,
   pullStatuses,
-  pullStatusOf,
+  classifyPullStatus,
 } from '../../../../lib/drivers/jetstream/connection/answers.js';
-import { findAnswer, natsErrors } from '../../../../lib/drivers/shared/nats-answers.js';
-import { adviceOn, meaningOf, stanAnswers } from '../../../../lib/drivers/stan/answers.js';
+import { findKnownError, natsErrors } from '../../../../lib/drivers/shared/nats-answers.js';
+import { getAdvice, classifyStanError, stanErrors } from '../../../../lib/drivers/stan/answers.js';
 
 const { nats, stan } = JSON.parse(readFileSync(new URL('server-answers.json', import.meta.url), 'utf8'));
 
@@ -18,7 +18,7 @@ const asSent = (text: string) => text.replaceAll(/%\w/g, 'x');
 
 describe('what a NATS server says by -ERR', () => {
   it('is in the table, whole, with what to do', () => {
-    const known = nats.errors.map((text: string) => findAnswer(natsErrors, `'${asSent(text)}'`));
+    const known = nats.errors.map((text: string) => findKnownError(natsErrors, `'${asSent(text)}'`));
     expect(nats.errors.filter((_: string, index: number) => known[index] === undefined)).toEqual([]);
     for (const answer of natsErrors) expect(answer.advice, answer.text).not.toBe('');
   });
@@ -33,15 +33,15 @@ describe('what JetStream answers', () => {
   it('has each status of a pull request', () => {
     const unknown = nats.pullStatuses.filter((line: string) => {
       const [code, ...words] = line.split(' ');
-      return !pullStatuses.includes(pullStatusOf(Number(code), words.join(' ')));
+      return !pullStatuses.includes(classifyPullStatus(Number(code), words.join(' ')));
     });
     expect(unknown).toEqual([]);
   });
 
   it('tries again what a busy server refuses, and what it does not know by its status', () => {
-    expect(answerOf(10_167, 429, 'too many requests').means).toBe('passes');
-    for (const status of [408, 409, 429, 500, 503]) expect(answerOf(10_999, status, 'news').means).toBe('passes');
-    for (const status of [400, 404, 412]) expect(answerOf(10_999, status, 'news').means).toBe('final');
+    expect(classifyApiError(10_167, 429, 'too many requests').kind).toBe('passes');
+    for (const status of [408, 409, 429, 500, 503]) expect(classifyApiError(10_999, status, 'news').kind).toBe('passes');
+    for (const status of [400, 404, 412]) expect(classifyApiError(10_999, status, 'news').kind).toBe('final');
   });
 
   it.each([
@@ -51,7 +51,7 @@ describe('what JetStream answers', () => {
     ['message too large', 'setup'],
     ['store is closed', 'passes'],
   ])('reads the reason in an error of a general code: %s', (reason, means) => {
-    expect(answerOf(10_077, 503, reason).means).toBe(means);
+    expect(classifyApiError(10_077, 503, reason).kind).toBe(means);
   });
 });
 
@@ -69,19 +69,19 @@ describe('what a STAN server answers', () => {
 
   it('is in the table, each text under its own entry', () => {
     const texts: string[] = [...stan.texts, ...stan.raftTexts];
-    const unknown = texts.filter((text) => findAnswer(stanAnswers, asSent(text)) === undefined);
+    const unknown = texts.filter((text) => findKnownError(stanErrors, asSent(text)) === undefined);
     expect(unknown.sort()).toEqual(neverSent.sort());
-    for (const answer of stanAnswers) expect(findAnswer(stanAnswers, answer.text)).toBe(answer);
+    for (const answer of stanErrors) expect(findKnownError(stanErrors, answer.text)).toBe(answer);
   });
 
   it('means for a publish what it means for the event', () => {
     const passing = stan.raftTexts.filter((text: string) => !neverSent.includes(text));
     for (const text of [...passing, 'stan: channel is being deleted'])
-      expect(meaningOf('publish', text)).toBe('passes');
-    for (const text of passing) expect(meaningOf('subscribe', text)).toBe('passes');
-    expect(meaningOf('publish', 'stan: invalid publish request')).toBe('session');
-    expect(meaningOf('publish', 'too many channels')).toBe('setup');
-    expect(meaningOf('publish', 'write /data/msgs.1.dat: no space left on device')).toBe('setup');
-    expect(adviceOn('write /data/msgs.1.dat: no space left on device')).toMatch(/log of the server/);
+      expect(classifyStanError('publish', text)).toBe('passes');
+    for (const text of passing) expect(classifyStanError('subscribe', text)).toBe('passes');
+    expect(classifyStanError('publish', 'stan: invalid publish request')).toBe('session');
+    expect(classifyStanError('publish', 'too many channels')).toBe('setup');
+    expect(classifyStanError('publish', 'write /data/msgs.1.dat: no space left on device')).toBe('setup');
+    expect(getAdvice('write /data/msgs.1.dat: no space left on device')).toMatch(/log of the server/);
   });
 });

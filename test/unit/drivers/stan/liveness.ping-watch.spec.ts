@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { StanPingWatch } from '../../../../lib/drivers/stan/liveness.js';
+import { PingMonitor } from '../../../../lib/drivers/stan/liveness.js';
 
 const intervalMs = 5_000;
 
@@ -8,7 +8,7 @@ class Pings {
   readonly told: string[] = [];
   sentCount = 0;
   answer: string | Buffer | undefined = '';
-  readonly watch = new StanPingWatch(
+  readonly watch = new PingMonitor(
     {
       nats: {
         closed: false,
@@ -25,7 +25,7 @@ class Pings {
     intervalMs,
     {
       onSilent: () => this.told.push('silent'),
-      onAnswered: (silentMs) => this.told.push(`answered after ${String(silentMs)}`),
+      onResponsive: (silentMs) => this.told.push(`answered after ${String(silentMs)}`),
       onForgotten: () => this.told.push('forgotten'),
     },
   );
@@ -77,8 +77,8 @@ describe('a watch over the pings of a session', () => {
     const pings = new Pings();
     pings.answer = undefined;
     pings.watch.start();
-    pings.watch.ask();
-    pings.watch.ask();
+    pings.watch.ping();
+    pings.watch.ping();
     expect(pings.sentCount).toBe(1);
     await vi.advanceTimersByTimeAsync(2_000);
     expect(pings.told).toEqual(['silent']);
@@ -106,15 +106,15 @@ describe('a watch over the pings of a session', () => {
       const pings = new Pings();
       pings.answer = answer;
       pings.watch.start();
-      pings.watch.ask();
+      pings.watch.ping();
       pings.watch.stop();
       await vi.advanceTimersByTimeAsync(1);
       expect(pings.told).toEqual([]);
       pings.answer = undefined;
       pings.watch.start();
-      pings.watch.ask();
+      pings.watch.ping();
       pings.watch.start();
-      pings.watch.ask();
+      pings.watch.ping();
       // Two questions without an answer, in a row, are a silence: the one of the round before is not counted.
       await vi.advanceTimersByTimeAsync(1_000);
       expect([pings.told, pings.sentCount]).toEqual([[], 4]);
@@ -126,10 +126,10 @@ describe('a watch over the pings of a session', () => {
     const pings = new Pings();
     pings.answer = undefined;
     pings.watch.start();
-    pings.watch.ask();
+    pings.watch.ping();
     pings.watch.stop();
     await vi.advanceTimersByTimeAsync(10 * intervalMs);
-    pings.watch.ask();
+    pings.watch.ping();
     expect(pings.told).toEqual([]);
     expect(pings.sentCount).toBe(1);
     expect(vi.getTimerCount()).toBe(0);

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { TransportWatch } from '../../../../lib/drivers/stan/liveness.js';
+import { TransportMonitor } from '../../../../lib/drivers/stan/liveness.js';
 
 const timedOut = new Error('timeout');
 
@@ -19,7 +19,7 @@ class Scene {
     subject: 'pings',
     body: Buffer.from('id'),
   };
-  readonly watch = new TransportWatch(
+  readonly watch = new TransportMonitor(
     { clientId: 'orders', connectTimeoutMs: 700, maxPingsOut: 3 },
     {
       onLost: () => this.told.push('lost'),
@@ -36,7 +36,7 @@ class Scene {
 
 function lostAndBack(): Scene {
   const scene = new Scene();
-  scene.watch.lose();
+  scene.watch.markLost();
   scene.watch.probe(scene.target);
   scene.told.length = 0;
   return scene;
@@ -46,9 +46,9 @@ describe('a watch over the transport of a session', () => {
   it('reports a loss once, however often the transport goes before the server has answered', () => {
     const scene = new Scene();
     expect(scene.watch.isLost()).toBe(false);
-    scene.watch.lose();
+    scene.watch.markLost();
     scene.watch.probe(scene.target);
-    scene.watch.lose();
+    scene.watch.markLost();
     expect(scene.told).toEqual(['lost']);
     expect(scene.watch.isLost()).toBe(true);
   });
@@ -63,7 +63,7 @@ describe('a watch over the transport of a session', () => {
 
   it('is restored without a question where the server knows no pings', () => {
     const scene = new Scene();
-    scene.watch.lose();
+    scene.watch.markLost();
     scene.watch.probe(undefined);
     expect(scene.told).toEqual(['lost', 'restored']);
   });
@@ -96,7 +96,7 @@ describe('a watch over the transport of a session', () => {
 
   it('ignores the answer to a probe of a transport that was lost again', () => {
     const scene = lostAndBack();
-    scene.watch.lose();
+    scene.watch.markLost();
     scene.answer('');
     expect(scene.told).toEqual([]);
     scene.watch.probe(scene.target);

@@ -2,7 +2,7 @@ import { EventEmitter } from 'node:events';
 
 import { describe, expect, it } from 'vitest';
 
-import { outboundCommands } from '../../../../lib/drivers/stan/outbound-commands.js';
+import { createOutboundCommands } from '../../../../lib/drivers/stan/outbound-commands.js';
 import type { NatsConnection } from '../../../../lib/drivers/stan/vendor-internals.js';
 import { nextTurn } from '../../../support/wait.js';
 
@@ -39,9 +39,9 @@ class Client extends EventEmitter {
 }
 
 function sending(client = new Client()) {
-  const commands = outboundCommands(client as unknown as NatsConnection);
+  const commands = createOutboundCommands(client as unknown as NatsConnection);
   const send = (text: string): void => {
-    const at = commands.room(text.length);
+    const at = commands.reserve(text.length);
     commands.bytes.write(text, at, 'latin1');
     commands.send();
   };
@@ -90,10 +90,10 @@ describe('commands of one turn of the event loop', () => {
   it('leave before it ends if many were collected, and wait if they are few', () => {
     const { client, commands, send } = sending();
     for (let count = 0; count < 31; count += 1) send('ack ');
-    commands.sendMany();
+    commands.flushIfLarge();
     expect(client.written).toEqual([]);
     send('ack ');
-    commands.sendMany();
+    commands.flushIfLarge();
     expect(client.text).toBe('ack '.repeat(32));
   });
 
@@ -159,9 +159,9 @@ describe('commands of one turn of the event loop', () => {
 describe('the memory of commands', () => {
   function measured() {
     const client = new Client();
-    const commands = outboundCommands(client as unknown as NatsConnection);
+    const commands = createOutboundCommands(client as unknown as NatsConnection);
     const send = (length: number): void => {
-      const at = commands.room(length);
+      const at = commands.reserve(length);
       commands.bytes.fill('x', at, at + length);
       commands.send();
     };
@@ -216,10 +216,10 @@ describe('commands to a client of another version', () => {
   function publishing() {
     const published: unknown[][] = [];
     const client = { publish: (...parameters: unknown[]) => published.push(parameters) };
-    const commands = outboundCommands(client as unknown as NatsConnection);
+    const commands = createOutboundCommands(client as unknown as NatsConnection);
     const send = (text: string): void => {
       const length = Buffer.byteLength(text);
-      const at = commands.room(length);
+      const at = commands.reserve(length);
       commands.bytes.write(text, at);
       commands.send();
     };

@@ -12,38 +12,38 @@ describe('the guid of a publish', () => {
       fc.property(numbers, fc.nat(7), (number, at) => {
         const bytes = Buffer.alloc(at + 22);
         expect(guids.write(bytes, at, number)).toBe(at + 22);
-        const text = guids.textOf(number);
+        const text = guids.format(number);
         expect(text).toMatch(/^[0-9a-z]{22}$/);
         expect(bytes.toString('latin1', at)).toBe(text);
-        expect([guids.read(bytes, at), guids.numberOf(text)]).toEqual([number, number]);
+        expect([guids.read(bytes, at), guids.parse(text)]).toEqual([number, number]);
       }),
     );
   });
 
   it('is none of another session', () => {
     const [ours, theirs] = [new PublishGuids(), new PublishGuids()];
-    expect(ours.numberOf(theirs.textOf(1))).toBeUndefined();
+    expect(ours.parse(theirs.format(1))).toBeUndefined();
   });
 
   it('is none with another character before or behind it', () => {
     const guids = new PublishGuids();
-    const guid = guids.textOf(7);
+    const guid = guids.format(7);
     for (const other of [`${guid}0`, `0${guid}`, guid.slice(1), guid.slice(0, -1)]) {
-      expect(guids.numberOf(other)).toBeUndefined();
+      expect(guids.parse(other)).toBeUndefined();
     }
   });
 
   it('is none where a digit only looks like one', () => {
     const guids = new PublishGuids();
-    const guid = guids.textOf(7);
-    for (const digit of ['ı', 'é', '７']) expect(guids.numberOf(guid.slice(0, -1) + digit)).toBeUndefined();
+    const guid = guids.format(7);
+    for (const digit of ['ı', 'é', '７']) expect(guids.parse(guid.slice(0, -1) + digit)).toBeUndefined();
   });
 
   it.each(['', 'x', '-', '/', ':', 'Z', '`', '{', '~'])('is none where the digits are %j', (digit) => {
     const guids = new PublishGuids();
-    const prefix = guids.textOf(1).slice(0, 12);
+    const prefix = guids.format(1).slice(0, 12);
     const guid = prefix + digit.repeat(10);
     const isNumber = digit === 'x';
-    expect(guids.numberOf(guid)).toBe(isNumber ? Number.parseInt(digit.repeat(10), 36) : undefined);
+    expect(guids.parse(guid)).toBe(isNumber ? Number.parseInt(digit.repeat(10), 36) : undefined);
   });
 });

@@ -6,7 +6,7 @@ describe('the most data that fits into one event', () => {
     'is exact to the byte where the server takes %i',
     (limitBytes) => {
       for (const headerBytes of [0, 1, 130]) {
-        const most = new DataLimit('orders-0').of(limitBytes, 'ticket:créé', headerBytes);
+        const most = new DataLimit('orders-0').get(limitBytes, 'ticket:créé', headerBytes);
         if (most < 0) continue;
         expect(pubMsgBytes('orders-0', 'ticket:créé', most, headerBytes)).toBeLessThanOrEqual(limitBytes);
         expect(pubMsgBytes('orders-0', 'ticket:créé', most + 1, headerBytes)).toBeGreaterThan(limitBytes);
@@ -26,14 +26,14 @@ describe('the most data that fits into one event', () => {
       [2_000, 'a', 0],
       [1_000, 'a', 0],
     ];
-    expect(questions.map((question) => limit.of(...question))).toEqual(
-      questions.map((question) => new DataLimit('orders-0').of(...question)),
+    expect(questions.map((question) => limit.get(...question))).toEqual(
+      questions.map((question) => new DataLimit('orders-0').get(...question)),
     );
-    const [plain, , longer, withHeaders] = questions.map((question) => limit.of(...question));
+    const [plain, , longer, withHeaders] = questions.map((question) => limit.get(...question));
     expect([plain, longer, withHeaders]).toEqual([1_000 - 64, 1_000 - 69, 1_000 - 121]);
   });
 
   it('is negative where not even an empty event fits', () => {
-    expect(new DataLimit('orders-0').of(20, 'ticket:created', 0)).toBeLessThan(0);
+    expect(new DataLimit('orders-0').get(20, 'ticket:created', 0)).toBeLessThan(0);
   });
 });

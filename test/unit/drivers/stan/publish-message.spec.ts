@@ -32,7 +32,7 @@ function publish(subject: string, data: EncodedData, { number = 1, headers = '' 
   const guids = new PublishGuids();
   const encoder = new PublishEncoder(origin, guids);
   const [command = Buffer.alloc(0)] = sentBy((to) => encoder.send(to, subject, number, data, headers));
-  return { command, guid: guids.textOf(number) };
+  return { command, guid: guids.format(number) };
 }
 
 /** Takes a `PUB` command apart; its payload must be as long as it says, and be followed by the line's end. */

@@ -191,7 +191,7 @@ export class SessionScene {
         onTransportLost: note('transportLost'),
         onTransportRestored: note('transportRestored'),
         onSilent: note('silent'),
-        onAnswered: (silentMs) => note(`answered after ${String(silentMs)}`)(),
+        onResponsive: (silentMs) => note(`answered after ${String(silentMs)}`)(),
         onLost: (error, forgotten) => note(forgotten ? 'forgotten' : 'lost')(error),
         onWarning: note('warning'),
         onRefused: note('refused'),

@@ -7,7 +7,7 @@ export function sentBy(send: (to: OutboundCommands) => void): Buffer[] {
   let length = 0;
   const to = {
     bytes: Buffer.alloc(0),
-    room: (wanted: number) => {
+    reserve: (wanted: number) => {
       length = wanted;
       to.bytes = Buffer.alloc(before + length);
       return before;

@@ -27,7 +27,7 @@ class Scene {
     const { client, sent, askedOfClient } = this;
     const commands = {
       bytes: this.room,
-      room(length: number) {
+      reserve(length: number) {
         this.bytes = Buffer.alloc(length);
         return 0;
       },
@@ -181,12 +181,12 @@ describe('publishes that no answer can come for', () => {
   it('are those that are open since before the connection that has just ended', () => {
     const scene = new Scene();
     scene.send('first connection');
-    scene.publishes.failUnanswered(cause);
+    scene.publishes.failUnacked(cause);
     expect(scene.names).toEqual([]);
     scene.send('second connection');
-    scene.publishes.failUnanswered(cause);
+    scene.publishes.failUnacked(cause);
     expect(scene.names).toEqual(['first connection']);
-    scene.publishes.failUnanswered(cause);
+    scene.publishes.failUnacked(cause);
     expect(scene.names).toEqual(['first connection', 'second connection']);
   });
 });

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { readServerUrls } from '../../../../lib/drivers/stan/stan-client.js';
+import { patchServerSelection } from '../../../../lib/drivers/stan/stan-client.js';
 import type { NatsConnection, SelectedServer } from '../../../../lib/drivers/stan/vendor-internals.js';
 
 /** As much of the NATS client as looks for its server. */
@@ -35,7 +35,7 @@ class Client {
 
 function reading(servers: string[], options?: ConstructorParameters<typeof Client>[1]): Client {
   const client = new Client(servers, options);
-  readServerUrls({ nc: client as unknown as NatsConnection }, {});
+  patchServerSelection({ nc: client as unknown as NatsConnection }, {});
   return client;
 }
 
@@ -78,8 +78,8 @@ describe('a NATS client of another version, which reads URLs by itself', () => {
   const unknown = { nc: {} as NatsConnection };
 
   it.each(['nats://host:4222', 'nats://user:password@host', 'nats://token@host'])('is trusted with %s', (url) => {
-    expect(() => readServerUrls(unknown, { url })).not.toThrow();
-    expect(() => readServerUrls(unknown, { servers: [url, url] })).not.toThrow();
+    expect(() => patchServerSelection(unknown, { url })).not.toThrow();
+    expect(() => patchServerSelection(unknown, { servers: [url, url] })).not.toThrow();
   });
 
   it.each(['nats://[::1]:4222', 'nats://us%40er:password@host', 'nats://user:p%3Ass@host'])(
@@ -87,13 +87,13 @@ describe('a NATS client of another version, which reads URLs by itself', () => {
     (url) => {
       const error = { code: 'STAN_INCOMPATIBLE_DEPENDENCY', member: 'Client.selectServer' };
       const refused = expect.objectContaining(error) as Error;
-      expect(() => readServerUrls(unknown, { url })).toThrow(refused);
-      expect(() => readServerUrls(unknown, { servers: ['nats://host:4222', url] })).toThrow(refused);
+      expect(() => patchServerSelection(unknown, { url })).toThrow(refused);
+      expect(() => patchServerSelection(unknown, { servers: ['nats://host:4222', url] })).toThrow(refused);
     },
   );
 
   it('says nothing where there is no client to look at, or no URL', () => {
-    expect(() => readServerUrls({ nc: undefined }, { url: 'nats://[::1]:4222' })).not.toThrow();
-    expect(() => readServerUrls(unknown, {})).not.toThrow();
+    expect(() => patchServerSelection({ nc: undefined }, { url: 'nats://[::1]:4222' })).not.toThrow();
+    expect(() => patchServerSelection(unknown, {})).not.toThrow();
   });
 });

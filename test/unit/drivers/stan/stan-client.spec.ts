@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { IncompatibleDependencyError } from '../../../../lib/core/errors/options.js';
-import { createStanClient, refusePingTimer } from '../../../../lib/drivers/stan/stan-client.js';
+import { createStanClient, disablePingTimer } from '../../../../lib/drivers/stan/stan-client.js';
 import type { StanClient } from '../../../../lib/drivers/stan/vendor-internals.js';
 import { ScriptedClient } from './scripted-client.js';
 
@@ -30,8 +30,8 @@ describe('a client of the vendor', () => {
 
   it('that was ended keeps no ping timer, however often it is given one', () => {
     const client = new ScriptedClient() as unknown as StanClient;
-    refusePingTimer(client);
-    refusePingTimer(client);
+    disablePingTimer(client);
+    disablePingTimer(client);
     Object.assign(client, { pingTimer: setTimeout(() => undefined, 60_000) });
     expect(client.pingTimer).toBeUndefined();
   });

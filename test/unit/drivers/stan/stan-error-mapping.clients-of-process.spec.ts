@@ -1,12 +1,12 @@
 import { afterEach, describe, expect, it } from 'vitest';
 
-import { hasDuplicateInProcess, noteClient } from '../../../../lib/drivers/stan/stan-error-mapping.js';
+import { hasDuplicateInProcess, registerClient } from '../../../../lib/drivers/stan/stan-error-mapping.js';
 
 const orders = { clusterId: 'a', clientId: 'orders' };
 const leavers: (() => void)[] = [];
 
 function enter(identity: { clusterId: string; clientId: string }): () => void {
-  const leave = noteClient(identity);
+  const leave = registerClient(identity);
   leavers.push(leave);
   return leave;
 }

@@ -6,7 +6,7 @@ import {
   DuplicateClientIdError,
 } from '../../../../lib/core/errors/connection.js';
 import { resolveConnectionOptions } from '../../../../lib/core/options/resolve-server.js';
-import { textOf, toConnectError, toErrorOptions } from '../../../../lib/drivers/stan/stan-error-mapping.js';
+import { getErrorText, toConnectError, toErrorOptions } from '../../../../lib/drivers/stan/stan-error-mapping.js';
 import { stanOptionNames } from '../../../../lib/drivers/stan/stan-option-names.js';
 
 const options = resolveConnectionOptions({ clusterId: 'test-cluster', clientId: 'orders' }, stanOptionNames);
@@ -24,7 +24,7 @@ describe('what the package emits as an error', () => {
       'Could not connect to server: connect ECONNREFUSED ::1:4222',
     ],
   ])('has a text, whatever it is: %s', (emitted, text) => {
-    expect(textOf(emitted)).toBe(text);
+    expect(getErrorText(emitted)).toBe(text);
   });
 
   it('is the cause of our error where it is one itself', () => {

@@ -39,7 +39,7 @@ describe('a session that is being opened', () => {
     const reason = await failed;
     expect(reason).toBeInstanceOf(ConnectFailedError);
     expect((reason as Error).message).toContain(text);
-    expect(await scene.session.over).toBe(reason);
+    expect(await scene.session.ended).toBe(reason);
     expect([scene.session.isReady(), scene.session.isAlive()]).toEqual([false, false]);
     expect([scene.client.ends.length, scene.nats.closed, scene.clock.pendingCount()]).toEqual([1, true, 0]);
     scene.client.emit('connect');
@@ -53,7 +53,7 @@ describe('a session that is being opened', () => {
     const scene = new SessionScene();
     const failed = scene.open().catch((reason: unknown) => reason);
     let isOver = false;
-    void scene.session.over.then(() => (isOver = true));
+    void scene.session.ended.then(() => (isOver = true));
     await scene.clock.advance(899);
     expect(isOver).toBe(false);
     await scene.clock.advance(1);
@@ -241,7 +241,7 @@ describe('a session whose transport is lost', () => {
     expect(forgotten.whatWasTold).toEqual(['transportLost', 'forgotten']);
     expect(unanswered.whatWasTold).toEqual(['transportLost', 'lost']);
     expect([forgotten.session.isAlive(), unanswered.session.isAlive()]).toEqual([false, false]);
-    expect(await forgotten.session.over).toBe(forgotten.told[1]!.error);
+    expect(await forgotten.session.ended).toBe(forgotten.told[1]!.error);
   });
 
   it('tells of no loss and no return once it is closing or over', async () => {
@@ -328,7 +328,7 @@ describe('a session that is lost', () => {
     expect(attempt.cause).toBe(scene.told[0]!.error);
     expect(scene.session.isAlive()).toBe(false);
     expect([scene.nats.closed, scene.clock.pendingCount()]).toEqual([true, 0]);
-    expect(await scene.session.over).toBe(scene.told[0]!.error);
+    expect(await scene.session.ended).toBe(scene.told[0]!.error);
   });
 
   it('says where the NATS client has given up', async () => {
@@ -430,7 +430,7 @@ describe('a session that is closed', () => {
     scene.client.emit('close');
     expect(await closing).toBeUndefined();
     expect([scene.session.isAlive(), scene.nats.closed, scene.clock.pendingCount()]).toEqual([false, true, 0]);
-    expect(await scene.session.over).toBeInstanceOf(StanClosedError);
+    expect(await scene.session.ended).toBeInstanceOf(StanClosedError);
     expect(scene.told).toEqual([]);
     expect(scene.client.closeCount).toBe(1);
   });

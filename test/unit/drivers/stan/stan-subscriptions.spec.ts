@@ -12,7 +12,7 @@ import {
 } from '../../../../lib/core/errors/connection.js';
 import type { StanSession } from '../../../../lib/drivers/stan/stan-session.js';
 import { StanSubscriptions } from '../../../../lib/drivers/stan/stan-subscriptions.js';
-import { Reconnecting } from '../../../../lib/drivers/shared/reconnecting.js';
+import { Reconnector } from '../../../../lib/drivers/shared/reconnecting.js';
 import { FakeClock } from '../../../support/fake-clock.js';
 import { nextTurn } from '../../../support/wait.js';
 import { plainRequest, SessionScene } from './scripted-client.js';
@@ -26,12 +26,12 @@ class Scene {
   readonly events: DriverEvent[] = [];
   readonly pauses: { readonly ms: number; readonly action: string; readonly end: () => void }[] = [];
   readonly subscriptions: StanSubscriptions;
-  readonly life: Reconnecting;
+  readonly life: Reconnector;
   private current: SessionScene | undefined;
 
   private constructor(private readonly possible: SessionScene) {
     const { pauses, clock } = this;
-    class Life extends Reconnecting {
+    class Life extends Reconnector {
       protected override pause(ms: number, action: string): Promise<void> {
         return new Promise((resolve) => pauses.push({ ms, action, end: () => resolve() }));
       }
@@ -240,7 +240,7 @@ describe('a new subscription', () => {
     const { session } = scene;
     scene.asked[0]!.emit('timeout', new Error('timeout'));
     await nextTurn();
-    expect(await session.over).toBeInstanceOf(SubscribeTimeoutError);
+    expect(await session.ended).toBeInstanceOf(SubscribeTimeoutError);
     expect(scene.events).toMatchObject([{ error: { code: 'STAN_SUBSCRIBE_TIMEOUT' } }]);
   });
 

@@ -4,10 +4,10 @@ import { describe, expect, it } from 'vitest';
 
 import {
   assertConnectedClient,
-  assertMadeClient,
-  findAckObstacle,
-  findObstacle,
-  findUnusable,
+  assertNewClient,
+  findAckIncompatibility,
+  findIncompatibility,
+  findSubscriptionIncompatibility,
 } from '../../../../lib/drivers/stan/vendor-internals.js';
 import type {
   NatsConnection,
@@ -40,7 +40,7 @@ describe('an internal of the NATS packages that is missing', () => {
     ['selectServer', 'Client.selectServer', 'a function', 'server URLs are read by the package itself'],
     ['signLogin', 'Client.checkNkeyMismatch', 'a function', 'without it an unreadable credentials file'],
   ] as const)('is named with package, versions and consequence: %s', (way, member, expected, consequence) => {
-    const obstacle = findObstacle(way, nothing as NatsConnection);
+    const obstacle = findIncompatibility(way, nothing as NatsConnection);
     expect(obstacle).toMatchObject({ code: 'STAN_INCOMPATIBLE_DEPENDENCY', ...nats, member, expected });
     expect(obstacle?.message).toContain(`${member} must be ${expected}, got undefined; ${consequence}`);
   });
@@ -49,7 +49,7 @@ describe('an internal of the NATS packages that is missing', () => {
     const check = (change: object) => () => {
       const client = new ScriptedClient();
       Object.assign(client, change);
-      assertMadeClient(client as unknown as StanClient);
+      assertNewClient(client as unknown as StanClient);
       assertConnectedClient(client as unknown as StanClient);
     };
     expect(check({})).not.toThrow();
@@ -66,16 +66,16 @@ describe('an internal of the NATS packages that is missing', () => {
   });
 
   it('is named where acks of publishes cannot be taken from the stream', () => {
-    const obstacle = findAckObstacle({ ackSubscription: 'seven' } as unknown as StanClient);
+    const obstacle = findAckIncompatibility({ ackSubscription: 'seven' } as unknown as StanClient);
     expect(obstacle).toMatchObject({ ...stan, member: 'Stan.ackSubscription', expected: 'a number' });
     expect(obstacle?.message).toContain('got "seven"; acks of publishes are parsed by the package itself');
-    expect(findAckObstacle({ ackSubscription: 7 } as unknown as StanClient)).toBeUndefined();
+    expect(findAckIncompatibility({ ackSubscription: 7 } as unknown as StanClient)).toBeUndefined();
   });
 
   it('is named without a consequence where nothing works without it', () => {
-    const problem = findUnusable(nothing as StanSubscriptionObject);
+    const problem = findSubscriptionIncompatibility(nothing as StanSubscriptionObject);
     expect(problem).toMatchObject({ ...stan, member: 'Subscription.ackInbox', expected: 'a string' });
     expect(problem?.message).toContain('got undefined; install node-nats-streaming 0.3.2');
-    expect(findUnusable({ ackInbox: '_STAN.acks' } as StanSubscriptionObject)).toBeUndefined();
+    expect(findSubscriptionIncompatibility({ ackInbox: '_STAN.acks' } as StanSubscriptionObject)).toBeUndefined();
   });
 });

@@ -1,6 +1,6 @@
 import type { Channelz, Subscriptionz } from 'nestjs-stan';
 import { describe, expect, it } from 'vitest';
-import { durablesOf, lookUpDurable, refuseRunning } from '../../../../lib/migrate/positions/stan-durable.js';
+import { listDurables, lookUpDurable, assertStopped } from '../../../../lib/migrate/positions/stan-durable.js';
 import type { StanMonitoring } from '../../../../lib/monitoring/index.js';
 
 const row = (given: Partial<Subscriptionz>): Subscriptionz => ({
@@ -22,7 +22,7 @@ const channel = (...subscriptions: Subscriptionz[]): Channelz => ({
 
 describe('the durables of a channel', () => {
   it('are a queue group with all its members, and each durable of a client', () => {
-    const found = durablesOf(
+    const found = listDurables(
       channel(
         row({ queue_name: 'orders:orders', client_id: 'orders-0', last_sent: 7, pending_count: 2 }),
         row({ queue_name: 'orders:orders', client_id: 'orders-1', last_sent: 9, pending_count: 1, max_inflight: 32 }),
@@ -48,7 +48,7 @@ describe('the durables of a channel', () => {
   });
 
   it('leave out readers without a durable name and what belongs to the migration itself', () => {
-    const found = durablesOf(
+    const found = listDurables(
       channel(
         row({ is_durable: false }),
         row({ is_durable: false, queue_name: 'workers' }),
@@ -59,22 +59,22 @@ describe('the durables of a channel', () => {
   });
 
   it('keep a ":" in the name of a group', () => {
-    expect(durablesOf(channel(row({ queue_name: 'v1:shop:orders' })))).toMatchObject([
+    expect(listDurables(channel(row({ queue_name: 'v1:shop:orders' })))).toMatchObject([
       { durableName: 'v1', queueGroup: 'shop:orders' },
     ]);
   });
 
   it('do not count a killed run of the migration as a member', () => {
-    const [durable] = durablesOf(
+    const [durable] = listDurables(
       channel(row({ queue_name: 'orders:orders', client_id: 'nestjs-stan-migrate-orders' })),
     );
     expect(durable?.members).toEqual([]);
-    expect(() => durable && refuseRunning(durable)).not.toThrow();
+    expect(() => durable && assertStopped(durable)).not.toThrow();
   });
 
   it('are refused with their client ids while somebody is subscribed', () => {
-    const [durable] = durablesOf(channel(row({ queue_name: 'orders:orders', client_id: 'orders-0' })));
-    expect(() => durable && refuseRunning(durable)).toThrow(
+    const [durable] = listDurables(channel(row({ queue_name: 'orders:orders', client_id: 'orders-0' })));
+    expect(() => durable && assertStopped(durable)).toThrow(
       'durable "orders" of group "orders" on "ticket:created" is in use by orders-0: stop the service first',
     );
   });

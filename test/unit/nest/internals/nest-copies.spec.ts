@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import { nestCopies } from '../../../../lib/nest/internals/nest-copies.js';
+import { findNestCopies } from '../../../../lib/nest/internals/nest-copies.js';
 
 let service: string;
 beforeAll(() => {
@@ -22,18 +22,18 @@ beforeAll(() => {
 });
 afterAll(() => rmSync(service, { recursive: true, force: true }));
 
-type Copies = ReturnType<typeof nestCopies>;
+type Copies = ReturnType<typeof findNestCopies>;
 
 const copiesSeenFrom = async (file: string): Promise<Copies> => {
   const call = createRequire(import.meta.url)(join(service, file)) as (
-    work: typeof nestCopies,
+    work: typeof findNestCopies,
   ) => Copies | Promise<Copies>;
-  return call(nestCopies);
+  return call(findNestCopies);
 };
 
 describe('the copies of Nest that an app may run on', () => {
   it('is the one that this package imports', () => {
-    expect([...nestCopies()].map(({ NestMicroservice }) => NestMicroservice)).toEqual([ownNest.NestMicroservice]);
+    expect([...findNestCopies()].map(({ NestMicroservice }) => NestMicroservice)).toEqual([ownNest.NestMicroservice]);
   });
 
   it.each(['main.cjs', 'async.cjs'])("are that and the one of the caller's own folder: %s", async (file) => {
@@ -48,7 +48,7 @@ describe('the copies of Nest that an app may run on', () => {
     const { argv } = process;
     process.argv = [argv[0] ?? '', join(service, 'main.cjs')];
     try {
-      expect(nestCopies().size).toBe(2);
+      expect(findNestCopies().size).toBe(2);
     } finally {
       process.argv = argv;
     }

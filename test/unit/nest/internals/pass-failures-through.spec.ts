@@ -6,15 +6,15 @@ import { describe, expect, it } from 'vitest';
 
 import { IncompatibleDependencyError } from '../../../../lib/core/errors/options.js';
 import {
-  passFailuresThrough,
-  passFilterFailuresThrough,
+  patchBaseExceptionFilter,
+  patchExceptionFilters,
 } from '../../../../lib/nest/internals/pass-failures-through.js';
 
 const hostOf = (context: unknown) => ({ getArgByIndex: () => context }) as unknown as ArgumentsHost;
 
 describe("Nest's last exception filter", () => {
   it('is refused where it has no catch(), with its version and what to do', () => {
-    const attempt = (): void => passFailuresThrough({});
+    const attempt = (): void => patchBaseExceptionFilter({});
     expect(attempt).toThrow(IncompatibleDependencyError);
     expect(attempt).toThrow(
       /^@nestjs\/microservices \d+\.\d+\.\d+: BaseRpcExceptionFilter\.prototype\.catch must be a function, got undefined; install @nestjs\/microservices 11 or 12/,
@@ -29,7 +29,7 @@ describe("Nest's last exception filter", () => {
         return of('answered');
       },
     };
-    passFailuresThrough(prototype);
+    patchBaseExceptionFilter(prototype);
     const filter = Object.create(prototype) as { catch: BaseRpcExceptionFilter['catch'] };
     const thrown = new Error('sold out');
     filter.catch(thrown, hostOf({ socket: 1 }));
@@ -38,9 +38,9 @@ describe("Nest's last exception filter", () => {
 
   it('is replaced once, whoever asks', () => {
     const prototype = { catch: () => of() };
-    passFailuresThrough(prototype);
+    patchBaseExceptionFilter(prototype);
     const replaced = prototype.catch;
-    passFailuresThrough(prototype);
+    patchBaseExceptionFilter(prototype);
     expect(prototype.catch).toBe(replaced);
   });
 });
@@ -49,7 +49,7 @@ describe("what an app's own exception filter throws", () => {
   /** Nest's handler of a failure, whose filter answers like this. */
   const answerOf = (filter: (...failure: unknown[]) => unknown) => {
     const context = { create: (..._about: unknown[]) => ({ handle: filter }) };
-    passFilterFailuresThrough(context);
+    patchExceptionFilters(context);
     return context.create('instance', 'callback').handle('exception', 'host');
   };
   const final = new Error('unknown ticket');

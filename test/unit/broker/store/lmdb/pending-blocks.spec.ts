@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { blockSequences, PendingBlocks, sequencesOf } from '../../../../../lib/broker/store/lmdb/pending-blocks.js';
+import { blockSequences, PendingBlocks, decodeSequences } from '../../../../../lib/broker/store/lmdb/pending-blocks.js';
 
 /** The rows that a file would hold. */
 class Rows {
@@ -16,7 +16,7 @@ class Rows {
   }
 
   get sequences(): number[] {
-    return [...this.rows].sort(([a], [b]) => a - b).flatMap(([block, bits]) => sequencesOf(block, bits));
+    return [...this.rows].sort(([a], [b]) => a - b).flatMap(([block, bits]) => decodeSequences(block, bits));
   }
 
   get numbers(): number[] {

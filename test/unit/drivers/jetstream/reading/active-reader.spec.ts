@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
 import type { InboundMessage } from '../../../../../lib/drivers/jetstream/connection/inbound-messages.js';
-import { ActiveReader } from '../../../../../lib/drivers/jetstream/reading/active-reader.js';
-import type { EventRequests } from '../../../../../lib/drivers/jetstream/reading/event-requests.js';
-import type { ReaderMessage } from '../../../../../lib/drivers/jetstream/reading/jetstream-message.js';
+import { PinnedClient } from '../../../../../lib/drivers/jetstream/reading/active-reader.js';
+import type { PullRequests } from '../../../../../lib/drivers/jetstream/reading/event-requests.js';
+import type { PinnedMessage } from '../../../../../lib/drivers/jetstream/reading/jetstream-message.js';
 import { FakeClock, settled } from '../../../../support/fake-clock.js';
 
 const ackWaitMs = 10_000;
@@ -15,18 +15,18 @@ it('begins nothing that came while the process stood still, until it has asked t
   let askedAnewCount = 0;
   const nothing = () => undefined;
   const requests = {
-    ...{ isOpen: () => true, isAsking: () => false, unansweredCount: () => 0 },
-    ...{ setStanding: nothing, pullIfIdle: nothing, ask: nothing, askedAgoMs: () => 0 },
-    answered: ({ sequence }: ReaderMessage) => void dropped.push(sequence),
-  } as unknown as EventRequests;
-  const reader = new ActiveReader({
-    ...{ clock, requests, ackWaitMs, onTurnLost: nothing, onEveryReader: nothing },
+    ...{ isOpen: () => true, isRequesting: () => false, unackedCount: () => 0 },
+    ...{ setPolicy: nothing, pullIfIdle: nothing, pull: nothing, msSinceLastPull: () => 0 },
+    settled: ({ sequence }: PinnedMessage) => void dropped.push(sequence),
+  } as unknown as PullRequests;
+  const reader = new PinnedClient({
+    ...{ clock, requests, ackWaitMs, onTurnLost: nothing, onUnpinnedDelivery: nothing },
     pendingCount: () => Promise.resolve(0),
     deliver: ({ sequence }) => void begun.push(sequence),
-    onStoodStill: () => (askedAnewCount += 1),
+    onStalled: () => (askedAnewCount += 1),
   });
   const take = (sequence: number, { afterMs = 0 } = {}) =>
-    reader.take({ sequence, arrivedAtMs: clock.nowMs() + afterMs, isOpen: true } as ReaderMessage, place);
+    reader.take({ sequence, arrivedAtMs: clock.nowMs() + afterMs, isOpen: true } as PinnedMessage, place);
   reader.begin();
   take(1);
   await settled();

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { ConsumerInfo, JetStreamApi, StreamInfo } from '../../../../../lib/drivers/jetstream/jetstream-api.js';
 import type { JetStreamMessage } from '../../../../../lib/drivers/jetstream/reading/jetstream-message.js';
-import { StreamMemory } from '../../../../../lib/drivers/jetstream/reading/stream-memory.js';
+import { StreamPosition } from '../../../../../lib/drivers/jetstream/reading/stream-memory.js';
 
 const created = '2026-01-01T00:00:00.123456789Z';
 const later = '2026-01-02T00:00:00Z';
@@ -35,7 +35,7 @@ function message(sequence: number, redeliveryCount = 0): JetStreamMessage {
 function memoryAt(sequence: number, stored: (seq: number) => Date = storedAt) {
   const ask = (_: string, { seq }: { seq: number }) =>
     Promise.resolve({ message: { seq, time: stored(seq).toISOString() } });
-  const memory = new StreamMemory({ ask } as unknown as JetStreamApi);
+  const memory = new StreamPosition({ ask } as unknown as JetStreamApi);
   const reading = { isMadeHere: false, isReading: false };
   memory.follow(stream(0), consumer({ sent: 0 }), { ...reading, isSameStream: false });
   for (let next = 1; next <= sequence; next += 1) memory.arrived(message(next));
@@ -91,7 +91,7 @@ describe('what a subscription remembers of its stream', () => {
   it('goes on from what other members of the group have handled', async () => {
     const { memory } = memoryAt(5);
     memory.follow(stream(20), consumer({ sent: 20 }), { isMadeHere: false, isReading: true, isSameStream: true });
-    await memory.learnTime();
+    await memory.loadTimestamp();
     for (let beat = 0; beat < 3; beat += 1) memory.heartbeat(1);
     expect(memory.handledTo).toEqual({ sequence: 20, timestampNs: storedAt(20).getTime() * 1e6 });
   });
