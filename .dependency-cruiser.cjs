@@ -5,7 +5,7 @@ const clock = '^lib/core/(backoff|clock|in-parallel|kept-shapes)\\.ts$';
 const encodedData = '^lib/core/encoded-data\\.ts$';
 const eventStore = '^lib/core/event-store\\.ts$';
 /** The port by which a broker's channels are looked at. */
-const channelFacts = '^lib/core/channel-facts\\.ts$';
+const channelFacts = '^lib/core/channel-info\\.ts$';
 /** How groups of options are declared: also used by the broker and the command. */
 const optionRules = '^lib/core/options/rules\\.ts$';
 const only = (name, from, to, comment) => ({
@@ -159,7 +159,7 @@ module.exports = {
       { path: folder('environment') },
       [
         folder('environment'),
-        '^lib/core/options/typed-texts\\.ts$',
+        '^lib/core/options/parse-settings\\.ts$',
         '^lib/drivers/jetstream/connection/vendor-internals\\.ts$',
       ],
       'Which variables say where a server is: for services and commands alike',

@@ -12,7 +12,7 @@ import { cpus, loadavg } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { withSides } from '../dist/lib/migrate/sides/open-sides.js';
+import { withSides } from '../dist/lib/migrate/endpoints/open-endpoints.js';
 import { StreamWriter } from '../dist/lib/migrate/copy/stream-writer.js';
 import { startRealServers } from '../dist/sample-app/playground/demos/migrate/real-servers.js';
 

@@ -6,7 +6,7 @@ export { StanContext, StanTransaction } from './nest/stan-context.js';
 export { StanEventPattern, STAN_TRANSPORT } from './nest/stan-event-pattern.js';
 export { StanParked } from './nest/stan-parked.js';
 export type { StanParkedQuery } from './nest/stan-parked.js';
-export { NonRetriableException, RetryLaterException } from './nest/running/exceptions.js';
+export { NonRetriableException, RetryLaterException } from './nest/handlers/exceptions.js';
 export { StanHealthIndicator } from './nest/health/stan-health.indicator.js';
 export type { StanHealthOptions, StanHealthResult, StanHealthSource } from './nest/health/stan-health.indicator.js';
 export type {
@@ -23,21 +23,21 @@ export type { SubscriptionState } from './nest/subscriptions/pausable-subscripti
 export type { StanPause } from './core/delivery/pauses.js';
 
 // A service by its name
-export { startService } from './service/start-service.js';
-export type { StanServiceOptions } from './service/service-options.js';
-export type { StanServiceAsyncOptions } from './service/stan.module.js';
+export { startService } from './nest/start-service.js';
+export type { StanServiceOptions } from './nest/module/service-options.js';
+export type { StanServiceAsyncOptions } from './nest/stan.module.js';
 
 // The client that publishes
 export { ClientStan } from './nest/client-stan.js';
 export { StanRecord, StanRecordBuilder } from './core/publishing/outgoing-event.js';
 export type { PublishErrorEvent, StanClientEvents } from './nest/client-stan.js';
-export { InjectStanClient, StanModule, getStanClientToken } from './service/stan.module.js';
+export { InjectStanClient, StanModule, getStanClientToken } from './nest/stan.module.js';
 export type {
   StanModuleAsyncOptions,
   StanModuleExtras,
   StanModuleOptions,
   StanOptionsFactory,
-} from './service/stan.module.js';
+} from './nest/stan.module.js';
 export { outboxEnvelope } from './core/payload/codec.js';
 export {
   firstVersion,
@@ -87,7 +87,7 @@ export {
   type StartAt,
   type UndecodablePolicy,
 } from './core/options/subscription.js';
-export { versionModes, type InboxOptions, type VersionMode, type VersionOptions } from './core/options/counting.js';
+export { versionModes, type InboxOptions, type VersionMode, type VersionOptions } from './core/options/exactly-once.js';
 export type {
   StanClientOptions,
   StanDeserializer,
@@ -105,7 +105,7 @@ export type { StanPublishContract, StanPublishOptions, PublishReceipt } from './
 
 // Events and status
 export type { StanStatus } from './core/driver/driver.js';
-export type { StanConnectionEvent, StanServerEvents } from './nest/events.js';
+export type { StanConnectionEvent, StanServerEvents } from './nest/events/event-hub.js';
 export type {
   AckWaitNearEvent,
   AfterFailure,
@@ -137,12 +137,7 @@ export type {
   TransactionLimit,
   VersionedEntity,
 } from './core/event-store.js';
-export type {
-  CountingEvent,
-  EventParkedEvent,
-  EventUnparkedEvent,
-  GapOpenEvent,
-} from './core/inbox/counted-handler.js';
+export type { CountingEvent, EventParkedEvent, EventUnparkedEvent, GapOpenEvent } from './core/inbox/gated-handler.js';
 
 // The server's monitoring endpoints
 export { StanLag, StanMonitoring } from './monitoring/index.js';

@@ -80,7 +80,8 @@ class Inclusion {
 
   private compare(narrow: Keywords, wide: Keywords, path: string): InclusionProblem[] {
     for (const key of ['anyOf', 'oneOf'])
-      if (Array.isArray(narrow[key])) return this.checkEveryBranch(narrow, key, (branch) => this.check(branch, wide, path));
+      if (Array.isArray(narrow[key]))
+        return this.checkEveryBranch(narrow, key, (branch) => this.check(branch, wide, path));
     if (Array.isArray(narrow['allOf'])) return this.compare(this.merged(narrow), wide, path);
     if (Array.isArray(wide['allOf']))
       return [...(wide['allOf'] as JsonSchema[]), without(wide, 'allOf')].flatMap((part) =>
@@ -96,7 +97,11 @@ class Inclusion {
     return this.compareKeywords(narrow, wide, path);
   }
 
-  private checkEveryBranch(schema: Keywords, key: string, check: (branch: JsonSchema) => InclusionProblem[]): InclusionProblem[] {
+  private checkEveryBranch(
+    schema: Keywords,
+    key: string,
+    check: (branch: JsonSchema) => InclusionProblem[],
+  ): InclusionProblem[] {
     const rest = without(schema, key);
     const branches = schema[key] as JsonSchema[];
     return branches.flatMap((branch) => {
@@ -292,7 +297,9 @@ function asStrings(value: unknown): readonly string[] {
 }
 
 function stripped(schema: Keywords): Keywords {
-  return Object.fromEntries(Object.entries(schema).filter(([key]) => supportedKeywords.has(key) || opaqueKeywords.has(key)));
+  return Object.fromEntries(
+    Object.entries(schema).filter(([key]) => supportedKeywords.has(key) || opaqueKeywords.has(key)),
+  );
 }
 
 function without(schema: Keywords, key: string): Record<string, unknown> {

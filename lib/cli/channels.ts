@@ -1,5 +1,5 @@
-import { getServiceName } from '../core/channel-facts.js';
-import type { ChannelInfo } from '../core/channel-facts.js';
+import { getServiceName } from '../core/channel-info.js';
+import type { ChannelInfo } from '../core/channel-info.js';
 import type { CliIo } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
 import { addConnectionFlags, readChannels, createUnavailableReporter, withChannels } from './shared/connection.js';

@@ -1,26 +1,32 @@
-import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-facts.js';
+import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-info.js';
 import type { Driver } from '../core/driver/driver.js';
 import { JetStreamApi } from '../drivers/jetstream/jetstream-api.js';
-import { findDueTime } from '../drivers/jetstream/publishing/jetstream-later.js';
+import { findDueTime } from '../drivers/jetstream/delayed/delayed-events.js';
 import type { NatsConnection } from '../drivers/jetstream/connection/vendor-internals.js';
 import { inParallel } from '../core/in-parallel.js';
-import { getServiceName } from '../core/channel-facts.js';
+import { getServiceName } from '../core/channel-info.js';
 import { isFromSubscription, parseDeadLetter, parseDoneMarker } from '../core/delivery/dead-letter.js';
 import type { DeadLetter } from '../core/delivery/dead-letter.js';
-import { getDeliveryId } from '../core/inbox/counted-handler.js';
-import { parseText } from '../core/options/typed-texts.js';
+import { getDeliveryId } from '../core/inbox/gated-handler.js';
+import { parseText } from '../core/options/parse-settings.js';
 import type { RecordedEvent } from '../core/event-records.js';
 import type { EventRecord } from './shared/event-store.js';
 import { readEventStore } from './shared/event-store.js';
 import type { DeadLetterEntry } from './dead-letters/dead-letter-entry.js';
 import { toEntries } from './dead-letters/dead-letter-entry.js';
-import { findDeadLetterChannels } from './dead-letters/letter-channels.js';
+import { findDeadLetterChannels } from './dead-letters/find-dead-letter-channels.js';
 import type { StoredMessage } from './shared/channel-reader.js';
 import { readChannel, readMessages, readConcurrency } from './shared/channel-reader.js';
 import type { CliIo } from './shared/cli-io.js';
 import { CommandError, printLine, printMessage, UsageError } from './shared/cli-io.js';
 import type { Connect, ConnectionFlags } from './shared/connection.js';
-import { addConnectionFlags, isJetStream, readChannels, createUnavailableReporter, withChannels } from './shared/connection.js';
+import {
+  addConnectionFlags,
+  isJetStream,
+  readChannels,
+  createUnavailableReporter,
+  withChannels,
+} from './shared/connection.js';
 import type { EventJson } from './shared/events.js';
 import { requireChannel, payloadText, toEventJson } from './shared/events.js';
 import { stringifyExactly } from './shared/exact-json.js';
@@ -64,7 +70,11 @@ export function runFind(argv: readonly string[], io: CliIo): Promise<number> {
       if (events.length === 0)
         throw new CommandError(`"${subject}" has no such event: it was never stored, or is gone`);
       const { driver } = await connect();
-      const dead = await readDeadLetters(driver, await resolveDeadLetterChannels(channels, options, onUnavailable), subject);
+      const dead = await readDeadLetters(
+        driver,
+        await resolveDeadLetterChannels(channels, options, onUnavailable),
+        subject,
+      );
       const traces = events.map((event) => traceEvent(event, channel, dead));
       const records = await readRecords(events, channel, options);
       const found = traces.map((trace, index): EventTrace =>
@@ -151,7 +161,11 @@ async function resolveDeadLetterChannels(
   return [await requireChannel(channels, deadLetters, () => undefined)];
 }
 
-async function readDeadLetters(driver: Driver, channels: readonly ChannelInfo[], subject: string): Promise<FoundDeadLetter[]> {
+async function readDeadLetters(
+  driver: Driver,
+  channels: readonly ChannelInfo[],
+  subject: string,
+): Promise<FoundDeadLetter[]> {
   const withEvents = channels.filter(({ events }) => events > 0);
   const isWanted = ({ data }: StoredMessage): boolean =>
     parseDeadLetter(data)?.subject === subject || parseDoneMarker(data) !== undefined;

@@ -1,7 +1,7 @@
 import { listed } from '../core/errors/describe.js';
-import { resumeCommand } from '../core/errors/typed-command.js';
-import { ownSubscriptions, findServicePattern } from '../core/channel-facts.js';
-import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-facts.js';
+import { resumeCommand } from '../core/errors/shell-command.js';
+import { ownSubscriptions, findServicePattern } from '../core/channel-info.js';
+import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-info.js';
 import { activePauses } from '../core/delivery/pauses.js';
 import { removeDurable } from '../drivers/stan/remove-durable.js';
 import { readPauses } from './pause.js';
@@ -35,8 +35,15 @@ export function runForget(argv: readonly string[], io: CliIo): Promise<number> {
     .option('--channel <name>', 'only on this channel, if the service handles its events no longer', toHandledSubject)
     .option('--yes', 'do not ask first');
   onRun(program, async (service: string, options: ForgetOptions, command: typeof program) => {
-    const wanted = { service, channel: options.channel, flags: typedFlags(command), onUnavailable: createUnavailableReporter(io) };
-    const found = await withChannels(options, io, (channels, connect) => findOfflineDurables(channels, connect, wanted));
+    const wanted = {
+      service,
+      channel: options.channel,
+      flags: typedFlags(command),
+      onUnavailable: createUnavailableReporter(io),
+    };
+    const found = await withChannels(options, io, (channels, connect) =>
+      findOfflineDurables(channels, connect, wanted),
+    );
     printTable(io, columns, found.map(toCells));
     if (options.yes !== true) await confirm(io, service, found);
     // Somebody may have started the service while the question was open.
@@ -76,7 +83,8 @@ async function findOfflineDurables(
   connect: Connect,
   { service, channel, flags, onUnavailable }: Wanted,
 ): Promise<SubscriptionFacts[]> {
-  const channels = channel === undefined ? await readChannels(source, onUnavailable) : [await requireChannel(source, channel)];
+  const channels =
+    channel === undefined ? await readChannels(source, onUnavailable) : [await requireChannel(source, channel)];
   const own = channels.flatMap((one) => ownSubscriptions(one, service));
   const durables = own.filter(({ isDurable }) => isDurable);
   if (durables.length === 0) {

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ownSubscriptions, findServicePattern } from '../core/channel-facts.js';
-import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-facts.js';
+import { ownSubscriptions, findServicePattern } from '../core/channel-info.js';
+import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-info.js';
 import {
   activePauses,
   newerPausesVersion,
@@ -10,7 +10,7 @@ import {
   withPause,
 } from '../core/delivery/pauses.js';
 import type { StanPause } from '../core/delivery/pauses.js';
-import { resumeCommand } from '../core/errors/typed-command.js';
+import { resumeCommand } from '../core/errors/shell-command.js';
 import { readChannel, readLast } from './shared/channel-reader.js';
 import type { CliIo } from './shared/cli-io.js';
 import { CommandError, printLine, printMessage } from './shared/cli-io.js';
@@ -58,7 +58,10 @@ export function runPause(argv: readonly string[], io: CliIo): Promise<number> {
 
 /** Runs `nestjs-stan resume`: the service goes on where it stopped. */
 export function runResume(argv: readonly string[], io: CliIo): Promise<number> {
-  const program = addServiceFlags(createProgram('resume', 'Lets a service go on with a subject that is paused.', io), io);
+  const program = addServiceFlags(
+    createProgram('resume', 'Lets a service go on with a subject that is paused.', io),
+    io,
+  );
   onRun(program, async (subject: string, options: ServiceOptions) => {
     await change(options, io, subject, { inList: (paused) => withoutPause(paused, subject), onServer: undefined });
     printLine(io.stdout, `"${options.service}" goes on with "${subject}"`);
@@ -96,7 +99,9 @@ async function change(options: ServiceOptions, io: CliIo, subject: string, wante
     if (before === undefined)
       throw new CommandError(`"${control}" holds something else than pauses; nothing was changed`);
     const isNew = wanted.onServer !== undefined && before.every((pause) => pause.subject !== subject);
-    const channel = isNew ? await requireChannel(channels, subject, onUnavailable) : await channels.channel(subject, onUnavailable);
+    const channel = isNew
+      ? await requireChannel(channels, subject, onUnavailable)
+      : await channels.channel(subject, onUnavailable);
     const readers = channel === undefined ? [] : ownSubscriptions(channel, service);
     if (isNew) assertWholePattern(channel, service);
     // Also when the list stays as it is: a running service may still keep a pause that the channel has lost to its limits, or

@@ -1,5 +1,5 @@
-import { getServiceName } from '../core/channel-facts.js';
-import type { ChannelInfo, ChannelSource } from '../core/channel-facts.js';
+import { getServiceName } from '../core/channel-info.js';
+import type { ChannelInfo, ChannelSource } from '../core/channel-info.js';
 import { activePauses } from '../core/delivery/pauses.js';
 import { inParallel } from '../core/in-parallel.js';
 import { foreverMs, readPauses } from './pause.js';

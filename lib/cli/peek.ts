@@ -1,4 +1,4 @@
-import type { ChannelInfo } from '../core/channel-facts.js';
+import type { ChannelInfo } from '../core/channel-info.js';
 import type { Driver } from '../core/driver/driver.js';
 import { isPattern } from '../core/options/subject-patterns.js';
 import type { StoredMessage } from './shared/channel-reader.js';

@@ -12,7 +12,10 @@ export function driverFor(options: ResolvedConnectionOptions, clock?: Clock): Dr
   const { driver } = options;
   if (driver === undefined) return new StanDriver(options);
   // The rule of the option has checked that it is one of ours.
-  return (driver as StanDriverChoice & { readonly [driverFactoryKey]: DriverFactory })[driverFactoryKey](options, clock);
+  return (driver as StanDriverChoice & { readonly [driverFactoryKey]: DriverFactory })[driverFactoryKey](
+    options,
+    clock,
+  );
 }
 
 /** The names of the broker that the options choose. */

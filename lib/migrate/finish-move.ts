@@ -2,21 +2,21 @@ import { listed } from '../core/errors/describe.js';
 import { setTimeout as pause } from 'node:timers/promises';
 import { JetStreamApiError } from '../drivers/jetstream/jetstream-api.js';
 import type { ChannelLimits, Clientz } from '../monitoring/index.js';
-import type { ChannelState } from './sides/channel-state.js';
-import { readChannels } from './sides/channel-state.js';
+import type { ChannelState } from './endpoints/channel-state.js';
+import { readChannels } from './endpoints/channel-state.js';
 import { getChannelLimits } from '../monitoring/channel-limits.js';
-import type { CopiedStream, StreamConfig } from './sides/copied-stream.js';
-import { getDuplicateWindow, hasCopyLimits, metadataNames, updateCopiedStream } from './sides/copied-stream.js';
-import { assertPreflight } from './needs/needs.js';
-import { createLagError } from './sides/behind-error.js';
-import { findLiveClients } from './sides/live-clients.js';
-import { MigrationError } from './sides/migration.error.js';
-import { assertSameEvents, sampleChannels } from './sides/same-events.js';
-import { assertLeader } from './sides/same-system.js';
-import { estimateMaxBytes } from './sides/stream-size.js';
-import type { JetStreamEndpoint, Endpoints } from './sides/sides.js';
+import type { CopiedStream, StreamConfig } from './endpoints/copied-stream.js';
+import { getDuplicateWindow, hasCopyLimits, metadataNames, updateCopiedStream } from './endpoints/copied-stream.js';
+import { assertPreflight } from './preflight/preflight.js';
+import { createLagError } from './endpoints/catch-up.js';
+import { findLiveClients } from './endpoints/live-clients.js';
+import { MigrationError } from './endpoints/migration.error.js';
+import { assertSameEvents, sampleChannels } from './endpoints/same-events.js';
+import { assertLeader } from './endpoints/same-system.js';
+import { estimateMaxBytes } from './endpoints/stream-size.js';
+import type { JetStreamEndpoint, Endpoints } from './endpoints/endpoints.js';
 import type { FoundConsumer } from './positions/moved-consumer.js';
-import { isOwnClient } from './sides/tool-names.js';
+import { isOwnClient } from './endpoints/tool-names.js';
 
 /** How long STAN must have got nothing. */
 const quietMs = 2_000;
@@ -53,7 +53,11 @@ export async function finishMove(endpoints: Endpoints, leaving: readonly string[
   const events = states.reduce((sum, { stream }) => sum + (stream?.messages ?? 0), 0);
   const finished = { channels: states.length, events };
   try {
-    return { ...finished, withoutLimits: await finishStreams(endpoints.jetstream, states, getLimits), hasMaxBytes: true };
+    return {
+      ...finished,
+      withoutLimits: await finishStreams(endpoints.jetstream, states, getLimits),
+      hasMaxBytes: true,
+    };
   } catch (error) {
     if (!(error instanceof JetStreamApiError) || !outOfStorage.includes(error.errorCode)) throw error;
     // Also those that have got theirs: what they reserve would be missing for everybody else.
@@ -116,7 +120,11 @@ async function assertNoTraffic(
 }
 
 /** Returns false if the stream goes without the limits of its channel for now. */
-async function finishStream(jetstream: JetStreamEndpoint, stream: CopiedStream, wanted: ChannelLimits): Promise<boolean> {
+async function finishStream(
+  jetstream: JetStreamEndpoint,
+  stream: CopiedStream,
+  wanted: ChannelLimits,
+): Promise<boolean> {
   const limits = getLimits(stream, wanted);
   const isFinished = stream.stage === 'finished';
   const isFromCopy = hasCopyLimits(stream);

@@ -2,9 +2,9 @@ import { getControlSubject } from '../core/options/service.js';
 import { replaySubject } from '../core/delivery/dead-letter.js';
 import { openCaughtUpStreams } from './open-streams.js';
 import type { MovedPosition } from './positions/service.js';
-import { readChannels } from './sides/channel-state.js';
-import { MigrationError } from './sides/migration.error.js';
-import type { Endpoints } from './sides/sides.js';
+import { readChannels } from './endpoints/channel-state.js';
+import { MigrationError } from './endpoints/migration.error.js';
+import type { Endpoints } from './endpoints/endpoints.js';
 
 export interface OpenedChannel {
   readonly channel: string;

@@ -2,25 +2,25 @@ import { listed } from '../core/errors/describe.js';
 import { setTimeout as pause } from 'node:timers/promises';
 import { JetStreamApiError } from '../drivers/jetstream/jetstream-api.js';
 import { nearestName } from '../core/errors/nearest-name.js';
-import { formatShellOption } from '../core/errors/typed-command.js';
+import { formatShellOption } from '../core/errors/shell-command.js';
 import { joinStream, ownedError, assertOwnStream } from './copy/closed-stream.js';
 import { getMoveCommand } from './positions/service.js';
 import type { DurablePosition, Reader } from './positions/service.js';
 import { listServices } from './positions/list-services.js';
-import { assertNoLiveMembers } from './positions/living-members.js';
-import { createLagError } from './sides/behind-error.js';
-import { assertPreflight } from './needs/needs.js';
-import type { ChannelState } from './sides/channel-state.js';
-import { findForwarder, readChannels } from './sides/channel-state.js';
-import type { CopiedStream } from './sides/copied-stream.js';
-import { readLastSequenceAfterFence } from './sides/fence.js';
-import { findCopiedStream, metadataNames, updateCopiedStream, widenWindow } from './sides/copied-stream.js';
-import { findLiveClients } from './sides/live-clients.js';
-import { MigrationError } from './sides/migration.error.js';
-import { getClosedStreamConfig, getPrivateSubjects } from './sides/private-subjects.js';
-import { assertSameEvents, sampleChannels } from './sides/same-events.js';
-import { assertLeader } from './sides/same-system.js';
-import type { JetStreamEndpoint, Endpoints, StanEndpoint } from './sides/sides.js';
+import { assertNoLiveMembers } from './positions/live-members.js';
+import { createLagError } from './endpoints/catch-up.js';
+import { assertPreflight } from './preflight/preflight.js';
+import type { ChannelState } from './endpoints/channel-state.js';
+import { findForwarder, readChannels } from './endpoints/channel-state.js';
+import type { CopiedStream } from './endpoints/copied-stream.js';
+import { readLastSequenceAfterFence } from './endpoints/fence.js';
+import { findCopiedStream, metadataNames, updateCopiedStream, widenWindow } from './endpoints/copied-stream.js';
+import { findLiveClients } from './endpoints/live-clients.js';
+import { MigrationError } from './endpoints/migration.error.js';
+import { getClosedStreamConfig, getPrivateSubjects } from './endpoints/private-subjects.js';
+import { assertSameEvents, sampleChannels } from './endpoints/same-events.js';
+import { assertLeader } from './endpoints/same-system.js';
+import type { JetStreamEndpoint, Endpoints, StanEndpoint } from './endpoints/endpoints.js';
 
 const catchUpTimeoutMs = 10_000;
 const forwardingWithinMs = 15_000;
@@ -49,7 +49,11 @@ export async function openStreams(
   const isSelected = ({ channel }: ChannelState): boolean => only === undefined || channel.name === only;
   const states = await openCaughtUpStreams(endpoints, only, leaving);
   const isFinished = states.every(({ stream }) => stream?.stage === 'finished');
-  return { channels: states.length, isFinished, isForwarding: !isFinished && (await isForwarded(endpoints, isSelected)) };
+  return {
+    channels: states.length,
+    isFinished,
+    isForwarding: !isFinished && (await isForwarded(endpoints, isSelected)),
+  };
 }
 
 /** The same, without a wait for the copier to forward. */
@@ -148,7 +152,10 @@ async function joinExisting(endpoints: Endpoints, channel: string): Promise<void
   await joinStream(endpoints, stream);
 }
 
-async function waitUntilCaughtUp(endpoints: Endpoints, isSelected: (state: ChannelState) => boolean): Promise<ChannelState[]> {
+async function waitUntilCaughtUp(
+  endpoints: Endpoints,
+  isSelected: (state: ChannelState) => boolean,
+): Promise<ChannelState[]> {
   const deadline = Date.now() + catchUpTimeoutMs;
   for (;;) {
     const states = (await readChannels(endpoints)).filter(isSelected);

@@ -1,15 +1,15 @@
 import { headersName } from '../drivers/jetstream/publishing/jetstream-publisher.js';
 import type { Driver, DriverMessage } from '../core/driver/driver.js';
 import { readEvents, ReadError } from '../drivers/shared/read-events.js';
-import type { ChannelState } from './sides/channel-state.js';
-import { readChannels } from './sides/channel-state.js';
-import type { CopiedStream } from './sides/copied-stream.js';
-import { findCopiedStream } from './sides/copied-stream.js';
-import { computeMaxInFlight } from './sides/in-flight.js';
-import { MigrationError } from './sides/migration.error.js';
-import { forwardedSequence, readStream } from './sides/read-stream.js';
-import type { StreamEvent } from './sides/read-stream.js';
-import type { JetStreamEndpoint, Endpoints } from './sides/sides.js';
+import type { ChannelState } from './endpoints/channel-state.js';
+import { readChannels } from './endpoints/channel-state.js';
+import type { CopiedStream } from './endpoints/copied-stream.js';
+import { findCopiedStream } from './endpoints/copied-stream.js';
+import { computeMaxInFlight } from './endpoints/in-flight.js';
+import { MigrationError } from './endpoints/migration.error.js';
+import { forwardedSequence, readStream } from './endpoints/read-stream.js';
+import type { StreamEvent } from './endpoints/read-stream.js';
+import type { JetStreamEndpoint, Endpoints } from './endpoints/endpoints.js';
 
 export interface VerifiedChannel {
   readonly channel: string;
@@ -80,7 +80,11 @@ async function verifyChannel(
  * The first event of STAN that the limits of an open stream have not dropped.
  * @param firstForwarded - the first forwarded event that it has: what was forwarded before that one is gone
  */
-async function firstKept(jetstream: JetStreamEndpoint, { channel }: CopiedStream, firstForwarded: number): Promise<number> {
+async function firstKept(
+  jetstream: JetStreamEndpoint,
+  { channel }: CopiedStream,
+  firstForwarded: number,
+): Promise<number> {
   const stream = await findCopiedStream(jetstream, channel);
   // While only the copier writes, nothing pushes events out.
   if (stream?.copiedTo === undefined) return 0;

@@ -1,8 +1,8 @@
 import { listServices } from './positions/list-services.js';
 import type { DurablePosition } from './positions/service.js';
 import { findMoved, toConsumerRef } from './positions/moved-consumer.js';
-import { assertLeader } from './sides/same-system.js';
-import type { Endpoints } from './sides/sides.js';
+import { assertLeader } from './endpoints/same-system.js';
+import type { Endpoints } from './endpoints/endpoints.js';
 
 export interface VerifiedPosition {
   readonly channel: string;

@@ -1,4 +1,4 @@
-import type { ChannelLimits, Storez } from './streaming-facts.js';
+import type { ChannelLimits, Storez } from './streaming-types.js';
 
 /**
  * The limits of one channel: those of the narrowest pattern that it matches, which hold what they inherit already.

@@ -1,7 +1,7 @@
 export type { StanMonitoringOptions } from './monitoring-options.js';
 export { StanLag, StanLagOptions, type LagServer } from './stan-lag.js';
 export { StanMonitoring, type PageQuery, type RowQuery } from './stan-monitoring.js';
-export type { LagOf, SubscriptionLag } from '../core/channel-facts.js';
+export type { LagOf, SubscriptionLag } from '../core/channel-info.js';
 export { MonitoredChannels } from './monitored-channels.js';
 export { MissingLag } from './missing-lag.js';
 export type {
@@ -14,4 +14,4 @@ export type {
   Serverz,
   Storez,
   Subscriptionz,
-} from './streaming-facts.js';
+} from './streaming-types.js';

@@ -1,4 +1,4 @@
-import type { Channelsz, Clientsz, Clientz, Storez } from './streaming-facts.js';
+import type { Channelsz, Clientsz, Clientz, Storez } from './streaming-types.js';
 
 /*
  * One answer for several servers that share the channels of a system. Each of them knows all clients, and its own

@@ -1,4 +1,4 @@
-import type { ChannelSource } from '../core/channel-facts.js';
+import type { ChannelSource } from '../core/channel-info.js';
 import { MonitoringNotSetError } from '../core/errors/stores-and-tools.js';
 import { StanLag } from './stan-lag.js';
 

@@ -1,6 +1,6 @@
-import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-facts.js';
+import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-info.js';
 import type { StanMonitoring } from './stan-monitoring.js';
-import type { Channelz, Subscriptionz } from './streaming-facts.js';
+import type { Channelz, Subscriptionz } from './streaming-types.js';
 
 /** The channels of a STAN server, as its monitoring port tells them. */
 export class MonitoredChannels implements ChannelSource {

@@ -2,7 +2,7 @@ import { systemClock } from '../core/clock.js';
 import { MonitoringError } from '../core/errors/stores-and-tools.js';
 import type { Endpoint } from './monitoring-request.js';
 import { requestEndpoint } from './monitoring-request.js';
-import type { Serverz } from './streaming-facts.js';
+import type { Serverz } from './streaming-types.js';
 
 /** An election takes about as long. */
 const pollIntervalMs = 250;

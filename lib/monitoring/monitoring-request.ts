@@ -7,7 +7,11 @@ const expectedStatuses: readonly number[] = [200, 204, 404];
  * Asks one endpoint; resolves for 200, 204 and 404.
  * @throws MonitoringError (STAN_MONITORING_FAILED) for any other status, no answer in time, or no connection
  */
-export async function requestEndpoint({ url, timeoutMs }: Endpoint, path: string, query: Query): Promise<MonitoringResponse> {
+export async function requestEndpoint(
+  { url, timeoutMs }: Endpoint,
+  path: string,
+  query: Query,
+): Promise<MonitoringResponse> {
   const { target, headers } = buildRequest(url, path, query);
   const requestUrl = target.toString();
   let response: Response;

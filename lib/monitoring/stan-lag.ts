@@ -1,6 +1,6 @@
-import { findSubscription } from '../core/channel-facts.js';
+import { findSubscription } from '../core/channel-info.js';
 import { systemClock } from '../core/clock.js';
-import type { ChannelInfo, ChannelSource, LagOf, SubscriptionFacts, SubscriptionLag } from '../core/channel-facts.js';
+import type { ChannelInfo, ChannelSource, LagOf, SubscriptionFacts, SubscriptionLag } from '../core/channel-info.js';
 import type { Driver } from '../core/driver/driver.js';
 import { StanConnectionOptions, uniqueClientId } from '../core/options/connection.js';
 import { resolveConnectionOptions } from '../core/options/resolve-server.js';
@@ -125,7 +125,9 @@ export class StanLag {
 
   /** Opens a connection when it is first asked. */
   private connecting(options: Partial<StanConnectionOptions>): () => Promise<ChannelSource> {
-    const given = Object.fromEntries(getOptionNames(StanConnectionOptions).map((name) => [name, options[name as never]]));
+    const given = Object.fromEntries(
+      getOptionNames(StanConnectionOptions).map((name) => [name, options[name as never]]),
+    );
     const connection = resolveConnectionOptions(
       { ...given, clientId: options.clientId ?? uniqueClientId('nestjs-stan-lag') },
       { passedOn: [], setByDriver: [], otherNames: {} },

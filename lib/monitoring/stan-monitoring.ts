@@ -5,7 +5,7 @@ import { MonitoredServers } from './monitored-servers.js';
 import { resolveMonitoringOptions, splitUrls } from './monitoring-options.js';
 import type { MonitoringResponse, Query } from './monitoring-request.js';
 import { requestEndpoint } from './monitoring-request.js';
-import type { Channelsz, Channelz, Clientsz, Clientz, Page, Serverz, Storez } from './streaming-facts.js';
+import type { Channelsz, Channelz, Clientsz, Clientz, Page, Serverz, Storez } from './streaming-types.js';
 
 /** What the server itself takes if no limit is given (defaultMonitorListLimit). */
 const pageSize = 1_024;
@@ -98,7 +98,10 @@ export class StanMonitoring {
   }
 
   /** One answer, or one from each of the servers that share the channels. */
-  private async request(path: string, query: Query = {}): Promise<readonly [MonitoringResponse, ...MonitoringResponse[]]> {
+  private async request(
+    path: string,
+    query: Query = {},
+  ): Promise<readonly [MonitoringResponse, ...MonitoringResponse[]]> {
     const active = await this.servers.getActive();
     const responses = await Promise.all(active.map((endpoint) => requestEndpoint(endpoint, path, query)));
     return responses as [MonitoringResponse, ...MonitoringResponse[]];
@@ -146,7 +149,8 @@ function toPageParams({ limit, offset, subscriptions }: PageQuery): Query {
 
 /** Another HTTP service answers too: the expected field shows that this is a monitoring port. */
 function expectBody<Body>(response: MonitoringResponse, field: keyof Body & string): Body {
-  if (response.status !== 200) throw new MonitoringError(response.url, `HTTP ${response.status}`, { status: response.status });
+  if (response.status !== 200)
+    throw new MonitoringError(response.url, `HTTP ${response.status}`, { status: response.status });
   if (response.body?.[field] === undefined)
     throw new MonitoringError(response.url, `an answer without "${field}"`, { status: 200 });
   return response.body as unknown as Body;

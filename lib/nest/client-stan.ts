@@ -22,20 +22,20 @@ import type { StanEmitOptions } from '../core/payload/headers.js';
 import { retainShape } from '../core/kept-shapes.js';
 import type { PublishReceipt } from '../core/options/publish.js';
 import type { StanRecord } from '../core/publishing/outgoing-event.js';
-import { assertCancelable } from '../core/publishing/publish-terms.js';
+import { assertCancelable } from '../core/publishing/publish-timing.js';
 import { PublishLedger } from '../core/publishing/publish-ledger.js';
 import { Publisher, patternText } from '../core/publishing/publisher.js';
 import type { EmitOutcome } from '../core/publishing/publisher.js';
 import { brokerNamesOf, driverFor } from '../drivers/choose-driver.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
 import type { PayloadOf, SubjectOf } from './event-contract.js';
-import { EventHub, checkListener, connectionEventNames } from './events.js';
-import type { CallbacksOf, EventNames, StanConnectionEvent } from './events.js';
-import { logConnectionEvent } from './log/log-events.js';
+import { EventHub, checkListener, connectionEventNames } from './events/event-hub.js';
+import type { CallbacksOf, EventNames, StanConnectionEvent } from './events/event-hub.js';
+import { logConnectionEvent } from './events/log-events.js';
 import { SafeLogger, logLine } from './log/log.js';
-import { assertPattern } from './internals/handler-metadata.js';
-import { unregisterIdleClient, registerIdleClient } from './publisher-id.js';
-import { forcedCloseTimeoutMs, timeLeft } from './stop-time.js';
+import { assertPattern } from './metadata/handler-metadata.js';
+import { unregisterIdleClient, registerIdleClient } from './diagnostics/shared-client-id.js';
+import { forcedCloseTimeoutMs, timeLeft } from './shutdown/drain-budget.js';
 
 /**
  * The Nest client that publishes. An event counts as emitted only when the server has acknowledged that it is stored.

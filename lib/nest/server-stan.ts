@@ -2,7 +2,7 @@ import type { Logger } from '@nestjs/common';
 import { Server } from '@nestjs/microservices';
 import type { CustomTransportStrategy, MessageHandler, Transport } from '@nestjs/microservices';
 
-import type { ChannelSource, SubscriptionLag } from '../core/channel-facts.js';
+import type { ChannelSource, SubscriptionLag } from '../core/channel-info.js';
 import { isDoneWithin, systemClock } from '../core/clock.js';
 import type { Clock } from '../core/clock.js';
 import type { DeliveryEvent } from '../core/delivery/delivery-event.js';
@@ -12,7 +12,7 @@ import type { Driver, DriverEvent, StanStatus } from '../core/driver/driver.js';
 import { NotConnectedError, StanClosedError } from '../core/errors/connection.js';
 import type { ParkedStream } from '../core/event-store.js';
 import { checkTransactionLimit } from '../core/inbox/transaction-limit.js';
-import type { CountingEvent } from '../core/inbox/counted-handler.js';
+import type { CountingEvent } from '../core/inbox/gated-handler.js';
 import {
   GuardedTelemetry,
   publishConnectionEvent,
@@ -25,27 +25,32 @@ import type { ResolvedServerOptions, StanLagSource, StanServerOptions } from '..
 import { createDecoder } from '../core/payload/codec.js';
 import { brokerNamesOf, driverFor } from '../drivers/choose-driver.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
-import { receiveSameEvents } from './doubled-events.js';
-import { EventHub, checkListener, serverEventNames } from './events.js';
-import type { StanServerEvents } from './events.js';
-import type { CheckedHandlers } from './running/handler-pipelines.js';
+import { receiveSameEvents } from './diagnostics/duplicate-server.js';
+import { EventHub, checkListener, serverEventNames } from './events/event-hub.js';
+import type { StanServerEvents } from './events/event-hub.js';
+import type { CheckedHandlers } from './handlers/handler-pipelines.js';
 import type { HandlerLoad } from './subscriptions/handler-subscription.js';
-import { selectTransactionalHandlers, logHandlerWarnings, resolveStore, toSubscribableHandlers } from './handlers.js';
-import type { SubscribableHandler } from './handlers.js';
-import { findNestCopies } from './internals/nest-copies.js';
-import { patchBaseExceptionFilter } from './internals/pass-failures-through.js';
-import { HandlerRegistry, listenerKey, patchRegistration } from './internals/registration.js';
-import type { RegistrationListener } from './internals/registration.js';
-import { logConnectionEvent, logCountingEvent, logDeliveryEvent, logEventsLost } from './log/log-events.js';
+import {
+  selectTransactionalHandlers,
+  logHandlerWarnings,
+  resolveStore,
+  toSubscribableHandlers,
+} from './handlers/handlers.js';
+import type { SubscribableHandler } from './handlers/handlers.js';
+import { findNestCopies } from './patches/nest-copies.js';
+import { patchBaseExceptionFilter } from './patches/exception-filters.js';
+import { HandlerRegistry, listenerKey, patchRegistration } from './patches/registration.js';
+import type { RegistrationListener } from './patches/registration.js';
+import { logConnectionEvent, logCountingEvent, logDeliveryEvent, logEventsLost } from './events/log-events.js';
 import { SafeLogger } from './log/log.js';
-import { checkNatsTransport } from './nats-beside.js';
-import { checkSharedClientId } from './publisher-id.js';
-import { HandlerRunner } from './running/run-handler.js';
-import type { ProcessingHooks } from './running/run-handler.js';
+import { checkNatsTransport } from './diagnostics/nats-transport.js';
+import { checkSharedClientId } from './diagnostics/shared-client-id.js';
+import { HandlerRunner } from './handlers/run-handler.js';
+import type { ProcessingHooks } from './handlers/run-handler.js';
 import { STAN_TRANSPORT } from './stan-event-pattern.js';
 import { Subscriptions } from './subscriptions/subscriptions.js';
 import type { SubscriptionInfo, SubscriptionsSetup } from './subscriptions/subscriptions.js';
-import { noteStop } from './stop-time.js';
+import { noteStop } from './shutdown/drain-budget.js';
 
 /**
  * The Nest transport that listens: one STAN subscription per `@EventPattern` handler, each event acked when its handler

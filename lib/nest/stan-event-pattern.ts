@@ -2,9 +2,9 @@ import { EventPattern } from '@nestjs/microservices';
 
 import { InvalidOptionError, MessagePatternUnsupportedError } from '../core/errors/options.js';
 import type { StanSubscriptionOptions } from '../core/options/subscription.js';
-import { clearExtras, getDeclarations, declarationsKey, getNestPatterns } from './internals/handler-metadata.js';
-import type { DeclaredPattern, MethodDeclarations, NestPatterns } from './internals/handler-metadata.js';
-import { rememberDecorated } from './internals/replaced-methods.js';
+import { clearExtras, getDeclarations, declarationsKey, getNestPatterns } from './metadata/handler-metadata.js';
+import type { DeclaredPattern, MethodDeclarations, NestPatterns } from './metadata/handler-metadata.js';
+import { rememberDecorated } from './metadata/replaced-methods.js';
 
 /**
  * Subscribes a controller's method to a subject, or to each of several, only over this transport. Same options as the

@@ -1,6 +1,6 @@
 import { InvalidOptionError } from '../core/errors/options.js';
 import type { ParkedEvent, StanEventStore } from '../core/event-store.js';
-import { inTransaction } from '../core/inbox/counted-handler.js';
+import { inTransaction } from '../core/inbox/gated-handler.js';
 
 /**
  * Lists the events of one service that are parked because an earlier version is missing, and ends gaps that do not

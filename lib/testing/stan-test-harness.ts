@@ -10,7 +10,7 @@ import type { StanEmitOptions } from '../core/payload/headers.js';
 import { ClientStan } from '../nest/client-stan.js';
 import type { StanContext } from '../nest/stan-context.js';
 import type { ServerStan } from '../nest/server-stan.js';
-import { createAppClock } from './clock-of-app.js';
+import { createAppClock } from './app-clock.js';
 import { FactLog } from './fact-log.js';
 import type { FactKind, FactPredicate, HarnessFact } from './harness-fact.js';
 import type { HarnessApp, StanTestHarnessOptions, WaitForFactOptions } from './harness-options.js';

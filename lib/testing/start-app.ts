@@ -1,7 +1,7 @@
 import { NestFactory } from '@nestjs/core';
 import type { INestMicroservice } from '@nestjs/common';
-import { testEnvironment } from '../environment/test-environment.js';
-import type { TestEnvironment } from '../environment/test-environment.js';
+import { testEnvironment } from '../nest/module/test-environment.js';
+import type { TestEnvironment } from '../nest/module/test-environment.js';
 import type { StanDriverChoice } from '../core/options/connection.js';
 import { ServerStan } from '../nest/server-stan.js';
 import type {

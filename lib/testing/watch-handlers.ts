@@ -1,5 +1,5 @@
 import type { MessageHandler } from '@nestjs/microservices';
-import { untilComplete } from '../nest/internals/calls/until-complete.js';
+import { untilComplete } from '../nest/handlers/until-complete.js';
 import { isStanContext } from '../nest/stan-context.js';
 import type { StanContext } from '../nest/stan-context.js';
 import type { ServerStan } from '../nest/server-stan.js';

@@ -50,7 +50,8 @@ export class BrokerOptionError extends InvalidOptionError {
 export function brokerOptionPath(path?: string): OptionLocation {
   return {
     path,
-    createError: ({ option, expected, received, details }) => new BrokerOptionError(option, received, expected, details),
+    createError: ({ option, expected, received, details }) =>
+      new BrokerOptionError(option, received, expected, details),
   };
 }
 

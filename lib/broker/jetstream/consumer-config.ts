@@ -43,7 +43,11 @@ const defaultPinNs = 120_000 * nsPerMs;
  * Completes and checks what a request wants. Source: nats-server 2.15.2 server/consumer.go (checkConsumerCfg).
  * @throws RequestError
  */
-export function resolveConsumerConfig(given: Partial<ConsumerConfig>, name: string, stream: StreamConfig): ConsumerConfig {
+export function resolveConsumerConfig(
+  given: Partial<ConsumerConfig>,
+  name: string,
+  stream: StreamConfig,
+): ConsumerConfig {
   const config = complete(omitEmpty(given), name, stream);
   assertSupported(config as unknown as Record<string, unknown>);
   if (!isAssetName(name)) throw invalidStream("consumer name can not contain '.', '*', '>', '\\', '/'");
@@ -109,7 +113,11 @@ function checkLimits(config: ConsumerConfig, { consumer_limits: limits, retentio
     throw new RequestError(400, 10_121, `consumer max ack pending exceeds system limit of ${limits.max_ack_pending}`);
   const maxThreshold = limits.inactive_threshold ?? 0;
   if (maxThreshold > 0 && (config.inactive_threshold ?? 0) > maxThreshold)
-    throw new RequestError(400, 10_153, `consumer inactive threshold exceeds system limit of ${maxThreshold / nsPerMs}ms`);
+    throw new RequestError(
+      400,
+      10_153,
+      `consumer inactive threshold exceeds system limit of ${maxThreshold / nsPerMs}ms`,
+    );
   if (retention !== 'workqueue') return;
   if (policy !== 'explicit') throw new RequestError(400, 10_098, 'workqueue stream requires explicit ack');
   if (config.deliver_policy !== 'all')

@@ -23,7 +23,11 @@ export interface JetStreamDependencies {
 /** The header in which nestjs-stan sends the headers of an event (`lib/drivers/jetstream/publishing/jetstream-publisher.ts`). */
 const eventHeaders = 'Stan-Headers';
 /** What nestjs-stan notes in the metadata of its consumers (`lib/drivers/jetstream/reading/service-consumer.ts`). */
-const metadataKeys = { client: 'nestjs-stan.client', group: 'nestjs-stan.group', durable: 'nestjs-stan.durable' } as const;
+const metadataKeys = {
+  client: 'nestjs-stan.client',
+  group: 'nestjs-stan.group',
+  durable: 'nestjs-stan.durable',
+} as const;
 
 const ackPrefix = '$JS.ACK.';
 
@@ -175,7 +179,9 @@ export class JetStreamServer {
     const text = Buffer.from(payload).toString('utf8', headerBytes);
     const position = { sequence: Number(sequence), consumerSequence: Number(consumerSequence) };
     const channel = this.streams.get(stream)?.get(position.sequence)?.subject ?? '';
-    this.pass('ack', sender?.clientName ?? '', channel, position.sequence, () => consumer.handleAck(position, text, reply));
+    this.pass('ack', sender?.clientName ?? '', channel, position.sequence, () =>
+      consumer.handleAck(position, text, reply),
+    );
   }
 
   private deliver({ consumer, inbox, reply, message, headers, data, deliveries }: Delivery): void {

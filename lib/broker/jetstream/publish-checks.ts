@@ -97,7 +97,10 @@ interface StreamPosition {
  * Whether a stream has room for a message, if it refuses new ones when it is full.
  * @throws RequestError
  */
-export function checkCapacity(incoming: IncomingMessage, { config: limits, log }: { config: StreamConfig; log: MessageLog }): void {
+export function checkCapacity(
+  incoming: IncomingMessage,
+  { config: limits, log }: { config: StreamConfig; log: MessageLog },
+): void {
   const { max_msg_size: maxMessageSize, discard, max_msgs: maxMessages, max_bytes: maxBytes, ...config } = limits;
   const { subject, headers, data } = incoming;
   if (maxMessageSize > 0 && headers.length + data.length > maxMessageSize)

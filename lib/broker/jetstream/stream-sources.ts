@@ -85,7 +85,10 @@ function createSubjectMapper(config: SourceConfig): Source['map'] {
   };
 }
 
-function getStartSequence({ opt_start_seq: sequence, opt_start_time: time }: SourceConfig, origin: CopiedStream): number {
+function getStartSequence(
+  { opt_start_seq: sequence, opt_start_time: time }: SourceConfig,
+  origin: CopiedStream,
+): number {
   if (sequence !== undefined) return sequence;
   if (time === undefined) return 0;
   return origin.firstSince(Date.parse(time));

@@ -230,7 +230,8 @@ export class Stream {
       return known;
     }
     const { max_consumers: maxCount } = this.config;
-    if (maxCount > 0 && this.consumers.size >= maxCount) throw new RequestError(400, 10_026, 'maximum consumers limit reached');
+    if (maxCount > 0 && this.consumers.size >= maxCount)
+      throw new RequestError(400, 10_026, 'maximum consumers limit reached');
     const consumer = new Consumer(config, {
       ...this.host,
       stream: this.name,
@@ -308,7 +309,8 @@ export class Stream {
       this.config.allow_msg_schedules === true && getHeader(headers, headerNames.schedule) !== undefined;
     const rollup = isSchedule ? 'sub' : getHeader(headers, headerNames.rollup);
     if (rollup !== undefined) this.purge({ keep: 1, ...(rollup === 'sub' && { filter: subject }) });
-    if (isSchedule) this.schedules.set(subject, { sequence, dueMs: toBrokerTime(parseDueMs(headers), this.host.clock) });
+    if (isSchedule)
+      this.schedules.set(subject, { sequence, dueMs: toBrokerTime(parseDueMs(headers), this.host.clock) });
     this.enforceLimits(subject);
     this.schedule();
     this.host.onStored(message, publisher);

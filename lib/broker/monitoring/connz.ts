@@ -1,4 +1,4 @@
-import type { ConnectionStats, SubscriptionFacts } from '../nats/nats-facts.js';
+import type { ConnectionStats, SubscriptionFacts } from '../nats/nats-stats.js';
 import { paginate, textPage, uptime } from './view.js';
 import type { MonitoringView, Page } from './view.js';
 

@@ -1,4 +1,4 @@
-import type { SubjectStats } from './nats-facts.js';
+import type { SubjectStats } from './nats-stats.js';
 import { SubjectIndex } from './subject-index.js';
 import type { Interest } from './subject-index.js';
 

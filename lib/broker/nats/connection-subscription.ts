@@ -1,5 +1,5 @@
 import type { BusClient, BusMessage, BusSubscription } from './bus.js';
-import type { SubscriptionFacts } from './nats-facts.js';
+import type { SubscriptionFacts } from './nats-stats.js';
 import { hasWildcard } from './subject.js';
 
 /** A client's SUB: hands its messages to the connection until the maximum of an UNSUB is reached. */

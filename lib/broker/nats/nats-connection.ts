@@ -10,12 +10,12 @@ import { parseConnectOptions, unconnectedOptions } from './connect-options.js';
 import type { ConnectOptions } from './connect-options.js';
 import { ConnectionSubscription } from './connection-subscription.js';
 import { errorTexts } from './error-texts.js';
-import { noTraffic } from './nats-facts.js';
-import type { ConnectionStats, Traffic } from './nats-facts.js';
+import { noTraffic } from './nats-stats.js';
+import type { ConnectionStats, Traffic } from './nats-stats.js';
 import { Outbound } from './outbound.js';
 import { NatsParser } from './parser.js';
 import type { ParserHandler, Violation } from './parser.js';
-import { PingMonitor } from './ping-watch.js';
+import { PingMonitor } from './ping-monitor.js';
 import { isValidLiteralSubject, isValidSubject } from './subject.js';
 
 /** Why a connection is cut that does not take what it is sent. */
@@ -203,7 +203,10 @@ export class NatsConnection implements ParserHandler, BusClient {
     if (headerBytes > 0 && this.options.headers) {
       this.deliverWithHeaders(message, subscription.sid);
     } else {
-      this.outbound.message(subscription.encodeHead(message), headerBytes > 0 ? payload.subarray(headerBytes) : payload);
+      this.outbound.message(
+        subscription.encodeHead(message),
+        headerBytes > 0 ? payload.subarray(headerBytes) : payload,
+      );
     }
     if (this.outbound.isWorthFlushing) this.flush();
     else this.context.scheduleFlush(this);

@@ -11,8 +11,8 @@ import { Bus } from './bus.js';
 import { errorTexts } from './error-texts.js';
 import { NatsConnection, slowConsumer } from './nats-connection.js';
 import type { ConnectionContext } from './nats-connection.js';
-import { addTraffic, noTraffic } from './nats-facts.js';
-import type { ConnectionStats, SubjectStats, Traffic } from './nats-facts.js';
+import { addTraffic, noTraffic } from './nats-stats.js';
+import type { ConnectionStats, SubjectStats, Traffic } from './nats-stats.js';
 
 /** The server inside nats-streaming-server 0.25.6, and the one with JetStream. */
 const followedVersions = { stan: '2.9.24', jetstream: '2.15.2' } as const;

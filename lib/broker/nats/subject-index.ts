@@ -1,4 +1,4 @@
-import type { SubjectStats } from './nats-facts.js';
+import type { SubjectStats } from './nats-stats.js';
 import { hasEmptyToken, hasWildcard } from './subject.js';
 
 const maxCacheEntries = 10_000;

@@ -175,7 +175,8 @@ export class StreamingServer {
   private serve(subject: string, handle: (message: BusMessage) => void): void {
     const { signal } = this.stopping;
     // STAN has no headers: the server reads the data alone.
-    const handleData = (message: BusMessage): void => handle(message.headerBytes === 0 ? message : stripHeaders(message));
+    const handleData = (message: BusMessage): void =>
+      handle(message.headerBytes === 0 ? message : stripHeaders(message));
     this.parts.bus.subscribe({
       subject,
       queue: undefined,

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { errorText } from '../../core/errors/describe.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { CommandError, UsageError } from '../shared/cli-io.js';
-import { readVariable } from '../../environment/environment.js';
+import { readVariable } from '../../core/environment/environment.js';
 
 /** What somebody has saved. It stays in its file until it is discarded: typing it again takes longer than anything else here. */
 export interface EditedPayload {

@@ -1,5 +1,5 @@
 import { CommandError, UsageError } from '../shared/cli-io.js';
-import type { EntrySummary } from './letter-channel.js';
+import type { EntrySummary } from './dead-letter-channel.js';
 
 /** Which entries a person means: named ones, all open ones, or the open ones of a range. */
 export interface Selection {

@@ -1,14 +1,14 @@
 import { isDeepStrictEqual } from 'node:util';
 
-import { getServiceName } from '../../core/channel-facts.js';
-import { resumeCommand, formatShellCommand, formatShellOption } from '../../core/errors/typed-command.js';
-import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-facts.js';
+import { getServiceName } from '../../core/channel-info.js';
+import { resumeCommand, formatShellCommand, formatShellOption } from '../../core/errors/shell-command.js';
+import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-info.js';
 import type { StanPause } from '../../core/delivery/pauses.js';
 import { diffHandlers, haveCommonSubject, listHandlers } from '../../core/group-members.js';
 import type { GroupHandlers, HandlerBySubject } from '../../core/group-members.js';
 import { formatBytes, formatTime } from '../shared/output.js';
-import { isWaiting } from './look.js';
-import type { Snapshot, LimitedChannel } from './look.js';
+import { isWaiting } from './snapshot.js';
+import type { Snapshot, LimitedChannel } from './snapshot.js';
 
 /** Something that is wrong, or soon will be. */
 export interface Finding {

@@ -5,7 +5,7 @@ import { printJson, printJsonLine } from '../shared/output.js';
 import { exitCodes, createProgram, onRun, runProgram, toInterval } from '../shared/program.js';
 import { watch } from '../shared/watch.js';
 import { Option } from 'commander';
-import { takeSnapshot } from './look.js';
+import { takeSnapshot } from './snapshot.js';
 import { printFindings } from './print-findings.js';
 import { examine } from './rules.js';
 import type { Finding } from './rules.js';
@@ -19,7 +19,10 @@ interface DoctorOptions extends ConnectionFlags {
 
 /** Runs `nestjs-stan doctor`: what is wrong on the server, or soon will be, each with its remedy. */
 export function runDoctor(argv: readonly string[], io: CliIo): Promise<number> {
-  const program = addConnectionFlags(createProgram('doctor', 'Says what is wrong on the server, and the remedy.', io), io)
+  const program = addConnectionFlags(
+    createProgram('doctor', 'Says what is wrong on the server, and the remedy.', io),
+    io,
+  )
     .option('--watch <duration>', 'look again after this time, such as 30s', toInterval)
     .option('--json', 'print JSON; with --watch a line for each look')
     .addOption(

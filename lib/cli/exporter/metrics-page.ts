@@ -1,4 +1,4 @@
-import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-facts.js';
+import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-info.js';
 import { LostEvents } from '../../core/delivery/lost-events.js';
 import type { Serverz } from '../../monitoring/index.js';
 

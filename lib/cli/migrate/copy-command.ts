@@ -1,21 +1,21 @@
 import { copyChannels } from '../../migrate/copy/copy-channels.js';
 import type { CopyOptions, CopyProgress } from '../../migrate/copy/copy-channels.js';
-import { completeNewStreams, runPreflight, createPreflightError } from '../../migrate/needs/needs.js';
-import type { NewStreams } from '../../migrate/needs/needs.js';
-import { watchForbidden } from '../../migrate/needs/forbidden-subjects.js';
-import { describeWithAdvice } from '../../migrate/sides/copier-problems.js';
-import { readChannels } from '../../migrate/sides/channel-state.js';
-import { assertSameSource } from '../../migrate/sides/same-events.js';
-import type { Endpoints } from '../../migrate/sides/sides.js';
+import { completeNewStreams, runPreflight, createPreflightError } from '../../migrate/preflight/preflight.js';
+import type { NewStreams } from '../../migrate/preflight/preflight.js';
+import { watchForbidden } from '../../migrate/preflight/forbidden-subjects.js';
+import { describeWithAdvice } from '../../migrate/endpoints/copier-problems.js';
+import { readChannels } from '../../migrate/endpoints/channel-state.js';
+import { assertSameSource } from '../../migrate/endpoints/same-events.js';
+import type { Endpoints } from '../../migrate/endpoints/endpoints.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printLine, printMessage } from '../shared/cli-io.js';
 import { printJson } from '../shared/output.js';
 import { Progress } from '../shared/progress.js';
 import { exitCodes } from '../shared/program.js';
 import type { NextSteps } from './next-steps.js';
-import { afterFinish, count, plural } from './service-words.js';
-import type { EndpointFlags } from './sides-flags.js';
-import { createStopSignal, connectEndpoints } from './sides-flags.js';
+import { afterFinish, count, plural } from './format.js';
+import type { EndpointFlags } from './endpoint-flags.js';
+import { createStopSignal, connectEndpoints } from './endpoint-flags.js';
 
 export interface CopyFlags extends EndpointFlags {
   readonly once?: boolean;
@@ -98,7 +98,10 @@ function describeNextStep({ isFinished }: CopyProgress, { once = false }: CopyFl
 }
 
 function toJson({ problems, ...progress }: CopyProgress): unknown {
-  return { ...progress, problems: problems.map(({ channel, error }) => ({ channel, problem: describeWithAdvice(error) })) };
+  return {
+    ...progress,
+    problems: problems.map(({ channel, error }) => ({ channel, problem: describeWithAdvice(error) })),
+  };
 }
 
 function describe({ channels, behind, copied, problems }: CopyProgress): string {

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
-import { formatShellCommand } from '../../core/errors/typed-command.js';
-import type { NextCommand } from '../../migrate/sides/migration.error.js';
+import { formatShellCommand } from '../../core/errors/shell-command.js';
+import type { NextCommand } from '../../migrate/endpoints/migration.error.js';
 import { typedFlag } from '../shared/connection.js';
 
 /** Commands that work on the same thing, and the options that say which: what one of them was given holds for the others. */

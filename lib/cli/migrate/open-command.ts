@@ -5,9 +5,9 @@ import { printLine } from '../shared/cli-io.js';
 import { printJson } from '../shared/output.js';
 import { exitCodes } from '../shared/program.js';
 import type { NextSteps } from './next-steps.js';
-import { afterFinish, plural } from './service-words.js';
-import type { EndpointFlags } from './sides-flags.js';
-import { withInterruptibleEndpoints } from './sides-flags.js';
+import { afterFinish, plural } from './format.js';
+import type { EndpointFlags } from './endpoint-flags.js';
+import { withInterruptibleEndpoints } from './endpoint-flags.js';
 
 export interface FinishFlags extends EndpointFlags {
   readonly leave?: readonly string[];
@@ -19,7 +19,9 @@ export interface OpenFlags extends FinishFlags {
 
 /** `migrate open`: publishers may come. */
 export async function runOpen(flags: OpenFlags, io: CliIo, steps: NextSteps): Promise<number> {
-  const opened = await withInterruptibleEndpoints(flags, io, (endpoints) => openStreams(endpoints, flags.channel, flags.leave));
+  const opened = await withInterruptibleEndpoints(flags, io, (endpoints) =>
+    openStreams(endpoints, flags.channel, flags.leave),
+  );
   const { channels, isForwarding, isFinished } = opened;
   if (flags.json === true) printJson(io, opened);
   else if (isFinished) printLine(io.stdout, `the move is finished\n${afterFinish(steps)}`);

@@ -1,15 +1,15 @@
 import { eventsPerSecond, planMove } from '../../migrate/plan-move.js';
 import type { MovePlan } from '../../migrate/plan-move.js';
 import type { DurablePosition, Service } from '../../migrate/positions/service.js';
-import type { ChannelState } from '../../migrate/sides/channel-state.js';
+import type { ChannelState } from '../../migrate/endpoints/channel-state.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printLine } from '../shared/cli-io.js';
 import { printJson, printTable } from '../shared/output.js';
-import { suggestNextStep } from './next-of-move.js';
+import { suggestNextStep } from './suggest-next-step.js';
 import type { NextSteps } from './next-steps.js';
-import { count, listMembers, formatServiceName, getLocation } from './service-words.js';
-import type { EndpointFlags } from './sides-flags.js';
-import { withInterruptibleEndpoints } from './sides-flags.js';
+import { count, listMembers, formatServiceName, getLocation } from './format.js';
+import type { EndpointFlags } from './endpoint-flags.js';
+import { withInterruptibleEndpoints } from './endpoint-flags.js';
 
 export interface PlanFlags extends EndpointFlags {
   readonly replicas?: number;

@@ -1,4 +1,4 @@
-import { formatShellOption } from '../../core/errors/typed-command.js';
+import { formatShellOption } from '../../core/errors/shell-command.js';
 import { openOwnChannels } from '../../migrate/open-own-channels.js';
 import { moveService, moveServiceBack } from '../../migrate/positions/move-service.js';
 import type { MovedPosition, MoveReport, ServiceSelection } from '../../migrate/positions/service.js';
@@ -6,9 +6,9 @@ import type { CliIo } from '../shared/cli-io.js';
 import { printLine, printMessage, UsageError } from '../shared/cli-io.js';
 import { printJson } from '../shared/output.js';
 import { Progress } from '../shared/progress.js';
-import { count, plural } from './service-words.js';
-import type { EndpointFlags } from './sides-flags.js';
-import { withInterruptibleEndpoints } from './sides-flags.js';
+import { count, plural } from './format.js';
+import type { EndpointFlags } from './endpoint-flags.js';
+import { withInterruptibleEndpoints } from './endpoint-flags.js';
 
 export interface ServiceFlags extends EndpointFlags {
   readonly clientId?: string;

@@ -2,21 +2,21 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
 import { listServices } from '../../migrate/positions/list-services.js';
 import type { Service } from '../../migrate/positions/service.js';
-import type { ChannelState } from '../../migrate/sides/channel-state.js';
-import { readChannels } from '../../migrate/sides/channel-state.js';
-import { requestProblems } from '../../migrate/sides/copier-problems.js';
-import { getEventMismatchWarnings } from '../../migrate/sides/same-events.js';
-import { isCopierRunning } from '../../migrate/sides/live-clients.js';
-import type { Endpoints } from '../../migrate/sides/sides.js';
+import type { ChannelState } from '../../migrate/endpoints/channel-state.js';
+import { readChannels } from '../../migrate/endpoints/channel-state.js';
+import { requestProblems } from '../../migrate/endpoints/copier-problems.js';
+import { getEventMismatchWarnings } from '../../migrate/endpoints/same-events.js';
+import { isCopierRunning } from '../../migrate/endpoints/live-clients.js';
+import type { Endpoints } from '../../migrate/endpoints/endpoints.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printLine, printMessage } from '../shared/cli-io.js';
 import { printJson, printTable } from '../shared/output.js';
 import { exitCodes } from '../shared/program.js';
-import { isCaughtUp, isOpen, isStuck, suggestNextStep } from './next-of-move.js';
+import { isCaughtUp, isOpen, isStuck, suggestNextStep } from './suggest-next-step.js';
 import type { NextSteps } from './next-steps.js';
-import { count, listMembers, formatServiceName, getLocation } from './service-words.js';
-import type { EndpointFlags } from './sides-flags.js';
-import { withInterruptibleEndpoints } from './sides-flags.js';
+import { count, listMembers, formatServiceName, getLocation } from './format.js';
+import type { EndpointFlags } from './endpoint-flags.js';
+import { withInterruptibleEndpoints } from './endpoint-flags.js';
 
 export interface StatusFlags extends EndpointFlags {
   readonly wait?: boolean;
@@ -34,7 +34,8 @@ export function runStatus(flags: StatusFlags, io: CliIo, steps: NextSteps): Prom
     if (flags.json === true) printJson(io, { ...toJson(channels, services), readers, problems });
     else {
       printStatus(channels, services, io);
-      for (const warning of await getEventMismatchWarnings(endpoints, channels)) printLine(io.stdout, `warning: ${warning}`);
+      for (const warning of await getEventMismatchWarnings(endpoints, channels))
+        printLine(io.stdout, `warning: ${warning}`);
       const opened = new Set(channels.filter(isOpen).map(({ channel }) => channel.name));
       for (const { clientId, channel } of readers) {
         const what = opened.has(channel)
@@ -96,7 +97,11 @@ function printStatus(channels: readonly ChannelState[], services: readonly Servi
     printTable(
       io,
       [{ title: 'service' }, { title: 'place' }, { title: 'connected to STAN' }],
-      services.map((service) => [formatServiceName(service), locationLabels[getLocation(service)], listMembers(service).join(', ')]),
+      services.map((service) => [
+        formatServiceName(service),
+        locationLabels[getLocation(service)],
+        listMembers(service).join(', '),
+      ]),
     );
   }
 }

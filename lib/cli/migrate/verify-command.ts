@@ -1,4 +1,4 @@
-import { readChannels } from '../../migrate/sides/channel-state.js';
+import { readChannels } from '../../migrate/endpoints/channel-state.js';
 import { verifyCopy } from '../../migrate/verify-copy.js';
 import type { VerifiedChannel } from '../../migrate/verify-copy.js';
 import { verifyServices } from '../../migrate/verify-services.js';
@@ -6,11 +6,11 @@ import type { CliIo } from '../shared/cli-io.js';
 import { printLine } from '../shared/cli-io.js';
 import { printJson } from '../shared/output.js';
 import { exitCodes } from '../shared/program.js';
-import { isMoveOver } from './next-of-move.js';
+import { isMoveOver } from './suggest-next-step.js';
 import type { NextSteps } from './next-steps.js';
-import { count, formatServiceName, plural } from './service-words.js';
-import type { EndpointFlags } from './sides-flags.js';
-import { withInterruptibleEndpoints } from './sides-flags.js';
+import { count, formatServiceName, plural } from './format.js';
+import type { EndpointFlags } from './endpoint-flags.js';
+import { withInterruptibleEndpoints } from './endpoint-flags.js';
 
 export interface VerifyFlags extends EndpointFlags {
   readonly deep?: boolean;

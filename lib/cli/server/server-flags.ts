@@ -1,5 +1,5 @@
 import type { DeclaredFlag, FlagKind } from '../../core/options/rules.js';
-import { parsePath, parseSecret, parseText } from '../../core/options/typed-texts.js';
+import { parsePath, parseSecret, parseText } from '../../core/options/parse-settings.js';
 import { parseBoolean, parseCount, parseDuration, parseSize } from '../shared/go-values.js';
 import type { ServerSettings } from './server-settings.js';
 import { brokerFlags, commandFlags, limitFlags } from './server-settings.js';

@@ -3,20 +3,20 @@ import { hostname, userInfo } from 'node:os';
 import type { Command } from 'commander';
 import { Option } from 'commander';
 import { driverFor } from '../../drivers/choose-driver.js';
-import type { ChannelInfo, ChannelSource } from '../../core/channel-facts.js';
+import type { ChannelInfo, ChannelSource } from '../../core/channel-info.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { MonitoredChannels, StanMonitoring } from '../../monitoring/index.js';
 import { DuplicateClientIdError } from '../../core/errors/connection.js';
 import { errorText, redactServerUrl } from '../../core/errors/describe.js';
-import { formatShellOption } from '../../core/errors/typed-command.js';
+import { formatShellOption } from '../../core/errors/shell-command.js';
 import { resolveConnectionOptions, resolvePublishOptions } from '../../core/options/resolve-server.js';
 import { uniqueClientId, StanConnectionOptions } from '../../core/options/connection.js';
-import { parseList, parsePath, parseSecret, parseText, parseKeyword } from '../../core/options/typed-texts.js';
+import { parseList, parsePath, parseSecret, parseText, parseKeyword } from '../../core/options/parse-settings.js';
 import type { PublishOutcome } from '../../core/publishing/publish-queue.js';
 import { PublishLedger } from '../../core/publishing/publish-ledger.js';
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
-import { readDriverName, parseMonitoringUrls, readVariable } from '../../environment/environment.js';
-import { readLoginVariables, loginVariables, toClientOptions } from '../../environment/login.js';
+import { readDriverName, parseMonitoringUrls, readVariable } from '../../core/environment/environment.js';
+import { readLoginVariables, loginVariables, toClientOptions } from '../../core/environment/login.js';
 import { jetstream } from '../../jetstream/jetstream.js';
 import type { CliIo } from './cli-io.js';
 import { printMessage, UsageError } from './cli-io.js';
@@ -271,7 +271,10 @@ function reportConnection(driver: Driver, { timeout, staysOn }: ConnectionFlags,
 }
 
 /** All channels, by name. `onAway` hears of what is there, and whose servers are away. */
-export async function readChannels(source: ChannelSource, onUnavailable: (what: string) => void): Promise<ChannelInfo[]> {
+export async function readChannels(
+  source: ChannelSource,
+  onUnavailable: (what: string) => void,
+): Promise<ChannelInfo[]> {
   const found: ChannelInfo[] = [];
   for await (const channel of source.channels(onUnavailable)) found.push(channel);
   return found.sort((one, other) => (one.subject < other.subject ? -1 : 1));

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import type { ChannelInfo, ChannelSource } from '../../core/channel-facts.js';
+import type { ChannelInfo, ChannelSource } from '../../core/channel-info.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { isPattern } from '../../core/options/subject-patterns.js';
 import { decodeHeaders } from '../../core/payload/headers.js';
@@ -73,7 +73,9 @@ export function toEventJson({ sequence, storedAt, data, headerText }: StoredMess
 }
 
 /** The same with its subject, which differs from event to event if a pattern is read. */
-export function createEventFormatter(read: string): (event: StoredMessage) => EventJson & { readonly subject?: string } {
+export function createEventFormatter(
+  read: string,
+): (event: StoredMessage) => EventJson & { readonly subject?: string } {
   return isPattern(read) ? (event) => ({ subject: event.subject, ...toEventJson(event) }) : toEventJson;
 }
 

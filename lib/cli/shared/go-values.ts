@@ -1,5 +1,5 @@
 import { parseGoDuration } from '../../broker/base/go-duration.js';
-import { parseText, parseKeyword } from '../../core/options/typed-texts.js';
+import { parseText, parseKeyword } from '../../core/options/parse-settings.js';
 
 const unitBytes: Readonly<Record<string, number>> = { '': 1, K: 1_024, M: 1_024 ** 2, G: 1_024 ** 3, T: 1_024 ** 4 };
 

@@ -78,7 +78,8 @@ function cellLines(cell: string, isCut: boolean, width: number): string[] {
   if (cell.length <= width) return [cell];
   if (isCut) return [`${cell.slice(0, width - 1)}…`];
   const fullLine = `.{1,${width}}`;
-  const lines = cell.match(new RegExp(`${fullLine}(?:(?<= )|(?= )|$)|${fullLine}(?<=[.:/_-])|${fullLine}`, 'gsu')) ?? [];
+  const lines =
+    cell.match(new RegExp(`${fullLine}(?:(?<= )|(?= )|$)|${fullLine}(?<=[.:/_-])|${fullLine}`, 'gsu')) ?? [];
   return lines.map((line) => line.trim());
 }
 

@@ -20,7 +20,8 @@ export async function watch(io: CliIo, everyMs: number | undefined, poll: () => 
     return poll();
   };
   let code = await refresh();
-  while (await sleep(everyMs, stopping.signal)) code = await refresh().catch((error: unknown) => reportError(io, error));
+  while (await sleep(everyMs, stopping.signal))
+    code = await refresh().catch((error: unknown) => reportError(io, error));
   return code;
 }
 

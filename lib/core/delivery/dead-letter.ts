@@ -85,7 +85,10 @@ function toSubscriptionField({ queueGroup, durableName, pattern }: DeadLetterSub
 }
 
 /** Whether a letter is from this subscription. False for a letter that does not say it. */
-export function isFromSubscription(deadLetter: DeadLetter, { queueGroup, durableName }: DeadLetterSubscription): boolean {
+export function isFromSubscription(
+  deadLetter: DeadLetter,
+  { queueGroup, durableName }: DeadLetterSubscription,
+): boolean {
   // Another program may have written anything there, which must not keep the letter from being read.
   const from = deadLetter.subscription as Partial<Record<keyof DeadLetterSubscription, unknown>> | null | undefined;
   if (from === undefined || from === null || (queueGroup ?? durableName) === undefined) return false;

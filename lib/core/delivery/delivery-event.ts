@@ -4,7 +4,7 @@ import type { DeadLetterFailedError } from '../errors/delivery.js';
 import type { ResolvedSubscriptionOptions, UndecodablePolicy } from '../options/subscription.js';
 import type { DeadLetter } from './dead-letter.js';
 import type { Delivery } from './delivery.js';
-import type { FailureClassifier } from './meaning.js';
+import type { FailureClassifier } from './classify-failure.js';
 
 /**
  * What follows a failure: another run in this process (`retry`), another delivery by the server, the dead-letter

@@ -8,10 +8,10 @@ import { ArrivalTime } from './arrival-time.js';
 import { getMessageAttributes } from './delivery-event.js';
 import type { DeliveryPipelineSetup, DeliverySkippedEvent } from './delivery-event.js';
 import type { Delivery, Origin } from './delivery.js';
-import { Scheduler } from './desk.js';
+import { Scheduler } from './scheduler.js';
 import { FailureHandler } from './failure-handler.js';
 import { FailureMemory } from './failure-policy.js';
-import { OutageDetector } from './outage-watch.js';
+import { OutageDetector } from './outage-detector.js';
 import { RedeliveryGuard } from './redelivery-guard.js';
 
 /**

@@ -7,9 +7,9 @@ import { getMessageAttributes } from './delivery-event.js';
 import type { Delivery } from './delivery.js';
 import type { FailureMemory, FailureDecision } from './failure-policy.js';
 import { redeliveryTimeoutMs, FailurePolicy } from './failure-policy.js';
-import { classifyFailure } from './meaning.js';
+import { classifyFailure } from './classify-failure.js';
 import { moveToDeadLetters } from './move-to-dead-letters.js';
-import type { OutageDetector, Suspicion } from './outage-watch.js';
+import type { OutageDetector, Suspicion } from './outage-detector.js';
 
 /**
  * Acts on a failure: counts and reports it, then dead-letters the event, leaves it for redelivery or gives it up. Never
@@ -28,11 +28,7 @@ export class FailureHandler {
   }
 
   /** The handler failed. Resolves with the wait before its next run here, or with undefined if there is none. */
-  async handlerFailed(
-    delivery: Delivery,
-    error: unknown,
-    failureContext: FailureContext,
-  ): Promise<number | undefined> {
+  async handlerFailed(delivery: Delivery, error: unknown, failureContext: FailureContext): Promise<number | undefined> {
     if (delivery.isSettled()) {
       this.report(delivery, error, delivery.message.redeliveryCount + 1, 'lost');
       return undefined;
@@ -106,7 +102,14 @@ export class FailureHandler {
     const isOpen = delivery.origin === undefined && !isStoreUnavailable(error);
     const comesWithinMs = redeliveryTimeoutMs(this.setup.options.ackWaitMs, laterMs);
     const openUntilMs = isOpen ? this.setup.clock.nowMs() + comesWithinMs : -Infinity;
-    const attributes = { timestampNs, deliveries, renewals: this.countRenewals(delivery), notBeforeMs, laterMs, openUntilMs };
+    const attributes = {
+      timestampNs,
+      deliveries,
+      renewals: this.countRenewals(delivery),
+      notBeforeMs,
+      laterMs,
+      openUntilMs,
+    };
     this.failures.set(sequence, { ...attributes, givenUp, error: givenUp ? error : undefined, suspicion });
   }
 

@@ -4,9 +4,9 @@ import { backoffDelayMs } from '../backoff.js';
 import { isError, ignoreRejection } from '../errors/describe.js';
 import { NewerEventVersionError } from '../errors/delivery.js';
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
-import { tryInspect, classifyFailure } from './meaning.js';
-import type { FailureClassifier, Thrown } from './meaning.js';
-import type { Suspicion } from './outage-watch.js';
+import { tryInspect, classifyFailure } from './classify-failure.js';
+import type { FailureClassifier, Thrown } from './classify-failure.js';
+import type { Suspicion } from './outage-detector.js';
 
 /** Decides what follows a failure: another run here, the dead-letter subject, or the server's redelivery. */
 export class FailurePolicy {

@@ -2,7 +2,7 @@ import type { Clock } from '../clock.js';
 import type { DriverMessage } from '../driver/driver.js';
 import { describeValue, ignoreRejection, errorText } from '../errors/describe.js';
 import { UnusableKeyError } from '../errors/delivery.js';
-import { maxKeyLength } from '../options/counting.js';
+import { maxKeyLength } from '../options/exactly-once.js';
 import { DecodedEvent } from '../payload/codec.js';
 import type { Delivery } from './delivery.js';
 

@@ -1,4 +1,4 @@
-import type { LagOf, SubscriptionLag } from '../channel-facts.js';
+import type { LagOf, SubscriptionLag } from '../channel-info.js';
 
 /**
  * A channel's limits have dropped events that a service had not been sent: it never gets them.

@@ -4,7 +4,7 @@ import { driverFactoryKey } from '../options/connection.js';
 import type { ResolvedConnectionOptions, StanDriverChoice } from '../options/connection.js';
 import type { StartAt } from '../options/subscription.js';
 import type { EncodedData } from '../encoded-data.js';
-import type { ChannelSource } from '../channel-facts.js';
+import type { ChannelSource } from '../channel-info.js';
 
 /**
  * What a connection to a broker can do: the port between the rules (`core/`) and one broker's client (`drivers/*`).

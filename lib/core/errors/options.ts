@@ -137,7 +137,10 @@ export class MessagePatternUnsupportedError extends StanError {
     readonly pattern: string,
     options?: ErrorOptions,
   ) {
-    super(`${usage} with "${pattern}": events are one-way and carry no replies; ${alternatives[usage](pattern)}`, options);
+    super(
+      `${usage} with "${pattern}": events are one-way and carry no replies; ${alternatives[usage](pattern)}`,
+      options,
+    );
   }
 }
 

@@ -1,7 +1,7 @@
-import type { InboxOptions } from '../options/counting.js';
+import type { InboxOptions } from '../options/exactly-once.js';
 import type { HandlerDelivery } from '../delivery/delivery.js';
-import type { GatedHandler, GateSetup } from './counted-handler.js';
-import { getMessageId, inTransaction } from './counted-handler.js';
+import type { GatedHandler, GateSetup } from './gated-handler.js';
+import { getMessageId, inTransaction } from './gated-handler.js';
 
 /**
  * Lets each event id count once, in any order. The record of the id and everything that the handler writes are one

@@ -12,8 +12,8 @@ import { getDefaults } from '../options/rules.js';
 import { covers } from '../options/subject-patterns.js';
 import { RetryOptions } from '../options/subscription.js';
 import type { ResolvedRetryOptions } from '../options/subscription.js';
-import { inTransaction } from './counted-handler.js';
-import type { GatedHandler, GateSetup } from './counted-handler.js';
+import { inTransaction } from './gated-handler.js';
+import type { GatedHandler, GateSetup } from './gated-handler.js';
 
 /**
  * Gives parked events to their handlers once their predecessor has counted: right after its commit, or by the sweeper if that

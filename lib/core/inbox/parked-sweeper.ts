@@ -1,6 +1,6 @@
 import { describeError } from '../errors/describe.js';
 import type { ParkedGap } from '../event-store.js';
-import type { GateSetup } from './counted-handler.js';
+import type { GateSetup } from './gated-handler.js';
 import type { ParkedEvents } from './parked-events.js';
 
 /** Every `store.sweepMs` it has parked events run that are due, reports gaps that stay open, and removes old ids. */
@@ -186,7 +186,8 @@ const writableCheckIntervalMs = 5_000;
 const storeTimeoutMs = 10_000;
 const gapsTimeoutMs = 60_000;
 
-const unresponsiveReason = 'the database does not answer, or handlers hold all connections of its pool and wait for another one';
+const unresponsiveReason =
+  'the database does not answer, or handlers hold all connections of its pool and wait for another one';
 
 /** Lets looks that take the store long have a twentieth of the time. */
 class Pace {

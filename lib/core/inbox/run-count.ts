@@ -1,6 +1,6 @@
 import type { DriverMessage } from '../driver/driver.js';
-import type { GatedHandler, GateSetup } from './counted-handler.js';
-import { getDeliveryId, inTransaction } from './counted-handler.js';
+import type { GatedHandler, GateSetup } from './gated-handler.js';
+import { getDeliveryId, inTransaction } from './gated-handler.js';
 
 /**
  * Counts in the event store how often the handler of an event has begun. The server's count has deliveries too that no handler

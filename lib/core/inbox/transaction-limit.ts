@@ -1,5 +1,5 @@
 import type { StanEventStore } from '../event-store.js';
-import type { GatedHandler } from './counted-handler.js';
+import type { GatedHandler } from './gated-handler.js';
 
 /**
  * What to warn of at the start, if a handler may run for longer than the database lets its transaction live. Never rejects: a

@@ -1,7 +1,7 @@
-import type { ResolvedVersionOptions } from '../options/counting.js';
+import type { ResolvedVersionOptions } from '../options/exactly-once.js';
 import type { HandlerDelivery } from '../delivery/delivery.js';
-import type { GatedHandler, GateSetup, EarlyEvents } from './counted-handler.js';
-import { getEntity, inTransaction } from './counted-handler.js';
+import type { GatedHandler, GateSetup, EarlyEvents } from './gated-handler.js';
+import { getEntity, inTransaction } from './gated-handler.js';
 import type { Advance, ParkedEvent, VersionedEntity } from '../event-store.js';
 import { ParkedOrigin } from './parked-events.js';
 import type { ParkedEvents } from './parked-events.js';

@@ -15,7 +15,7 @@ import {
   optionName,
 } from './rules.js';
 import type { OptionLocation, Resolved } from './rules.js';
-import { parseList } from './typed-texts.js';
+import { parseList } from './parse-settings.js';
 import { subjectProblem } from './subscription.js';
 
 export const clusterIdExpected = 'the cluster id of the server (a legal subject)';

@@ -120,7 +120,10 @@ export function resolveConnectionPart(
   });
 }
 
-function resolveClusterId({ clusterId, driver }: StanConnectionOptions, { owner, ...location }: OptionLocation): string {
+function resolveClusterId(
+  { clusterId, driver }: StanConnectionOptions,
+  { owner, ...location }: OptionLocation,
+): string {
   if (clusterId === undefined && driver === undefined) {
     throw new InvalidOptionError(optionName(location, 'clusterId'), clusterIdExpected, clusterId, { owner });
   }
@@ -135,7 +138,10 @@ function callClientId(clientId: string | (() => string), { owner, ...location }:
   throw new InvalidOptionError(optionName(location, 'clientId'), expected, made, { owner });
 }
 
-function resolveReconnectOptions(input: ReconnectOptions | undefined, location: OptionLocation): ResolvedReconnectOptions {
+function resolveReconnectOptions(
+  input: ReconnectOptions | undefined,
+  location: OptionLocation,
+): ResolvedReconnectOptions {
   const inner = { ...location, path: optionName(location, 'reconnect') };
   const given = readOptionGroup(ReconnectOptions, input ?? {}, inner);
   const resolved = { ...getDefaults(ReconnectOptions), ...given };
@@ -165,14 +171,20 @@ function copyClientOptions(
  * Makes publish options complete: validated, with defaults, frozen. The input is neither changed nor kept.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
-export function resolvePublishOptions(input: StanPublishOptions = {}, location: OptionLocation = {}): ResolvedPublishOptions {
+export function resolvePublishOptions(
+  input: StanPublishOptions = {},
+  location: OptionLocation = {},
+): ResolvedPublishOptions {
   assertKnownOptions([StanPublishOptions], input, location);
   return resolvePublishPart(input, location);
 }
 
 /** Like {@link resolvePublishOptions}, for an object that holds other groups of options too. */
 export function resolvePublishPart(input: object, location: OptionLocation): ResolvedPublishOptions {
-  return Object.freeze({ ...getDefaults(StanPublishOptions), ...readKnownOptions(StanPublishOptions, input, location) });
+  return Object.freeze({
+    ...getDefaults(StanPublishOptions),
+    ...readKnownOptions(StanPublishOptions, input, location),
+  });
 }
 
 /** Whose options are read; a handler's are subscription options without a name of their own before them. */
@@ -187,7 +199,10 @@ const handlerGroups: Groups = namesByPath([StanSubscriptionOptions]);
 
 /** The place of the options of one role, which also finds the right place of an option that is unknown there. */
 export function createOptionLocation(role: OptionRole, owner: string, names: DriverOptionNames): OptionLocation {
-  return { owner, findElsewhere: (name, path) => findOptionPath(getGroups(role, names), names, { name, path: path ?? '' }) };
+  return {
+    owner,
+    findElsewhere: (name, path) => findOptionPath(getGroups(role, names), names, { name, path: path ?? '' }),
+  };
 }
 
 /** The right place of one of our options that was given in `connection`, whose client does not know it. */
@@ -212,7 +227,11 @@ function findOptionPath(
   { name, path }: UnknownOption,
 ): string | undefined {
   const wanted = ourName(name, names);
-  return find(own, wanted, path) ?? describeServerOption(find(others, wanted, undefined)) ?? findMisspelled(own, wanted, path);
+  return (
+    find(own, wanted, path) ??
+    describeServerOption(find(others, wanted, undefined)) ??
+    findMisspelled(own, wanted, path)
+  );
 }
 
 function ourName(name: string, { otherNames }: DriverOptionNames): string {

@@ -1,8 +1,8 @@
 import { describeValue } from '../errors/describe.js';
 import { InvalidOptionError, InvalidSubjectError } from '../errors/options.js';
 import type { ResolvedConnectionOptions } from './connection.js';
-import { InboxOptions, VersionOptions } from './counting.js';
-import type { ResolvedVersionOptions } from './counting.js';
+import { InboxOptions, VersionOptions } from './exactly-once.js';
+import type { ResolvedVersionOptions } from './exactly-once.js';
 import { getDefaults, optionName, readOptionGroup, assertMaxDelay } from './rules.js';
 import type { OptionLocation, ResolvedSwitches } from './rules.js';
 import {

@@ -102,7 +102,8 @@ export function assertKnownNames(
   input: unknown,
   location: OptionLocation,
 ): asserts input is object {
-  if (!isObject(input)) throw createOptionError(location, location.path ?? 'options', { expected: 'an object', received: input });
+  if (!isObject(input))
+    throw createOptionError(location, location.path ?? 'options', { expected: 'an object', received: input });
   for (const [name, value] of Object.entries(input)) {
     if (known.includes(name)) continue;
     // A string under an unknown name may be a password: of its group only the names are shown.
@@ -120,7 +121,8 @@ function assertValidValues(
   for (const { option, expected, isRequired, accepts } of getRules(group)) {
     const value = candidate[option];
     const isAsked = isRequired || value !== undefined;
-    if (isAsked && !accepts(value)) throw createOptionError(location, optionName(location, option), { expected, received: value });
+    if (isAsked && !accepts(value))
+      throw createOptionError(location, optionName(location, option), { expected, received: value });
   }
 }
 
@@ -130,7 +132,11 @@ interface Finding {
   readonly nearest?: string | undefined;
 }
 
-function createOptionError({ owner, createError: refuse }: OptionLocation, option: string, finding: Finding): InvalidOptionError {
+function createOptionError(
+  { owner, createError: refuse }: OptionLocation,
+  option: string,
+  finding: Finding,
+): InvalidOptionError {
   const { expected, received, nearest } = finding;
   const details = { nearest, owner };
   if (refuse !== undefined) return refuse({ option, expected, received, details });
@@ -144,7 +150,9 @@ export function getOptionNames(group: new () => object): string[] {
 
 /** The names in some groups that share an object, and in the groups that their options hold, by the path to each. */
 export function namesByPath(groups: readonly (new () => object)[], path = ''): [path: string, names: string[]][] {
-  const held = groups.flatMap(getRules).flatMap(({ option, group }) => (group === undefined ? [] : [{ option, group }]));
+  const held = groups
+    .flatMap(getRules)
+    .flatMap(({ option, group }) => (group === undefined ? [] : [{ option, group }]));
   const within = held.flatMap(({ option, group }) => namesByPath([group], path === '' ? option : `${path}.${option}`));
   return [[path, groups.flatMap(getOptionNames)], ...within];
 }

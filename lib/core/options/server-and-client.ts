@@ -1,4 +1,4 @@
-import type { LagOf, SubscriptionLag } from '../channel-facts.js';
+import type { LagOf, SubscriptionLag } from '../channel-info.js';
 import type { StanEventStore } from '../event-store.js';
 import { StanConnectionOptions } from './connection.js';
 import type { ResolvedConnectionOptions } from './connection.js';

@@ -1,7 +1,7 @@
 import { describeValue } from '../errors/describe.js';
 import { InvalidSubjectError } from '../errors/options.js';
-import { InboxOptions, VersionOptions } from './counting.js';
-import type { ResolvedVersionOptions } from './counting.js';
+import { InboxOptions, VersionOptions } from './exactly-once.js';
+import type { ResolvedVersionOptions } from './exactly-once.js';
 import {
   Expect,
   ExpectDurationMs,

@@ -5,7 +5,7 @@ import { PublishRefusedError, PublishTimeoutError } from '../errors/publish.js';
 import { StanClosedError } from '../errors/connection.js';
 import type { StanError } from '../errors/base.js';
 import type { ResolvedPublishOptions } from '../options/publish.js';
-import { AckMonitor } from './ack-watch.js';
+import { AckMonitor } from './ack-monitor.js';
 import { PublishDeadlines, causedBy, closedError, tooLarge, PublishQueue } from './publish-queue.js';
 import type { PublishEntry } from './publish-queue.js';
 

@@ -207,7 +207,10 @@ export class PublishDeadlines {
 
 /** For a publish that was pending when the client was closed, or that came later. */
 export function closedError(subject: string, mayBeStored: boolean, cause?: StanError): StanClosedError {
-  return new StanClosedError(`publish to "${subject}"${describeUncertainty(mayBeStored)}`, { mayBeStored, ...causedBy(cause) });
+  return new StanClosedError(`publish to "${subject}"${describeUncertainty(mayBeStored)}`, {
+    mayBeStored,
+    ...causedBy(cause),
+  });
 }
 
 /** For a publish after the driver has given up. */

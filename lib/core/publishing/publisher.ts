@@ -13,7 +13,7 @@ import type { Encoder } from '../payload/codec.js';
 import type { PublishReceipt } from '../options/publish.js';
 import { isStanRecord, toGivenEvent, toOutgoingHeaders } from './outgoing-event.js';
 import { PendingEncodings } from './pending-encodings.js';
-import { parseTiming } from './publish-terms.js';
+import { parseTiming } from './publish-timing.js';
 import { publishOverheadBytes } from './publish-ledger.js';
 import type { PublishLedger } from './publish-ledger.js';
 import { createUnknownOptionCheck } from './unknown-emit-options.js';

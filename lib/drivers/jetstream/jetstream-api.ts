@@ -1,7 +1,7 @@
 import { errorText } from '../../core/errors/describe.js';
 import { covers } from '../../core/options/subject-patterns.js';
-import { classifyApiError } from './connection/answers.js';
-import type { ApiErrorClass } from './connection/answers.js';
+import { classifyApiError } from './connection/api-errors.js';
+import type { ApiErrorClass } from './connection/api-errors.js';
 import type { NatsConnection, NatsMessage } from './connection/vendor-internals.js';
 import { escapeName } from './escape-name.js';
 
@@ -462,7 +462,10 @@ export class JetStreamApi {
     }
     const response = parseJsonObject<Reply>(message);
     if (response === undefined)
-      throw new JetStreamApiError(`the answer to ${operation} is not from JetStream: somebody else answers it, too`, 503);
+      throw new JetStreamApiError(
+        `the answer to ${operation} is not from JetStream: somebody else answers it, too`,
+        503,
+      );
     const { error } = response;
     if (error === undefined) return response as Response;
     throw new JetStreamApiError(error.description ?? 'refused', error.code ?? 500, error.err_code);

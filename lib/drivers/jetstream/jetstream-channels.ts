@@ -1,6 +1,6 @@
 import { errorText } from '../../core/errors/describe.js';
-import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../../core/channel-facts.js';
-import { getServiceName } from '../../core/channel-facts.js';
+import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../../core/channel-info.js';
+import { getServiceName } from '../../core/channel-info.js';
 import { StanError } from '../../core/errors/base.js';
 import { replayedSubject } from '../../core/delivery/dead-letter.js';
 import { inParallel } from '../../core/in-parallel.js';
@@ -42,12 +42,15 @@ export class JetStreamChannels implements ChannelSource {
       if (page === undefined) break;
       for (const name of page.missing) report(`the stream "${name}"`);
       // Each stream needs a request of its own, so one page of them runs in parallel.
-      const found = await this.withMonitoringError(() => Promise.all(page.items.map((stream) => this.listChannels(stream, report))));
+      const found = await this.withMonitoringError(() =>
+        Promise.all(page.items.map((stream) => this.listChannels(stream, report))),
+      );
       for (const { subject } of found.flat()) listed.add(subject);
       yield* found.flat();
     }
     yield* await this.unreadDeadLetters(listed, report);
-    if (unavailable.length > 0) await this.withMonitoringError(() => Promise.reject(toUnavailableError(unavailable.join(', '))));
+    if (unavailable.length > 0)
+      await this.withMonitoringError(() => Promise.reject(toUnavailableError(unavailable.join(', '))));
   }
 
   /** In a stream of many subjects dead letters have no reader that shows them: only their replays have. */
@@ -57,7 +60,9 @@ export class JetStreamChannels implements ChannelSource {
   ): Promise<readonly ChannelInfo[]> {
     const subjects = [...listed].flatMap((subject) => replayedSubject(subject) ?? []);
     const unlisted = subjects.filter((subject) => !listed.has(subject));
-    const found = await inParallel(unlisted, 32, (subject) => this.withMonitoringError(() => this.find(subject, onUnavailable)));
+    const found = await inParallel(unlisted, 32, (subject) =>
+      this.withMonitoringError(() => this.find(subject, onUnavailable)),
+    );
     return found.flatMap((channel) => (channel === undefined ? [] : { ...channel, subscriptions: [] }));
   }
 
@@ -94,7 +99,8 @@ export class JetStreamChannels implements ChannelSource {
       const consumers = await this.listConsumers(stream, (what) => unavailable.push(what));
       const matching = consumers.filter(
         (consumer) =>
-          getFilterSubjects(consumer, stream).includes(subject) && getServiceName(toSubscription(subject, consumer, 0)) === service,
+          getFilterSubjects(consumer, stream).includes(subject) &&
+          getServiceName(toSubscription(subject, consumer, 0)) === service,
       );
       // One of them may be the service's.
       if (matching.length === 0 && unavailable.length > 0) throw toUnavailableError(unavailable.join(', '));
@@ -217,7 +223,9 @@ function toChannelInfo(subject: string, stream: StreamInfo, consumers: readonly 
 }
 
 /** An hour is the least from which a day can be told. */
-function estimateGrowth({ bytes, messages, first_ts: first = '' }: StreamInfo['state']): { readonly bytesPerDay?: number } {
+function estimateGrowth({ bytes, messages, first_ts: first = '' }: StreamInfo['state']): {
+  readonly bytesPerDay?: number;
+} {
   const hours = (Date.now() - Date.parse(first)) / hourMs;
   return messages > 0 && hours >= 1 ? { bytesPerDay: Math.round((bytes / hours) * 24) } : {};
 }

@@ -25,20 +25,25 @@ import { IncompatibleDependencyError } from '../../core/errors/options.js';
 import { CancelFailedError } from '../../core/errors/publish.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import type { EncodedData } from '../../core/encoded-data.js';
-import { Reconnector } from '../shared/reconnecting.js';
-import type { DriverDependencies } from '../shared/reconnecting.js';
+import { Reconnector } from '../shared/reconnector.js';
+import type { DriverDependencies } from '../shared/reconnector.js';
 import { AttachedSubscriptions } from './reading/attached-subscriptions.js';
 import { JetStreamApi, JetStreamApiError, parseJsonObject } from './jetstream-api.js';
 import { JetStreamChannels } from './jetstream-channels.js';
-import { closeConnection, getInboxPrefix, openConnection, toSubscribeError } from './connection/jetstream-connection.js';
-import { DelayedEvents } from './publishing/jetstream-later.js';
+import {
+  closeConnection,
+  getInboxPrefix,
+  openConnection,
+  toSubscribeError,
+} from './connection/jetstream-connection.js';
+import { DelayedEvents } from './delayed/delayed-events.js';
 import type { ResolvedJetStreamOptions } from './jetstream-options.js';
 import { JetStreamPublisher } from './publishing/jetstream-publisher.js';
 import { JetStreamStreams } from './jetstream-streams.js';
 import { JetStreamSubscription } from './reading/jetstream-subscription.js';
 import type { ConsumerAdvisory } from './reading/jetstream-subscription.js';
-import { advisories, transientProblemMs, ServerErrors } from './server-refusals.js';
-import { StreamIndex } from './reading/stream-survey.js';
+import { advisories, transientProblemMs, ServerErrors } from './server-errors.js';
+import { StreamIndex } from './reading/stream-index.js';
 import { JetStreamWire } from './connection/outbound-commands.js';
 import { ReconnectDelay } from './connection/reconnect-delay.js';
 import type { NatsConnection, NatsMessage, NatsSubscription, VendorConnect } from './connection/vendor-internals.js';
@@ -91,9 +96,15 @@ export class JetStreamDriver implements Driver {
     this.vendorConnect = vendorConnect;
     const host = { isUp: () => this.isUp, onGivenUp: (error: StanError) => this.abandon(error) };
     this.reconnector = new Reconnector(options.reconnect, host, dependencies);
-    this.reconnectDelay = new ReconnectDelay(options.reconnect, this.reconnector.clock, dependencies.random ?? Math.random);
+    this.reconnectDelay = new ReconnectDelay(
+      options.reconnect,
+      this.reconnector.clock,
+      dependencies.random ?? Math.random,
+    );
     this.api = new JetStreamApi(() => this.flushedConnection(), options.connectTimeoutMs, jetstream.domain);
-    this.streams = new JetStreamStreams(this.api, jetstream, (error) => this.reconnector.emit({ type: 'warning', error }));
+    this.streams = new JetStreamStreams(this.api, jetstream, (error) =>
+      this.reconnector.emit({ type: 'warning', error }),
+    );
     this.later = new DelayedEvents(this.api, this.streams, jetstream, {
       clock: this.reconnector.clock,
       timeoutMs: options.connectTimeoutMs,
@@ -305,7 +316,8 @@ export class JetStreamDriver implements Driver {
       if (this.connection === undefined || this.advisorySubscriptions.has(subject)) continue;
       const callback = (error: Error | null, message: NatsMessage): void => {
         const advisory = error === null ? parseJsonObject<ConsumerAdvisory>(message) : undefined;
-        if (advisory !== undefined) for (const subscription of this.subscriptions.all) subscription.onAdvisory(advisory);
+        if (advisory !== undefined)
+          for (const subscription of this.subscriptions.all) subscription.onAdvisory(advisory);
       };
       this.advisorySubscriptions.set(subject, this.connection.subscribe(subject, { callback }));
     }
@@ -359,7 +371,8 @@ export class JetStreamDriver implements Driver {
     this.streams.forgetAll();
     this.later.forgetAll();
     // Refused by permissions, which may be others by now.
-    for (const [subject, advisory] of this.advisorySubscriptions) if (advisory.isClosed()) this.advisorySubscriptions.delete(subject);
+    for (const [subject, advisory] of this.advisorySubscriptions)
+      if (advisory.isClosed()) this.advisorySubscriptions.delete(subject);
     this.reconnector.emit({ type: 'transportRestored' });
     this.reconnector.wakeWaiters();
     this.subscriptions.attachAll();

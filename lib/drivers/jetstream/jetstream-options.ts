@@ -188,7 +188,10 @@ export function createStreamConfig(options: ResolvedJetStreamOptions, subject: s
 }
 
 /** The configuration of a stream for one subject. */
-export function createSingleSubjectConfig({ stream, streamName }: ResolvedJetStreamOptions, subject: string): StreamConfig {
+export function createSingleSubjectConfig(
+  { stream, streamName }: ResolvedJetStreamOptions,
+  subject: string,
+): StreamConfig {
   return toConfig(streamName(subject), [subject], stream);
 }
 

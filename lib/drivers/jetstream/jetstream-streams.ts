@@ -24,7 +24,7 @@ const noStreamStatus = 404;
 /** Source: nats-server 2.15.2 server/errors.json (JSStreamInvalidConfigF). */
 const invalidConfig = 10_052;
 
-/** Where a migration from STAN stands, in the metadata of streams and consumers (`lib/migrate/sides/copied-stream.ts`). */
+/** Where a migration from STAN stands, in the metadata of streams and consumers (`lib/migrate/endpoints/copied-stream.ts`). */
 export const stageKey = 'nestjs-stan.stage';
 /** The channel that a stream is a copy of, in its metadata. */
 export const copiedChannelKey = 'nestjs-stan.channel';
@@ -142,7 +142,9 @@ export class JetStreamStreams {
     }
     const { name, retention = 'limits', max_msgs_per_subject: maxPerSubject = -1 } = stream.config;
     const reason =
-      retention === 'limits' ? `keeps ${maxPerSubject} events of a subject` : `deletes events by its retention "${retention}"`;
+      retention === 'limits'
+        ? `keeps ${maxPerSubject} events of a subject`
+        : `deletes events by its retention "${retention}"`;
     if (retention === 'limits' && maxPerSubject <= 0) return undefined;
     return (
       `the stream "${name}" ${reason}, so dead letters on "${subject}" would be lost: ` +
@@ -188,7 +190,10 @@ export class JetStreamStreams {
   private async allowTtl(config: StreamConfig): Promise<void> {
     const { name } = config;
     if (this.options.streams === 'require') {
-      throw configurationError(`the stream "${name}" ignores ttlMs, and streams: 'require' changes none`, 'set its allow_msg_ttl');
+      throw configurationError(
+        `the stream "${name}" ignores ttlMs, and streams: 'require' changes none`,
+        'set its allow_msg_ttl',
+      );
     }
     try {
       const { config: changed } = await this.api.updateStream({ ...config, allow_msg_ttl: true });
@@ -199,7 +204,10 @@ export class JetStreamStreams {
       const advice = 'upgrade the server to 2.12 or later, or make the stream again with allow_msg_ttl';
       throw configurationError(`the stream "${name}" ignores ttlMs, and cannot be changed: ${error.message}`, advice);
     }
-    throw configurationError('the server ignores ttlMs', 'upgrade it to nats-server 2.11 or later, or leave the option out');
+    throw configurationError(
+      'the server ignores ttlMs',
+      'upgrade it to nats-server 2.11 or later, or leave the option out',
+    );
   }
 
   /** `settings` are for a stream that has to be made. */

@@ -1,6 +1,6 @@
 import { createPrivateKey, sign } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import { parsePath } from '../../core/options/typed-texts.js';
+import { parsePath } from '../../core/options/parse-settings.js';
 
 /**
  * Signs the nonce of a server that asks for it, with the options of the STAN client: a file `userCreds`, or a `nonceSigner` with

@@ -98,7 +98,9 @@ export class MsgProto {
       value += (byte & 0x7f) * factor;
       factor *= 0x80;
     }
-    throw new RangeError(end - from < maxVarintLength ? 'it ends within a number' : 'a number is longer than ten bytes');
+    throw new RangeError(
+      end - from < maxVarintLength ? 'it ends within a number' : 'a number is longer than ten bytes',
+    );
   }
 }
 

@@ -7,7 +7,7 @@ import type { EncodedData } from '../../core/encoded-data.js';
 import type { OutboundCommands } from './outbound-commands.js';
 import { guidLength, PublishGuids, PublishEncoder } from './publish-message.js';
 import type { PublishOrigin } from './publish-message.js';
-import { classifyStanError } from './answers.js';
+import { classifyStanError } from './server-errors.js';
 import { getErrorText, toPublishRefusal } from './stan-error-mapping.js';
 import type { StanClient } from './vendor-internals.js';
 

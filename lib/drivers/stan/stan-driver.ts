@@ -21,8 +21,8 @@ import {
 import { IncompatibleDependencyError } from '../../core/errors/options.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import type { EncodedData } from '../../core/encoded-data.js';
-import { Reconnector } from '../shared/reconnecting.js';
-import type { FailedAttempt, DriverDependencies } from '../shared/reconnecting.js';
+import { Reconnector } from '../shared/reconnector.js';
+import type { FailedAttempt, DriverDependencies } from '../shared/reconnector.js';
 import { DataLimit } from './publish-message.js';
 import type { VendorConnect } from './stan-client.js';
 import { hasDuplicateInProcess, registerClient } from './stan-error-mapping.js';

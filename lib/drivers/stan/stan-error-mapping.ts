@@ -10,8 +10,8 @@ import {
 } from '../../core/errors/connection.js';
 import { PublishRefusedError } from '../../core/errors/publish.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
-import { classifyConnectError, findKnownError } from '../shared/nats-answers.js';
-import { getAdvice, classifyStanError, stanErrors } from './answers.js';
+import { classifyConnectError, findKnownError } from '../shared/nats-errors.js';
+import { getAdvice, classifyStanError, stanErrors } from './server-errors.js';
 
 /** What a refused publish means for the event. */
 export function toPublishRefusal(subject: string, reason: string): PublishAttemptError {
@@ -56,7 +56,8 @@ export function toConnectError(error: unknown, options: ResolvedConnectionOption
       ...toErrorOptions(error),
     });
   const stanError = findKnownError(stanErrors, text);
-  const known = stanError === undefined ? classifyConnectError(text) : { kind: stanError.kind.connect, advice: stanError.advice };
+  const known =
+    stanError === undefined ? classifyConnectError(text) : { kind: stanError.kind.connect, advice: stanError.advice };
   const retryable = known === undefined ? !unusableCredentials.test(text) : known.kind === 'passes';
   const advice = known === undefined ? {} : { advice: known.advice };
   return new ConnectFailedError(servers, text, { retryable, ...advice, ...toErrorOptions(error) });

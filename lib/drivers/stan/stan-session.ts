@@ -22,7 +22,7 @@ import type { PingTarget, PingMonitorListener } from './liveness.js';
 import { SessionPublishes } from './session-publishes.js';
 import { createStanClient, disablePingTimer, toClientOptions, toSubscriptionOptions } from './stan-client.js';
 import type { VendorConnect } from './stan-client.js';
-import { classifyStanError } from './answers.js';
+import { classifyStanError } from './server-errors.js';
 import { getErrorText, toConnectError, toErrorOptions } from './stan-error-mapping.js';
 import { assertConnectedClient, findAckIncompatibility, findIncompatibility } from './vendor-internals.js';
 import type { StanClient, StanSubscriptionObject } from './vendor-internals.js';
@@ -339,7 +339,10 @@ export class StanSession {
 
   private toCreateError(error: unknown): StanError {
     if (error instanceof StanError) return error;
-    return new ConnectFailedError(this.options.servers, getErrorText(error), { retryable: false, ...toErrorOptions(error) });
+    return new ConnectFailedError(this.options.servers, getErrorText(error), {
+      retryable: false,
+      ...toErrorOptions(error),
+    });
   }
 
   /** Sets up this driver's faster ways to send and receive. Warns if the client's internals do not allow them. */

@@ -17,7 +17,7 @@ import type { StartAt } from '../../core/options/subscription.js';
 import type { MessageReceiver } from './inbound-messages.js';
 import { MsgProto, varint, varintLength, writeVarint } from './msg-proto.js';
 import type { OutboundCommands } from './outbound-commands.js';
-import { classifyStanError } from './answers.js';
+import { classifyStanError } from './server-errors.js';
 import { getErrorText, toErrorOptions, toSubscribeError } from './stan-error-mapping.js';
 import type { StanSession } from './stan-session.js';
 import { findSubscriptionIncompatibility } from './vendor-internals.js';
@@ -94,7 +94,9 @@ export class StanSubscription implements DriverSubscription {
     try {
       message = new StanDriverMessage(new MsgProto(bytes, from, to), attachment);
     } catch (error) {
-      attachment.session.warn(new MalformedMessageError(attachment.subject, getErrorText(error), toErrorOptions(error)));
+      attachment.session.warn(
+        new MalformedMessageError(attachment.subject, getErrorText(error), toErrorOptions(error)),
+      );
       return;
     }
     if (message.sequence > this.lastSequence) {
@@ -110,7 +112,8 @@ export class StanSubscription implements DriverSubscription {
     const current = this.attachment;
     if (current?.session === session && current.isLive()) return current.confirmed;
     const { lastSession, request } = this;
-    const startAt = lastSession === undefined ? request.startAt : await this.resolveResumePosition(session, lastSession);
+    const startAt =
+      lastSession === undefined ? request.startAt : await this.resolveResumePosition(session, lastSession);
     if (this.isClosed()) return undefined;
     const receiver: MessageReceiver = (bytes, from, to) => {
       this.receive(attachment, bytes, from, to);

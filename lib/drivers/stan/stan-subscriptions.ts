@@ -3,7 +3,7 @@ import type { DriverMessage, DriverSubscription, DriverSubscriptionRequest } fro
 import type { StanError } from '../../core/errors/base.js';
 import { NotConnectedError } from '../../core/errors/connection.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
-import type { Reconnector } from '../shared/reconnecting.js';
+import type { Reconnector } from '../shared/reconnector.js';
 import type { StanSession } from './stan-session.js';
 import { StanSubscription } from './stan-subscription.js';
 

@@ -217,7 +217,9 @@ export function assertConnectedClient(client: StanClient): void {
 }
 
 /** Why a confirmed subscription could not send acks; `undefined` if it can. */
-export function findSubscriptionIncompatibility(subscription: StanSubscriptionObject): IncompatibleDependencyError | undefined {
+export function findSubscriptionIncompatibility(
+  subscription: StanSubscriptionObject,
+): IncompatibleDependencyError | undefined {
   return findMismatch(confirmedSubscription, subscription);
 }
 

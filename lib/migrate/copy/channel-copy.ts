@@ -2,14 +2,14 @@ import { pauseFor, systemClock } from '../../core/clock.js';
 import { Backoff } from '../../core/backoff.js';
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 import type { Channelz } from '../../monitoring/index.js';
-import { findForwarder } from '../sides/channel-state.js';
-import type { CopiedStream } from '../sides/copied-stream.js';
-import { MigrationError } from '../sides/migration.error.js';
-import { getPrivateSubjects } from '../sides/private-subjects.js';
-import { forwardedId } from '../sides/read-stream.js';
-import type { Endpoints } from '../sides/sides.js';
-import type { StanClock } from '../sides/stan-clock.js';
-import { forwarderDurable } from '../sides/tool-names.js';
+import { findForwarder } from '../endpoints/channel-state.js';
+import type { CopiedStream } from '../endpoints/copied-stream.js';
+import { MigrationError } from '../endpoints/migration.error.js';
+import { getPrivateSubjects } from '../endpoints/private-subjects.js';
+import { forwardedId } from '../endpoints/read-stream.js';
+import type { Endpoints } from '../endpoints/endpoints.js';
+import type { StanClock } from '../endpoints/stan-clock.js';
+import { forwarderDurable } from '../endpoints/tool-names.js';
 import { ChannelRun } from './channel-run.js';
 import type { RunEnd } from './channel-run.js';
 import type { NewCopy } from './closed-stream.js';
@@ -131,7 +131,8 @@ export class ChannelCopy {
     if (last <= 0) {
       this.isSameStan = true;
       // Nothing tells but the forwarder's durable. Without one, nothing was forwarded from there, so new ids do no harm.
-      const channel = stage === 'open' && (await endpoints.stan.monitoring.channelz(this.channel, { subscriptions: true }));
+      const channel =
+        stage === 'open' && (await endpoints.stan.monitoring.channelz(this.channel, { subscriptions: true }));
       if (typeof channel !== 'object' || findForwarder(channel) !== undefined) return false;
       await restartNumbering(endpoints.jetstream, stream, 1);
       return true;

@@ -1,7 +1,7 @@
 import { systemClock } from '../../core/clock.js';
 import type { Driver, DriverMessage, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import type { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
-import { wrongLastSequence } from '../sides/fence.js';
+import { wrongLastSequence } from '../endpoints/fence.js';
 import { createNoReplyError, silenceMs } from './stream-writer.js';
 import type { StreamWriter } from './stream-writer.js';
 

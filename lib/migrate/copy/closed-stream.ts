@@ -1,20 +1,20 @@
-import { formatShellOption } from '../../core/errors/typed-command.js';
+import { formatShellOption } from '../../core/errors/shell-command.js';
 import type { ChannelLimits, Channelz } from '../../monitoring/index.js';
 import { isAlreadyExists, JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
 import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
-import type { CopiedStream } from '../sides/copied-stream.js';
+import type { CopiedStream } from '../endpoints/copied-stream.js';
 import {
   findCopiedStream,
   metadataNames,
   toCopiedStream,
   updateCopiedStream,
   widenWindow,
-} from '../sides/copied-stream.js';
-import { MigrationError } from '../sides/migration.error.js';
-import { getClosedStreamConfig, getPrivateSubjects } from '../sides/private-subjects.js';
-import { estimateMaxBytes } from '../sides/stream-size.js';
-import { readLastSequenceAfterFence } from '../sides/fence.js';
-import type { JetStreamEndpoint, Endpoints } from '../sides/sides.js';
+} from '../endpoints/copied-stream.js';
+import { MigrationError } from '../endpoints/migration.error.js';
+import { getClosedStreamConfig, getPrivateSubjects } from '../endpoints/private-subjects.js';
+import { estimateMaxBytes } from '../endpoints/stream-size.js';
+import { readLastSequenceAfterFence } from '../endpoints/fence.js';
+import type { JetStreamEndpoint, Endpoints } from '../endpoints/endpoints.js';
 
 /** The shortest that the server takes. */
 const minAgeNs = 100_000_000;
@@ -115,7 +115,9 @@ async function create(endpoints: Endpoints, wanted: NewCopy): Promise<CopiedStre
   const maxAge = limits.max_age === 0 ? 0 : Math.max(limits.max_age, minAgeNs);
   const config = {
     name,
-    ...(isOpen ? { subjects: [channel.name] } : getClosedStreamConfig(channel.name, getPrivateSubjects(channel.name, undefined))),
+    ...(isOpen
+      ? { subjects: [channel.name] }
+      : getClosedStreamConfig(channel.name, getPrivateSubjects(channel.name, undefined))),
     storage: 'file',
     retention: 'limits',
     // A full stream takes no more events, unless it only drops what STAN drops too.

@@ -5,14 +5,14 @@ import type { Driver } from '../../core/driver/driver.js';
 import { DuplicateClientIdError } from '../../core/errors/connection.js';
 import type { Channelz, Storez } from '../../monitoring/index.js';
 import { getChannelLimits } from '../../monitoring/channel-limits.js';
-import { readChannels } from '../sides/channel-state.js';
-import { describeWithAdvice, serveProblems } from '../sides/copier-problems.js';
-import { MigrationError } from '../sides/migration.error.js';
-import type { Endpoints } from '../sides/sides.js';
-import { StanClock } from '../sides/stan-clock.js';
-import { copierClientId } from '../sides/tool-names.js';
+import { readChannels } from '../endpoints/channel-state.js';
+import { describeWithAdvice, serveProblems } from '../endpoints/copier-problems.js';
+import { MigrationError } from '../endpoints/migration.error.js';
+import type { Endpoints } from '../endpoints/endpoints.js';
+import { StanClock } from '../endpoints/stan-clock.js';
+import { copierClientId } from '../endpoints/tool-names.js';
 import { ChannelCopy } from './channel-copy.js';
-import { computeMaxInFlight } from '../sides/in-flight.js';
+import { computeMaxInFlight } from '../endpoints/in-flight.js';
 import { StreamWriter } from './stream-writer.js';
 
 export interface CopyOptions {

@@ -1,6 +1,6 @@
 import type { DriverMessage } from '../../core/driver/driver.js';
 import { headersName } from '../../drivers/jetstream/publishing/jetstream-publisher.js';
-import { timestampName } from '../sides/first-event.js';
+import { timestampName } from '../endpoints/first-event.js';
 import { toBytes } from './stream-writer.js';
 
 export interface HeaderBlock {

@@ -1,8 +1,8 @@
 import type { Driver } from '../../core/driver/driver.js';
-import type { CopiedStream } from '../sides/copied-stream.js';
-import { readFirst, readTimestamp } from '../sides/first-event.js';
-import type { JetStreamEndpoint } from '../sides/sides.js';
-import type { StanClock } from '../sides/stan-clock.js';
+import type { CopiedStream } from '../endpoints/copied-stream.js';
+import { readFirst, readTimestamp } from '../endpoints/first-event.js';
+import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
+import type { StanClock } from '../endpoints/stan-clock.js';
 
 /** Covers what passes between the questions. */
 const marginMs = 1_000;

@@ -1,8 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
-import type { CopiedStream } from '../sides/copied-stream.js';
-import { getPrivateSubjects } from '../sides/private-subjects.js';
-import type { JetStreamEndpoint } from '../sides/sides.js';
+import type { CopiedStream } from '../endpoints/copied-stream.js';
+import { getPrivateSubjects } from '../endpoints/private-subjects.js';
+import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
 import { createNoReplyError, silenceMs } from './stream-writer.js';
 import type { StreamWriter } from './stream-writer.js';
 
@@ -34,7 +34,9 @@ export async function fillGap(
 
 async function withTimeout(written: Promise<unknown>): Promise<void> {
   const isOver = new AbortController();
-  const silence = delay(silenceMs, undefined, { signal: isOver.signal }).then(() => Promise.reject(createNoReplyError()));
+  const silence = delay(silenceMs, undefined, { signal: isOver.signal }).then(() =>
+    Promise.reject(createNoReplyError()),
+  );
   silence.catch(() => undefined);
   await Promise.race([written, silence]).finally(() => isOver.abort());
 }

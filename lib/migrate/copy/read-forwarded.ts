@@ -1,6 +1,6 @@
-import type { CopiedStream } from '../sides/copied-stream.js';
-import { forwardedSequence, readStream } from '../sides/read-stream.js';
-import type { JetStreamEndpoint } from '../sides/sides.js';
+import type { CopiedStream } from '../endpoints/copied-stream.js';
+import { forwardedSequence, readStream } from '../endpoints/read-stream.js';
+import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
 
 /** For what passes between the questions to the two servers, and for clocks that were set meanwhile. */
 const marginMs = 60_000;

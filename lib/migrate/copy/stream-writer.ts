@@ -7,7 +7,7 @@ import { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
 import { JetStreamWire } from '../../drivers/jetstream/connection/outbound-commands.js';
 import type { NatsConnection, NatsMessage } from '../../drivers/jetstream/connection/vendor-internals.js';
 import { rawHeaders, getProtocol } from '../../drivers/jetstream/connection/vendor-internals.js';
-import { watchForbidden } from '../needs/forbidden-subjects.js';
+import { watchForbidden } from '../preflight/forbidden-subjects.js';
 
 /** Called once with what became of a write: no error if it is stored (or had been, by its id). */
 export type Written = (error: JetStreamApiError | undefined) => void;

@@ -2,11 +2,11 @@ import { parseAckPendingLimit } from '../../drivers/jetstream/reading/jetstream-
 import { isForbidden, isMissing } from '../../drivers/jetstream/jetstream-api.js';
 import { serviceConsumer } from '../../drivers/jetstream/reading/service-consumer.js';
 import type { Service } from './service.js';
-import type { ChannelState } from '../sides/channel-state.js';
-import type { CopiedStream } from '../sides/copied-stream.js';
-import type { JetStreamEndpoint } from '../sides/sides.js';
-import type { Account } from '../needs/account.js';
-import { getUsage } from '../needs/account.js';
+import type { ChannelState } from '../endpoints/channel-state.js';
+import type { CopiedStream } from '../endpoints/copied-stream.js';
+import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
+import type { Account } from '../preflight/account.js';
+import { getUsage } from '../preflight/account.js';
 
 interface PlannedServices {
   readonly services: readonly Service[];
@@ -48,7 +48,11 @@ async function readAccountLimit(jetstream: JetStreamEndpoint, replicas: number):
 }
 
 /** The server tells its own limit only by a refusal. There is no such consumer, so nothing can be changed. */
-async function probeServerLimit({ api }: JetStreamEndpoint, { name, channel }: CopiedStream, max: number): Promise<number> {
+async function probeServerLimit(
+  { api }: JetStreamEndpoint,
+  { name, channel }: CopiedStream,
+  max: number,
+): Promise<number> {
   const consumer = 'nestjs-stan-migrate-look';
   const identity = { clientId: consumer, subject: channel, queueGroup: undefined, durableName: consumer };
   const config = serviceConsumer(consumer, identity, { ack_wait: 30_000_000_000, max_ack_pending: max });

@@ -1,8 +1,8 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { systemClock } from '../../core/clock.js';
 import { AckSubject } from '../../drivers/jetstream/reading/jetstream-message.js';
-import { MigrationError } from '../sides/migration.error.js';
-import type { JetStreamEndpoint } from '../sides/sides.js';
+import { MigrationError } from '../endpoints/migration.error.js';
+import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
 import { expireAckWait, shortAckWaitTakesMs } from '../../drivers/jetstream/reading/jetstream-consumer.js';
 import { findConsumer, createClosedConsumer, setStage, moverGroup } from './moved-consumer.js';
 import type { ConsumerRef, FoundConsumer, MovedConsumer, MoveRecord } from './moved-consumer.js';
@@ -125,10 +125,13 @@ export async function readJetStreamPosition(
 /** The server sends an event that was put off only when its time has come, but the first unacked one ends what is acked. */
 async function firstUnacked({ api }: JetStreamEndpoint, ref: ConsumerRef, consumer: FoundConsumer): Promise<number> {
   const from = consumer.ack_floor.stream_seq + 1;
-  const { message } = await api.request<{ readonly message: { readonly seq: number } }>(`STREAM.MSG.GET.${ref.stream}`, {
-    seq: from,
-    next_by_subj: ref.channel,
-  });
+  const { message } = await api.request<{ readonly message: { readonly seq: number } }>(
+    `STREAM.MSG.GET.${ref.stream}`,
+    {
+      seq: from,
+      next_by_subj: ref.channel,
+    },
+  );
   return message.seq;
 }
 

@@ -1,7 +1,7 @@
 import type { Channelz, StanMonitoring } from '../../monitoring/index.js';
 import { getControlSubject } from '../../core/options/service.js';
-import type { Endpoints } from '../sides/sides.js';
-import { isOwnClient } from '../sides/tool-names.js';
+import type { Endpoints } from '../endpoints/endpoints.js';
+import { isOwnClient } from '../endpoints/tool-names.js';
 import { inParallel } from '../../core/in-parallel.js';
 import { findConsumer, toConsumerRef, findCurrentBroker, toMoved } from './moved-consumer.js';
 import type { DurablePosition, Reader, Service, Services } from './service.js';
@@ -21,7 +21,8 @@ export async function listServices({ stan, jetstream }: Endpoints): Promise<Serv
     const consumer = await findConsumer(jetstream, target);
     const moved = consumer === undefined ? undefined : toMoved(consumer);
     const isMoving = moved?.stage === 'preparing' || moved?.stage === 'returning';
-    const isMoved = moved?.stage === 'ready' && (await findCurrentBroker(jetstream, target, moved, durable)) === 'jetstream';
+    const isMoved =
+      moved?.stage === 'ready' && (await findCurrentBroker(jetstream, target, moved, durable)) === 'jetstream';
     return { ...durable, location: isMoved ? 'moved' : isMoving ? 'moving' : 'stan' };
   });
   const services = toServices(positions);

@@ -2,25 +2,32 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { systemClock } from '../../core/clock.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { DuplicateClientIdError } from '../../core/errors/connection.js';
-import { formatShellOption } from '../../core/errors/typed-command.js';
+import { formatShellOption } from '../../core/errors/shell-command.js';
 import { expireAckWait } from '../../drivers/jetstream/reading/jetstream-consumer.js';
 import { getConsumerLimits } from '../../drivers/jetstream/reading/service-consumer.js';
 import type { StanMonitoring } from '../../monitoring/index.js';
-import { assertPreflight } from '../needs/needs.js';
-import { createLagError } from '../sides/behind-error.js';
-import { findCopiedStream } from '../sides/copied-stream.js';
-import type { CopiedStream } from '../sides/copied-stream.js';
-import { MigrationError } from '../sides/migration.error.js';
-import type { Numbering } from '../sides/numbering.js';
-import { assertSameEvents } from '../sides/same-events.js';
-import { assertLeader } from '../sides/same-system.js';
-import type { JetStreamEndpoint, Endpoints, StanEndpoint } from '../sides/sides.js';
-import { isOwnClient } from '../sides/tool-names.js';
+import { assertPreflight } from '../preflight/preflight.js';
+import { createLagError } from '../endpoints/catch-up.js';
+import { findCopiedStream } from '../endpoints/copied-stream.js';
+import type { CopiedStream } from '../endpoints/copied-stream.js';
+import { MigrationError } from '../endpoints/migration.error.js';
+import type { Numbering } from '../endpoints/numbering.js';
+import { assertSameEvents } from '../endpoints/same-events.js';
+import { assertLeader } from '../endpoints/same-system.js';
+import type { JetStreamEndpoint, Endpoints, StanEndpoint } from '../endpoints/endpoints.js';
+import { isOwnClient } from '../endpoints/tool-names.js';
 import { inParallel } from '../../core/in-parallel.js';
 import { addStanPosition, readJetStreamPosition, writeJetStreamPosition } from './jetstream-position.js';
 import { readSubscriptions } from './list-services.js';
-import { assertNoLiveMembers } from './living-members.js';
-import { findMoved, isBeingRead, createClosedConsumer, toConsumerRef, setStage, findCurrentBroker } from './moved-consumer.js';
+import { assertNoLiveMembers } from './live-members.js';
+import {
+  findMoved,
+  isBeingRead,
+  createClosedConsumer,
+  toConsumerRef,
+  setStage,
+  findCurrentBroker,
+} from './moved-consumer.js';
 import type { ConsumerRef, MovedConsumer } from './moved-consumer.js';
 import { selectDurables } from './select-durables.js';
 import type { MovedPosition, MoveReport, ServiceSelection } from './service.js';
@@ -83,7 +90,9 @@ async function withoutMoved(jetstream: JetStreamEndpoint, durables: readonly Sta
   return found.flat();
 }
 
-const listChannels = (durables: readonly StanDurable[]): string[] => [...new Set(durables.map(({ channel }) => channel))];
+const listChannels = (durables: readonly StanDurable[]): string[] => [
+  ...new Set(durables.map(({ channel }) => channel)),
+];
 
 /** Throws before anything is moved if one of the durables cannot go back: half a service on each side could run on neither. */
 async function assertAllCanMoveBack(
@@ -134,7 +143,8 @@ async function moveDurable(
     if (moved.stage === 'returning') await reopen(jetstream, ref, moved);
     return doneBefore(ref, moved);
   }
-  if (moved !== undefined && currentBroker === 'both') return joinPositions({ jetstream, stan }, { durable, driver }, moved);
+  if (moved !== undefined && currentBroker === 'both')
+    return joinPositions({ jetstream, stan }, { durable, driver }, moved);
   const { numbering } = await findOwnStream(jetstream, channel);
   const limits = moved?.memory.limits ?? getConsumerLimits(durable);
   // It remembers the limits of the service, which the next step changes on STAN.

@@ -5,10 +5,10 @@ import type { ConsumerConfig, ConsumerInfo } from '../../drivers/jetstream/jetst
 import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
 import { toConsumerName, consumerMetadata, serviceConsumer } from '../../drivers/jetstream/reading/service-consumer.js';
 import type { ConsumerIdentity, ConsumerLimits } from '../../drivers/jetstream/reading/service-consumer.js';
-import { metadataNames } from '../sides/copied-stream.js';
-import type { ConsumerStage } from '../sides/copied-stream.js';
-import { MigrationError } from '../sides/migration.error.js';
-import type { JetStreamEndpoint } from '../sides/sides.js';
+import { metadataNames } from '../endpoints/copied-stream.js';
+import type { ConsumerStage } from '../endpoints/copied-stream.js';
+import { MigrationError } from '../endpoints/migration.error.js';
+import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
 import type { DurableIdentity } from './service.js';
 import { describeDurable } from './stan-durable.js';
 import type { StanDurable } from './stan-durable.js';

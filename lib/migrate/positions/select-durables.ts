@@ -1,5 +1,5 @@
 import { nearestName } from '../../core/errors/nearest-name.js';
-import { MigrationError } from '../sides/migration.error.js';
+import { MigrationError } from '../endpoints/migration.error.js';
 import type { DurableIdentity, ServiceSelection } from './service.js';
 
 /**

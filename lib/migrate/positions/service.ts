@@ -1,5 +1,5 @@
-import { formatShellOption } from '../../core/errors/typed-command.js';
-import type { NextCommand } from '../sides/migration.error.js';
+import { formatShellOption } from '../../core/errors/shell-command.js';
+import type { NextCommand } from '../endpoints/migration.error.js';
 
 /**
  * Which service is meant: all durables with the queue group `name`, and those without a group that are called so, over all

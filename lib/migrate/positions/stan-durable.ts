@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import type { Channelz, StanMonitoring, Subscriptionz } from '../../monitoring/index.js';
 import { groupRows } from '../../monitoring/monitored-channels.js';
-import { MigrationError } from '../sides/migration.error.js';
-import { isOwnClient } from '../sides/tool-names.js';
+import { MigrationError } from '../endpoints/migration.error.js';
+import { isOwnClient } from '../endpoints/tool-names.js';
 import type { DurableIdentity } from './service.js';
 
 /** A durable as the server's monitoring shows it; all members of a queue group are one. */

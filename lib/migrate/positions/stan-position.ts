@@ -1,8 +1,8 @@
 import type { Driver } from '../../core/driver/driver.js';
 import { readEvents } from '../../drivers/shared/read-events.js';
 import type { StanMonitoring } from '../../monitoring/index.js';
-import { MigrationError } from '../sides/migration.error.js';
-import { assertLeader } from '../sides/same-system.js';
+import { MigrationError } from '../endpoints/migration.error.js';
+import { assertLeader } from '../endpoints/same-system.js';
 import { describeDurable, lookUpDurable, assertStopped } from './stan-durable.js';
 import type { StanDurable } from './stan-durable.js';
 

@@ -17,7 +17,9 @@ export async function checkLag(
 ): Promise<LagHealth & { readonly status: 'up' | 'degraded' | 'down' }> {
   try {
     const lags = await Promise.all(
-      subscriptions.map(async (one) => [describeSubscription(one), (await source.of(one.subject, one))?.total] as const),
+      subscriptions.map(
+        async (one) => [describeSubscription(one), (await source.of(one.subject, one))?.total] as const,
+      ),
     );
     const known = lags.map(([, total]) => total ?? 0);
     const isKnown = lags.every(([, total]) => total !== undefined);

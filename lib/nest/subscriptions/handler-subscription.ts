@@ -4,8 +4,8 @@ import type { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js'
 import type { LossInfo } from '../../core/delivery/lost-events.js';
 import type { Driver, DriverMessage, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
-import type { Subscribed } from '../running/handler-pipelines.js';
-import { findOldEvents } from './old-events.js';
+import type { Subscribed } from '../handlers/handler-pipelines.js';
+import { findOldEvents } from '../diagnostics/old-events.js';
 import { PausableSubscription } from './pausable-subscription.js';
 
 /** The subscription of a handler, or of an inbox for replayed dead letters, with what it has to do. */

@@ -1,7 +1,7 @@
 import type { Clock } from '../../core/clock.js';
 import type { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
 import type { Driver, DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
-import { ExtraWindow } from './spare-room.js';
+import { ExtraWindow } from './extra-window.js';
 
 /**
  * A subscription that can be paused: running handlers finish and ack, then it is closed, and later it goes on where it

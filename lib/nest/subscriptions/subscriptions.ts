@@ -1,6 +1,6 @@
 import { isDoneWithin } from '../../core/clock.js';
 import { DeadLetterPublisher } from '../../core/delivery/dead-letter.js';
-import { getServiceName } from '../../core/channel-facts.js';
+import { getServiceName } from '../../core/channel-info.js';
 import type { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
 import type { LossInfo } from '../../core/delivery/lost-events.js';
 import type { StanPause } from '../../core/delivery/pauses.js';
@@ -8,20 +8,20 @@ import type { Driver } from '../../core/driver/driver.js';
 import { DrainTimeoutError } from '../../core/errors/connection.js';
 import { describeError } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
-import { resumeCommand } from '../../core/errors/typed-command.js';
+import { resumeCommand } from '../../core/errors/shell-command.js';
 import type { ParkedStream } from '../../core/event-store.js';
 import { getControlSubject } from '../../core/options/service.js';
 import { ControlChannel } from './control-channel.js';
-import { DeadLetterSubjects } from './dead-letter-places.js';
-import { HandlerPipelines } from '../running/handler-pipelines.js';
-import type { CheckedHandlers, PipelinesSetup, Subscribed } from '../running/handler-pipelines.js';
+import { DeadLetterSubjects } from './dead-letter-subjects.js';
+import { HandlerPipelines } from '../handlers/handler-pipelines.js';
+import type { CheckedHandlers, PipelinesSetup, Subscribed } from '../handlers/handler-pipelines.js';
 import { HandlerSubscription } from './handler-subscription.js';
 import type { HandlerLoad } from './handler-subscription.js';
-import { NameClashDetector } from './namesakes.js';
+import { NameClashDetector } from '../diagnostics/name-clash.js';
 import { OptionalChannels } from './optional-channels.js';
 import type { SubscriptionState } from './pausable-subscription.js';
 import { Pauses } from './pauses.js';
-import { forcedCloseTimeoutMs } from '../stop-time.js';
+import { forcedCloseTimeoutMs } from '../shutdown/drain-budget.js';
 
 /** The subscriptions of a server's handlers over one connection, from `listen()` to `close()`. */
 export class Subscriptions {

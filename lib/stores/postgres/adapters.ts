@@ -2,7 +2,7 @@ import { EventEmitter } from 'node:events';
 
 import { isUnfinished } from '../../core/errors/delivery.js';
 import { DatabaseError, failedTransaction } from './database-error.js';
-import { withScopedClient } from './lent-client.js';
+import { withScopedClient } from './scoped-client.js';
 import { withSpareConnection } from './spare-connection.js';
 
 /**

@@ -157,7 +157,11 @@ export class MetricSet {
   }
 
   private histogram<Label extends string>(name: string, help: string, labelNames: readonly Label[]): Histogram<Label> {
-    return new Histogram({ ...this.basics(name, help), labelNames: [...labelNames], buckets: [...this.config.buckets] });
+    return new Histogram({
+      ...this.basics(name, help),
+      labelNames: [...labelNames],
+      buckets: [...this.config.buckets],
+    });
   }
 
   /** `aggregator` makes one value of those of all workers of a `node:cluster`; all of them see the same server and store. */

@@ -2,7 +2,7 @@ import { register } from 'prom-client';
 
 import type { DeliveryEvent, DeliverySkippedEvent, HandlerErrorEvent } from '../../core/delivery/delivery-event.js';
 import type { EventsLostEvent } from '../../core/delivery/lost-events.js';
-import type { EventParkedEvent } from '../../core/inbox/counted-handler.js';
+import type { EventParkedEvent } from '../../core/inbox/gated-handler.js';
 import type { ParkedStream } from '../../core/event-store.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import type { PublishSettledEvent } from '../../core/observe/publish-observer.js';

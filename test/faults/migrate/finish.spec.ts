@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { finishMove } from '../../../lib/migrate/finish-move.js';
 import { openStreams } from '../../../lib/migrate/open-streams.js';
 import { moveService } from '../../../lib/migrate/positions/move-service.js';
-import { findCopiedStream } from '../../../lib/migrate/sides/copied-stream.js';
+import { findCopiedStream } from '../../../lib/migrate/endpoints/copied-stream.js';
 import { verifyCopy } from '../../../lib/migrate/verify-copy.js';
 import type { VerifiedChannel } from '../../../lib/migrate/verify-copy.js';
 import { fresh } from '../../support/fresh.js';

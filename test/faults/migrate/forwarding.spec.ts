@@ -3,9 +3,9 @@ import { JetStreamApiError } from '../../../lib/drivers/jetstream/jetstream-api.
 import { rawHeaders } from '../../../lib/drivers/jetstream/connection/vendor-internals.js';
 import { copyChannels } from '../../../lib/migrate/copy/copy-channels.js';
 import { openStreams } from '../../../lib/migrate/open-streams.js';
-import { readChannels } from '../../../lib/migrate/sides/channel-state.js';
-import { findCopiedStream, updateCopiedStream } from '../../../lib/migrate/sides/copied-stream.js';
-import { copierClientId, forwarderDurable } from '../../../lib/migrate/sides/tool-names.js';
+import { readChannels } from '../../../lib/migrate/endpoints/channel-state.js';
+import { findCopiedStream, updateCopiedStream } from '../../../lib/migrate/endpoints/copied-stream.js';
+import { copierClientId, forwarderDurable } from '../../../lib/migrate/endpoints/tool-names.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { fresh } from '../../support/fresh.js';
 import { eventually, latch, quietFor } from '../../support/wait.js';

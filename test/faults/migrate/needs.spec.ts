@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { runMigrate } from '../../../lib/cli/migrate/run-migrate.js';
-import { requestProblems } from '../../../lib/migrate/sides/copier-problems.js';
+import { requestProblems } from '../../../lib/migrate/endpoints/copier-problems.js';
 import { toConsumerRef } from '../../../lib/migrate/positions/moved-consumer.js';
-import { findCopiedStream } from '../../../lib/migrate/sides/copied-stream.js';
+import { findCopiedStream } from '../../../lib/migrate/endpoints/copied-stream.js';
 import { fresh } from '../../support/fresh.js';
 import { eventually } from '../../support/wait.js';
 import { testIo } from '../../support/test-io.js';
@@ -164,7 +164,12 @@ describe('what the nats-server would refuse later', () => {
       expect(await migrate(scene, 'service', service)).toMatchObject({ code: 0, output });
       expect(await migrate(scene, 'plan')).toMatchObject({ code: 0 });
     }
-    const { stream, consumer } = toConsumerRef({ channel, durableName: service, queueGroup: service, clientId: undefined });
+    const { stream, consumer } = toConsumerRef({
+      channel,
+      durableName: service,
+      queueGroup: service,
+      clientId: undefined,
+    });
     const found = await scene.run(({ jetstream }) => jetstream.api.consumerInfo(stream, consumer));
     expect(found.num_ack_pending).toBe(5);
   });

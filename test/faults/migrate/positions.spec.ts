@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { moveService, moveServiceBack } from '../../../lib/migrate/positions/move-service.js';
 import { inParallel } from '../../../lib/core/in-parallel.js';
 import type { Driver } from '../../../lib/core/driver/driver.js';
-import type { Endpoints } from '../../../lib/migrate/sides/sides.js';
+import type { Endpoints } from '../../../lib/migrate/endpoints/endpoints.js';
 import { fresh } from '../../support/fresh.js';
 import { between, seededRandom } from '../nemesis/random.js';
 import { MigrationScene, publish } from './scene.js';

@@ -8,9 +8,9 @@ import { driverFor } from '../../../lib/drivers/choose-driver.js';
 import { stanOptionNames } from '../../../lib/drivers/stan/stan-option-names.js';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { copyChannels } from '../../../lib/migrate/copy/copy-channels.js';
-import { findCopiedStream } from '../../../lib/migrate/sides/copied-stream.js';
-import { withEndpoints } from '../../../lib/migrate/sides/open-sides.js';
-import type { Endpoints } from '../../../lib/migrate/sides/sides.js';
+import { findCopiedStream } from '../../../lib/migrate/endpoints/copied-stream.js';
+import { withEndpoints } from '../../../lib/migrate/endpoints/open-endpoints.js';
+import type { Endpoints } from '../../../lib/migrate/endpoints/endpoints.js';
 import { makeCertificate } from '../../support/certificate.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { fresh } from '../../support/fresh.js';
@@ -110,7 +110,14 @@ export class MigrationScene {
   async startCopying({ maxBytes }: { readonly maxBytes?: number } = {}): Promise<void> {
     const stopped = new AbortController();
     const ignore = () => undefined;
-    const options = { once: false, replicas: 1, maxBytes, signal: stopped.signal, onProgress: ignore, onWarning: ignore };
+    const options = {
+      once: false,
+      replicas: 1,
+      maxBytes,
+      signal: stopped.signal,
+      onProgress: ignore,
+      onWarning: ignore,
+    };
     const copying = this.run((sides) => copyChannels(sides, options));
     cleanUpAfterTest(() => {
       stopped.abort();

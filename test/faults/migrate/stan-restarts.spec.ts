@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { openStreams } from '../../../lib/migrate/open-streams.js';
 import { moveService } from '../../../lib/migrate/positions/move-service.js';
-import { readChannels } from '../../../lib/migrate/sides/channel-state.js';
+import { readChannels } from '../../../lib/migrate/endpoints/channel-state.js';
 import { verifyCopy } from '../../../lib/migrate/verify-copy.js';
 import type { VerifiedChannel } from '../../../lib/migrate/verify-copy.js';
 import { fresh } from '../../support/fresh.js';

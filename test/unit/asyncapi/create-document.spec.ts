@@ -579,6 +579,8 @@ describe('changes between two documents', () => {
     const narrow = parse('{"allOf":[{"properties":{"id":{}}},{"properties":{"__proto__":{"type":"number"}}}]}');
     const wide = parse('{"properties":{"__proto__":{"type":"string"}}}');
     const document = { components: { messages: {}, schemas: {} } };
-    expect(checkInclusion({ schema: narrow, document }, { schema: wide, document })).toMatchObject([{ path: '__proto__' }]);
+    expect(checkInclusion({ schema: narrow, document }, { schema: wide, document })).toMatchObject([
+      { path: '__proto__' },
+    ]);
   });
 });

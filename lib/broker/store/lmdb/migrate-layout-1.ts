@@ -196,7 +196,11 @@ async function copyWhole(from: string, to: string): Promise<void> {
  */
 async function lockAsLayout1(directory: string): Promise<string> {
   const path = join(directory, 'broker.lock');
-  const me = JSON.stringify({ pid: process.pid, startedAt: await readProcessStartTime(process.pid), token: 'migration' });
+  const me = JSON.stringify({
+    pid: process.pid,
+    startedAt: await readProcessStartTime(process.pid),
+    token: 'migration',
+  });
   for (;;) {
     const text = await readFile(path, 'utf8').catch(() => '');
     const holder = await livingHolder(text);

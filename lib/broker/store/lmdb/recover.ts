@@ -1,5 +1,13 @@
 import type { ClientRecord, RecoveredSubscription, ServerRecord } from '../store.js';
-import { appliedKey, readChannel, readFirstNumber, formatKey, getKeyRange, readSecondNumber, serverKey } from './keys.js';
+import {
+  appliedKey,
+  readChannel,
+  readFirstNumber,
+  formatKey,
+  getKeyRange,
+  readSecondNumber,
+  serverKey,
+} from './keys.js';
 import type { LmdbEnvironment } from './lmdb-environment.js';
 import type { FoundLog } from './lmdb-message-log.js';
 import { MessageBlock } from './message-block.js';

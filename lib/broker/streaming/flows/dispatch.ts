@@ -7,7 +7,7 @@ import type { QueueGroup } from '../state/queue-group.js';
 import type { Subscription } from '../state/subscription.js';
 import type { Traffic } from '../state/traffic.js';
 import type { Outlet } from './outlet.js';
-import { describeSubscription } from './subscription-facts.js';
+import { describeSubscription } from './describe-subscription.js';
 
 /** A message that expires within this span is taken along, so that the timer does not fire once per message. */
 const togetherMs = 15;
@@ -67,7 +67,8 @@ export class Dispatch {
       ? subscription
       : channel.subscriptions.getGroup(subscription)?.findHolder(sequence);
     if (holder?.acked(sequence)) {
-      if (this.deps.events.hasListeners) this.deps.events.emit({ type: 'acked', sequence, ...describeSubscription(holder) });
+      if (this.deps.events.hasListeners)
+        this.deps.events.emit({ type: 'acked', sequence, ...describeSubscription(holder) });
       holder.forgetRedeliveries(sequence);
     }
     this.fillUp(channel, subscription);

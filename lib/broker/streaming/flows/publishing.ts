@@ -66,7 +66,11 @@ export class Publishing {
       this.process(message, request.reply ?? '');
       return;
     }
-    const target = { point: 'publish', clientId: this.readClientId(message), channel: this.readChannel(message) } as const;
+    const target = {
+      point: 'publish',
+      clientId: this.readClientId(message),
+      channel: this.readChannel(message),
+    } as const;
     faults.apply({ ...target, sequence: 0 }, () => this.process(message, request.reply ?? ''));
   }
 

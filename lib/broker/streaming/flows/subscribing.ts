@@ -21,7 +21,7 @@ import type { Acknowledging } from './acknowledging.js';
 import type { Dispatch } from './dispatch.js';
 import type { Outlet } from './outlet.js';
 import type { Removal } from './removal.js';
-import { describeSubscription } from './subscription-facts.js';
+import { describeSubscription } from './describe-subscription.js';
 import type { FlushGate } from './flush-gate.js';
 
 /** What {@link Subscribing} needs. */

@@ -13,7 +13,7 @@ import {
 import type { ResolvedConnectionOptions } from '../../../core/options/connection.js';
 import { createAuthenticator } from './authenticator.js';
 import { JetStreamApi, JetStreamApiError } from '../jetstream-api.js';
-import { classifyConnectError } from '../../shared/nats-answers.js';
+import { classifyConnectError } from '../../shared/nats-errors.js';
 import { createTlsOptions } from '../../shared/server-identity.js';
 import { importNats } from './vendor-internals.js';
 import type { NatsConnection, NatsOptions, VendorConnect } from './vendor-internals.js';
@@ -144,7 +144,11 @@ async function assertJetStream(
       const stanAdvice = `${advice}; for NATS Streaming leave out driver: jetstream()`;
       throw new ConnectFailedError(options.servers, reason, { retryable, advice: stanAdvice, cause });
     }
-    const details = { retryable: problem?.isTransient ?? false, advice: problem?.classification.advice ?? advice, cause };
+    const details = {
+      retryable: problem?.isTransient ?? false,
+      advice: problem?.classification.advice ?? advice,
+      cause,
+    };
     throw new ConnectFailedError(options.servers, (cause as Error).message, details);
   }
 }

@@ -7,11 +7,11 @@ import type { StanError } from '../../../core/errors/base.js';
 import type { EncodedData } from '../../../core/encoded-data.js';
 import { headersPrefix } from '../../../core/payload/headers.js';
 import type { PubAck } from './ack-source.js';
-import { classifyApiError } from '../connection/answers.js';
+import { classifyApiError } from '../connection/api-errors.js';
 import { JetStreamApiError, parseJsonObject } from '../jetstream-api.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
-import { formatTtl, createScheduleHeaders, toScheduleSubject } from './jetstream-later.js';
-import type { DelayedEvents } from './jetstream-later.js';
+import { formatTtl, createScheduleHeaders, toScheduleSubject } from '../delayed/delayed-events.js';
+import type { DelayedEvents } from '../delayed/delayed-events.js';
 import type { JetStreamStreams, KnownStream } from '../jetstream-streams.js';
 import type { JetStreamWire } from '../connection/outbound-commands.js';
 import { rawHeaders } from '../connection/vendor-internals.js';
@@ -316,7 +316,11 @@ function readNumber(bytes: Uint8Array, from: number, to: number): number {
 
 /** What a refused publish means for the event. */
 function toPublishError(subject: string, { error }: PubAck): PublishAttemptError {
-  const { code = inProgress, err_code: errorCode = 0, description = 'it is not stored by a majority yet' } = error ?? {};
+  const {
+    code = inProgress,
+    err_code: errorCode = 0,
+    description = 'it is not stored by a majority yet',
+  } = error ?? {};
   const { kind: means, advice } = classifyApiError(errorCode, code, description);
   // An earlier attempt to publish the same event is being stored.
   const isInProgress = code === inProgress;

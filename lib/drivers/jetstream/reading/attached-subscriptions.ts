@@ -1,7 +1,7 @@
 import { Semaphore, subscribeConcurrency } from '../../../core/in-parallel.js';
 import { StanError } from '../../../core/errors/base.js';
 import type { ResolvedConnectionOptions } from '../../../core/options/connection.js';
-import type { Reconnector } from '../../shared/reconnecting.js';
+import type { Reconnector } from '../../shared/reconnector.js';
 import { toSubscribeError } from '../connection/jetstream-connection.js';
 import type { JetStreamSubscription } from './jetstream-subscription.js';
 
@@ -96,6 +96,7 @@ export class AttachedSubscriptions {
   /** A connection that was lost is back once every subscription is in place, whichever of them comes last. */
   private reportIfConnected(): void {
     if (!this.host.isUp() || this.reconnector.stopped.aborted) return;
-    if ([...this.subscriptions].every((one) => one.isClosed() || one.isReading())) this.reconnector.setStatus('connected');
+    if ([...this.subscriptions].every((one) => one.isClosed() || one.isReading()))
+      this.reconnector.setStatus('connected');
   }
 }

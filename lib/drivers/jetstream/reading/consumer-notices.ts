@@ -1,7 +1,7 @@
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StanError } from '../../../core/errors/base.js';
-import { resumeCommand } from '../../../core/errors/typed-command.js';
-import type { Reconnector } from '../../shared/reconnecting.js';
+import { resumeCommand } from '../../../core/errors/shell-command.js';
+import type { Reconnector } from '../../shared/reconnector.js';
 import type { NewStart } from './followed-stream.js';
 import { getLastDelivered } from '../jetstream-api.js';
 import type { ConsumerConfig, ConsumerInfo, StreamInfo } from '../jetstream-api.js';

@@ -9,7 +9,7 @@ export const sourceHeader = /^Nats-Stream-Source: ([^\s:]+)\S* (\d+)/m;
 /** When STAN had stored an event, in nanoseconds since 1970 (`lib/migrate/copy/event-headers.ts`). */
 const timestampHeader = /^Stan-Timestamp: (\d+)/m;
 
-/** The last event that was copied, once publishers may write to the stream (`lib/migrate/sides/copied-stream.ts`). */
+/** The last event that was copied, once publishers may write to the stream (`lib/migrate/endpoints/copied-stream.ts`). */
 const copiedToKey = 'nestjs-stan.copied-to';
 
 /**

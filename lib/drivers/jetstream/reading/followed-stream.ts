@@ -3,20 +3,20 @@ import type { Clock } from '../../../core/clock.js';
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StanError } from '../../../core/errors/base.js';
 import type { StartAt } from '../../../core/options/subscription.js';
-import type { Reconnector } from '../../shared/reconnecting.js';
+import type { Reconnector } from '../../shared/reconnector.js';
 import { getNextEvent, firstWhere, sourceHeader } from './copied-times.js';
 import type { FoundEvent } from './copied-times.js';
-import { finishMovedSubject, findMovedSubject, hasEarlierEvents, getReadElsewhereMs } from './detour.js';
-import type { MovedSubject, MovedSubjectReader } from './detour.js';
+import { finishMovedSubject, findMovedSubject, hasEarlierEvents, getReadElsewhereMs } from './moved-subject.js';
+import type { MovedSubject, MovedSubjectReader } from './moved-subject.js';
 import { hasEvents, holds, isForbidden, unlessMissing } from '../jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, StreamConfig, StreamInfo } from '../jetstream-api.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
-import { hasForeignSources } from '../publishing/jetstream-later.js';
+import { hasForeignSources } from '../delayed/delayed-events.js';
 import type { JetStreamMessage } from './jetstream-message.js';
 import type { JetStreamStreams } from '../jetstream-streams.js';
-import { StreamPosition } from './stream-memory.js';
-import type { FollowOptions } from './stream-memory.js';
-import type { StreamIndex } from './stream-survey.js';
+import { StreamPosition } from './stream-position.js';
+import type { FollowOptions } from './stream-position.js';
+import type { StreamIndex } from './stream-index.js';
 
 /** What it needs of the driver. */
 interface FollowedStreamHost {
@@ -223,8 +223,7 @@ export class FollowedStream {
     const { stream, consumer } = target;
     if (this.position.name !== undefined || this.request.durableName === undefined) return undefined;
     this.move = undefined;
-    if (consumer === undefined || hasExternalConsumers || !holds(stream.config, this.request.subject))
-      return undefined;
+    if (consumer === undefined || hasExternalConsumers || !holds(stream.config, this.request.subject)) return undefined;
     // If another member reads, the group was not stopped. Members that take turns look all the same: each may be the next reader.
     if (consumer.num_waiting > 0 && this.request.singleActive !== true) return undefined;
     const move = await findMovedSubject(this.reader, formerSubjects, { stream, consumer });
@@ -432,7 +431,10 @@ function noLaterThanNext(startAt: StartAt, { state }: StreamInfo): StartAt {
   return { sequence: Math.min(startAt.sequence, state.last_seq + 1) };
 }
 
-function startInOtherStream({ home, fromMs }: MovedSubject & { readonly home: string }, { config }: StreamInfo): NewStart {
+function startInOtherStream(
+  { home, fromMs }: MovedSubject & { readonly home: string },
+  { config }: StreamInfo,
+): NewStart {
   const why = `its subject was moved from the stream "${home}" to "${config.name}", and back`;
   const startAt = config.retention === 'workqueue' ? 'first' : { time: new Date(fromMs) };
   return { startAt, why, advice: 'the events that are left there are handled now' };

@@ -1,15 +1,21 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../../../core/clock.js';
-import { formatShellCommand, formatShellOption } from '../../../core/errors/typed-command.js';
+import { formatShellCommand, formatShellOption } from '../../../core/errors/shell-command.js';
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StartAt } from '../../../core/options/subscription.js';
-import { pinnedClientPolicy } from './active-reader.js';
+import { pinnedClientPolicy } from './pinned-client.js';
 import { startInCopy } from './copied-times.js';
 import { holds, isMissing, isAlreadyExists, JetStreamApiError, configurationError } from '../jetstream-api.js';
 import type { ConsumerConfig, ConsumerInfo, JetStreamApi, StreamConfig } from '../jetstream-api.js';
 import { stageKey } from '../jetstream-streams.js';
-import { assertExternalConsumer } from './operators-consumer.js';
-import { consumerMetadata, getDeliverySettings, getConsumerLimits, getAckWaitMetadata, serviceConsumer } from './service-consumer.js';
+import { assertExternalConsumer } from './external-consumer.js';
+import {
+  consumerMetadata,
+  getDeliverySettings,
+  getConsumerLimits,
+  getAckWaitMetadata,
+  serviceConsumer,
+} from './service-consumer.js';
 
 const nsPerMs = 1_000_000;
 
@@ -65,7 +71,8 @@ export async function openConsumer(
 ): Promise<OpenedConsumer> {
   assertNoSubjectTransform(target.stream, request);
   if (isOperators) {
-    if (found === undefined) throw toMissingConsumerError(target, createConsumerConfig(target, request, await startAt()));
+    if (found === undefined)
+      throw toMissingConsumerError(target, createConsumerConfig(target, request, await startAt()));
     assertNotMigrating(found);
     assertExternalConsumer(found, target.stream, request);
     return { consumer: found, isNew: false };
@@ -84,7 +91,12 @@ export async function openConsumer(
     if (request.durableName !== undefined) assertMigrated(target, request);
     try {
       const start = await startInCopy(api, target.stream, request.subject, await startAt());
-      const consumer = await putWithinLimits(api, target.stream.name, createConsumerConfig(target, request, start), 'create');
+      const consumer = await putWithinLimits(
+        api,
+        target.stream.name,
+        createConsumerConfig(target, request, start),
+        'create',
+      );
       return { consumer, isNew: true };
     } catch (error) {
       // Another member of the group has just made it.
@@ -93,7 +105,10 @@ export async function openConsumer(
   }
 }
 
-function toMissingConsumerError({ stream, consumer }: ConsumerTarget, { metadata, ...config }: ConsumerConfig): JetStreamApiError {
+function toMissingConsumerError(
+  { stream, consumer }: ConsumerTarget,
+  { metadata, ...config }: ConsumerConfig,
+): JetStreamApiError {
   const ownMetadata: Record<string, string> = { ...metadata };
   // eslint-disable-next-line @typescript-eslint/no-dynamic-delete -- a fixed key
   delete ownMetadata[consumerMetadata.reader];
@@ -205,7 +220,9 @@ async function reuseConsumer(
     // STAN sends a reader that comes back what it has not acked at once; so does this.
     return expireAckWait(api, stream, { ...config, ...wanted }, clock);
   }
-  return hasAll(config, settings) && isRecorded ? info : putWithinLimits(api, stream, { ...config, ...wanted }, 'update');
+  return hasAll(config, settings) && isRecorded
+    ? info
+    : putWithinLimits(api, stream, { ...config, ...wanted }, 'update');
 }
 
 /** Takes back what somebody has changed while events are read. */
@@ -246,7 +263,10 @@ function hasAll(config: ConsumerConfig, settings: Partial<ConsumerConfig>): bool
 }
 
 /** A durable is not forgotten while its service is away, unless the stream asks for that. */
-function getRetentionSettings({ stream }: ConsumerTarget, { durableName }: DriverSubscriptionRequest): Partial<ConsumerConfig> {
+function getRetentionSettings(
+  { stream }: ConsumerTarget,
+  { durableName }: DriverSubscriptionRequest,
+): Partial<ConsumerConfig> {
   const mayBeForgotten = durableName === undefined || (stream.consumer_limits?.inactive_threshold ?? 0) > 0;
   return mayBeForgotten ? {} : { inactive_threshold: undefined };
 }
@@ -288,11 +308,18 @@ export function assertPinningSupported(
   throw new JetStreamApiError('singleActive needs nats-server 2.11 or later: upgrade it, or use version instead', 400);
 }
 
-function getReaderMetadata({ inbox }: ConsumerTarget, { queueGroup }: DriverSubscriptionRequest): Record<string, string> {
+function getReaderMetadata(
+  { inbox }: ConsumerTarget,
+  { queueGroup }: DriverSubscriptionRequest,
+): Record<string, string> {
   return queueGroup === undefined ? { [consumerMetadata.reader]: inbox } : {};
 }
 
-function createConsumerConfig(target: ConsumerTarget, request: DriverSubscriptionRequest, startAt: StartAt): ConsumerConfig {
+function createConsumerConfig(
+  target: ConsumerTarget,
+  request: DriverSubscriptionRequest,
+  startAt: StartAt,
+): ConsumerConfig {
   const { stream, consumer, clientId, after } = target;
   const config = serviceConsumer(consumer, { ...request, clientId }, getConsumerLimits(request));
   const maxMs = (stream.consumer_limits?.inactive_threshold ?? 0) / nsPerMs || Infinity;

@@ -4,11 +4,11 @@ import type { DriverMessage, DriverSubscription, DriverSubscriptionRequest } fro
 import { CloseTimeoutError } from '../../../core/errors/connection.js';
 import type { StanError } from '../../../core/errors/base.js';
 import type { StartAt } from '../../../core/options/subscription.js';
-import { PinnedClient, pinnedClientPolicy } from './active-reader.js';
+import { PinnedClient, pinnedClientPolicy } from './pinned-client.js';
 import { ConsumerNotices } from './consumer-notices.js';
-import { DeliveryFilter } from './event-check.js';
-import { PullRequests, heartbeatMs } from './event-requests.js';
-import type { RequestHost } from './event-requests.js';
+import { DeliveryFilter } from './delivery-filter.js';
+import { PullRequests, heartbeatMs } from './pull-requests.js';
+import type { RequestHost } from './pull-requests.js';
 import { FollowedStream } from './followed-stream.js';
 import type { NewStart } from './followed-stream.js';
 import { toInboundMessage } from '../connection/inbound-messages.js';
@@ -22,7 +22,7 @@ import type { MessageOrigin } from './jetstream-message.js';
 import type { JetStreamStreams } from '../jetstream-streams.js';
 import { toConsumerName } from './service-consumer.js';
 import type { ConsumerIdentity } from './service-consumer.js';
-import type { StreamIndex } from './stream-survey.js';
+import type { StreamIndex } from './stream-index.js';
 import type { NatsMessage, NatsSubscription } from '../connection/vendor-internals.js';
 
 /** What a subscription needs of the driver. */
@@ -162,7 +162,14 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     this.read();
   }
 
-  onAdvisory({ stream, consumer, paused, pause_until: until, stream_seq: sequence, deliveries }: ConsumerAdvisory): void {
+  onAdvisory({
+    stream,
+    consumer,
+    paused,
+    pause_until: until,
+    stream_seq: sequence,
+    deliveries,
+  }: ConsumerAdvisory): void {
     if (stream !== this.stream?.name || consumer !== this.consumer) return;
     if (sequence === undefined) {
       this.notices.recordPause(paused === true ? until : undefined);
@@ -391,7 +398,8 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     this.quietCount = lastSequence === this.sequenceAtHeartbeat ? this.quietCount + 1 : 0;
     this.sequenceAtHeartbeat = lastSequence;
     if (this.quietCount === 0) return;
-    if (isFollowingMove || checksAfter.has(this.quietCount) || this.quietCount % checksEvery === 0) this.checkConsumer();
+    if (isFollowingMove || checksAfter.has(this.quietCount) || this.quietCount % checksEvery === 0)
+      this.checkConsumer();
   }
 
   private lost(): void {
@@ -425,7 +433,9 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   private async unpin(): Promise<void> {
     if (this.stream === undefined || !this.host.isReady()) return;
     const { priority_groups: [group] = [] } = pinnedClientPolicy;
-    await this.host.api.request(`CONSUMER.UNPIN.${this.stream.name}.${this.consumer}`, { group }).catch(() => undefined);
+    await this.host.api
+      .request(`CONSUMER.UNPIN.${this.stream.name}.${this.consumer}`, { group })
+      .catch(() => undefined);
   }
 
   private async drain(inbox: NatsSubscription): Promise<void> {

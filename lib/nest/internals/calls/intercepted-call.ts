@@ -2,8 +2,8 @@ import { AsyncResource } from 'node:async_hooks';
 import { Observable, from, isObservable } from 'rxjs';
 import type { ObservableInput, Subscriber } from 'rxjs';
 
-import { watchMethod } from './run-watch.js';
-import type { RunContext } from './run-watch.js';
+import { watchMethod } from '../../patches/method-tracking.js';
+import type { RunContext } from '../../patches/method-tracking.js';
 
 /**
  * Calls a method within its interceptors. As with Nest, each stream is subscribed to a microtask after its subscriber, and what

@@ -3,7 +3,7 @@ import type { ArgumentMetadata } from '@nestjs/common';
 
 import { ignoreRejection } from '../../../core/errors/describe.js';
 import { isUndecorated, plainInstanceOf } from './plain-instance.js';
-import { watchFactory } from './run-watch.js';
+import { watchFactory } from '../../patches/method-tracking.js';
 
 /**
  * The work of Nest's ValidationPipe in fewer steps: it makes two copies of its options for each value, and removes keys that

@@ -1,13 +1,13 @@
 import { AsyncResource } from 'node:async_hooks';
 import { isObservable } from 'rxjs';
 
-import { untilComplete } from './until-complete.js';
+import { untilComplete } from '../../handlers/until-complete.js';
 import { interceptedCall, manualDestroy } from './intercepted-call.js';
 import type { Interceptor, InterceptorsConsumer } from './intercepted-call.js';
 import { payloadType, quickValidationOf } from './quick-validation.js';
 import type { QuickValidation } from './quick-validation.js';
-import { untilMethodEnds } from './run-watch.js';
-import type { RunContext } from './run-watch.js';
+import { untilMethodEnds } from '../../patches/method-tracking.js';
+import type { RunContext } from '../../patches/method-tracking.js';
 
 /**
  * A run that does the same as the call that Nest has assembled, in the same order, with a fraction of its promises and

@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { join } from 'node:path';
-import type { Endpoints } from '../../../../lib/migrate/sides/sides.js';
+import type { Endpoints } from '../../../../lib/migrate/endpoints/endpoints.js';
 import { cleanUpAfterTest, showWhenTestFails } from '../../../support/cleanup.js';
 import { latch, quietFor } from '../../../support/wait.js';
 import { between } from '../../nemesis/random.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { CommandError, UsageError } from '../../../../lib/cli/shared/cli-io.js';
-import type { EntrySummary } from '../../../../lib/cli/dead-letters/letter-channel.js';
+import type { EntrySummary } from '../../../../lib/cli/dead-letters/dead-letter-channel.js';
 import type { Selection } from '../../../../lib/cli/dead-letters/select-entries.js';
 import { selectEntries } from '../../../../lib/cli/dead-letters/select-entries.js';
 

@@ -3,9 +3,13 @@ import { examine } from '../../../../lib/cli/doctor/rules.js';
 
 const healthy = { state: 'STANDALONE', storeType: 'FILE', channels: 1, maxChannels: 100, open_fds: 10, max_fds: 1_000 };
 const rulesFor = (server) =>
-  examine({ server: { ...healthy, ...server }, channels: [], unavailable: [], deadLetters: new Map(), pauses: new Map() }).map(
-    ({ rule }) => rule,
-  );
+  examine({
+    server: { ...healthy, ...server },
+    channels: [],
+    unavailable: [],
+    deadLetters: new Map(),
+    pauses: new Map(),
+  }).map(({ rule }) => rule);
 
 describe('the doctor, of the server itself', () => {
   it.each([

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { ChannelLimits } from '../../../../lib/broker/options/broker-limits.js';
 import { StanBrokerOptions } from '../../../../lib/broker/options/stan-broker.options.js';
-import { InboxOptions, VersionOptions } from '../../../../lib/core/options/counting.js';
+import { InboxOptions, VersionOptions } from '../../../../lib/core/options/exactly-once.js';
 import { ReconnectOptions, StanConnectionOptions } from '../../../../lib/core/options/connection.js';
 import { StanPublishOptions } from '../../../../lib/core/options/publish.js';
 import {

@@ -1,5 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { createOptionLocation, resolveClientOptions, resolveServerOptions } from '../../../../lib/core/options/resolve-server.js';
+import {
+  createOptionLocation,
+  resolveClientOptions,
+  resolveServerOptions,
+} from '../../../../lib/core/options/resolve-server.js';
 import { resolveSubscriptionOptions } from '../../../../lib/core/options/resolve-subscription.js';
 import { stanOptionNames } from '../../../../lib/drivers/stan/stan-option-names.js';
 
@@ -17,7 +21,9 @@ function refusal(resolve: () => unknown): unknown {
 const server = (options: object) => refusal(() => resolveServerOptions({ ...required, ...options }, stanOptionNames));
 const client = (options: object) => refusal(() => resolveClientOptions({ ...required, ...options }, stanOptionNames));
 const handler = (options: object) =>
-  refusal(() => resolveSubscriptionOptions(options, undefined, createOptionLocation('handler', 'Orders.created', stanOptionNames)));
+  refusal(() =>
+    resolveSubscriptionOptions(options, undefined, createOptionLocation('handler', 'Orders.created', stanOptionNames)),
+  );
 
 describe("an option of ServerStan at the wrong place, or under another client's name", () => {
   it.each<[object, string, string]>([

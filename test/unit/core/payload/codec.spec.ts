@@ -68,9 +68,9 @@ describe('a plugged-in serializer', () => {
 
   it('fails with a typed error when what it returns cannot be written, and keeps a typed error as it is', async () => {
     expect(() => createEncoder({ serialize: () => undefined }).encode(subject, 1)).toThrow(SerializationFailedError);
-    await expect(createEncoder({ serialize: () => Promise.resolve(undefined) }).encode(subject, 1)).rejects.toBeInstanceOf(
-      SerializationFailedError,
-    );
+    await expect(
+      createEncoder({ serialize: () => Promise.resolve(undefined) }).encode(subject, 1),
+    ).rejects.toBeInstanceOf(SerializationFailedError);
     const own = new SerializationFailedError('mine');
     expect(() =>
       createEncoder({

@@ -12,7 +12,7 @@ import {
 } from '../../../../lib/core/errors/connection.js';
 import type { StanSession } from '../../../../lib/drivers/stan/stan-session.js';
 import { StanSubscriptions } from '../../../../lib/drivers/stan/stan-subscriptions.js';
-import { Reconnector } from '../../../../lib/drivers/shared/reconnecting.js';
+import { Reconnector } from '../../../../lib/drivers/shared/reconnector.js';
 import { FakeClock } from '../../../support/fake-clock.js';
 import { nextTurn } from '../../../support/wait.js';
 import { plainRequest, SessionScene } from './scripted-client.js';

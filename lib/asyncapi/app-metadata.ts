@@ -1,0 +1,128 @@
+import type { INestApplicationContext } from '@nestjs/common';
+import { ModulesContainer } from '@nestjs/core';
+import type { ContractRules } from '../core/payload/contract-rules.js';
+import { serviceDefaults } from '../core/options/service.js';
+import type { StanSubscriptionOptions } from '../core/options/subscription.js';
+import { clientContractToken, contractKey } from '../nest/event-contract.js';
+import type { ClientContract, EventContract } from '../nest/event-contract.js';
+import { getDeclarations, getNestPatterns } from '../nest/metadata/handler-metadata.js';
+import { restoreReplacedMethods } from '../nest/metadata/replaced-methods.js';
+import { namedServiceToken } from '../nest/module/named-service.js';
+import type { NamedService } from '../nest/module/named-service.js';
+
+/** One handler of an app, as a document describes it. */
+export interface HandlerInfo {
+  readonly subject: string;
+  /** `Class.method`. */
+  readonly handler: string;
+  readonly queueGroup: string | undefined;
+  readonly contract: ContractRules | undefined;
+}
+
+/** What one client of an app publishes. */
+export interface ClientInfo {
+  readonly name: string;
+  readonly contract: ContractRules;
+}
+
+/** What an app's decorators and modules say; nothing of the app has to run for it. */
+export interface AppMetadata {
+  readonly handlers: readonly HandlerInfo[];
+  readonly clients: readonly ClientInfo[];
+}
+
+/** Reads the handlers and the clients' contracts of an app, also of one that was made with `preview: true`. */
+export function readAppMetadata(app: INestApplicationContext, defaults: StanSubscriptionOptions): AppMetadata {
+  const handlers: HandlerInfo[] = [];
+  const clients: ClientInfo[] = [];
+  const modules = [...getModules(app).values()];
+  const server = getHandlerDefaults(modules, defaults);
+  for (const module of modules) {
+    for (const { metatype } of module.controllers.values())
+      if (typeof metatype === 'function') handlers.push(...findHandlers(metatype as ControllerClass, server));
+    const provided: unknown = module.providers.get(clientContractToken)?.instance;
+    const client = toClientInfo(provided as ClientContract | undefined);
+    if (client !== undefined) clients.push(client);
+  }
+  return { handlers, clients };
+}
+
+/** In a document of several services it is not known to which of them a handler belongs. */
+function getHandlerDefaults(modules: readonly NestModule[], defaults: StanSubscriptionOptions): HandlerDefaults {
+  const services = modules.flatMap(
+    ({ providers }) => (providers.get(namedServiceToken)?.instance as NamedService | undefined) ?? [],
+  );
+  const [only] = services.length === 1 ? services : [];
+  return { service: only?.service, subscription: { ...only?.subscription, ...defaults } };
+}
+
+/** Nest's token is a class, which an app on another copy of Nest does not know; its container has the modules too. */
+function getModules(app: INestApplicationContext): ModulesContainer {
+  const { container } = app as { readonly container?: { readonly getModules?: () => ModulesContainer } };
+  return container?.getModules?.() ?? app.get(ModulesContainer);
+}
+
+type NestModule = ModulesContainer extends Map<string, infer Module> ? Module : never;
+
+type HandlerDefaults = Parameters<typeof serviceDefaults>[0];
+
+type ControllerClass = abstract new (...values: never[]) => object;
+
+/** Not by `instanceof`: another copy of this package, such as that of a bundled app, may have made the contract. */
+function toClientInfo(provided: ClientContract | undefined): ClientInfo | undefined {
+  const { definition } = (provided?.contract ?? {}) as Partial<EventContract<never, never>>;
+  return definition === undefined ? undefined : { name: provided?.name ?? 'default', contract: definition };
+}
+
+function findHandlers(controller: ControllerClass, server: HandlerDefaults): HandlerInfo[] {
+  restoreReplacedMethods(controller.prototype as object);
+  const seen = new Set<string>();
+  const found: HandlerInfo[] = [];
+  for (let prototype = controller.prototype as object | null; prototype !== null; prototype = getParent(prototype)) {
+    for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(prototype))) {
+      if (typeof value !== 'function' || seen.has(name)) continue;
+      seen.add(name);
+      found.push(...describeMethod(value as object, `${controller.name}.${name}`, server));
+    }
+  }
+  return found;
+}
+
+function getParent(prototype: object): object | null {
+  return Object.getPrototypeOf(prototype) as object | null;
+}
+
+function describeMethod(method: object, handler: string, server: HandlerDefaults): HandlerInfo[] {
+  const nest = getNestPatterns(method);
+  if (nest === undefined || nest.isMessageHandler) return [];
+  const declared = getDeclarations(nest.extras)?.patterns ?? [];
+  const rest = nest.patterns
+    .filter((pattern) => !declared.some((one) => one.pattern === pattern))
+    .map((pattern) => ({ pattern, options: nest.extras, transport: nest.transport }));
+  return [...declared, ...rest].flatMap(({ pattern, options, transport }) =>
+    typeof pattern === 'string' && !isBuiltInTransport(transport)
+      ? [describeHandler(pattern, handler, options, server)]
+      : [],
+  );
+}
+
+/** Nest's own transports are numbers, such as `Transport.KAFKA`; those of this package are symbols. */
+function isBuiltInTransport(transport: unknown): boolean {
+  return typeof transport === 'number';
+}
+
+function describeHandler(
+  subject: string,
+  handler: string,
+  options: StanSubscriptionOptions,
+  server: HandlerDefaults,
+): HandlerInfo {
+  const serverQueueGroup = server.subscription.queueGroup ?? serviceDefaults(server, subject, options).queueGroup;
+  const { queueGroup = serverQueueGroup } = options;
+  return {
+    subject,
+    handler,
+    queueGroup: typeof queueGroup === 'string' ? queueGroup : undefined,
+    contract: (options as { readonly [contractKey]?: ContractRules })[contractKey],
+  };
+}

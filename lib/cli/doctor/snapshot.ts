@@ -1,0 +1,147 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import { getServiceName } from '../../core/channel-info.js';
+import type { ChannelInfo, ChannelLimitInfo, SubscriptionFacts } from '../../core/channel-info.js';
+import { activePauses } from '../../core/delivery/pauses.js';
+import type { StanPause } from '../../core/delivery/pauses.js';
+import { MemberDiscovery } from '../../core/group-members.js';
+import type { GroupHandlers } from '../../core/group-members.js';
+import { inParallel } from '../../core/in-parallel.js';
+import { getChannelLimits } from '../../monitoring/channel-limits.js';
+import type { Serverz, StanMonitoring, Storez } from '../../monitoring/index.js';
+import { countOpenDeadLetters } from '../dead-letters/dead-letter-channel.js';
+import { findDeadLetterChannels } from '../dead-letters/find-dead-letter-channels.js';
+import { readPauses } from '../pause.js';
+import type { CliIo } from '../shared/cli-io.js';
+import type { Connect, ConnectionFlags } from '../shared/connection.js';
+import { isJetStream, createMonitoring, readChannels, withChannels } from '../shared/connection.js';
+import { readConcurrency } from '../shared/channel-reader.js';
+
+/** Everything that the rules look at, read once. */
+export interface Snapshot {
+  /** Of a STAN server; JetStream has none of it. */
+  readonly server?: ServerSnapshot;
+  readonly channels: readonly LimitedChannel[];
+  /** What is there, and not among the channels, since its servers are away. */
+  readonly unavailable: readonly string[];
+  /** Open dead letters by subject. */
+  readonly deadLetters: ReadonlyMap<string, number>;
+  /** Of services that run and leave events unread, as far as their control channels have the usual name. */
+  readonly pauses: ReadonlyMap<string, readonly StanPause[]>;
+  /** The options that lead to the server, as they are typed to a command that mends something there. */
+  readonly typedFlags?: readonly string[];
+  /** What each running member of this package says that it handles. */
+  readonly members?: readonly GroupHandlers[];
+}
+
+export interface ServerSnapshot extends Pick<Serverz, 'state' | 'role' | 'open_fds' | 'max_fds' | 'channels'> {
+  readonly storeType: string;
+  readonly maxChannels: number;
+}
+
+export type LimitedChannel = ChannelInfo & {
+  readonly limits: ChannelLimitInfo;
+  /** After how long without use the server deletes it; 0 or left out: never. */
+  readonly maxIdleMs?: number;
+};
+
+/** Reads the facts. Dead letters and pauses need a session; everything else comes from the monitoring port, or from JetStream. */
+export function takeSnapshot(flags: ConnectionFlags, io: CliIo): Promise<Snapshot> {
+  const cluster = isJetStream(flags) ? '' : flags.cluster;
+  return withChannels(flags, io, async (source, connect) => {
+    const unavailable: string[] = [];
+    const channels = await readChannels(source, (what) => unavailable.push(what));
+    if (isJetStream(flags)) {
+      const limited = channels.map((channel) => ({ ...channel, limits: channel.limits ?? noLimits }));
+      return { channels: limited, unavailable, ...(await readSessionState(channels, connect, cluster)) };
+    }
+    const monitoring = createMonitoring(flags);
+    const [serverz, storez] = await Promise.all([monitoring.serverz(), monitoring.storez()]);
+    return {
+      server: { ...serverz, storeType: storez.type, maxChannels: storez.limits.max_channels },
+      channels: channels.map((channel) => ({
+        ...channel,
+        limits: toLimits(storez, channel.subject),
+        maxIdleMs: getChannelLimits(storez, channel.subject).max_inactivity / nsPerMs,
+      })),
+      unavailable,
+      ...((await isServing(monitoring, serverz))
+        ? await readSessionState(channels, connect, cluster)
+        : { deadLetters: new Map(), pauses: new Map() }),
+    };
+  });
+}
+
+const noLimits: ChannelLimitInfo = { maxEvents: 0, maxBytes: 0, maxAgeMs: 0 };
+const nsPerMs = 1_000_000;
+
+function toLimits(storez: Storez, subject: string): ChannelLimitInfo {
+  const { max_msgs: maxEvents, max_bytes: maxBytes, max_age: maxAge } = getChannelLimits(storez, subject);
+  return { maxEvents, maxBytes, maxAgeMs: maxAge / nsPerMs };
+}
+
+/** A standby, or a cluster without a leader, takes no session. */
+async function isServing(monitoring: StanMonitoring, { state, role }: Serverz): Promise<boolean> {
+  if (role !== undefined) return role === 'Leader';
+  return !state.startsWith('FT_') || (await monitoring.isFTActive());
+}
+
+async function readSessionState(
+  channels: readonly ChannelInfo[],
+  connect: Connect,
+  cluster: string,
+): Promise<Pick<Snapshot, 'deadLetters' | 'pauses' | 'members'>> {
+  const isGroup = channels.some(({ subscriptions }) =>
+    subscriptions.some(({ queueGroup, isOffline }) => queueGroup !== undefined && !isOffline),
+  );
+  const [deadLetters, pauses, members] = await Promise.all([
+    openDeadLetters(channels, connect),
+    readPausesOfOffline(channels, connect),
+    isGroup ? discoverMembers(connect, cluster) : [],
+  ]);
+  return { deadLetters, pauses, members };
+}
+
+/** How long members may take to answer. */
+const discoveryTimeoutMs = 1_000;
+
+async function discoverMembers(connect: Connect, cluster: string): Promise<readonly GroupHandlers[]> {
+  const { driver } = await connect();
+  const members: GroupHandlers[] = [];
+  new MemberDiscovery(driver, cluster, new Map(), (groups) => members.push(groups)).ask();
+  await sleep(discoveryTimeoutMs);
+  return members;
+}
+
+/** True for a durable that has events to handle, but no running member. */
+export function isWaiting({ isDurable, isOffline, total }: SubscriptionFacts): boolean {
+  return isDurable && isOffline && total > 0;
+}
+
+async function readPausesOfOffline(
+  channels: readonly ChannelInfo[],
+  connect: Connect,
+): Promise<Map<string, readonly StanPause[]>> {
+  const waiting = new Set(channels.flatMap(({ subscriptions }) => subscriptions.filter(isWaiting).map(getServiceName)));
+  const lists = await inParallel(
+    [...waiting],
+    readConcurrency,
+    async (service): Promise<[string, readonly StanPause[]]> => {
+      const control = channels.find(({ subject }) => subject === `${service}:control`);
+      // Each running instance reads it: without one the service is down, paused or not.
+      if (control === undefined || control.subscriptions.length === 0) return [service, []];
+      // Without the right to read it, everything else is still reported; the remedy for an offline service names a pause, too.
+      const paused = await readPauses(connect, control).catch(() => undefined);
+      return [service, activePauses(paused ?? [])];
+    },
+  );
+  return new Map(lists);
+}
+
+async function openDeadLetters(channels: readonly ChannelInfo[], connect: Connect): Promise<Map<string, number>> {
+  const nonEmpty = findDeadLetterChannels(channels).filter(({ events }) => events > 0);
+  const counts = await inParallel(nonEmpty, readConcurrency, async ({ subject }): Promise<[string, number]> => {
+    return [subject, await countOpenDeadLetters((await connect()).driver, subject)];
+  });
+  return new Map(counts);
+}

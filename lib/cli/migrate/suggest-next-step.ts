@@ -1,0 +1,49 @@
+import { formatShellOption } from '../../core/errors/shell-command.js';
+import { getMoveCommand } from '../../migrate/positions/service.js';
+import type { Service } from '../../migrate/positions/service.js';
+import type { ChannelState } from '../../migrate/endpoints/channel-state.js';
+import { isCopierRunning } from '../../migrate/endpoints/live-clients.js';
+import type { Endpoints } from '../../migrate/endpoints/endpoints.js';
+import type { NextCommand } from '../../migrate/endpoints/migration.error.js';
+import type { NextSteps } from './next-steps.js';
+import { afterFinish, getLocation } from './format.js';
+
+export const isCaughtUp = ({ stream, behind }: ChannelState): boolean => stream !== undefined && behind === 0;
+
+export const isOpen = ({ stream }: ChannelState): boolean => stream?.stage === 'open' || stream?.stage === 'finished';
+
+/** A run of `migrate open` was killed: the next one finishes it. */
+const isHalfOpen = ({ stream }: ChannelState): boolean => stream?.stage === 'closing';
+
+/** Whether the copier cannot go on with a channel until somebody does something about its stream. */
+export const isStuck = (state: ChannelState): boolean =>
+  state.isTaken || isHalfOpen(state) || (state.stream === undefined && state.owner !== undefined);
+
+/** Everything is on JetStream, also what publishers have sent to STAN since `migrate finish`. */
+export const isMoveOver = (channels: readonly ChannelState[]): boolean =>
+  channels.length > 0 && channels.every((state) => state.stream?.stage === 'finished' && isCaughtUp(state));
+
+/** The line that says what to do next, by how far the move is. */
+export async function suggestNextStep(
+  { stan }: Endpoints,
+  channels: readonly ChannelState[],
+  services: readonly Service[],
+  steps: NextSteps,
+): Promise<string> {
+  const next = (command: string | NextCommand, remark?: string): string => `next: ${steps.after(command, remark)}`;
+  if (isMoveOver(channels)) return afterFinish(steps);
+  const taken = channels.find(({ isTaken }) => isTaken);
+  if (taken !== undefined)
+    return next(
+      `migrate open ${formatShellOption('channel', taken.channel.name)}`,
+      'a moved service or publisher has made its stream',
+    );
+  if (channels.some(isHalfOpen)) return next('migrate open', 'a run of it was cut off');
+  if (channels.some(isStuck)) return next('migrate plan', 'it says why a channel cannot be copied');
+  if (!(await isCopierRunning(stan))) return next('migrate copy', 'leave it running');
+  if (!channels.every(isCaughtUp)) return next('migrate status --wait');
+  if (channels.length > 0 && channels.every(isOpen)) return next('migrate finish', 'once all publishers are restarted');
+  const left = services.find((service) => getLocation(service) !== 'moved');
+  if (left === undefined) return next('migrate open');
+  return next(getMoveCommand(left), 'while it is stopped');
+}

@@ -1,0 +1,239 @@
+import { backoffDelayMs } from '../backoff.js';
+import { systemClock } from '../clock.js';
+import type { Clock } from '../clock.js';
+import type { DeadLetter } from '../delivery/dead-letter.js';
+import type { DeliveryEvent } from '../delivery/delivery-event.js';
+import type { FailureClassifier } from '../delivery/classify-failure.js';
+import { callWithPayload, isKey, keyExpected, unusableKey } from '../delivery/lane-reader.js';
+import type { HandlerDelivery, Origin } from '../delivery/delivery.js';
+import type { DriverMessage } from '../driver/driver.js';
+import { MissingEventIdError } from '../errors/delivery.js';
+import { EventStoreError, isTransactionError } from '../errors/stores-and-tools.js';
+import type { EntityVersion, StanEventStore, VersionedEntity } from '../event-store.js';
+import type { InboxOptions, ResolvedVersionOptions } from '../options/exactly-once.js';
+import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
+import { mergeHeaders } from '../payload/codec.js';
+
+/** A handler whose events count once. */
+export interface GatedHandler {
+  readonly name: string;
+  /** The consumer under which versions and ids are counted. */
+  readonly service: string;
+  readonly subject: string;
+  readonly options: ResolvedSubscriptionOptions;
+  /** Takes a parked event; see `DeliveryPipeline`. */
+  readonly take: (message: DriverMessage, origin: Origin) => void;
+  /** Runs guards, interceptors, pipes and the handler to their end; rejects if one fails. */
+  readonly run: (data: unknown, delivery: HandlerDelivery, transaction: unknown) => Promise<void>;
+}
+
+/** Lets an event through or not. Resolves with `skipped` if its handler did not run; rejects if it failed. */
+export type Gate = (data: unknown, delivery: HandlerDelivery) => Promise<'skipped' | undefined>;
+
+/** What all gates of a server share. */
+export interface GateSetup {
+  readonly store: StanEventStore;
+  readonly clientId: string;
+  readonly clock: Clock;
+  readonly classifier: FailureClassifier;
+  readonly emit: (event: DeliveryEvent | CountingEvent) => void;
+  readonly storeDeadLetter: (subject: string, deadLetter: DeadLetter) => Promise<void>;
+}
+
+/** The event, the handler and the version that it is about. */
+interface VersionAttributes {
+  readonly subject: string;
+  /** The subject of the handler, if it is a pattern: it stays the same for all events, as labels of metrics must. */
+  readonly pattern?: string;
+  readonly sequence: number;
+  /** The handler's method. */
+  readonly handler: string;
+  readonly stream: string;
+  readonly key: string;
+  readonly version: number;
+}
+
+/**
+ * An event came before its predecessor: it was kept in the event store and acked.
+ * @publicApi
+ */
+export interface EventParkedEvent extends VersionAttributes {
+  readonly type: 'parked';
+}
+
+/**
+ * A parked event left the event store: it was `counted` after its predecessor, or was `stale` by then.
+ * @publicApi
+ */
+export interface EventUnparkedEvent extends VersionAttributes {
+  readonly type: 'unparked';
+  readonly outcome: 'counted' | 'stale';
+}
+
+/**
+ * Events have waited for a missing version for longer than `version.gapWarnMs`. Emitted again at 2, 4, 8 … times that
+ * age.
+ * @publicApi
+ */
+export interface GapOpenEvent {
+  readonly type: 'gapOpen';
+  /** The service whose events wait. */
+  readonly consumer: string;
+  readonly stream: string;
+  readonly key: string;
+  /** The version that is missing. */
+  readonly expected: number;
+  /** Events that wait for it. */
+  readonly parked: number;
+  /** When the first of them was parked. */
+  readonly since: Date;
+}
+
+/**
+ * What happens to events that come early.
+ * @publicApi
+ */
+export type CountingEvent = EventParkedEvent | EventUnparkedEvent | GapOpenEvent;
+
+/** After so many conflicts with other transactions, one counts as a failure of the store. */
+const maxConflictAttempts = 6;
+
+/** Of a random length, so that conflicting transactions do not start together again. */
+const conflictBackoff = { delayMs: 50, maxDelayMs: 1_600, jitter: 1 };
+
+/**
+ * The work of a transaction. It calls the handler through `run`, which tells a failure of the handler from one of the
+ * store.
+ */
+type TransactionWork<T> = (tx: unknown, run: (handler: () => Promise<void>) => Promise<void>) => Promise<T>;
+
+/**
+ * Runs a transaction of the store, and repeats it after a conflict with another one. Rejects with exactly what the
+ * handler has thrown, or with an `EventStoreError`.
+ */
+export async function inTransaction<T>(
+  store: StanEventStore,
+  action: string,
+  work: TransactionWork<T>,
+  clock: Pick<Clock, 'after'> = systemClock,
+): Promise<T> {
+  for (let runs = 1; ; runs += 1) {
+    let failure: { readonly error: unknown } | undefined;
+    let hasBegun = false as boolean;
+    try {
+      return await store.transaction((tx) => {
+        // A store may also repeat the work by itself: then what an earlier run has failed with means nothing.
+        failure = undefined;
+        hasBegun = false;
+        return work(tx, async (handler) => {
+          hasBegun = true;
+          try {
+            await handler();
+          } catch (error) {
+            failure = { error };
+            throw error;
+          }
+        });
+      });
+    } catch (error) {
+      const isConflict = store.isConflict(error) || (failure !== undefined && store.isConflict(failure.error));
+      if (isConflict && runs < maxConflictAttempts) {
+        await conflictPause(runs, clock);
+        continue;
+      }
+      if (hasBegun && isTransactionError(error)) throw error;
+      // The original: a store's adapter may have wrapped it.
+      if (failure !== undefined) throw failure.error;
+      throw new EventStoreError(action, { cause: error }, hasBegun);
+    }
+  }
+}
+
+function conflictPause(runs: number, clock: Pick<Clock, 'after'>): Promise<void> {
+  const pauseMs = backoffDelayMs(conflictBackoff, runs);
+  return new Promise((resolve) => void clock.after(pauseMs, resolve));
+}
+
+type Message = HandlerDelivery['message'];
+
+/**
+ * The entity and version that an event is about.
+ * @throws UnusableKeyError (STAN_UNUSABLE_KEY)
+ */
+export function getEntity(
+  options: ResolvedVersionOptions,
+  consumer: string,
+  data: unknown,
+  message: Message,
+): VersionedEntity {
+  const { stream, first, mode, unknownKey } = options;
+  const key = callWithPayload(options.key, data, message, { option: 'version.key', expected: keyExpected });
+  if (!isKey(key)) throw unusableKey(message, { option: 'version.key', expected: keyExpected }, key);
+  const rule = { option: 'version.version', expected: `a safe integer from ${first}` };
+  const version = callWithPayload(options.version, data, message, rule);
+  if (!Number.isSafeInteger(version) || (version as number) < first) throw unusableKey(message, rule, version);
+  return { consumer, stream, key, version: version as number, first, mode, unknownKey };
+}
+
+/**
+ * The id under which an event is recorded.
+ * @throws MissingEventIdError (STAN_MISSING_EVENT_ID), UnusableKeyError (STAN_UNUSABLE_KEY)
+ */
+export function getMessageId({ id }: InboxOptions, data: unknown, { message, headers }: HandlerDelivery): string {
+  const { subject, sequence } = message;
+  if (id === 'delivery') return getDeliveryId(message);
+  if (id !== 'header') {
+    const rule = { option: 'inbox.id', expected: keyExpected };
+    const given = callWithPayload(id, data, message, rule);
+    if (!isKey(given)) throw unusableKey(message, rule, given);
+    return given;
+  }
+  const header = mergeHeaders(message.headerText, headers).get('id');
+  if (header === undefined) throw new MissingEventIdError(subject, sequence);
+  if (!isKey(header)) throw unusableKey(message, { option: 'the header id', expected: keyExpected }, header);
+  return header;
+}
+
+/** The id of what was stored once. The time is part of it, since a server that lost its store starts its sequences again. */
+export function getDeliveryId({
+  subject,
+  sequence,
+  timestampNs,
+}: Pick<DriverMessage, 'subject' | 'sequence' | 'timestampNs'>): string {
+  return `${subject}/${sequence}@${String(BigInt(Math.round(timestampNs)))}`;
+}
+
+/** Early events that wait in this process for their predecessor. They hold no database connection. */
+export class EarlyEvents {
+  private readonly waiting = new Map<string, Set<() => void>>();
+
+  constructor(private readonly clock: Pick<Clock, 'after'>) {}
+
+  /** Resolves when a version of the entity was counted here, or after `ms` (another process may have counted it). */
+  async untilApplied(entity: EntityVersion, ms: number): Promise<void> {
+    const key = toEntityKey(entity);
+    let wake: () => void = () => undefined;
+    const woken = new Promise<void>((resolve) => (wake = resolve));
+    const waiters = this.waiting.get(key) ?? new Set();
+    this.waiting.set(key, waiters.add(wake));
+    const cancel = this.clock.after(ms, wake);
+    await woken;
+    cancel();
+    waiters.delete(wake);
+    if (waiters.size === 0 && this.waiting.get(key) === waiters) this.waiting.delete(key);
+  }
+
+  applied(entity: EntityVersion): void {
+    if (this.waiting.size === 0) return;
+    for (const wake of this.waiting.get(toEntityKey(entity)) ?? []) wake();
+  }
+
+  /** Ends all waits, for a stop. */
+  wakeAll(): void {
+    for (const waiters of this.waiting.values()) for (const wake of waiters) wake();
+  }
+}
+
+function toEntityKey({ consumer, stream, key }: EntityVersion): string {
+  return JSON.stringify([consumer, stream, key]);
+}

@@ -1,0 +1,152 @@
+import type { HandlerDelivery } from '../delivery/delivery.js';
+import { isStoreUnavailable } from '../errors/stores-and-tools.js';
+import type { GatedHandler, GateSetup, Gate } from './gated-handler.js';
+import { EarlyEvents } from './gated-handler.js';
+import type { ParkedStream } from '../event-store.js';
+import { InboxGate } from './inbox-gate.js';
+import { ParkedEvents, ParkedOrigin } from './parked-events.js';
+import { ParkedSweeper } from './parked-sweeper.js';
+import { RunCount } from './run-count.js';
+import { VersionGate } from './version-gate.js';
+
+/** The gates of one server's handlers, from `start()` to `stop()`. */
+export class Gates {
+  private readonly early: EarlyEvents;
+  private readonly parked: ParkedEvents;
+  private readonly sweeper: ParkedSweeper;
+  private readonly gates = new Map<GatedHandler, VersionGate>();
+  /** Since when events from the server wait for their handler to begin, in the order in which they came. */
+  private readonly waiting = new Map<HandlerDelivery, number>();
+  private outage: { readonly reason: string; readonly overAtMs: number } | undefined;
+
+  constructor(
+    private readonly setup: GateSetup,
+    handlers: readonly GatedHandler[],
+    onStoreFailure: (error: unknown) => void,
+  ) {
+    this.early = new EarlyEvents(setup.clock);
+    this.parked = new ParkedEvents(setup, handlers, onStoreFailure);
+    this.sweeper = new ParkedSweeper(setup, this.parked, collectGapWarnMs(handlers), onStoreFailure);
+    for (const handler of handlers) {
+      const { version } = handler.options;
+      if (version === undefined) continue;
+      this.gates.set(handler, new VersionGate(setup, this.watched(handler), version, this.early, this.parked));
+    }
+  }
+
+  /** Gaps that stay open; see `ParkedSweeper`. */
+  get openGapCount(): number {
+    return this.sweeper.openGapCount;
+  }
+
+  /** Why events are not handled, if the store fails. */
+  get problem(): string | undefined {
+    const { outage } = this;
+    const isOver = outage === undefined || this.setup.clock.nowMs() >= outage.overAtMs;
+    const reason = isOver ? this.sweeper.problem : outage.reason;
+    if (reason === undefined) return this.lockedOut();
+    return `events are delivered again and again until the event store works: ${reason}`;
+  }
+
+  /** An instance that hangs keeps its transactions open, and with them the events that it was at. */
+  private lockedOut(): string | undefined {
+    const [oldestMs = Infinity] = this.waiting.values();
+    if (this.setup.clock.nowMs() - oldestMs < lockedOutAfterMs) return undefined;
+    return (
+      'events wait for a transaction that another handler or instance has had open for minutes: if one hangs, end it; ' +
+      'idle_in_transaction_session_timeout of Postgres does so by itself'
+    );
+  }
+
+  /**
+   * The parked events of handlers with the option `version`, by stream. Does not ask the store if there is no such
+   * handler.
+   */
+  async parkedByStream(): Promise<readonly ParkedStream[]> {
+    const consumers = [...new Set([...this.gates.keys()].map(({ service }) => service))];
+    return consumers.length === 0 ? [] : this.setup.store.parkedByStream(consumers);
+  }
+
+  /** The gate for a handler with the option `version` or `inbox`. */
+  createGate(handler: GatedHandler): Gate {
+    const gate = this.makeGate(handler);
+    const { waiting } = this;
+    const { maxDeliveries } = handler.options;
+    const runs = maxDeliveries === undefined ? undefined : new RunCount(this.setup, handler, maxDeliveries);
+    return async (data, delivery) => {
+      const { message, origin } = delivery;
+      const isFirst = message.redeliveryCount === 0;
+      if (origin === undefined) waiting.set(delivery, this.setup.clock.nowMs());
+      try {
+        if (runs !== undefined && !isFirst && origin === undefined) delivery.setRunCount?.(await runs.begin(message));
+        const outcome = await gate(data, delivery);
+        this.outage = undefined;
+        this.sweeper.hasWritten();
+        return outcome;
+      } catch (error) {
+        if (!isStoreUnavailable(error)) {
+          if (isFirst && origin === undefined) {
+            // Whatever the server has counted since, it has sent the event again only because this run took long.
+            delivery.setRunCount?.(0);
+            void runs?.firstFailed(message);
+          }
+          throw error;
+        }
+        this.recordOutage(error.message, handler);
+        if (!(delivery.origin instanceof ParkedOrigin)) throw error;
+        // It stays parked, and the sweeper comes back to it every second.
+        this.parked.storeFailed(error);
+        return 'skipped';
+      } finally {
+        waiting.delete(delivery);
+      }
+    };
+  }
+
+  start(): void {
+    this.sweeper.start();
+  }
+
+  /** Starts nothing new: early events are parked at once, and no further parked event runs. */
+  async stop(): Promise<void> {
+    for (const gate of this.gates.values()) gate.stop();
+    this.parked.stop();
+    this.early.wakeAll();
+    await this.sweeper.stop();
+  }
+
+  private recordOutage(reason: string, { options }: GatedHandler): void {
+    // Another member may get the event next, and then this one does not hear that the store works again.
+    const overAtMs = this.setup.clock.nowMs() + options.ackWaitMs * 2;
+    this.outage = { reason, overAtMs };
+  }
+
+  private watched(handler: GatedHandler): GatedHandler {
+    const run: GatedHandler['run'] = (data, delivery, transaction) => {
+      this.waiting.delete(delivery);
+      return handler.run(data, delivery, transaction);
+    };
+    return { ...handler, run };
+  }
+
+  private makeGate(handler: GatedHandler): Gate {
+    const versions = this.gates.get(handler);
+    if (versions !== undefined) return (data, delivery) => versions.handle(data, delivery);
+    const { inbox } = handler.options;
+    if (inbox === undefined) throw new TypeError(`${handler.name} has neither version nor inbox`);
+    const gate = new InboxGate(this.setup, this.watched(handler), inbox);
+    return (data, delivery) => gate.handle(data, delivery);
+  }
+}
+
+/** How long an event waits for its handler to begin before health says so. Unit: milliseconds. */
+const lockedOutAfterMs = 120_000;
+
+function collectGapWarnMs(handlers: readonly GatedHandler[]): Map<string, number> {
+  const found = new Map<string, number>();
+  for (const { service, options } of handlers) {
+    if (options.version === undefined) continue;
+    found.set(service, Math.min(found.get(service) ?? Infinity, options.version.gapWarnMs));
+  }
+  return found;
+}

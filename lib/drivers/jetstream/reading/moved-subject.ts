@@ -1,0 +1,109 @@
+import { getNextEvent, firstWhere, getLastEvent, sourceHeader } from './copied-times.js';
+import type { FoundEvent } from './copied-times.js';
+import { hasEvents, isForbidden, JetStreamApiError, unlessMissing } from '../jetstream-api.js';
+import type { ConsumerInfo, JetStreamApi, StreamInfo } from '../jetstream-api.js';
+import { consumerMetadata } from './service-consumer.js';
+import type { StreamIndex } from './stream-index.js';
+
+/** The subject of a stopped service was moved to another stream, and back: its events of that time are there. */
+export interface MovedSubject {
+  readonly stream: string;
+  /** When its first event there was stored that is unread, and its last one. */
+  readonly fromMs: number;
+  readonly toMs: number;
+}
+
+/** Who reads what. */
+export interface MovedSubjectReader {
+  readonly api: JetStreamApi;
+  readonly subject: string;
+  readonly consumer: string;
+}
+
+/**
+ * Finds the first detour that a consumer has missed: it was there all the time, and has no counterpart in the other stream that
+ * has read the events there. Rejects with a `JetStreamApiError`.
+ */
+export async function findMovedSubject(
+  reader: MovedSubjectReader,
+  formerSubjects: StreamIndex,
+  { stream: home, consumer }: { readonly stream: StreamInfo; readonly consumer: ConsumerInfo },
+): Promise<MovedSubject | undefined> {
+  const sinceMs = getReadElsewhereMs(consumer);
+  const moves: MovedSubject[] = [];
+  try {
+    for (const name of await formerSubjects.streamsWith(reader.subject)) {
+      const move = name === home.config.name ? undefined : await unreadIn(reader, name, sinceMs);
+      if (move !== undefined && !(await hasEventsDuring(reader, home, move))) moves.push(move);
+    }
+  } catch (error) {
+    // This user must not read single events, or a stream is away: the next start looks again.
+    if (!isForbidden(error) && !(error instanceof JetStreamApiError && error.isTransient)) throw error;
+  }
+  return moves.sort((one, other) => one.fromMs - other.fromMs)[0];
+}
+
+/** Up to when a consumer has missed nothing of what was stored in other streams. */
+export function getReadElsewhereMs({ created, config }: ConsumerInfo): number {
+  return Date.parse(config.metadata?.[consumerMetadata.elsewhere] ?? created);
+}
+
+/** The detour is over: notes that at the consumer, and removes those of the other streams. Never rejects. */
+export async function finishMovedSubject(
+  { api, consumer: name }: MovedSubjectReader,
+  { home, toMs, streams }: MovedSubject & { readonly home: string; readonly streams: readonly string[] },
+  { config }: ConsumerInfo,
+): Promise<void> {
+  const metadata = { ...config.metadata, [consumerMetadata.elsewhere]: new Date(Math.ceil(toMs)).toISOString() };
+  try {
+    await api.putConsumer(home, { ...config, metadata }, 'update');
+    for (const stream of streams) await unlessMissing(api.deleteConsumer(stream, name));
+  } catch {
+    // Those in the other streams show as well that their events were read.
+  }
+}
+
+/** Whether a consumer still has events from before the detour. Rejects with a `JetStreamApiError`. */
+export async function hasEarlierEvents(
+  { api, subject }: MovedSubjectReader,
+  { config }: StreamInfo,
+  { ack_floor: ackFloor }: ConsumerInfo,
+  { fromMs }: MovedSubject,
+): Promise<boolean> {
+  const next = await getNextEvent(api, config.name, subject, (ackFloor?.stream_seq ?? 0) + 1);
+  return next !== undefined && next.storedAtMs < fromMs;
+}
+
+async function unreadIn(
+  { api, subject, consumer }: MovedSubjectReader,
+  name: string,
+  sinceMs: number,
+): Promise<MovedSubject | undefined> {
+  const last = await getLastEvent(api, name, subject);
+  if (last === undefined || last.storedAtMs <= sinceMs) return undefined;
+  const there = await unlessMissing(api.consumerInfo(name, consumer));
+  if (there !== undefined && !hasEvents(there)) return undefined;
+  const first = await firstSince(api, await api.streamInfo(name), subject, sinceMs);
+  return first === undefined ? undefined : { stream: name, fromMs: first.storedAtMs, toMs: last.storedAtMs };
+}
+
+/** Then the other stream has only copies, or is one: a subject has one place at a time. */
+async function hasEventsDuring(
+  { api, subject }: MovedSubjectReader,
+  home: StreamInfo,
+  { stream, fromMs, toMs }: MovedSubject,
+): Promise<boolean> {
+  const first = await firstSince(api, home, subject, fromMs);
+  return first !== undefined && (first.storedAtMs <= toMs || sourceHeader.exec(first.headers)?.[1] === stream);
+}
+
+async function firstSince(
+  api: JetStreamApi,
+  { config: { name }, state }: StreamInfo,
+  subject: string,
+  sinceMs: number,
+): Promise<FoundEvent | undefined> {
+  const range = { stream: name, subject, from: state.first_seq, to: state.last_seq };
+  const next = await firstWhere(api, range, ({ storedAtMs }) => storedAtMs >= sinceMs);
+  return getNextEvent(api, name, subject, next);
+}

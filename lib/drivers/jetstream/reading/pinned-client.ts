@@ -1,0 +1,231 @@
+import { pauseFor } from '../../../core/clock.js';
+import type { Clock } from '../../../core/clock.js';
+import type { PullRequests } from './pull-requests.js';
+import type { InboundMessage } from '../connection/inbound-messages.js';
+import type { ConsumerConfig } from '../jetstream-api.js';
+import type { PinnedMessage } from './jetstream-message.js';
+import { DeferredEvents } from './deferred-events.js';
+
+/** What it needs of its subscription. */
+interface PinnedClientHost {
+  readonly clock: Clock;
+  readonly ackWaitMs: number;
+  readonly requests: PullRequests;
+  /** How many events the server has sent to all readers, and has no answer for. */
+  pendingCount(): Promise<number>;
+  deliver(message: PinnedMessage): void;
+  /** Another member gets the events: what was delivered here and has not begun is to be given back. */
+  onTurnLost(): void;
+  /**
+   * This process has not run for so long that the server may have sent its events to another reader. The subscription asks the
+   * server anew, and calls `begin()` again.
+   */
+  onStalled(): void;
+  /** An event has come as if all members were to read: somebody has changed the consumer. */
+  onUnpinnedDelivery(message: PinnedMessage): void;
+}
+
+/** A reader that asks for nothing for so long loses its place to another. */
+const pinTimeoutMs = 2_000;
+const renewPinEveryMs = pinTimeoutMs / 4;
+/** How long a request for what the reader before has left behind stays open, and the pause behind it. */
+const pendingPullMs = 300;
+const pauseMs = 50;
+const nsPerMs = 1_000_000;
+
+/** All members are in the only group of the consumer. */
+const group = 'active';
+
+/** Has the server send events to one reader at a time. Source: nats-server 2.15.2 server/consumer.go (nextWaiting). */
+export const pinnedClientPolicy: Pick<ConsumerConfig, 'priority_groups' | 'priority_policy' | 'priority_timeout'> = {
+  priority_groups: [group],
+  priority_policy: 'pinned_client',
+  priority_timeout: pinTimeoutMs * nsPerMs,
+};
+
+/** What the server calls its reader, in each event. */
+const pinHeader = /^Nats-Pin-Id: (\S+)/m;
+
+/**
+ * One member of a queue group whose members take turns. A new reader may get new events before those that the
+ * reader before has left behind. So nothing begins until each event that was sent before is acked, or is here.
+ */
+export class PinnedClient {
+  private hasBegun = false;
+  private pin: string | undefined;
+  /** Events that wait until they may begin; `undefined` if they begin as they come. */
+  private held: PinnedMessage[] | undefined;
+  private cancelPinTimer: (() => void) | undefined;
+  private readonly deferred: DeferredEvents;
+  private readonly ended = new AbortController();
+  /** When this process was last seen to run. */
+  private aliveAtMs: number;
+  private hasStalled = false;
+  private cancelWatch: () => void = () => undefined;
+
+  constructor(private readonly host: PinnedClientHost) {
+    this.deferred = new DeferredEvents(host.clock, host.ackWaitMs);
+    this.aliveAtMs = host.clock.nowMs();
+    this.watchForStall();
+  }
+
+  get isPinned(): boolean {
+    return this.pin !== undefined;
+  }
+
+  /** Called before the first request of each connection. */
+  begin(): void {
+    const isFirst = !this.hasBegun;
+    this.hasBegun = true;
+    this.hasStalled = false;
+    // Another one may have had its turn meanwhile.
+    if (this.pin !== undefined) this.waitForPending(this.pin);
+    else if (isFirst) this.standBy();
+    else this.yieldToPinnedClient();
+  }
+
+  take(message: PinnedMessage, inbound: InboundMessage): void {
+    if (this.isStale(message.arrivedAtMs)) {
+      // The server has sent it long ago, and sends it again.
+      this.host.requests.settled(message);
+      return;
+    }
+    const headers = inbound.bytes.toString('latin1', inbound.headersFrom, inbound.dataFrom);
+    const pin = pinHeader.exec(headers)?.[1];
+    if (pin === undefined) {
+      this.host.onUnpinnedDelivery(message);
+      return;
+    }
+    if (pin !== this.pin) this.waitForPending(pin);
+    if (this.held === undefined) this.host.deliver(message);
+    else this.held.push(message);
+  }
+
+  /** Another member is the reader, or the server is about to choose one. What has begun here may end. */
+  standBy(): void {
+    const wasPinned = this.isPinned;
+    this.pin = undefined;
+    this.cancelPinTimer?.();
+    const given = inOrder([...(this.held ?? []), ...this.deferred.takeAll()]);
+    this.held = undefined;
+    for (const message of given) message.release();
+    if (wasPinned) this.host.onTurnLost();
+    this.host.requests.setPolicy({ maxBatch: 1, group });
+  }
+
+  defer(message: PinnedMessage, ms: number): boolean {
+    this.deferred.add(message, ms);
+    return true;
+  }
+
+  end(): void {
+    this.ended.abort();
+    this.cancelPinTimer?.();
+    this.cancelWatch();
+    this.deferred.takeAll();
+  }
+
+  /** Whether what comes, or is known of the server, may be from before a standstill of this process. */
+  private isStale(nowMs: number): boolean {
+    const stalledMs = nowMs - this.aliveAtMs;
+    this.aliveAtMs = nowMs;
+    if (stalledMs > this.host.ackWaitMs / 2 && !this.hasStalled) {
+      this.hasStalled = true;
+      this.host.onStalled();
+    }
+    return this.hasStalled;
+  }
+
+  private watchForStall(): void {
+    this.cancelWatch = this.host.clock.after(this.host.ackWaitMs / 8, () => {
+      this.isStale(this.host.clock.nowMs());
+      this.watchForStall();
+    });
+  }
+
+  /**
+   * A server that has crashed may send events again whose acks it had not stored. The reader before knows them; any other would
+   * handle them a second time.
+   */
+  private yieldToPinnedClient(): void {
+    const { clock, requests } = this.host;
+    requests.setPolicy({ maxBatch: 0, group });
+    this.cancelPinTimer?.();
+    this.cancelPinTimer = clock.after(pinTimeoutMs, () => {
+      this.standBy();
+      requests.pullIfIdle();
+    });
+  }
+
+  private waitForPending(pin: string): void {
+    this.pin = pin;
+    const isWaiting = this.held !== undefined;
+    this.held ??= [];
+    this.cancelPinTimer?.();
+    this.host.requests.setPolicy({ maxBatch: 0, group, id: pin });
+    if (!isWaiting) void this.beginWhenComplete();
+  }
+
+  /** Never rejects. */
+  private async beginWhenComplete(): Promise<void> {
+    while (this.held !== undefined && !this.ended.signal.aborted) {
+      this.extendHeld();
+      if (await this.isComplete()) {
+        this.beginHeld();
+        return;
+      }
+      await pauseFor(this.host.clock, pauseMs, this.ended.signal).catch(() => undefined);
+    }
+  }
+
+  /** Whether all that the server has sent and has no answer for is here. Asks for the rest if not. */
+  private async isComplete(): Promise<boolean> {
+    const { requests } = this.host;
+    // While a request is open, events come that the server's count does not have.
+    if (!requests.isOpen() || requests.isRequesting()) return false;
+    let pendingCount: number;
+    try {
+      pendingCount = await this.host.pendingCount();
+    } catch {
+      return false;
+    }
+    if (this.isStale(this.host.clock.nowMs()) || !requests.isOpen() || requests.isRequesting()) return false;
+    const missingCount = pendingCount - requests.unackedCount();
+    if (missingCount <= 0) return true;
+    // Each request also keeps the place.
+    requests.sendPull(missingCount, pendingPullMs, { hasHeartbeats: false });
+    return false;
+  }
+
+  /** The server would send them again after ack wait. */
+  private extendHeld(): void {
+    const extendBeforeMs = this.host.clock.nowMs() - this.host.ackWaitMs / 3;
+    for (const message of this.held ?? []) if (message.arrivedAtMs < extendBeforeMs) void message.extend();
+  }
+
+  private beginHeld(): void {
+    const { requests } = this.host;
+    // Of the others the ack wait is over: they come again, or another reader has them.
+    const held = inOrder(this.held ?? []).filter(({ isOpen }) => isOpen);
+    this.held = undefined;
+    requests.setPolicy({ maxBatch: Infinity, group, id: this.pin });
+    for (const message of held) this.host.deliver(message);
+    requests.pullIfIdle();
+    this.renewPin();
+  }
+
+  private renewPin(): void {
+    this.cancelPinTimer = this.host.clock.after(renewPinEveryMs, () => {
+      const { requests } = this.host;
+      if (requests.isOpen() && requests.msSinceLastPull() >= renewPinEveryMs)
+        requests.sendPull(1, renewPinEveryMs, { hasHeartbeats: false });
+      this.renewPin();
+    });
+  }
+}
+
+/** In the order of the stream; of an event that came twice, the newer delivery. */
+function inOrder(messages: readonly PinnedMessage[]): PinnedMessage[] {
+  const newest = new Map(messages.map((message) => [message.sequence, message]));
+  return [...newest.values()].sort((one, other) => one.sequence - other.sequence);
+}

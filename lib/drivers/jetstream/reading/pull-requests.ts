@@ -1,0 +1,286 @@
+import { backoffDelayMs } from '../../../core/backoff.js';
+import type { Clock } from '../../../core/clock.js';
+import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
+import type { Reconnector } from '../../shared/reconnector.js';
+import { classifyPullStatus } from '../connection/api-errors.js';
+import { bytesPerRequest } from '../connection/bytes-per-request.js';
+import { DeliveryCredit } from './delivery-credit.js';
+import type { ConsumerConfig, JetStreamApi } from '../jetstream-api.js';
+import { subscriptionProblem } from '../connection/jetstream-connection.js';
+import type { JetStreamMessage } from './jetstream-message.js';
+import type { JetStreamWire } from '../connection/outbound-commands.js';
+import type { NatsConnection, NatsMessage } from '../connection/vendor-internals.js';
+
+/** What the requests of one subscription need of the driver. */
+export interface RequestHost {
+  readonly api: JetStreamApi;
+  readonly clock: Clock;
+  /** Takes the problems that keep events from being handled. */
+  readonly problems: Pick<Reconnector, 'report' | 'note' | 'solve'>;
+  connection(): NatsConnection | undefined;
+  wire(): JetStreamWire | undefined;
+  isReady(): boolean;
+}
+
+const pullExpiresMs = 30_000;
+/** How often the server shows that a request is open. */
+export const heartbeatMs = 3_000;
+/** A server that sends nothing for so long has forgotten the request. */
+const silenceMs = heartbeatMs * 2.5;
+const pauseAfterRefusal = { delayMs: 250, maxDelayMs: 10_000, jitter: 0 };
+const minExpiresMs = 100;
+/** The same after a request that had one answer: maybe no other can come. */
+const silenceAfterOneMs = heartbeatMs * 1.5;
+const silenceAdvice =
+  'check that the user may publish to $JS.API.CONSUMER.MSG.NEXT.> and subscribe to its inboxes, and max_waiting of the consumer';
+const singleReplyAdvice =
+  'if JetStream is imported from another account, export $JS.API.> there with response_type: stream';
+const nsPerMs = 1_000_000;
+/** The status for a request by a name that is not, or no more, the reader's. */
+const pinMismatch = 423;
+
+/** What may be asked for, by a group whose members take turns. */
+interface PullPolicy {
+  /** How many events at a time. With 1, one request is open at most. */
+  readonly maxBatch: number;
+  readonly group?: string;
+  /** The name that the server has given to the reader. */
+  readonly id?: string | undefined;
+}
+
+/** Asks a consumer for events, as many as there is room for, and watches that the server answers. */
+export class PullRequests {
+  private readonly credit: DeliveryCredit;
+  private target: { readonly stream: string; readonly consumer: string } | undefined;
+  /** The most that the consumer lets one request ask for, and for how long. */
+  private maxBatch = Infinity;
+  private maxBytesPerPull = Infinity;
+  private maxExpiresMs = pullExpiresMs;
+  /** How often in a row a request was refused, or had no answer. */
+  private refusalCount = 0;
+  private lastActivityAtMs = 0;
+  /** How many events the last request has asked for, and how many heartbeats have come since. */
+  private lastBatch = 0;
+  private heartbeatCount = 0;
+  /** How many requests in a row had a single answer. */
+  private singleReplyCount = 0;
+  private cancelPause: (() => void) | undefined;
+  private policy: PullPolicy = { maxBatch: Infinity };
+  private lastPullAtMs = 0;
+
+  constructor(
+    private readonly request: Pick<DriverSubscriptionRequest, 'subject' | 'maxInFlight' | 'ackWaitMs'>,
+    /** Where the events are sent to. */
+    private readonly inboxName: string,
+    private readonly host: RequestHost,
+    /** The consumer has gone, or does not answer. */
+    private readonly onLost: () => void,
+    /** Another member of the group is the reader now. */
+    private readonly onReplaced: () => void,
+  ) {
+    this.credit = new DeliveryCredit(request.maxInFlight, request.ackWaitMs, host.clock, () => this.pull());
+  }
+
+  isOpen(): boolean {
+    return this.target !== undefined;
+  }
+
+  isRequesting(): boolean {
+    return this.credit.isRequesting;
+  }
+
+  /** How many different events are here without an answer. */
+  unackedCount(): number {
+    return this.credit.unackedSequences().size;
+  }
+
+  msSinceLastPull(): number {
+    return this.host.clock.nowMs() - this.lastPullAtMs;
+  }
+
+  setPolicy(policy: PullPolicy): void {
+    this.policy = policy;
+  }
+
+  /** How many requested events have not arrived. */
+  get outstandingCount(): number {
+    return this.credit.outstandingCount;
+  }
+
+  /** Begins to ask a consumer. */
+  open(stream: string, consumer: string): void {
+    this.target = { stream, consumer };
+    this.lastActivityAtMs = this.host.clock.nowMs();
+    this.pull();
+  }
+
+  /** Asks for nothing more. What was asked for has gone with its connection or consumer. */
+  close(): void {
+    this.target = undefined;
+    this.credit.resetRequested();
+    this.cancelPause?.();
+    this.cancelPause = undefined;
+  }
+
+  /** Asks for nothing more; what was asked for may still come. */
+  stopPulling(): void {
+    this.target = undefined;
+    this.cancelPause?.();
+  }
+
+  /** Forgets the problem. */
+  forgetProblem(): void {
+    this.host.problems.solve(this.problemName);
+  }
+
+  applyLimits({ max_batch: maxBatch = 0, max_expires: maxExpires = 0, max_bytes: maxBytes = 0 }: ConsumerConfig): void {
+    this.maxBatch = maxBatch > 0 ? maxBatch : Infinity;
+    this.maxBytesPerPull = maxBytes > 0 ? maxBytes : Infinity;
+    this.maxExpiresMs = maxExpires > 0 ? Math.min(maxExpires / nsPerMs, pullExpiresMs) : pullExpiresMs;
+  }
+
+  arrived(message: JetStreamMessage, nowMs: number): void {
+    this.lastActivityAtMs = nowMs;
+    this.credit.arrived(message);
+    if (this.refusalCount > 0) this.served();
+  }
+
+  /** Asks for more if nothing is under way. */
+  pullIfIdle(): void {
+    if (!this.credit.isRequesting) this.pull();
+  }
+
+  settled(message: JetStreamMessage): void {
+    if (!message.isOpen) return;
+    this.credit.settled(message);
+    this.pull();
+  }
+
+  /** In the order of the stream: the server sends them again in the order in which it gets them back. */
+  takeUnacked(): JetStreamMessage[] {
+    return this.credit.takeUnacked().sort((one, other) => one.sequence - other.sequence);
+  }
+
+  /** Takes what the server sends to the inbox beside events. */
+  onStatus({ headers }: NatsMessage): void {
+    this.lastActivityAtMs = this.host.clock.nowMs();
+    if (headers === undefined) return;
+    if (headers.code === pinMismatch && this.policy.group !== undefined) {
+      this.credit.resetRequested();
+      this.onReplaced();
+      this.pullLater();
+      return;
+    }
+    const { kind: means, advice } = classifyPullStatus(headers.code, headers.description);
+    if (means === 'alive') {
+      this.heartbeatCount += 1;
+      if (this.refusalCount > 0) this.served();
+      return;
+    }
+    const unsentCount = Number(headers.get('Nats-Pending-Messages')) || 0;
+    this.credit.release(unsentCount);
+    if (means === 'large' && unsentCount >= this.lastBatch) this.pullOne();
+    else if (means === 'over' || means === 'large') this.pull();
+    else if (means === 'lost') this.onLost();
+    else {
+      if (means === 'limit') this.lowerLimits(headers.description);
+      if (means === 'setup') this.reportUnread(headers.description, advice);
+      this.credit.resetRequested();
+      this.pullLater();
+    }
+  }
+
+  isSilent(): boolean {
+    const limitMs = this.singleReplyCount > 0 ? silenceAfterOneMs : silenceMs;
+    return this.host.clock.nowMs() - this.lastActivityAtMs >= limitMs;
+  }
+
+  checkHeartbeats(): void {
+    if (!this.isOpen() || !this.credit.isRequesting || !this.isSilent()) return;
+    const replyCount = this.lastBatch - this.credit.outstandingCount + this.heartbeatCount;
+    this.singleReplyCount = replyCount === 1 ? this.singleReplyCount + 1 : 0;
+    this.refusalCount += 1;
+    if (this.singleReplyCount > 1) this.reportUnread('each request for events has one answer only', singleReplyAdvice);
+    else if (this.refusalCount > 1) this.reportUnread('no answer to requests for events', silenceAdvice);
+    this.onLost();
+  }
+
+  /** "Exceeded MaxRequestBatch of 50"; somebody has changed the consumer since it was opened. */
+  private lowerLimits(refusal: string): void {
+    const [, kind, limit] = /MaxRequest(Batch|MaxBytes) of (\d+)/.exec(refusal) ?? [];
+    if (kind === 'Batch') this.maxBatch = Number(limit);
+    else if (kind === 'MaxBytes') this.maxBytesPerPull = Number(limit);
+    else this.maxExpiresMs = Math.max(minExpiresMs, this.maxExpiresMs / 2);
+  }
+
+  private reportUnread(reason: string, advice: string | undefined): void {
+    this.host.problems.report(this.problemName, subscriptionProblem(this.request.subject, reason, advice));
+  }
+
+  private get problemName(): string {
+    return `events of ${this.inboxName}`;
+  }
+
+  /** The server has taken a request, or sends events. */
+  private served(): void {
+    // An event a request is too little.
+    if (this.singleReplyCount > 1 && this.heartbeatCount < 2) return;
+    this.refusalCount = 0;
+    this.forgetProblem();
+  }
+
+  /** The server has just refused one: not the next one at once. */
+  private pullLater(): void {
+    if (this.cancelPause !== undefined) return;
+    const pauseMs = backoffDelayMs(pauseAfterRefusal, this.refusalCount + 1);
+    this.refusalCount += 1;
+    this.cancelPause = this.host.clock.after(pauseMs, () => {
+      this.cancelPause = undefined;
+      this.pull();
+    });
+  }
+
+  private pull(): void {
+    if (this.cancelPause !== undefined) return;
+    const batch = Math.min(this.nextBatchSize(), this.maxBatch);
+    if (batch > 0) this.sendPull(batch, this.maxExpiresMs);
+  }
+
+  /** An event is larger than a limit that was set since it was stored, or by an operator: it comes if the request has none. */
+  private pullOne(): void {
+    if (this.cancelPause === undefined && this.nextBatchSize() > 0)
+      this.sendPull(1, this.maxExpiresMs, { hasLimit: false });
+    this.pull();
+  }
+
+  private nextBatchSize(): number {
+    const { maxBatch } = this.policy;
+    return maxBatch === 1 && this.credit.isRequesting ? 0 : Math.min(this.credit.available(), maxBatch);
+  }
+
+  /** Makes one request. A short one needs no heartbeats. */
+  sendPull(batch: number, expiresMs: number, { hasLimit = true, hasHeartbeats = true } = {}): void {
+    const { target, policy } = this;
+    if (target === undefined || !this.host.isReady()) return;
+    const request = {
+      batch,
+      expires: expiresMs * nsPerMs,
+      ...(hasLimit && { max_bytes: Math.min(bytesPerRequest(this.host.connection()), this.maxBytesPerPull) }),
+      ...(hasHeartbeats && { idle_heartbeat: Math.min(heartbeatMs, expiresMs / 2) * nsPerMs }),
+      ...(policy.group !== undefined && { group: policy.group, id: policy.id }),
+    };
+    try {
+      // Send acks first: they free delivery slots.
+      this.host.wire()?.flush();
+      const subject = this.host.api.nextSubject(target.stream, target.consumer);
+      this.host.connection()?.publish(subject, JSON.stringify(request), { reply: this.inboxName });
+      this.lastPullAtMs = this.host.clock.nowMs();
+      if (!this.credit.isRequesting) this.lastActivityAtMs = this.lastPullAtMs;
+      this.credit.requested(batch);
+      this.lastBatch = batch;
+      this.heartbeatCount = 0;
+    } catch {
+      // The connection has just gone; it is asked again in the next one.
+    }
+  }
+}

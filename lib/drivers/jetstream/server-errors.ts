@@ -1,0 +1,59 @@
+import { ConnectFailedError, SubscribeFailedError } from '../../core/errors/connection.js';
+import { classifyConnectError } from '../shared/nats-errors.js';
+import type { Reconnector } from '../shared/reconnector.js';
+import type { JetStreamPublisher } from './publishing/jetstream-publisher.js';
+
+/** A problem that is not met again for so long is over: the server says nothing when it ends. */
+export const transientProblemMs = 120_000;
+
+/** Without permission for them, a pause shows from the next connection on, and a changed consumer at the next start. */
+export const advisories = ['PAUSE', 'MAX_DELIVERIES'].map((kind) => `$JS.EVENT.ADVISORY.CONSUMER.${kind}.>`);
+
+interface ServerErrorsSetup {
+  readonly servers: readonly string[];
+  readonly apiPrefix: string;
+  readonly inboxPrefix: string;
+}
+
+/** What the server says by `-ERR`: a refused login, and what permissions forbid. */
+export class ServerErrors {
+  private readonly optional = new Set(advisories);
+
+  constructor(
+    private readonly reconnector: Reconnector,
+    private readonly publisher: JetStreamPublisher,
+    private readonly setup: ServerErrorsSetup,
+  ) {}
+
+  /** Says nothing if this user must not listen to the subject. */
+  allow(subject: string): void {
+    this.optional.add(subject);
+  }
+
+  /** Requests that the server refuses are rejected by the client, too. */
+  handle(error: Error): void {
+    const { servers, apiPrefix, inboxPrefix } = this.setup;
+    const { subject } = error as { readonly subject?: string };
+    if (error.name !== 'PermissionViolationError' || subject === undefined) {
+      const { advice } = classifyConnectError(error.message) ?? {};
+      const details = { cause: error, ...(advice !== undefined && { advice }) };
+      this.reconnector.report('login', new ConnectFailedError(servers, error.message, details));
+      return;
+    }
+    const isPublish = (error as { readonly operation?: string }).operation === 'publish';
+    if (isPublish && !subject.startsWith('$JS.')) this.publisher.rejectForbidden(subject, error.message);
+    else if (isPublish && subject.startsWith('$JS.ACK.'))
+      this.reportForbidden('$JS.ACK.>', 'handled events come again');
+    else if (subject.includes('.CONSUMER.MSG.NEXT.'))
+      this.reportForbidden(`${apiPrefix}.CONSUMER.MSG.NEXT.>`, 'no events come');
+    else if (this.optional.has(subject)) return;
+    else if (!isPublish) this.reportForbidden(`${inboxPrefix}.>`, 'no answer arrives', 'subscribe');
+  }
+
+  private reportForbidden(subject: string, effect: string, action = 'publish'): void {
+    const reason = `this user must not ${action} to it, so ${effect}`;
+    const advice = `add "${subject}" to its permissions to ${action}`;
+    const error = new SubscribeFailedError(subject, reason, { advice, about: `permission for "${subject}"` });
+    this.reconnector.report(`permission ${subject}`, error, transientProblemMs);
+  }
+}

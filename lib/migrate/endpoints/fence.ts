@@ -1,0 +1,39 @@
+import { setTimeout as pause } from 'node:timers/promises';
+import { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
+import { rawHeaders } from '../../drivers/jetstream/connection/vendor-internals.js';
+import { findCopiedStream } from './copied-stream.js';
+import type { CopiedStream } from './copied-stream.js';
+import type { JetStreamEndpoint } from './endpoints.js';
+
+/** More events than any stream has: a write that expects it is refused, with the number of the last event. */
+const impossibleSequence = Number.MAX_SAFE_INTEGER;
+export const wrongLastSequence = 10_071;
+
+/**
+ * The number of the last event once everything that the copier had sent is stored or refused: a write that goes the same way
+ * is answered after it.
+ */
+export async function readLastSequenceAfterFence(
+  jetstream: JetStreamEndpoint,
+  { channel }: CopiedStream,
+  fence: string,
+): Promise<number> {
+  for (;;) {
+    const last = await requestLastSequence(jetstream, fence);
+    for (let attempt = 0; attempt < 20; attempt += 1) {
+      const stream = await findCopiedStream(jetstream, channel);
+      if (last !== undefined && stream?.lastSequence === last) return last;
+      // The members of a cluster store it a moment later.
+      await pause(25);
+    }
+  }
+}
+
+async function requestLastSequence({ connection }: JetStreamEndpoint, fence: string): Promise<number | undefined> {
+  const headers = rawHeaders(`NATS/1.0\r\nNats-Expected-Last-Sequence: ${impossibleSequence}\r\n\r\n`);
+  const reply = await connection.request(fence, '', { headers, timeout: 2_000 }).catch(() => undefined);
+  const { error } = reply?.json<{ error?: { err_code?: number; description?: string } }>() ?? {};
+  if (error === undefined) return undefined;
+  if (error.err_code === wrongLastSequence) return Number(/\d+$/.exec(error.description ?? '')?.[0]);
+  throw new JetStreamApiError(error.description ?? 'refused', 500, error.err_code);
+}

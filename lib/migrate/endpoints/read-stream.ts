@@ -1,0 +1,94 @@
+import { bytesPerRequest } from '../../drivers/jetstream/connection/bytes-per-request.js';
+import { AckSubject } from '../../drivers/jetstream/reading/jetstream-message.js';
+import type { NatsMessage } from '../../drivers/jetstream/connection/vendor-internals.js';
+import type { CopiedStream } from './copied-stream.js';
+import type { JetStreamEndpoint } from './endpoints.js';
+
+export interface StreamEvent {
+  readonly sequence: number;
+  /** What the copier has named it by, or its publisher; empty if it has no id. */
+  readonly id: string;
+  readonly data: Uint8Array;
+  readonly headers: NatsMessage['headers'];
+}
+
+/** Where to begin; `opt_start_time` as ISO 8601 has it. */
+type Start =
+  | { readonly deliver_policy: 'by_start_sequence'; readonly opt_start_seq: number }
+  | { readonly deliver_policy: 'by_start_time'; readonly opt_start_time: string };
+
+const batchSize = 512;
+const replyTimeoutMs = 30_000;
+
+/**
+ * All events of a copied channel from a place on, in batches, until there are no more. Changes nothing. A caller that
+ * stops earlier calls `return()`, as `for await` does; the server keeps a consumer until then.
+ */
+export async function* readStream(
+  jetstream: JetStreamEndpoint,
+  { name: stream, channel }: CopiedStream,
+  start: Start & { readonly headers_only?: boolean },
+): AsyncGenerator<readonly StreamEvent[]> {
+  const { api } = jetstream;
+  const { name: consumer } = await jetstream.request<{ readonly name: string }>(`CONSUMER.CREATE.${stream}`, {
+    stream_name: stream,
+    config: {
+      ack_policy: 'none',
+      inactive_threshold: 60e9,
+      mem_storage: true,
+      filter_subject: channel,
+      ...start,
+    },
+  });
+  try {
+    yield* readBatches(jetstream, stream, consumer);
+  } finally {
+    // If the connection is lost, the server removes it after `inactive_threshold`.
+    await api.deleteConsumer(stream, consumer).catch(() => undefined);
+  }
+}
+
+async function* readBatches(
+  { api, connection }: JetStreamEndpoint,
+  stream: string,
+  consumer: string,
+): AsyncGenerator<readonly StreamEvent[]> {
+  const next = api.nextSubject(stream, consumer);
+  const request = JSON.stringify({ batch: batchSize, max_bytes: bytesPerRequest(connection), no_wait: true });
+  for (;;) {
+    const replies = await connection.requestMany(next, request, {
+      strategy: 'count',
+      maxMessages: batchSize,
+      maxWait: replyTimeoutMs,
+      noMux: true,
+    });
+    const ackSubject = new AckSubject();
+    const batch: StreamEvent[] = [];
+    for await (const { reply = '', data, headers } of replies) {
+      const bytes = Buffer.from(reply);
+      // Anything else says that there are no more.
+      if (!ackSubject.read(bytes, 0, bytes.length)) break;
+      batch.push({ sequence: ackSubject.sequence, id: headers?.get('Nats-Msg-Id') ?? '', data, headers });
+    }
+    if (batch.length === 0) return;
+    yield batch;
+  }
+}
+
+/** Each restart without the events before has its own ids: the numbers begin with 1 again. */
+const getIdPrefix = ({ channel, numbering: { restarts } }: Pick<CopiedStream, 'channel' | 'numbering'>): string =>
+  `stan:${channel}:${restarts === 0 ? '' : `restart-${restarts}:`}`;
+
+/** The id of an event that is forwarded: by it JetStream knows it again. */
+export const forwardedId = (stream: Pick<CopiedStream, 'channel' | 'numbering'>, sequence: number): string =>
+  getIdPrefix(stream) + String(sequence);
+
+/** The sequence that a forwarded event has on STAN; `undefined` if its publisher has written it to JetStream. */
+export function forwardedSequence(
+  stream: Pick<CopiedStream, 'channel' | 'numbering'>,
+  { id }: Pick<StreamEvent, 'id'>,
+): number | undefined {
+  const start = getIdPrefix(stream);
+  const number = id.startsWith(start) ? Number(id.slice(start.length)) : NaN;
+  return Number.isInteger(number) ? number : undefined;
+}

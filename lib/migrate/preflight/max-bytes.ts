@@ -1,0 +1,35 @@
+import type { ChannelState } from '../endpoints/channel-state.js';
+import { bytesInStream } from '../endpoints/stream-size.js';
+import type { Usage } from './account.js';
+
+/**
+ * Whether the account takes new streams with this `max_bytes`, and their channels have room in them.
+ * @param copies - how often the account counts what a stream reserves
+ */
+export function maxBytesProblems(
+  { limits, reserved_storage: reserved = 0 }: Usage,
+  channels: readonly ChannelState[],
+  maxBytes: number | undefined,
+  copies: number,
+): string[] {
+  const [largest = 0] = channels
+    .map(({ channel }) => bytesInStream(channel.bytes, channel.msgs))
+    .sort((one, other) => other - one);
+  const advice = `give one by --max-bytes, with room for the largest channel (${inMegabytes(largest)}) and for what comes until the end of the move`;
+  if (maxBytes === undefined)
+    return limits.max_bytes_required ? [`the account wants max_bytes for each stream: ${advice}`] : [];
+  if (maxBytes < largest) return [`--max-bytes is too small: ${advice}`];
+  const { max_storage: maxStorage, storage_max_stream_bytes: maxStreamBytes = -1 } = limits;
+  if (maxStreamBytes > 0 && maxBytes > maxStreamBytes)
+    return [`the account allows ${maxStreamBytes} bytes for a stream: use --max-bytes ${maxStreamBytes}`];
+  // Some servers report a stream without a limit as one byte less than nothing, which is a very large number there.
+  const left = maxStorage - (Number.isSafeInteger(reserved) ? reserved : 0);
+  const wanted = maxBytes * channels.length * copies;
+  if (maxStorage < 0 || wanted <= left) return [];
+  return [
+    `the new streams reserve ${inMegabytes(wanted)} with --max-bytes, and the account has ${inMegabytes(left)} left: use a smaller --max-bytes, or raise max_file of the account`,
+  ];
+}
+
+/** As `--max-bytes` takes it. */
+const inMegabytes = (bytes: number): string => `${Math.ceil(bytes / 1_024 ** 2)}MB`;

@@ -1,0 +1,73 @@
+import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
+import type { CopiedStream } from '../endpoints/copied-stream.js';
+import { getPrivateSubjects } from '../endpoints/private-subjects.js';
+import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
+import { findForbidden } from './forbidden-subjects.js';
+import type { ConsumerScope, PreflightFailure, Step } from './step.js';
+
+/** A channel, and its copy if there is one. */
+interface ChannelScope {
+  readonly name: string;
+  readonly copy?: CopiedStream | undefined;
+}
+
+/** What the steps would publish that the user must not. */
+export async function permissionProblems(
+  { connection }: JetStreamEndpoint,
+  steps: readonly Step[],
+  { channels, consumers }: { readonly channels: readonly ChannelScope[]; readonly consumers: readonly ConsumerScope[] },
+): Promise<PreflightFailure[]> {
+  const wanted = steps.map((step) => ({
+    step,
+    groups: [
+      ...channels.map((channel) => channelSubjects[step](channel, toStreamName(channel.name))),
+      ...(step === 'service' ? consumers.map(consumerSubjects) : []),
+    ],
+  }));
+  const all = new Set(wanted.flatMap(({ groups }) => groups.flat()));
+  const forbidden = new Set(await findForbidden(connection, [...all]));
+  return wanted.flatMap(({ step, groups }) => {
+    const [first, ...others] = groups
+      .map((group) => group.filter((subject) => forbidden.has(subject)))
+      .filter((group) => group.length > 0);
+    if (first === undefined) return [];
+    const names = first.map((subject) => `"${toPermissionPattern(subject)}"`).join(', ');
+    const more = others.length === 0 ? '' : `, and the same for ${others.length} more`;
+    return [{ step, text: `the user of --to must not publish to ${names}${more}: add that to the user's permissions` }];
+  });
+}
+
+/** What a permission has to say, if the subject that was looked at is one of many. */
+const toPermissionPattern = (subject: string): string =>
+  subject.replace(/\.any$/, '.*').replace(/^(\$JS\.ACK\.[^.]+\.[^.]+)\..*$/, '$1.>');
+
+/** Everything that a step publishes for a channel and its stream. */
+const channelSubjects: Readonly<Record<Step, (channel: ChannelScope, stream: string) => readonly string[]>> = {
+  copy: ({ name, copy }, stream) => [
+    ...['INFO', 'STREAM.LIST', 'STREAM.NAMES'].map((request) => `$JS.API.${request}`),
+    ...['CREATE', 'INFO', 'UPDATE', 'PURGE', 'MSG.GET'].map((request) => `$JS.API.STREAM.${request}.${stream}`),
+    getPrivateSubjects(name, copy).events,
+    getPrivateSubjects(name, copy).gaps,
+  ],
+  service: () => [],
+  open: ({ name, copy }, stream) => [
+    ...['UPDATE', 'PURGE'].map((request) => `$JS.API.STREAM.${request}.${stream}`),
+    getPrivateSubjects(name, copy).fence,
+    // What STAN still gets is forwarded.
+    name,
+  ],
+  finish: (_, stream) => [`$JS.API.STREAM.UPDATE.${stream}`, `$JS.API.CONSUMER.LIST.${stream}`],
+  verify: (_, stream) => [
+    `$JS.API.CONSUMER.CREATE.${stream}`,
+    ...['MSG.NEXT', 'DELETE'].map((request) => `$JS.API.CONSUMER.${request}.${stream}.any`),
+  ],
+};
+
+/** Everything that the move of a service publishes for one of its consumers. */
+const consumerSubjects = ({ stream, channel, consumer }: ConsumerScope): readonly string[] => [
+  `$JS.API.STREAM.INFO.${stream}`,
+  ...['INFO', 'DELETE', 'MSG.NEXT', 'PAUSE'].map((request) => `$JS.API.CONSUMER.${request}.${stream}.${consumer}`),
+  `$JS.API.CONSUMER.CREATE.${stream}.${consumer}.${channel}`,
+  // Consumers take even an ack that is only traced, so it is one of the event 0, which no stream has.
+  `$JS.ACK.${stream}.${consumer}.1.0.0.0.0`,
+];

@@ -1,0 +1,171 @@
+import { inParallel } from '../../core/in-parallel.js';
+import { unlessMissing } from '../../drivers/jetstream/jetstream-api.js';
+import type { ChannelState } from '../endpoints/channel-state.js';
+import { hasCopyLimits } from '../endpoints/copied-stream.js';
+import { MigrationError } from '../endpoints/migration.error.js';
+import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
+import type { Account } from './account.js';
+import { getUsage } from './account.js';
+import { maxBytesProblems } from './max-bytes.js';
+import { permissionProblems } from './permissions.js';
+import type { ConsumerScope, PreflightFailure, Step } from './step.js';
+import { isOlder } from '../../drivers/jetstream/connection/server-version.js';
+
+/** What a step works on. */
+interface StepScope extends NewStreams {
+  readonly channels?: readonly ChannelState[];
+  /** Those that services have, or get. */
+  readonly consumers?: readonly ConsumerScope[];
+}
+
+/** The oldest server that has time to live for single events, consumers with a pause, and traces. */
+const minServerVersion = [2, 11] as const;
+
+/**
+ * The needs of every step, in one place: what the versions, limits and permissions of the server with JetStream would not
+ * let it do. Only reads.
+ */
+export async function runPreflight(
+  jetstream: JetStreamEndpoint,
+  steps: readonly Step[],
+  work: StepScope,
+): Promise<PreflightFailure[]> {
+  const { version = '' } = jetstream.connection.info ?? {};
+  if (isOlder(version, minServerVersion)) {
+    const text = `nats-server ${version} is too old: ${minServerVersion.join('.')} or later is needed`;
+    // A move that was begun there all the same goes on.
+    return steps.includes('copy') ? [{ step: 'copy', text }] : [];
+  }
+  const { channels = [], consumers = [] } = work;
+  const account = await jetstream.request<Account>('INFO');
+  const copying = steps.includes('copy')
+    ? [...replicaProblems(jetstream, work), ...accountProblems(account, work)]
+    : [];
+  const moving = steps.includes('service') ? await consumerProblems(jetstream, account, work) : [];
+  return [
+    ...copying.map((text): PreflightFailure => ({ step: 'copy', text })),
+    ...moving.map((text): PreflightFailure => ({ step: 'service', text })),
+    ...(await permissionProblems(jetstream, steps, {
+      channels: channels.map(({ channel, stream }) => ({ name: channel.name, copy: stream })),
+      consumers,
+    })),
+  ];
+}
+
+/** What the copy may be told of the streams that it makes. */
+export interface NewStreams {
+  readonly replicas?: number | undefined;
+  /** Of each of them; JetStream reserves that much. */
+  readonly maxBytes?: number | undefined;
+}
+
+/** What is not said counts as it did for the streams that an earlier run has made. */
+export function completeNewStreams(
+  { connection }: JetStreamEndpoint,
+  channels: readonly ChannelState[],
+  { replicas, maxBytes }: NewStreams,
+): NewStreams & { readonly replicas: number } {
+  const copies = channels.flatMap(({ stream }) => (stream === undefined ? [] : [stream]));
+  // Later the stream may be one that a publisher has made.
+  const known = copies.find(({ stage }) => stage === 'copying')?.config['num_replicas'] as number | undefined;
+  const usual = connection.info?.cluster === undefined ? 1 : 3;
+  const limited = copies.find(hasCopyLimits)?.config['max_bytes'] as number | undefined;
+  return { replicas: replicas ?? known ?? usual, maxBytes: maxBytes ?? limited };
+}
+
+/** @throws MigrationError if the step could not be done to its end; nothing has been changed then */
+export async function assertPreflight(jetstream: JetStreamEndpoint, step: Step, work: StepScope): Promise<void> {
+  const found = await runPreflight(jetstream, [step], work);
+  if (found.length > 0) throw createPreflightError(found);
+}
+
+export function createPreflightError(failures: readonly PreflightFailure[]): MigrationError {
+  return new MigrationError('server-unfit', failures.map(({ text }) => text).join('; '), { next: 'migrate plan' });
+}
+
+function replicaProblems({ connection }: JetStreamEndpoint, { replicas = 1 }: StepScope): string[] {
+  const { cluster, connect_urls: urls = [] } = (connection.info ?? {}) as {
+    readonly cluster?: string;
+    readonly connect_urls?: readonly string[];
+  };
+  // A cluster may not tell its addresses; a server may have several.
+  const max = cluster === undefined ? 1 : urls.length < 2 ? Infinity : urls.length;
+  if (replicas <= max) return [];
+  return [
+    `${replicas} replicas need as many servers, and there ${max === 1 ? 'is 1' : `are ${max}`}: use --replicas ${max < 3 ? 1 : 3}`,
+  ];
+}
+
+function accountProblems(account: Account, { channels = [], replicas = 1, maxBytes }: StepScope): string[] {
+  const usage = getUsage(account, replicas);
+  if (usage === undefined) {
+    const tiers = Object.keys(account.tiers ?? {}).join(', ');
+    const advice = 'add some, or use other --replicas';
+    return [`the account has limits for ${tiers}, and none for streams with ${replicas} replicas: ${advice}`];
+  }
+  const { max_streams: maxStreams, max_storage: maxStorage } = usage.limits;
+  const newChannels = channels.filter(({ stream, isTaken }) => stream === undefined && !isTaken);
+  const newCount = newChannels.length;
+  // JetStream needs a little more for each event than STAN.
+  const bytes = Math.ceil(bytesBehind(channels) * replicas);
+  // The limits of a tier are those of one replica.
+  const left = Math.max(0, maxStorage * (account.tiers === undefined ? 1 : replicas) - usage.storage);
+  const problems: string[] = [];
+  if (newCount > 0 && maxStreams > 0 && usage.streams + newCount > maxStreams)
+    problems.push(
+      `the account has ${usage.streams} of at most ${maxStreams} streams, and ${newCount} more are needed: raise max_streams`,
+    );
+  if (maxStorage >= 0 && bytes > left)
+    problems.push(
+      `JetStream may store ${left} bytes more, and the copy takes about ${bytes}: raise max_file of the account`,
+    );
+  if (newCount > 0)
+    problems.push(...maxBytesProblems(usage, newChannels, maxBytes, account.tiers === undefined ? replicas : 1));
+  return problems;
+}
+
+/** What has yet to be copied, as STAN counts it. */
+export function bytesBehind(channels: readonly ChannelState[]): number {
+  return channels.reduce(
+    (sum, { channel, behind }) => sum + (behind === 0 ? 0 : (channel.bytes / channel.msgs) * behind),
+    0,
+  );
+}
+
+const lookupConcurrency = 32;
+
+/** A stream has a consumer for each service, and one more while its events are compared. */
+async function consumerProblems(
+  jetstream: JetStreamEndpoint,
+  account: Account,
+  { consumers = [], replicas = 1 }: StepScope,
+): Promise<string[]> {
+  const max = getUsage(account, replicas)?.limits.max_consumers ?? -1;
+  if (max <= 0) return [];
+  const byStream = new Map<string, ConsumerScope[]>();
+  for (const consumer of consumers) byStream.set(consumer.stream, [...(byStream.get(consumer.stream) ?? []), consumer]);
+  const problems = await inParallel([...byStream], lookupConcurrency, async ([stream, wanted]) => {
+    const count = (await countConsumers(jetstream, stream, wanted)) + 1;
+    if (count <= max) return [];
+    const channel = wanted[0]?.channel ?? '';
+    return [`"${channel}" needs ${count} consumers, and may have ${max}: raise max_consumers of the account`];
+  });
+  return problems.flat();
+}
+
+/** How many a stream has once the wanted ones are there. The user of the commands may not be allowed to list them. */
+async function countConsumers(
+  jetStream: JetStreamEndpoint,
+  stream: string,
+  wanted: readonly ConsumerScope[],
+): Promise<number> {
+  const found = await unlessMissing(
+    jetStream.request<{ readonly state: { readonly consumer_count: number } }>(`STREAM.INFO.${stream}`),
+  );
+  // It has not been copied yet.
+  if (found === undefined) return wanted.length;
+  let count = found.state.consumer_count;
+  for (const { consumer } of wanted)
+    if ((await unlessMissing(jetStream.api.consumerInfo(stream, consumer))) === undefined) count += 1;
+  return count;
+}

@@ -1,0 +1,260 @@
+import { Transport } from '@nestjs/microservices';
+import { getDeclarations, methodsWithPatterns, getNestPatterns } from '../metadata/handler-metadata.js';
+import type { NestPatterns } from '../metadata/handler-metadata.js';
+import { getDecoratedMethods } from '../metadata/replaced-methods.js';
+
+/**
+ * Finds the methods of an app that are decorated like handlers for this server, but that Nest ignores.
+ * @param registered - the modules that existed when Nest registered the handlers; it ignores later ones
+ */
+export function findIgnoredMethods(
+  modules: NestModules,
+  registered: ReadonlySet<NestModule>,
+  transportId: unknown,
+): readonly IgnoredMethod[] {
+  const controllers = listPrototypes(registered, 'controllers');
+  const providers = listPrototypes(registered, 'providers').filter((prototype) => !controllers.includes(prototype));
+  const late = listPrototypes(
+    [...modules.values()].filter((module) => !registered.has(module)),
+    'controllers',
+  );
+  const lost = findLostPatterns([...controllers, ...providers, ...late], transportId);
+  return [
+    ...late.flatMap((prototype) => findEventHandlers(prototype, transportId, () => loadedLazily)),
+    ...controllers.flatMap((prototype) => [
+      ...findIgnoredInController(prototype, transportId, lost),
+      ...findUnreachable(prototype, transportId),
+    ]),
+    ...providers.flatMap((prototype) => findEventHandlers(prototype, transportId, describeProviderHandler)),
+  ];
+}
+
+/**
+ * The handlers in an app's controllers that name one of Nest's own transports. A server without any other handler was most
+ * likely put in the place of that transport, unless the app has it, too.
+ * @param running - the ids of the transports that the app has
+ */
+export function findOtherTransportHandlers(
+  modules: NestModules,
+  transportId: unknown,
+  running: ReadonlySet<unknown>,
+): readonly IgnoredMethod[] {
+  return listPrototypes([...modules.values()], 'controllers').flatMap((prototype) =>
+    listMethods(prototype).flatMap(({ key, method }) => {
+      const patterns = getNestPatterns(method);
+      if (typeof patterns?.transport !== 'number' || running.has(patterns.transport)) return [];
+      if (declaresFor(patterns, transportId)) return [];
+      const id = `Transport.${Transport[patterns.transport] ?? patterns.transport}`;
+      const reason = `it is for ${id} alone; if this server has taken that place, call setTransportId(${id}) on it`;
+      return [{ name: `${getClassName(prototype)}.${key}`, reason }];
+    }),
+  );
+}
+
+/** The handlers in an app's controllers that are for this server alone, as `Class.method`. */
+export function findHandlers(modules: NestModules, transportId: unknown): string[] {
+  const prototypes = listPrototypes([...modules.values()], 'controllers');
+  return prototypes.flatMap((prototype) =>
+    listMethods(prototype)
+      .filter(({ method }) => getNestPatterns(method)?.transport === transportId)
+      .map(({ key }) => `${getClassName(prototype)}.${key}`),
+  );
+}
+
+/** The handlers in an app's controllers that Nest's own NATS transport has, if the app has that transport, too. */
+export function findNatsHandlers(modules: NestModules): NatsHandler[] {
+  return listPrototypes([...modules.values()], 'controllers').flatMap((prototype) =>
+    listMethods(prototype).flatMap(({ key, method }) => {
+      const found = getNestPatterns(method);
+      if (found === undefined || !isFor(found, Transport.NATS)) return [];
+      const { patterns, transport, isMessageHandler } = found;
+      return [
+        { name: `${getClassName(prototype)}.${key}`, patterns, isShared: transport === undefined, isMessageHandler },
+      ];
+    }),
+  );
+}
+
+export interface NatsHandler {
+  /** `Class.method` */
+  readonly name: string;
+  readonly patterns: readonly unknown[];
+  /** It names no transport, so every server of the app has it. */
+  readonly isShared: boolean;
+  /** It answers requests. */
+  readonly isMessageHandler: boolean;
+}
+
+/** A method that is decorated like a handler and is none. */
+export interface IgnoredMethod {
+  /** `Class.method` */
+  readonly name: string;
+  readonly reason: string;
+}
+
+/** The part of an app's modules that is used here (@nestjs/core, ModulesContainer). */
+export type NestModules = ReadonlyMap<string, NestModule>;
+
+interface NestModule {
+  readonly controllers: ReadonlyMap<unknown, InstanceWrapper>;
+  readonly providers: ReadonlyMap<unknown, InstanceWrapper>;
+}
+
+interface InstanceWrapper {
+  readonly instance?: unknown;
+}
+
+const loadedLazily =
+  'its module was loaded lazily, after Nest had registered the handlers; import the module in the app';
+
+const describeProviderHandler = (patterns: string): string =>
+  `it is marked to handle ${patterns}, but its class is a provider; Nest takes handlers from controllers only`;
+
+function listPrototypes(modules: Iterable<NestModule>, kind: 'controllers' | 'providers'): object[] {
+  const found = new Set<object>();
+  for (const module of modules) {
+    for (const { instance } of module[kind].values()) {
+      if (typeof instance !== 'object' || instance === null) continue;
+      const prototype: unknown = Object.getPrototypeOf(instance);
+      if (typeof prototype === 'object' && prototype !== null && prototype !== Object.prototype) found.add(prototype);
+    }
+  }
+  return [...found];
+}
+
+/** The names of methods with a pattern that another decorator has replaced, so that no class has them. */
+function findLostPatterns(prototypes: readonly object[], transportId: unknown): ReadonlySet<string> {
+  const known = new Set(prototypes.flatMap(listMethods).flatMap(({ method, overridden }) => [method, ...overridden]));
+  const lost = [...methodsWithPatterns].filter((method) => {
+    const patterns = known.has(method) ? undefined : getNestPatterns(method);
+    return patterns !== undefined && isFor(patterns, transportId);
+  });
+  return new Set(lost.map((method) => (method as { readonly name: string }).name));
+}
+
+function findIgnoredInController(prototype: object, transportId: unknown, lost: ReadonlySet<string>): IgnoredMethod[] {
+  return listMethods(prototype).flatMap(({ key, method, overridden }) => {
+    const name = `${getClassName(prototype)}.${key}`;
+    const own = getNestPatterns(method);
+    if (own !== undefined) {
+      if (isFor(own, transportId) || !declaresFor(own, transportId)) return [];
+      const reason =
+        'the @EventPattern above its @StanEventPattern is for another transport; give it a method of its own';
+      return [{ name, reason }];
+    }
+    const base = overridden.map(getNestPatterns).find((patterns) => patterns !== undefined);
+    if (base !== undefined) {
+      if (!isFor(base, transportId)) return [];
+      const reason = `it overrides a method that handles ${formatPatterns(base)} and has no decorator itself; repeat the decorator`;
+      return [{ name, reason }];
+    }
+    if (!hasLostItsDecorator(prototype, key, method, lost)) return [];
+    const reason =
+      'it looks like a handler, but has no pattern and no route: add @StanEventPattern; or, if it has @EventPattern, put ' +
+      'that above the decorator that replaces the method';
+    return [{ name, reason }];
+  });
+}
+
+/**
+ * Nest's decorators store everything on the function, and lose it if the function is replaced. Only the metadata of
+ * parameters is stored on the class, beside what the compiler writes for each method that is decorated.
+ */
+function hasLostItsDecorator(prototype: object, key: string, method: object, lost: ReadonlySet<string>): boolean {
+  if (Reflect.hasMetadata('path', method)) return false;
+  if (lost.has(key) && Reflect.hasMetadata('design:type', prototype, key)) return true;
+  const parameters: unknown = Reflect.getMetadata('__routeArguments__', prototype.constructor, key);
+  if (typeof parameters !== 'object' || parameters === null) return false;
+  return Object.keys(parameters).some((name) => payloadOrContext.test(name));
+}
+
+/** Nest's RpcParamtype, and the place of the parameter. */
+const payloadOrContext = /^[36]:\d+$/;
+
+/** Decorated members that Nest does not search. */
+function findUnreachable(prototype: object, transportId: unknown): IgnoredMethod[] {
+  const found: IgnoredMethod[] = [];
+  const report = (key: PropertyKey, method: unknown, reason: string): void => {
+    const patterns = typeof method === 'function' ? getNestPatterns(method) : undefined;
+    if (patterns !== undefined && isFor(patterns, transportId))
+      found.push({ name: `${getClassName(prototype)}.${String(key)}`, reason });
+  };
+  for (const current of getPrototypeChain(prototype)) {
+    for (const key of Object.getOwnPropertySymbols(current))
+      report(key, getOwnValue(current, key), 'Nest takes no method whose name is a symbol; give it a name');
+    for (const [key, method] of getDecoratedMethods(current)) {
+      const isAccessor = Object.getOwnPropertyDescriptor(current, key)?.get !== undefined;
+      if (isAccessor)
+        report(
+          key,
+          method,
+          'a decorator has made it an accessor, which Nest passes over; remove that decorator: Nest binds handlers itself',
+        );
+    }
+    for (const key of Object.getOwnPropertyNames(current.constructor))
+      report(key, getOwnValue(current.constructor, key), 'it is static; Nest takes methods of instances only');
+  }
+  return found;
+}
+
+function getOwnValue(target: object, key: PropertyKey): unknown {
+  return Object.getOwnPropertyDescriptor(target, key)?.value;
+}
+
+function findEventHandlers(
+  prototype: object,
+  transportId: unknown,
+  describeReason: (patterns: string) => string,
+): IgnoredMethod[] {
+  return listMethods(prototype).flatMap(({ key, method }) => {
+    const patterns = getNestPatterns(method);
+    if (patterns === undefined || patterns.isMessageHandler || !isFor(patterns, transportId)) return [];
+    const name = `${getClassName(prototype)}.${key}`;
+    return [{ name, reason: describeReason(formatPatterns(patterns)) }];
+  });
+}
+
+interface Method {
+  readonly key: string;
+  readonly method: object;
+  /** The methods of its name further up the chain. */
+  readonly overridden: readonly object[];
+}
+
+function listMethods(prototype: object): Method[] {
+  const byKey = new Map<string, object[]>();
+  for (const current of getPrototypeChain(prototype)) {
+    for (const [key, { value }] of Object.entries(Object.getOwnPropertyDescriptors(current))) {
+      if (typeof value !== 'function' || key === 'constructor') continue;
+      byKey.set(key, [...(byKey.get(key) ?? []), value as object]);
+    }
+  }
+  return [...byKey].map(([key, [method, ...overridden]]) => ({ key, method: method as object, overridden }));
+}
+
+/** A prototype and those that it inherits from. */
+function getPrototypeChain(prototype: object): object[] {
+  const chain: object[] = [];
+  for (let current: object | null = prototype; current !== null && current !== Object.prototype;) {
+    chain.push(current);
+    current = Object.getPrototypeOf(current) as object | null;
+  }
+  return chain;
+}
+
+/** A pattern without a transport is for every server. */
+function isFor({ transport }: NestPatterns, transportId: unknown): boolean {
+  return transport === undefined || transport === transportId;
+}
+
+function declaresFor({ extras }: NestPatterns, transportId: unknown): boolean {
+  return getDeclarations(extras)?.patterns.some(({ transport }) => transport === transportId) ?? false;
+}
+
+function formatPatterns({ patterns }: NestPatterns): string {
+  return patterns.map((pattern) => (typeof pattern === 'string' ? `"${pattern}"` : 'a pattern')).join(' and ');
+}
+
+function getClassName(prototype: object): string {
+  return prototype.constructor.name;
+}

@@ -1,0 +1,78 @@
+import type { Driver } from '../../core/driver/driver.js';
+import { diffHandlers, haveCommonSubject, listHandlers, MemberDiscovery } from '../../core/group-members.js';
+import type { GroupHandlers, HandlerBySubject } from '../../core/group-members.js';
+import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
+import type { SubscribableHandler } from '../handlers/handlers.js';
+
+/** More of them, from a service that restarts with ever new handlers, are not worth the memory. */
+const maxReported = 100;
+
+/**
+ * Notices other programs that are members of the same queue groups and have other handlers, such as a copied service whose
+ * name was left as it was. Both sides say so.
+ */
+export class NameClashDetector {
+  private readonly own: GroupHandlers;
+  private readonly reported = new Set<string>();
+
+  constructor(
+    private readonly options: ResolvedServerOptions,
+    private readonly warn: (text: string) => void,
+    handlers: readonly SubscribableHandler[],
+  ) {
+    this.own = byGroup(handlers);
+  }
+
+  /** Looks for those that run, and listens to those that start later. */
+  find(driver: Driver): void {
+    const { clusterId, driver: choice } = this.options.connection;
+    if (this.own.size === 0) return;
+    const discovery = new MemberDiscovery(
+      driver,
+      choice === undefined ? clusterId : '',
+      this.own,
+      (groups, isAsking) => {
+        const others = [...groups].map(([group, handlers]) => this.compare(group, handlers));
+        // The doctor asks without handlers of its own.
+        if (isAsking && (groups.size === 0 || others.includes(true))) discovery.reply();
+      },
+    );
+    discovery.ask();
+  }
+
+  /** Returns whether the member belongs to another program. */
+  private compare(group: string, others: HandlerBySubject): boolean {
+    const own = this.own.get(group);
+    const found = own === undefined ? undefined : diffHandlers(own, others);
+    if (own === undefined || found === undefined) return false;
+    const isByName = group === this.options.service;
+    // Without a common subject only what follows from the name is shared: dead letters and pauses.
+    if (!isByName && !haveCommonSubject(own, others)) return false;
+    const key = JSON.stringify([group, [...others]]);
+    if (this.reported.has(key) || this.reported.size >= maxReported) return true;
+    this.reported.add(key);
+    this.warn(
+      `another program runs as "${group}" and handles ${listHandlers(found.other)}. Unless it is another release of this service, ` +
+        `give it a ${isByName ? 'name' : 'queueGroup and a durableName'} of its own: each of the two gets only some of the ` +
+        `events they both handle (here: ${listHandlers(found.one)})`,
+    );
+    return true;
+  }
+}
+
+function byGroup(handlers: readonly SubscribableHandler[]): GroupHandlers {
+  const groups = new Map<string, Map<string, string>>();
+  for (const { subject, name, options } of handlers) {
+    const label = describeGroup(options);
+    if (label === undefined) continue;
+    const group = groups.get(label) ?? new Map<string, string>();
+    groups.set(label, group.set(subject, name));
+  }
+  return groups;
+}
+
+/** Members of one group share events only under the same durable name. */
+function describeGroup({ queueGroup, durableName }: SubscribableHandler['options']): string | undefined {
+  if (queueGroup === undefined || queueGroup === durableName) return queueGroup;
+  return `${queueGroup} (${durableName === undefined ? 'not durable' : `durable ${durableName}`})`;
+}

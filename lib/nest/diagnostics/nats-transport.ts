@@ -1,0 +1,43 @@
+import type { Driver } from '../../core/driver/driver.js';
+import { assertPattern } from '../metadata/handler-metadata.js';
+import type { NatsHandler } from './ignored-methods.js';
+
+/**
+ * Warns of what goes wrong if Nest's own NATS transport listens on the server whose streams hold the events. Never rejects.
+ * @param handlers - those of that transport; none if the app does not have it
+ */
+export async function checkNatsTransport(
+  handlers: readonly NatsHandler[],
+  driver: Pick<Driver, 'findRespondingStream'>,
+  warn: (text: string) => void,
+): Promise<void> {
+  if (driver.findRespondingStream === undefined) return;
+  for (const { name, patterns, isShared, isMessageHandler } of handlers) {
+    if (!isMessageHandler) {
+      if (isShared)
+        warn(
+          `${name} has a plain @EventPattern, so Nest's NATS transport runs it, too: each event is handled twice if both ` +
+            'use one server; use @StanEventPattern',
+        );
+      continue;
+    }
+    for (const pattern of patterns) {
+      const found = await findCapturingStream(driver, pattern).catch(() => undefined);
+      if (found === undefined) continue;
+      warn(
+        `${name}: the stream "${found.stream}" stores requests to "${found.subject}", and its ack reaches the caller as ` +
+          'the answer; take the subject out of the stream, or give the requests another one',
+      );
+    }
+  }
+}
+
+/** Rejects if the server does not tell, and for a pattern that is no subject. */
+async function findCapturingStream(
+  driver: Pick<Driver, 'findRespondingStream'>,
+  pattern: unknown,
+): Promise<{ readonly stream: string; readonly subject: string } | undefined> {
+  const subject = assertPattern(pattern);
+  const stream = await driver.findRespondingStream?.(subject);
+  return stream === undefined ? undefined : { stream, subject };
+}

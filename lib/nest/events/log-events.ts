@@ -1,0 +1,227 @@
+import type { LoggerService } from '@nestjs/common';
+
+import type {
+  AckWaitNearEvent,
+  DeliveryEvent,
+  DeliverySkippedEvent,
+  HandlerErrorEvent,
+} from '../../core/delivery/delivery-event.js';
+import type { EventsLostEvent } from '../../core/delivery/lost-events.js';
+import type { BrokerDescription, DriverEvent } from '../../core/driver/driver.js';
+import { describeError, isError } from '../../core/errors/describe.js';
+import { printableStack } from '../../core/errors/printable.js';
+import type { CountingEvent } from '../../core/inbox/gated-handler.js';
+import { isRetryLater } from '../handlers/exceptions.js';
+import { logLine } from '../log/log.js';
+import type { Line, LogFields, SafeLogger } from '../log/log.js';
+
+/**
+ * Logs an event of a connection in one line, with its facts as fields. Of attempts that keep failing for one reason, only the
+ * 1st, 2nd, 4th, 8th … is logged.
+ */
+export function logConnectionEvent(
+  logger: SafeLogger,
+  event: DriverEvent,
+  clientId: string,
+  words: BrokerDescription | undefined,
+): void {
+  const line = connectionLine(event, words);
+  if (line !== undefined) logLine(logger, { ...line, fields: { clientId, event: event.type, ...line.fields } });
+}
+
+type ConnectionLine = Pick<Line, 'level' | 'text'> & { readonly fields?: LogFields };
+
+function connectionLine(event: DriverEvent, words: BrokerDescription | undefined): ConnectionLine | undefined {
+  switch (event.type) {
+    case 'status':
+      return undefined;
+    case 'transportRestored':
+      return { level: 'log', text: 'connected to the server again' };
+    case 'connectAttemptFailed':
+      return attemptLine('connect attempt', event);
+    case 'subscribeAttemptFailed':
+      return attemptLine(`subscribing to "${event.subject}", attempt`, event);
+    case 'transportLost':
+      return {
+        level: 'warn',
+        text: `connection to the server lost${words === undefined ? '' : `; ${words.afterTransportLost}`}`,
+      };
+    case 'serverSilent':
+      return {
+        level: 'warn',
+        text: 'the server does not answer, although NATS is connected; waiting until it does',
+      };
+    case 'serverAnswered': {
+      const text = `the server answers again after ${event.silentMs} ms`;
+      return { level: 'log', text, fields: { downMs: event.silentMs } };
+    }
+    case 'sessionLost':
+    case 'warning':
+      return { level: 'warn', text: event.error.message, fields: { code: event.error.code } };
+    case 'sessionRestored': {
+      const text =
+        `session restored after ${event.downMs} ms, ${event.attempts} attempts` +
+        (event.serverChanged ? '; the server may have started over' : '');
+      return { level: 'log', text, fields: { downMs: event.downMs, attempt: event.attempts } };
+    }
+    case 'gaveUp': {
+      const text = `no further attempt to connect: ${event.error.message}`;
+      return { level: 'error', text, fields: { code: event.error.code } };
+    }
+  }
+}
+
+type AttemptFailed = Extract<DriverEvent, { type: 'connectAttemptFailed' | 'subscribeAttemptFailed' }>;
+
+function attemptLine(what: string, event: AttemptFailed): ConnectionLine | undefined {
+  const { attempt, retryInMs, error, isRepeated = false } = event;
+  if (isRepeated && !isPowerOfTwo(attempt)) return undefined;
+  const text = `${what} ${attempt} failed: ${error.message}; next in ${retryInMs} ms`;
+  const subject = 'subject' in event ? event.subject : undefined;
+  return { level: 'warn', text, fields: { subject, attempt, retryInMs, code: error.code } };
+}
+
+/** Logs an event of a delivery in one line. If an event keeps failing, only its 1st, 2nd, 4th, 8th … delivery is logged. */
+export function logDeliveryEvent(logger: SafeLogger, event: DeliveryEvent): void {
+  const line = deliveryLine(event);
+  if (line !== undefined) logLine(logger, { ...line, fields: toLogFields(event) });
+}
+
+function toLogFields(event: DeliveryEvent): LogFields {
+  const { subject, sequence, handler, traceId } = event;
+  return { subject, sequence, handler, delivery: 'deliveries' in event ? event.deliveries : undefined, traceId };
+}
+
+function deliveryLine(event: DeliveryEvent): Omit<Line, 'fields'> | undefined {
+  const prefix = `${event.handler}: event ${event.sequence} of "${event.subject}"`;
+  switch (event.type) {
+    case 'handled':
+      return undefined;
+    case 'handlerError':
+      return shouldLogFailure(event) ? failureLine(event, prefix) : undefined;
+    case 'undecodable': {
+      const text = `${event.handler}: ${(event.error as Error).message} (policy: ${event.policy})`;
+      return isPowerOfTwo(event.deliveries) ? { level: 'error', text } : undefined;
+    }
+    case 'deadLettered': {
+      const went = `went to "${event.deadLetterSubject}" after ${deliveriesText(event.deliveries)}`;
+      return { level: 'warn', text: `${prefix} ${went}: ${errorText(event.error)}` };
+    }
+    case 'deadLetterFailed':
+      return { level: 'error', text: event.error.message };
+    case 'ackWaitNear': {
+      if (event.orderAtRisk === true) return { level: 'warn', text: `${prefix} ${orderAtRisk(event)}` };
+      const took = `took ${event.tookMs} ms of an ack wait of ${event.ackWaitMs} ms`;
+      const advice = 'past it the server sends events again: raise ackWaitMs or make the handler faster';
+      return { level: 'warn', text: `${prefix} ${took}; ${advice}` };
+    }
+    case 'deliverySkipped':
+      return skippedLine(event, prefix);
+  }
+}
+
+function orderAtRisk({ tookMs, ackWaitMs }: AckWaitNearEvent): string {
+  return (
+    `ended ${tookMs} ms after the server last heard of this process, with an ack wait of ${ackWaitMs} ms: another instance may ` +
+    'have begun beside it; raise ackWaitMs above such pauses, or add version'
+  );
+}
+
+function skippedLine(
+  { reason, deliveries, error, counted }: DeliverySkippedEvent,
+  prefix: string,
+): Omit<Line, 'fields'> | undefined {
+  if (counted !== undefined) {
+    const which = `version ${counted.version} of ${counted.stream} ${JSON.stringify(counted.key)}`;
+    return { level: 'debug', text: `${prefix} not started: ${which} has counted before` };
+  }
+  if (reason !== 'givenUp') return { level: 'debug', text: `${prefix} not started: ${reason}` };
+  if (!isPowerOfTwo(deliveries)) return undefined;
+  const stays = 'is not retried by this process and stays pending on the server';
+  return { level: 'warn', text: `${prefix} ${stays} (delivery ${deliveries}): ${errorText(error)}` };
+}
+
+/** A handler that asks for a later run has not failed, so there is a warning without a stack. */
+function failureLine(event: HandlerErrorEvent, prefix: string): Omit<Line, 'fields'> {
+  const { error } = event;
+  const text = `${prefix} ${failureText(event)}: ${errorText(error)}${isGuardRejection(error) ? guardAdvice : ''}`;
+  if (isRetryLater(error)) return { level: 'warn', text };
+  return { level: 'error', text, stack: getPrintableStack(error), errorMessage: describeError(error).message };
+}
+
+/** Nest throws this text if a guard returns false (@nestjs/core, guards/constants). */
+function isGuardRejection(error: unknown): boolean {
+  return isError(error) && describeError(error).message === 'Forbidden resource';
+}
+
+const guardAdvice =
+  "; a guard refuses it: global guards run for events, too, so one for HTTP returns true if context.getType() is not 'http'";
+
+const afterText: Readonly<Record<HandlerErrorEvent['next'], string>> = {
+  retry: 'tried again here',
+  redelivery: 'left for redelivery',
+  deadLetter: 'goes to the dead-letter subject',
+  givenUp: 'not retried by this process; it stays pending on the server',
+  parked: 'stays parked and is tried again',
+  lost: 'already acked, so it is not delivered again',
+};
+
+function failureText({ deliveries, tries, next }: HandlerErrorEvent): string {
+  return `failed (delivery ${deliveries}, try ${tries}; ${afterText[next]})`;
+}
+
+function shouldLogFailure({ deliveries, tries, next, isRepeated }: HandlerErrorEvent): boolean {
+  if (isRepeated === true) return false;
+  if (next === 'retry') return tries === 1 && isPowerOfTwo(deliveries);
+  return next !== 'redelivery' || isPowerOfTwo(deliveries);
+}
+
+function deliveriesText(count: number): string {
+  return count === 1 ? '1 delivery' : `${count} deliveries`;
+}
+
+function isPowerOfTwo(count: number): boolean {
+  return (count & (count - 1)) === 0;
+}
+
+function errorText(error: unknown): string {
+  const { name, message } = describeError(error);
+  return isError(error) ? `${name}: ${message}` : message;
+}
+
+function getPrintableStack(error: unknown): string | undefined {
+  if (!isError(error)) return undefined;
+  const { stack } = describeError(error);
+  return stack === undefined ? undefined : printableStack(stack);
+}
+
+/** Logs an event about early events in one line; a gap that stays open is a warning. */
+export function logCountingEvent(logger: LoggerService, event: CountingEvent): void {
+  if (event.type === 'gapOpen') {
+    const { consumer, stream, key, expected, parked, since } = event;
+    logger.warn(
+      `${consumer}: version ${expected} of ${stream} ${JSON.stringify(key)} is missing; ` +
+        `${parked} parked events have waited for it since ${since.toISOString()}: ` +
+        'replay its dead letter, or give it up with StanParked.skip()',
+    );
+    return;
+  }
+  const { handler, sequence, subject, stream, key, version } = event;
+  const what = `event ${sequence} of "${subject}" (version ${version} of ${stream} ${JSON.stringify(key)})`;
+  const outcome = event.type === 'parked' ? 'came early and is parked' : `left the parked events: ${event.outcome}`;
+  logger.debug?.(`${handler}: ${what} ${outcome}`);
+}
+
+/** Says which events a service never gets. */
+export function logEventsLost(logger: SafeLogger, event: EventsLostEvent): void {
+  const { subject, queueGroup, durableName, from, to } = event;
+  const service = queueGroup ?? durableName ?? 'this service';
+  const which = from === to ? String(from) : `${from}-${to}`;
+  logLine(logger, {
+    level: 'error',
+    text:
+      `${service} missed ${which} of ${subject}: the limits of the channel dropped them before they were read; ` +
+      'raise max_msgs, max_bytes or max_age, or handle faster',
+    fields: { event: 'eventsLost', subject, sequence: from },
+  });
+}

@@ -1,0 +1,218 @@
+import type { Clock } from '../../core/clock.js';
+import { unwrapFailedReplay } from '../../core/delivery/dead-letter.js';
+import type { DeadLetter } from '../../core/delivery/dead-letter.js';
+import type { DeliveryEvent, DeliveryPipelineSetup } from '../../core/delivery/delivery-event.js';
+import { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
+import type { StanEventStore } from '../../core/event-store.js';
+import type { GatedHandler, CountingEvent, Gate } from '../../core/inbox/gated-handler.js';
+import { Gates } from '../../core/inbox/gates.js';
+import { HandleObserver } from '../../core/observe/handle-observer.js';
+import { isDeliveryObserved, parseTraceId } from '../../core/observe/telemetry.js';
+import type { GuardedTelemetry } from '../../core/observe/telemetry.js';
+import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
+import type { ResolvedSubscriptionOptions } from '../../core/options/subscription.js';
+import { covers, isPattern } from '../../core/options/subject-patterns.js';
+import type { Decoder } from '../../core/payload/codec.js';
+import { exceptionClassifier } from './exceptions.js';
+import { createDecode } from './handlers.js';
+import type { SubscribableHandler } from './handlers.js';
+import { ReplayInbox, toReplayGroups } from './replay-inbox.js';
+import type { HandlerRunner, ObservedHandler } from './run-handler.js';
+
+/** The ways into the handlers of a server: one pipeline each, and one for the dead letters that come back to a service. */
+export class HandlerPipelines {
+  private readonly pipelines: ReadonlyMap<SubscribableHandler, DeliveryPipeline>;
+  /** They only give dead letters to the pipelines of their handlers. */
+  private readonly replays: ReadonlyMap<ReplayInbox, DeliveryPipeline>;
+  /** Only if there are handlers with the option `version` or `inbox`. */
+  readonly transactions: Gates | undefined;
+  /** The handlers whose subject is a pattern. */
+  private readonly wildcardHandlers: readonly SubscribableHandler[];
+
+  constructor(
+    { handlers, transactional, store }: CheckedHandlers,
+    private readonly setup: PipelinesSetup,
+  ) {
+    this.wildcardHandlers = handlers.filter(({ subject }) => isPattern(subject));
+    const counts = new Map(transactional.map((handler) => [handler, this.toTransactional(handler)]));
+    this.transactions = store === undefined ? undefined : this.openTransactions(store, [...counts.values()]);
+    this.pipelines = new Map(
+      handlers.map((handler) => {
+        const itself = counts.get(handler);
+        const gate = itself === undefined ? undefined : this.transactions?.createGate(itself);
+        return [handler, this.handlerPipeline(handler, gate)];
+      }),
+    );
+    const inboxes = toReplayGroups(handlers).map((group) => new ReplayInbox(group, this.setup.clock));
+    this.replays = new Map(inboxes.map((inbox) => [inbox, this.replayPipeline(inbox)]));
+  }
+
+  listHandlers(): readonly (readonly [Subscribed, DeliveryPipeline])[] {
+    return [...this.pipelines];
+  }
+
+  listReplays(): readonly (readonly [Subscribed, DeliveryPipeline])[] {
+    return [...this.replays];
+  }
+
+  /** The handler whose pattern covers a subject. */
+  findWildcardHandler(subject: string): SubscribableHandler | undefined {
+    return this.wildcardHandlers.find((one) => covers(one.subject, subject));
+  }
+
+  runningCount(): number {
+    return [...this.pipelines.values()].reduce((sum, pipeline) => sum + pipeline.runningCount(), 0);
+  }
+
+  /** Begins nothing more. Resolves once nothing runs. */
+  async stop(): Promise<void> {
+    const pipelines = [...this.pipelines.values(), ...this.replays.values()];
+    for (const pipeline of pipelines) pipeline.stop();
+    await Promise.all([this.transactions?.stop(), ...pipelines.map((pipeline) => pipeline.whenIdle())]);
+  }
+
+  private openTransactions(store: StanEventStore, transactional: readonly GatedHandler[]): Gates {
+    const { options, clock, storeDeadLetter, onStoreFailure } = this.setup;
+    const setup = {
+      store,
+      clientId: options.connection.clientId,
+      clock,
+      classifier: exceptionClassifier,
+      emit: (event: DeliveryEvent | CountingEvent) => this.emit(event),
+      storeDeadLetter,
+    };
+    return new Gates(setup, transactional, onStoreFailure);
+  }
+
+  private toTransactional(handler: SubscribableHandler): GatedHandler {
+    const { name, service, subject, options } = handler;
+    const observed = this.observe(handler);
+    return {
+      name,
+      service,
+      subject,
+      options,
+      take: (message, origin) => this.getPipeline(handler).take(message, origin),
+      run: async (data, delivery, transaction) => {
+        const { sequence } = delivery.message;
+        try {
+          await this.setup.runner.run(observed, sequence, data, delivery, transaction);
+          observed.observer.end(sequence, 'acked');
+        } catch (error) {
+          observed.observer.end(sequence, 'redelivery');
+          throw error;
+        }
+      },
+    };
+  }
+
+  private handlerPipeline(handler: SubscribableHandler, gate: Gate | undefined): DeliveryPipeline {
+    const { runner, decoder, storeDeadLetter } = this.setup;
+    const observed = this.observe(handler);
+    return new DeliveryPipeline({
+      ...this.pipelineBasics(handler, observed.observer),
+      decode: createDecode(handler, decoder),
+      handle: gate ?? ((data, delivery) => runner.run(observed, delivery.message.sequence, data, delivery)),
+      storeDeadLetter,
+    });
+  }
+
+  private replayPipeline(inbox: ReplayInbox): DeliveryPipeline {
+    const basics = this.pipelineBasics(inbox, new HandleObserver(this.setup.telemetry));
+    return new DeliveryPipeline({
+      ...basics,
+      decode: ({ data }) => inbox.decode(data),
+      // The pipeline hands on what `decode` has returned.
+      handle: (deadLetter, delivery) =>
+        inbox.replay(deadLetter as DeadLetter, delivery, (handler, message, origin) =>
+          this.getPipeline(handler).take(message, origin),
+        ),
+      // A letter also waits while its handler has no free place, which says nothing about the handler.
+      emit: (event) => {
+        if (event.type !== 'ackWaitNear') basics.emit(event);
+      },
+      // What went well is reported by the pipeline of the handler.
+      hasListeners: () => false,
+      storeDeadLetter: (target, deadLetter) => this.setup.storeDeadLetter(target, unwrapFailedReplay(deadLetter)),
+    });
+  }
+
+  private getPipeline(handler: SubscribableHandler): DeliveryPipeline {
+    const pipeline = this.pipelines.get(handler);
+    if (pipeline === undefined) throw new Error(`${handler.name} is not subscribed`);
+    return pipeline;
+  }
+
+  /** Adds the pattern of its handler to an event of a gate. */
+  private emit(event: DeliveryEvent | CountingEvent): void {
+    if (this.wildcardHandlers.length > 0 && 'handler' in event) {
+      const { handler, subject } = event;
+      const found = this.wildcardHandlers.find((one) => one.name === handler && covers(one.subject, subject));
+      if (found !== undefined) {
+        this.setup.emit({ ...event, pattern: found.subject });
+        return;
+      }
+    }
+    this.setup.emit(event);
+  }
+
+  private observe(handler: SubscribableHandler): ObservedHandler {
+    return { handler, observer: new HandleObserver(this.setup.telemetry) };
+  }
+
+  private pipelineBasics({ name, service, subject, options }: Subscribed, observer: HandleObserver): PipelineBasics {
+    const { hasListeners, options: server, clock } = this.setup;
+    return {
+      options,
+      service,
+      handlerName: name,
+      clientId: server.connection.clientId,
+      classifier: exceptionClassifier,
+      pattern: isPattern(subject) ? subject : undefined,
+      emit: (event) => {
+        observer.onDeliveryEvent(event);
+        this.setup.emit(event);
+      },
+      hasListeners: () => observer.wantsOutcomes || hasListeners() || isDeliveryObserved(),
+      getTraceId: ({ sequence, headerText }) => observer.getTraceId(sequence) ?? parseTraceId(headerText),
+      clock,
+    };
+  }
+}
+
+/** A handler or a replay inbox: each has a subscription and a pipeline. */
+export interface Subscribed {
+  readonly subject: string;
+  /** As events and dead letters name it. */
+  readonly name: string;
+  readonly service: string;
+  readonly options: ResolvedSubscriptionOptions;
+  /** True for an inbox, which only hands letters on to handlers. */
+  readonly isReplay?: boolean;
+}
+
+/** The handlers of a server, checked together before anything is connected. */
+export interface CheckedHandlers {
+  readonly handlers: readonly SubscribableHandler[];
+  /** Those with the option `version` or `inbox`; `store` is there if there are any. */
+  readonly transactional: readonly SubscribableHandler[];
+  readonly store: StanEventStore | undefined;
+}
+
+/** What the pipelines of a server need to know and to reach. */
+export interface PipelinesSetup {
+  readonly options: ResolvedServerOptions;
+  /** For ack waits and retries. */
+  readonly clock: Clock;
+  readonly decoder: Decoder;
+  readonly telemetry: GuardedTelemetry | undefined;
+  readonly runner: HandlerRunner;
+  /** Whether the app listens to `handled`. */
+  readonly hasListeners: () => boolean;
+  readonly emit: (event: DeliveryEvent | CountingEvent) => void;
+  /** The event store failed while parked events were looked for. */
+  readonly onStoreFailure: (error: unknown) => void;
+  readonly storeDeadLetter: (subject: string, deadLetter: DeadLetter) => Promise<void>;
+}
+
+type PipelineBasics = Omit<DeliveryPipelineSetup, 'decode' | 'handle' | 'storeDeadLetter'>;

@@ -1,0 +1,240 @@
+import type { LoggerService } from '@nestjs/common';
+import type { MessageHandler } from '@nestjs/microservices';
+
+import { replaySubject } from '../../core/delivery/dead-letter.js';
+import type { DriverMessage } from '../../core/driver/driver.js';
+import { HandlerConflictError, InvalidOptionError, MessagePatternUnsupportedError } from '../../core/errors/options.js';
+import type { StanEventStore } from '../../core/event-store.js';
+import { getInboxConsumer } from '../../core/inbox/inbox-gate.js';
+import { assertSubscribable, resolveSubscriptionOptions } from '../../core/options/resolve-subscription.js';
+import { covers, overlaps } from '../../core/options/subject-patterns.js';
+import { isEventStore } from '../../core/options/server-and-client.js';
+import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
+import { createOptionLocation } from '../../core/options/resolve-server.js';
+import { serviceDefaults } from '../../core/options/service.js';
+import type { ResolvedSubscriptionOptions } from '../../core/options/subscription.js';
+import type { ResolvedVersionOptions } from '../../core/options/exactly-once.js';
+import { DecodedEvent, decodeJsonMessage, jsonCodec } from '../../core/payload/codec.js';
+import type { Decoder } from '../../core/payload/codec.js';
+import type { ContractRules } from '../../core/payload/contract-rules.js';
+import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
+import { contractKey } from '../event-contract.js';
+import { findEmptiedClasses } from '../diagnostics/emptied-classes.js';
+import type { RegisteredHandler } from '../patches/registration.js';
+import { assertPattern, patternText } from '../metadata/handler-metadata.js';
+
+/**
+ * Checks all handlers of a server, together, before anything is connected.
+ * @throws InvalidOptionError, InvalidSubjectError, HandlerConflictError, MessagePatternUnsupportedError
+ */
+export function toSubscribableHandlers(
+  handlers: readonly RegisteredHandler[],
+  options: ResolvedServerOptions,
+): SubscribableHandler[] {
+  const subscribable = handlers.map((handler, index) => toSubscribable(handler, index, options));
+  assertNoConflicts(subscribable);
+  return subscribable;
+}
+
+/** A handler with all that its subscription needs. */
+export interface SubscribableHandler {
+  readonly name: string;
+  /**
+   * Its names in dead letters of earlier releases: after the class with the decorator, or after its place among the
+   * handlers.
+   */
+  readonly formerNames: readonly string[];
+  /** The service it belongs to, for dead letters: its queue group, else its durable name, else the client id. */
+  readonly service: string;
+  /** False if the name of the service is new at each start. */
+  readonly hasStableService: boolean;
+  readonly subject: string;
+  readonly callback: MessageHandler;
+  readonly options: ResolvedSubscriptionOptions;
+  /** Checks its events, if a contract has decorated the handler. */
+  readonly contract: ContractRules | undefined;
+}
+
+function toSubscribable(handler: RegisteredHandler, index: number, server: ResolvedServerOptions): SubscribableHandler {
+  const { pattern, callback, declaredName } = handler;
+  const positionalName = `@EventPattern(${patternText(pattern)}) (handler ${index + 1})`;
+  const name = handler.name ?? positionalName;
+  const subject = assertPattern(pattern, name);
+  if (!handler.isEventHandler) throw new MessagePatternUnsupportedError('@MessagePattern', subject);
+  const defaults = { ...serviceDefaults(server, subject, handler.options), ...server.subscription };
+  const options = resolveSubscriptionOptions(
+    handler.options,
+    defaults,
+    createOptionLocation('handler', name, stanOptionNames),
+  );
+  const { hasPatterns } = server.connection.driver ?? {};
+  assertSubscribable({ subject, subscription: options, connection: server.connection, where: name, hasPatterns });
+  assertNoReplayLoop(subject, options, name);
+  const { clientId, clientIdIsGenerated } = server.connection;
+  const given = options.queueGroup ?? options.durableName;
+  const service = given ?? clientId;
+  const hasStableService = given !== undefined || !clientIdIsGenerated;
+  const formerNames = [declaredName ?? positionalName];
+  return { name, formerNames, service, hasStableService, subject, callback, options, contract: getContract(handler) };
+}
+
+/** A pattern may cover the subject of its own replays: each event would come back to it for ever. */
+function assertNoReplayLoop(subject: string, { deadLetter }: ResolvedSubscriptionOptions, owner: string): void {
+  if (deadLetter === undefined || !covers(subject, replaySubject(deadLetter.subject))) return;
+  const expected = `a subject whose replays, on "${replaySubject(deadLetter.subject)}", are not handled by ${subject}`;
+  throw new InvalidOptionError('deadLetter.subject', expected, deadLetter.subject, { owner });
+}
+
+function getContract({ options }: RegisteredHandler): ContractRules | undefined {
+  // Only a contract's own decorator puts anything there.
+  return options[contractKey] as ContractRules | undefined;
+}
+
+/**
+ * Two members of one queue group in one process would share its events, and a durable takes only one subscriber.
+ * Without either, each subscription gets every event, so such handlers do not conflict.
+ */
+function assertNoConflicts(handlers: readonly SubscribableHandler[]): void {
+  const first = new Map<string, SubscribableHandler>();
+  for (const handler of handlers) {
+    const { queueGroup, durableName } = handler.options;
+    if (queueGroup === undefined && durableName === undefined) continue;
+    const key = JSON.stringify([handler.subject, queueGroup, durableName]);
+    const other = first.get(key);
+    if (other !== undefined) {
+      const names = { firstHandler: other.name, secondHandler: handler.name };
+      throw new HandlerConflictError({ ...names, subject: handler.subject, queueGroup, durableName });
+    }
+    first.set(key, handler);
+  }
+}
+
+/** The handlers of a server whose events count once, checked together. */
+export function selectTransactionalHandlers(handlers: readonly SubscribableHandler[]): SubscribableHandler[] {
+  const counted = handlers.filter(({ options }) => options.version !== undefined || options.inbox !== undefined);
+  for (const handler of counted) assertStableService(handler);
+  assertNoStreamConflicts(counted);
+  return counted;
+}
+
+/**
+ * The event store of a server; undefined if no handler needs one.
+ * @throws InvalidOptionError (STAN_INVALID_OPTION)
+ */
+export function resolveStore(
+  { store }: Pick<ResolvedServerOptions, 'store'>,
+  [needing]: readonly SubscribableHandler[],
+): StanEventStore | undefined {
+  if (needing === undefined) return undefined;
+  const name = needing.options.version === undefined ? 'inbox' : 'version';
+  const expected = `a StanEventStore, which the option ${name} of ${needing.name} needs`;
+  const found: unknown = typeof store === 'function' ? store() : store;
+  if (!isEventStore(found)) throw new InvalidOptionError('store', expected, found, { owner: 'ServerStan' });
+  return found;
+}
+
+/** Under a new name at each start everything would count again. */
+function assertStableService({ name, service, hasStableService, options }: SubscribableHandler): void {
+  if (hasStableService || options.inbox?.consumer !== undefined) return;
+  const option = options.version === undefined ? 'inbox' : 'version';
+  const expected = `a queueGroup, a durableName or a clientId that stays the same beside ${option}`;
+  throw new InvalidOptionError(option, expected, service, { owner: name });
+}
+
+/** One service counts a version, or an id, once: two handlers that share both would take each other's events. */
+function assertNoStreamConflicts(handlers: readonly SubscribableHandler[]): void {
+  const scopes = new Map<string, SubscribableHandler[]>();
+  const streams = new Map<string, { readonly rules: string; readonly name: string }>();
+  for (const handler of handlers) {
+    const { name, service, subject, options } = handler;
+    const { version, queueGroup, durableName } = options;
+    const scope = JSON.stringify(getDeduplicationScope(handler));
+    const others = scopes.get(scope) ?? [];
+    const other = others.find((one) => version === undefined || overlaps(one.subject, subject));
+    if (other !== undefined) {
+      const names = { firstHandler: other.name, secondHandler: name };
+      throw new HandlerConflictError({ ...names, subject, queueGroup, durableName });
+    }
+    others.push(handler);
+    scopes.set(scope, others);
+    if (version !== undefined)
+      assertSameVersionRules(streams, JSON.stringify([service, version.stream]), name, version);
+  }
+}
+
+function assertSameVersionRules(
+  streams: Map<string, { readonly rules: string; readonly name: string }>,
+  stream: string,
+  name: string,
+  { first, mode }: ResolvedVersionOptions,
+): void {
+  const rules = `first ${first} and mode "${mode}"`;
+  const other = streams.get(stream);
+  if (other === undefined) streams.set(stream, { rules, name });
+  else if (other.rules !== rules) {
+    const expected = `${other.rules}, as ${other.name} has for the same stream`;
+    throw new InvalidOptionError('version', expected, rules, { owner: name });
+  }
+}
+
+/** The name under which its events are counted, with `version` those of its subject; undefined if they are not. */
+function getDeduplicationScope(handler: SubscribableHandler): string | readonly string[] | undefined {
+  const { version, inbox } = handler.options;
+  if (version !== undefined) return [handler.service, version.stream];
+  return inbox === undefined ? undefined : getInboxConsumer(handler, inbox);
+}
+
+/**
+ * Warns of settings that are allowed but probably a mistake.
+ * @param isIncomplete - whether the log names methods already that are not subscribed
+ */
+export function logHandlerWarnings(
+  logger: LoggerService,
+  handlers: readonly SubscribableHandler[],
+  isIncomplete: boolean,
+): void {
+  if (handlers.length === 0 && !isIncomplete)
+    logger.warn('no handler: no controller of this app has a method with @StanEventPattern or @EventPattern for it');
+  for (const { name, options, callback } of handlers) {
+    for (const type of findEmptiedClasses(callback))
+      logger.warn(
+        `${name} gets an empty object: ValidationPipe with "whitelist" removes each property that has no decorator of ` +
+          `class-validator, and ${type} has none; add them, such as @IsString(), or leave out "whitelist"`,
+      );
+    if (options.maxDeliveries === undefined || options.deadLetter !== undefined) continue;
+    logger.warn(
+      `${name}: maxDeliveries ${options.maxDeliveries} without deadLetter: an event that fails so often stays ` +
+        'pending on the server and keeps its place in maxInFlight; set deadLetter: { subject }',
+    );
+  }
+}
+
+/**
+ * Returns the function that decodes a handler's events: by the deserializer, then checked and upcast if a contract has
+ * decorated the handler. Its result is a {@link DecodedEvent} if the deserializer has returned headers too.
+ */
+export function createDecode(
+  { contract }: SubscribableHandler,
+  decoder: Decoder,
+): (message: Pick<DriverMessage, 'subject' | 'sequence' | 'data' | 'text'>) => unknown {
+  const decode: (message: Pick<DriverMessage, 'subject' | 'data' | 'text'>) => unknown =
+    decoder === jsonCodec ? decodeJsonMessage : ({ subject, data }) => decoder.decode(subject, data);
+  if (contract === undefined) return decode;
+  return (message) => {
+    const { subject, sequence } = message;
+    const read = (value: unknown): unknown => contract.read({ subject, sequence }, value);
+    const decoded: unknown = decode(message);
+    return decoded instanceof Promise
+      ? decoded.then((value: unknown) => readWithin(value, read))
+      : readWithin(decoded, read);
+  };
+}
+
+function readWithin(decoded: unknown, read: (value: unknown) => unknown): unknown {
+  if (!(decoded instanceof DecodedEvent)) return read(decoded);
+  const { headers } = decoded;
+  const data = read(decoded.data);
+  return data instanceof Promise
+    ? data.then((value: unknown) => new DecodedEvent(value, headers))
+    : new DecodedEvent(data, headers);
+}

@@ -1,0 +1,148 @@
+import type { HandlerDelivery } from '../../core/delivery/delivery.js';
+import { ignoreRejection } from '../../core/errors/describe.js';
+import type { HandleObserver } from '../../core/observe/handle-observer.js';
+import { isPattern } from '../../core/options/subject-patterns.js';
+import type { HandleAbout } from '../../core/options/server-and-client.js';
+import { isPromise } from '../../core/payload/codec.js';
+import type { SubscribableHandler } from './handlers.js';
+import { getDirectCall } from '../patches/direct-call.js';
+import { failOnceMethodEnds, untilMethodEnds } from '../patches/method-tracking.js';
+import { StanContext } from '../stan-context.js';
+import { untilComplete } from './until-complete.js';
+
+/** Runs the handlers of a server, between Nest's processing hooks if the app has set any. */
+export class HandlerRunner {
+  constructor(private readonly setup: RunnerSetup) {}
+
+  /**
+   * Runs a handler to its end. Returns undefined if it has already finished; rejects if it failed, and never throws.
+   * @param sequence - by which the pipeline knows the delivery; a replay has one of its own
+   * @param transaction - in which the event counts, if the handler has the option `version` or `inbox`
+   */
+  run(
+    { handler, observer }: ObservedHandler,
+    sequence: number,
+    data: unknown,
+    delivery: HandlerDelivery,
+    transaction?: unknown,
+  ): Promise<void> | undefined {
+    const context = new StanContext(delivery, transaction);
+    // Fast path: neither telemetry nor a diagnostics channel observes the run.
+    if (!observer.isOn()) return this.runWithHooks(handler, data, context);
+    const run = (): Promise<void> => this.runWithHooks(handler, data, context) ?? Promise.resolve();
+    return observer.observe(sequence, this.toAttributes(handler, delivery, context), run);
+  }
+
+  private toAttributes(
+    { name, options, subject: handled }: SubscribableHandler,
+    { message }: HandlerDelivery,
+    context: StanContext,
+  ): HandleAbout {
+    return {
+      subject: message.subject,
+      ...(isPattern(handled) && { pattern: handled }),
+      sequence: message.sequence,
+      timestamp: context.getTimestamp(),
+      handler: name,
+      queueGroup: options.queueGroup,
+      durableName: options.durableName,
+      deliveries: message.redeliveryCount + 1,
+      bytes: message.data.byteLength,
+      headers: context.getHeaders(),
+      ...this.setup.connection,
+    };
+  }
+
+  private runWithHooks(handler: SubscribableHandler, data: unknown, context: StanContext): Promise<void> | undefined {
+    const hooks = this.setup.hooks();
+    return hooks === undefined ? callHandler(handler, data, context) : this.runBetween(hooks, handler, data, context);
+  }
+
+  /**
+   * The handler runs exactly once, even if the start hook fails before it has called `done`. A start hook may call `done`
+   * at any time and need not return its promise. Only the handler decides whether the event has failed.
+   */
+  private runBetween(
+    { transportId, start, end }: ProcessingHooks,
+    handler: SubscribableHandler,
+    data: unknown,
+    context: StanContext,
+  ): Promise<void> {
+    return new Promise((resolve, reject) => {
+      let outcome: Promise<void> | undefined;
+      const done = (): Promise<void> => {
+        if (outcome !== undefined) return outcome;
+        const run = (callHandler(handler, data, context) ?? Promise.resolve()).finally(() => {
+          this.callHook('end', () => end?.(transportId, context));
+        });
+        run.then(resolve, reject);
+        // As with Nest's own transports, a hook need not handle the failure of the run.
+        outcome = run.catch(() => undefined);
+        return outcome;
+      };
+      this.callHook(
+        'start',
+        () => start(transportId, context, done),
+        () => void done(),
+      );
+    });
+  }
+
+  private callHook(name: 'start' | 'end', hook: () => unknown, afterFailure?: () => void): void {
+    const onFailure = (error: unknown): void => {
+      ignoreRejection(error);
+      this.setup.onHookFailure(`the processing ${name} hook`, error);
+      afterFailure?.();
+    };
+    try {
+      // Typed as void, yet an async hook returns a promise.
+      const returned = hook();
+      if (isPromise(returned)) returned.then(undefined, onFailure);
+    } catch (error) {
+      onFailure(error);
+    }
+  }
+}
+
+/** What stays the same for all runs of a server's handlers. */
+interface RunnerSetup {
+  /** What telemetry learns about the connection of a run. */
+  readonly connection: Pick<HandleAbout, 'clientId' | 'broker' | 'messagingSystem' | 'serverAddress' | 'serverPort'>;
+  /** Undefined if the app has set none; asked before each run, since an app may set them at any time. */
+  readonly hooks: () => ProcessingHooks | undefined;
+  readonly onHookFailure: (what: string, error: unknown) => void;
+}
+
+/** Nest's hooks around each run; see `Server.setOnProcessingStartHook()`. An app may give async ones. */
+export interface ProcessingHooks {
+  readonly transportId: symbol;
+  readonly start: (transportId: symbol, context: StanContext, done: () => Promise<void>) => unknown;
+  readonly end: ((transportId: symbol, context: StanContext) => unknown) | undefined;
+}
+
+/** A handler, and the observer of the subscription through which it runs. */
+export interface ObservedHandler {
+  readonly handler: SubscribableHandler;
+  readonly observer: HandleObserver;
+}
+
+/** Nest's handlers return a promise, so no async function is needed around them. */
+function callHandler(
+  { callback, options: { ackWaitMs } }: SubscribableHandler,
+  data: unknown,
+  context: StanContext,
+): Promise<void> | undefined {
+  const direct = getDirectCall(callback);
+  if (direct !== undefined) return direct(data, context, ackWaitMs);
+  try {
+    const returned: unknown = callback(data, context);
+    // The `then` of a subclass may return anything; `Promise.resolve()` copes with that.
+    return Promise.resolve(returned).then(
+      (result) => untilMethodEnds(context, ackWaitMs, untilComplete(result)),
+      (error: unknown) => failOnceMethodEnds(context, ackWaitMs, error),
+    );
+  } catch (error) {
+    // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- what the handler throws is handed on as it is
+    return Promise.reject(error);
+  }
+}

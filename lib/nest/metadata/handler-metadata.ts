@@ -1,0 +1,129 @@
+import { ClientProxy } from '@nestjs/microservices';
+import type { MsPattern } from '@nestjs/microservices';
+import { types } from 'node:util';
+
+import { describeValue } from '../../core/errors/describe.js';
+import { InvalidSubjectError } from '../../core/errors/options.js';
+import type { StanSubscriptionOptions } from '../../core/options/subscription.js';
+import { sharedBetweenCopies } from '../patches/shared-between-copies.js';
+
+/** Reads the metadata of Nest's decorators on a method; undefined if there are none. */
+export function getNestPatterns(method: object): NestPatterns | undefined {
+  const read = (name: keyof typeof metadata): unknown => Reflect.getMetadata(metadata[name], method);
+  const patterns = read('pattern');
+  if (!Array.isArray(patterns)) return undefined;
+  const extras = read('extras') as NestPatterns['extras'] | undefined;
+  return {
+    patterns,
+    transport: read('transport'),
+    extras: extras ?? {},
+    isMessageHandler: read('handlerType') === messageHandler,
+  };
+}
+
+/** Nest's metadata of a method. It keeps only the topmost decorator. */
+export interface NestPatterns {
+  readonly patterns: readonly unknown[];
+  readonly transport: unknown;
+  readonly extras: Readonly<Record<PropertyKey, unknown>>;
+  readonly isMessageHandler: boolean;
+}
+
+/** Nest's names for the metadata of its decorators (@nestjs/microservices 11 and 12, constants). */
+const metadata = {
+  pattern: 'microservices:pattern',
+  transport: 'microservices:transport',
+  extras: 'microservices:pattern_extras',
+  handlerType: 'microservices:handler_type',
+} as const;
+
+/** Nest's PatternHandler.MESSAGE. */
+const messageHandler = 1;
+
+const notesPatterns = Symbol.for('nestjs-stan.notesPatterns');
+
+/**
+ * The methods that got a pattern by any decorator since this was loaded, first of all copies of this package. Nest keeps
+ * patterns on the function alone: if a decorator above replaces it, nothing on the class tells of them.
+ */
+export const methodsWithPatterns: ReadonlySet<object> = sharedBetweenCopies('methodsWithPatterns', () => new Set());
+notePatterns();
+
+/** Called again by each server: a copy of reflect-metadata that is loaded later puts its own function in this one's place. */
+export function notePatterns(): void {
+  const noted = methodsWithPatterns as Set<object>;
+  const { defineMetadata } = Reflect;
+  if (Object.hasOwn(defineMetadata, notesPatterns)) return;
+  const noting = (key: unknown, value: unknown, target: object, ...property: PropertyKey[]): void => {
+    if (key === metadata.pattern) noted.add(target);
+    Reflect.apply(defineMetadata, Reflect, [key, value, target, ...property]);
+  };
+  Reflect.defineMetadata = Object.assign(noting, { [notesPatterns]: true });
+}
+
+/** Removes the options of a decorator further down, so that they do not mix with those of the next one. */
+export function clearExtras(method: object): void {
+  Reflect.defineMetadata(metadata.extras, {}, method);
+}
+
+/** The declarations that `@StanEventPattern` has added to a method's extras. */
+export function getDeclarations(extras: Readonly<Record<PropertyKey, unknown>>): MethodDeclarations | undefined {
+  return extras[declarationsKey] as MethodDeclarations | undefined;
+}
+
+/**
+ * The subject that a pattern stands for. An object has the subject that Nest's transports give it, such as
+ * `{"event":"placed"}`. From a RegExp, a symbol or a class instance without fields Nest would make a subject that no
+ * event has, or throw.
+ * @throws InvalidSubjectError (STAN_INVALID_SUBJECT)
+ */
+export function assertPattern(pattern: unknown, owner?: string): string {
+  if (typeof pattern === 'string') return pattern;
+  if (typeof pattern === 'number') return String(pattern);
+  if (isObjectPattern(pattern)) return normalizePattern(pattern);
+  const whose = owner === undefined ? '' : ` of ${owner}`;
+  throw new InvalidSubjectError(
+    patternText(pattern),
+    `a pattern${whose} has to be the subject itself, a string such as "orders:created"`,
+  );
+}
+
+/** Nest's own conversion of patterns, which its servers and clients share. */
+function normalizePattern(pattern: object): string {
+  return ClientProxy.prototype['normalizePattern'](pattern as MsPattern);
+}
+
+function isObjectPattern(pattern: unknown): pattern is object {
+  if (typeof pattern !== 'object' || pattern === null || Array.isArray(pattern) || types.isPromise(pattern))
+    return false;
+  return Object.keys(pattern).length > 0;
+}
+
+/** A pattern as it appears in an error. */
+export function patternText(pattern: unknown): string {
+  return typeof pattern === 'string' ? `'${pattern}'` : describeValue(pattern);
+}
+
+/** One pattern that a decorator has put on a method, with its own options. */
+export interface DeclaredPattern {
+  readonly pattern: unknown;
+  readonly options: StanSubscriptionOptions;
+  /** The server that it is for; `undefined` for every server of the app. */
+  readonly transport: unknown;
+}
+
+/**
+ * The declarations of all decorators of a method. Nest itself keeps only one set of options and one transport for all
+ * patterns.
+ */
+export interface MethodDeclarations {
+  /** `Class.method`, of the class that has the decorators. */
+  readonly handlerName: string;
+  readonly patterns: readonly DeclaredPattern[];
+}
+
+/**
+ * The key under which `@StanEventPattern` adds its declarations to the extras of Nest's decorator. A symbol, so that it
+ * is not checked as an option; registered, so that another copy of this package knows it too.
+ */
+export const declarationsKey: unique symbol = Symbol.for('nestjs-stan.declarations') as never;

@@ -1,0 +1,154 @@
+import cluster from 'node:cluster';
+import { readFile } from 'node:fs/promises';
+import { hostname } from 'node:os';
+
+import { errorText } from '../../core/errors/describe.js';
+import { InvalidOptionError } from '../../core/errors/options.js';
+import { createOptionLocation } from '../../core/options/resolve-server.js';
+import { uniqueClientId, StanConnectionOptions } from '../../core/options/connection.js';
+import type { StanDriverChoice } from '../../core/options/connection.js';
+import { clientOptionGroups, serverOptionGroups } from '../../core/options/server-and-client.js';
+import type { StanClientOptions, StanServerOptions } from '../../core/options/server-and-client.js';
+import { getOptionNames, assertKnownOptions } from '../../core/options/rules.js';
+import { getControlSubject, isServiceName, serviceNameExpected } from '../../core/options/service.js';
+import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
+import { readDriverName, parseMonitoringUrls, readVariable } from '../../core/environment/environment.js';
+import type { Environment } from '../../core/environment/environment.js';
+import { readLoginVariables, loginVariables, toClientOptions } from '../../core/environment/login.js';
+import { testEnvironment } from './test-environment.js';
+import type { TestEnvironment } from './test-environment.js';
+import { StanLag, StanMonitoring } from '../../monitoring/index.js';
+import { isHttpUrls } from '../../monitoring/monitoring-options.js';
+
+/**
+ * A service by its name. All else follows from the name and from the environment variables that the commands read too
+ * (`NATS_URL`, `NATS_CLUSTER_ID`, `NATS_DRIVER` …), and can be set beside it: every option of `ServerStan` and `ClientStan`.
+ * @publicApi
+ */
+export interface StanServiceOptions extends Partial<StanServerOptions>, Partial<StanClientOptions> {
+  readonly service: string;
+}
+
+/** What the parts of a service are made of. */
+export interface ServiceSettings {
+  readonly server: StanServerOptions;
+  readonly client: StanClientOptions;
+  /** What a failed connection may be about: variables that are not set, with what was taken instead. */
+  readonly missing: readonly string[];
+}
+
+const owner = 'StanModule.forRoot()';
+const groups = [...serverOptionGroups, ...clientOptionGroups];
+
+/**
+ * Completes the options of a service from its name and the environment.
+ * @throws InvalidOptionError (STAN_INVALID_OPTION)
+ */
+export async function resolveSettings(options: Partial<StanServiceOptions>): Promise<ServiceSettings> {
+  assertKnownOptions(groups, options, createOptionLocation('server', owner, stanOptionNames));
+  const { service } = options;
+  if (!isServiceName(service)) throw new InvalidOptionError('service', serviceNameExpected, service, { owner });
+  const test = testEnvironment.getStore();
+  const env = test?.variables ?? process.env;
+  const given = pick(options, groups);
+  // In a test its broker wins over the address of the service.
+  const own = test === undefined ? given : { ...without(given, getAddressOptionNames(test)), ...test.options };
+  await test?.onControl?.(own.control ?? getControlSubject(service));
+  const driver = own.driver ?? (await loadDriver(env));
+  const servers = own.servers ?? readVariable(env, 'NATS_URL');
+  const address = {
+    clusterId: (own.clusterId as string | undefined) ?? readVariable(env, 'NATS_CLUSTER_ID') ?? 'test-cluster',
+    ...(servers !== undefined && { servers }),
+    driver,
+    connection: { ...(await readLogin(env)), ...own.connection },
+  };
+  const clientId = own.clientId ?? defaultClientId(service, env);
+  const id = typeof clientId === 'function' ? once(clientId) : clientId;
+  const all = { ...own, ...address };
+  const lag = own.lag ?? (driver === undefined ? createLag(env) : undefined);
+  return {
+    server: { ...pick(all, serverOptionGroups), clientId: id, ...(lag !== undefined && { lag }) },
+    client: { ...pick(all, clientOptionGroups), clientId: toPublisherId(id) },
+    missing: findMissingVariables(own, driver, env),
+  };
+}
+
+function getAddressOptionNames({ keepsDriver }: TestEnvironment): readonly string[] {
+  return ['servers', 'clusterId', 'connection', ...(keepsDriver ? [] : ['driver'])];
+}
+
+/**
+ * A pod keeps its name while its containers restart, in a StatefulSet also over deploys. Elsewhere, and for several
+ * processes in one pod, each start gets an id of its own.
+ */
+export function defaultClientId(service: string, env: Environment, host: string = hostname()): string | (() => string) {
+  const isAlone = cluster.isPrimary && readVariable(env, 'NODE_APP_INSTANCE') === undefined;
+  if (readVariable(env, 'KUBERNETES_SERVICE_HOST') === undefined || !isAlone) return uniqueClientId(service);
+  const pod = host.replace(/[^a-zA-Z0-9_-]+/g, '-');
+  return pod.startsWith(`${service}-`) ? pod : `${service}-${pod}`;
+}
+
+/** Server and client are two sessions, and STAN gives an id to one of them only. */
+function toPublisherId(id: string | (() => string)): string | (() => string) {
+  return typeof id === 'string' ? `${id}-publisher` : () => `${id()}-publisher`;
+}
+
+function once(make: () => string): () => string {
+  let made: string | undefined;
+  return () => (made ??= make());
+}
+
+async function loadDriver(env: Environment): Promise<StanDriverChoice | undefined> {
+  const name = readDriverName(env);
+  if (name === 'stan') return undefined;
+  if (name !== 'jetstream')
+    throw new InvalidOptionError('NATS_DRIVER', 'stan or jetstream', name, { owner: 'the environment' });
+  // Loaded only by those who use it.
+  const { jetstream } = await import('../../jetstream/jetstream.js');
+  return jetstream();
+}
+
+function readLogin(env: Environment): Promise<Readonly<Record<string, unknown>>> {
+  return toClientOptions(readLoginVariables(env), (part, path) =>
+    readFile(path, 'utf8').catch((cause: unknown) => {
+      const expected = `a file that can be read (${errorText(cause)})`;
+      throw new InvalidOptionError(loginVariables[part], expected, path, { owner: 'the environment', cause });
+    }),
+  );
+}
+
+function createLag(env: Environment): StanLag | undefined {
+  const given = readVariable(env, 'NATS_MONITORING_URL');
+  if (given === undefined) return undefined;
+  const url = parseMonitoringUrls(given);
+  if (isHttpUrls(url)) return new StanLag({ monitoring: new StanMonitoring({ url }) });
+  throw new InvalidOptionError('NATS_MONITORING_URL', 'a URL such as http://stan:8222', given, {
+    owner: 'the environment',
+  });
+}
+
+const defaultServers = String(new StanConnectionOptions().servers);
+
+function findMissingVariables(
+  { servers, clusterId }: Partial<StanConnectionOptions>,
+  driver: StanDriverChoice | undefined,
+  env: Environment,
+): string[] {
+  const isMissing = (name: string): boolean => readVariable(env, name) === undefined;
+  return [
+    ...(servers === undefined && isMissing('NATS_URL') ? [`NATS_URL (it tries ${defaultServers})`] : []),
+    ...(clusterId === undefined && driver === undefined && isMissing('NATS_CLUSTER_ID')
+      ? ['NATS_CLUSTER_ID (it asks for "test-cluster")']
+      : []),
+  ];
+}
+
+/** By name, so that the options may be an object of a class, as for the server and the client themselves. */
+function pick<Options extends object>(options: Options, wanted: readonly (new () => object)[]): Options {
+  const names = [...new Set(wanted.flatMap(getOptionNames))];
+  return Object.fromEntries(names.map((name) => [name, options[name as keyof Options]])) as Options;
+}
+
+function without<Options extends object>(options: Options, names: readonly string[]): Options {
+  return Object.fromEntries(Object.entries(options).filter(([name]) => !names.includes(name))) as Options;
+}

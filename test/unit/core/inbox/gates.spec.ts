@@ -1,0 +1,588 @@
+import { afterEach, describe, expect, it } from 'vitest';
+
+import { PayloadTooLargeError } from '../../../../lib/core/errors/publish.js';
+import { resolveSubscriptionOptions } from '../../../../lib/core/options/resolve-subscription.js';
+import type { StanSubscriptionOptions } from '../../../../lib/core/options/subscription.js';
+import { StoreReadOnlyError } from '../../../../lib/core/errors/stores-and-tools.js';
+import { DeliveryPipeline } from '../../../../lib/core/delivery/delivery-pipeline.js';
+import type { HandlerDelivery } from '../../../../lib/core/delivery/delivery.js';
+import type { GatedHandler } from '../../../../lib/core/inbox/gated-handler.js';
+import { Gates } from '../../../../lib/core/inbox/gates.js';
+import { MemoryEventStore } from '../../../../lib/testing/memory-event-store.js';
+import { FakeClock, settled } from '../../../support/fake-clock.js';
+import { eventually, latch, quietFor } from '../../../support/wait.js';
+
+type Event = readonly [key: string, version: number];
+type Options = Partial<StanSubscriptionOptions> & { readonly waitMs?: number; readonly gapWarnMs?: number };
+
+class FinalFailure extends Error {}
+
+/** A store that can be away. */
+class Store extends MemoryEventStore {
+  away: Error | undefined;
+  pruned = 0;
+
+  override transaction: MemoryEventStore['transaction'] = (work) =>
+    this.away ? Promise.reject(this.away) : super.transaction(work);
+
+  override dueParked: MemoryEventStore['dueParked'] = (...args) =>
+    this.away ? Promise.reject(this.away) : super.dueParked(...args);
+
+  override prune(handledBefore: number): Promise<number> {
+    this.pruned += 1;
+    return super.prune(handledBefore);
+  }
+}
+
+/** The gates of a service "orders" with one handler, over a store in memory and a clock that stands still. */
+class Orders {
+  readonly clock = new FakeClock();
+  readonly ran: string[] = [];
+  readonly events: Record<string, unknown>[] = [];
+  readonly letters: unknown[] = [];
+  maxLetterBytes = Infinity;
+  readonly acked: string[] = [];
+  readonly sweepFailures: unknown[] = [];
+  /** Its events wait for ever. */
+  pausedSubject: string | undefined;
+  /** Thrown by the handler, by key and version. */
+  readonly failures = new Map<string, Error>();
+  /** What the handler waits for. */
+  isReady: Promise<void> | undefined;
+  readonly counting: Gates;
+  private readonly handler: GatedHandler;
+  /** The way in of parked events. */
+  readonly pipeline: DeliveryPipeline;
+
+  constructor(
+    { waitMs = 0, gapWarnMs = 60_000, ...options }: Options = {},
+    readonly store = new Store({ sweepMs: 100 }),
+    name = 'Tickets.updated',
+  ) {
+    const version = { stream: 'ticket', key: ([key]: Event) => key, version: ([, n]: Event) => n, waitMs, gapWarnMs };
+    this.handler = {
+      ...{ name, service: 'orders', subject: 'ticket:updated' },
+      options: resolveSubscriptionOptions({ version, ...options }, {}, { owner: name }),
+      take: (message, origin) => {
+        if (message.subject !== this.pausedSubject) this.pipeline.take(message, origin);
+      },
+      run: async (data) => {
+        const event = (data as Event).join('.');
+        await settled();
+        await this.isReady;
+        const failure = this.failures.get(event);
+        if (failure) throw failure;
+        this.ran.push(event);
+      },
+    };
+    const setup = {
+      ...{ store: this.store, clientId: 'orders-1', clock: this.clock },
+      classifier: { isFinal: (error: unknown) => error instanceof FinalFailure, retryLaterMs: () => undefined },
+      emit: (event: object) => void this.events.push({ ...event }),
+      storeDeadLetter: (subject: string, letter: object) => {
+        const bytes = JSON.stringify(letter).length;
+        if (bytes > this.maxLetterBytes)
+          return Promise.reject(new PayloadTooLargeError(subject, bytes, this.maxLetterBytes));
+        this.letters.push([subject, letter]);
+        return Promise.resolve();
+      },
+    };
+    this.counting = new Gates(setup, [this.handler], (error) => void this.sweepFailures.push(error));
+    this.pipeline = new DeliveryPipeline({
+      ...setup,
+      ...{ options: this.handler.options, service: 'orders', handlerName: name },
+      decode: ({ data }) => JSON.parse(data.toString()) as unknown,
+      handle: this.counting.createGate(this.handler),
+      hasListeners: () => false,
+      getTraceId: () => undefined,
+    });
+    afterEachTest.push(this.counting);
+  }
+
+  handle(key: string, version: number): Promise<'skipped' | undefined> {
+    const data = [key, version] as const;
+    const delivery: HandlerDelivery = {
+      message: this.messageOf(data, 0),
+      ack: () => void this.acked.push(data.join('.')),
+      isSettled: () => false,
+    };
+    return this.counting.createGate(this.handler)(data, delivery);
+  }
+
+  /** As the server does it, on the whole way to the handler. */
+  deliver(key: string, version: number, redeliveryCount: number): void {
+    this.pipeline.accept({ ...this.messageOf([key, version], redeliveryCount), ack: () => true });
+  }
+
+  private messageOf(event: Event, redeliveryCount: number): HandlerDelivery['message'] {
+    return {
+      ...{ subject: 'ticket:updated', sequence: event[1] + 1, timestampNs: 1, headerText: '' },
+      ...{ data: Buffer.from(JSON.stringify(event)), redelivered: redeliveryCount > 0, redeliveryCount },
+      native: undefined,
+    };
+  }
+
+  /** Handles an event, and has the parked ones run that follow it. */
+  async handleAndGoOn(key: string, version: number): Promise<void> {
+    await this.handle(key, version);
+    await this.untilAtRest();
+  }
+
+  async untilAtRest(): Promise<void> {
+    for (let looks = 0; looks < 10; looks += 1) await settled();
+    await this.pipeline.whenIdle();
+  }
+
+  types(): unknown[] {
+    return this.events.map(({ type }) => type);
+  }
+
+  async parked(): Promise<number[]> {
+    return (await this.store.listParked('orders', { limit: 100 })).map(({ version }) => version);
+  }
+}
+
+const afterEachTest: Gates[] = [];
+afterEach(async () => {
+  for (const counting of afterEachTest.splice(0)) await counting.stop();
+});
+
+/** The entity whose events these tests park, as the store knows it. */
+const rules = {
+  consumer: 'orders',
+  stream: 'ticket',
+  key: 'a',
+  first: 0,
+  mode: 'every',
+  unknownKey: 'first',
+} as const;
+
+/** Version 1 of a ticket, parked by a process that has died after version 0 had counted. */
+async function leaveDue(store: Store, key: string, subject: string): Promise<void> {
+  const event = {
+    ...{ ...rules, key, version: 1, handler: 'Tickets.updated', subject, sequence: 2, timestampNs: 1, headerText: '' },
+    ...{ payload: Buffer.from(JSON.stringify([key, 1])), parkedAtMs: 1, attempts: 0, notBeforeMs: 0 },
+    lastError: undefined,
+  };
+  await store.transaction((tx) => store.park(tx, event, 0));
+  await store.transaction((tx) => store.advance(tx, { ...rules, key, version: 0 }));
+}
+
+async function storeWithDue(count: number, subject = 'ticket:updated'): Promise<Store> {
+  const store = new Store({ sweepMs: 100 });
+  for (let number = 1; number <= count; number += 1) await leaveDue(store, `k${number}`, subject);
+  return store;
+}
+
+describe('the version gate', () => {
+  it('runs what is next and acks it once it is committed', async () => {
+    const orders = new Orders();
+    await expect(orders.handle('a', 0)).resolves.toBeUndefined();
+    expect([orders.ran, orders.acked, orders.events]).toEqual([['a.0'], ['a.0'], []]);
+  });
+
+  it('runs nothing for what is stale, and says which version of what', async () => {
+    const orders = new Orders();
+    await orders.handle('a', 0);
+    await expect(orders.handle('a', 0)).resolves.toBe('skipped');
+    expect(orders.ran).toEqual(['a.0']);
+    const counted = { stream: 'ticket', key: 'a', version: 0 };
+    expect(orders.events).toEqual([expect.objectContaining({ type: 'deliverySkipped', reason: 'stale', counted })]);
+  });
+
+  it('rejects with the failure of the handler, which leaves nothing: its next run counts', async () => {
+    const orders = new Orders();
+    const failure = new Error('sold out');
+    orders.failures.set('a.0', failure);
+    await expect(orders.handle('a', 0)).rejects.toBe(failure);
+    expect(orders.acked).toEqual([]);
+    orders.failures.clear();
+    await orders.handle('a', 0);
+    expect(orders.ran).toEqual(['a.0']);
+  });
+
+  it('counts one run of an event as one, however often the server has sent it again meanwhile', async () => {
+    const orders = new Orders({ deadLetter: { subject: 'dead' }, maxDeliveries: 3 });
+    orders.failures.set('a.0', new Error('the database does not answer'));
+    for (const redeliveryCount of [0, 1, 2, 3]) orders.deliver('a', 0, redeliveryCount);
+    await orders.untilAtRest();
+    expect(orders.letters).toEqual([]);
+    expect(orders.events).toContainEqual(
+      expect.objectContaining({ type: 'handlerError', next: 'redelivery', deliveries: 1 }),
+    );
+  });
+
+  it('parks what is early once its wait is over, and runs it right after its predecessor', async () => {
+    const orders = new Orders({ waitMs: 150 });
+    const early = orders.handle('a', 1);
+    await orders.clock.advance(149);
+    expect(await orders.parked()).toEqual([]);
+    await orders.clock.advance(1);
+    await expect(early).resolves.toBe('skipped');
+    expect(await orders.parked()).toEqual([1]);
+    await orders.handleAndGoOn('a', 0);
+    expect(orders.ran).toEqual(['a.0', 'a.1']);
+    expect(orders.types()).toEqual(['parked', 'unparked']);
+    expect(await orders.parked()).toEqual([]);
+  });
+
+  it('runs an event that waits in memory as soon as its predecessor has counted here', async () => {
+    const orders = new Orders({ waitMs: 150 });
+    const early = orders.handle('a', 1);
+    await settled();
+    await orders.handle('a', 0);
+    await early;
+    expect(orders.ran).toEqual(['a.0', 'a.1']);
+    expect([orders.types(), orders.clock.pendingCount()]).toEqual([[], 0]);
+  });
+
+  it('parks at once, without a wait, after a stop', async () => {
+    const orders = new Orders({ waitMs: 150 });
+    const early = orders.handle('a', 1);
+    await settled();
+    await orders.counting.stop();
+    await expect(early).resolves.toBe('skipped');
+    expect(await orders.parked()).toEqual([1]);
+  });
+
+  it('looks again, after longer and longer pauses, where the store refuses to park for now', async () => {
+    const orders = new Orders();
+    let refusals = 0;
+    const park = orders.store.park.bind(orders.store);
+    orders.store.park = (...args) => ((refusals += 1) <= 3 ? Promise.resolve(false) : park(...args));
+    const early = orders.handle('a', 1);
+    await settled();
+    for (const [pauseMs, count] of [
+      [29, 1],
+      [1, 2],
+      [59, 2],
+      [1, 3],
+      [119, 3],
+      [1, 4],
+    ] as const) {
+      await orders.clock.advance(pauseMs);
+      expect(refusals).toBe(count);
+    }
+    await expect(early).resolves.toBe('skipped');
+    expect(await orders.parked()).toEqual([1]);
+  });
+});
+
+describe('a store that is away', () => {
+  it('is a problem until an event counts again, or until no event has failed for two ack waits', async () => {
+    const orders = new Orders({ ackWaitMs: 1_000 });
+    const fail = async () => {
+      orders.store.away = new Error('connect ECONNREFUSED');
+      await expect(orders.handle('a', 0)).rejects.toThrow('connect ECONNREFUSED');
+      expect(orders.counting.problem).toMatch(
+        /until the event store works: .*connect ECONNREFUSED; check the database$/,
+      );
+      orders.store.away = undefined;
+    };
+    expect(orders.counting.problem).toBeUndefined();
+    await fail();
+    await orders.clock.advance(2_000);
+    expect(orders.counting.problem).toBeUndefined();
+    await fail();
+    await orders.handle('a', 0);
+    expect(orders.counting.problem).toBeUndefined();
+  });
+});
+
+describe('a store whose database takes no writes', () => {
+  it('is a problem without an event, until it takes them again', async () => {
+    const orders = new Orders();
+    let isReadOnly = true;
+    orders.store.assertWritable = () => (isReadOnly ? Promise.reject(new StoreReadOnlyError()) : Promise.resolve());
+    orders.counting.start();
+    await orders.clock.advance(100);
+    expect(orders.counting.problem).toMatch(/the event store works: the database of the event store is read-only/);
+    isReadOnly = false;
+    await orders.clock.advance(100);
+    expect(orders.counting.problem).toBeUndefined();
+  });
+});
+
+it('a store that does not answer is a problem, and keeps no service from its end', async () => {
+  const orders = new Orders();
+  orders.store.assertWritable = () => new Promise(() => undefined);
+  orders.counting.start();
+  await orders.clock.advance(9_000);
+  expect(orders.counting.problem).toBeUndefined();
+  await orders.clock.advance(2_000);
+  expect(orders.counting.problem).toMatch(/does not answer, or handlers hold all connections/);
+  await orders.counting.stop();
+});
+
+it('a transaction that another instance leaves open is a problem while events wait for it, and a slow handler is none', async () => {
+  const orders = new Orders();
+  const lock = latch();
+  const { advance } = orders.store;
+  orders.store.advance = async (...args) => {
+    if (args[1].key === 'locked') await lock.wait();
+    return advance.apply(orders.store, args);
+  };
+  const waiting = orders.handle('locked', 0);
+  await settled();
+  await orders.clock.advance(100_000);
+  expect(orders.counting.problem).toBeUndefined();
+  await orders.clock.advance(30_000);
+  expect(orders.counting.problem).toMatch(/wait for a transaction that another/);
+  const isReady = latch();
+  orders.isReady = isReady.promise;
+  lock.open();
+  await settled();
+  expect(orders.counting.problem).toBeUndefined();
+  isReady.open();
+  await waiting;
+});
+
+it('a store that takes long to find gaps is no problem', async () => {
+  const orders = new Orders();
+  orders.store.gaps = () => new Promise(() => undefined);
+  orders.counting.start();
+  await orders.clock.advance(30_000);
+  expect(orders.counting.problem).toBeUndefined();
+  await orders.clock.advance(40_000);
+  expect(orders.counting.problem).toMatch(/does not answer/);
+  await orders.counting.stop();
+});
+
+describe('the next look for due events', () => {
+  /** Counts the looks; each takes as long as `timeOf` says for its number. */
+  function watchLooks(orders: Orders, timeOf: (look: number) => number) {
+    const { dueParked } = orders.store;
+    const looks: number[] = [];
+    orders.store.dueParked = async (...args) => {
+      looks.push(orders.clock.nowMs());
+      const tookMs = timeOf(looks.length);
+      if (tookMs > 0) await new Promise<void>((resolve) => orders.clock.after(tookMs, resolve));
+      return dueParked.apply(orders.store, args);
+    };
+    orders.counting.start();
+    return looks;
+  }
+
+  it('comes at once after one that has waited for a database that was away', async () => {
+    const orders = new Orders();
+    const looks = watchLooks(orders, (look) => (look === 3 ? 60_000 : 0));
+    await orders.clock.advance(61_000);
+    expect(looks.length).toBeGreaterThan(5);
+    await orders.counting.stop();
+  });
+
+  it('comes ten seconds later if all of them take long', async () => {
+    const orders = new Orders();
+    const looks = watchLooks(orders, () => 1_000);
+    await orders.clock.advance(60_000);
+    expect(looks.length).toBeGreaterThan(4);
+    expect(looks.length).toBeLessThan(9);
+    await orders.counting.stop();
+  });
+});
+
+it('a store is not asked whether it takes writes while events count', async () => {
+  const orders = new Orders();
+  let looks = 0;
+  orders.store.assertWritable = () => Promise.resolve(void (looks += 1));
+  await orders.handle('a', 0);
+  orders.counting.start();
+  await orders.clock.advance(4_000);
+  await orders.handle('a', 1);
+  await orders.clock.advance(4_000);
+  expect(looks).toBe(0);
+  await orders.clock.advance(2_000);
+  expect(looks).toBe(1);
+});
+
+describe('a parked event', () => {
+  it('whose handler fails stays parked, and what follows it too', async () => {
+    const orders = new Orders({ retry: { delayMs: 60_000, maxDelayMs: 60_000, jitter: 0 } });
+    for (const version of [1, 2]) await orders.handle('a', version);
+    orders.failures.set('a.1', new Error('sold out'));
+    await orders.handleAndGoOn('a', 0);
+    expect(orders.ran).toEqual(['a.0']);
+    const [first, second] = await orders.store.listParked('orders', { limit: 2 });
+    expect([first?.attempts, first?.lastError, second?.attempts]).toEqual([1, 'Error: sold out', 0]);
+    expect(orders.events).toContainEqual(
+      expect.objectContaining({ type: 'handlerError', next: 'parked', deliveries: 1 }),
+    );
+  });
+
+  it('is dead-lettered after a final failure, and the gap it leaves stays open', async () => {
+    const orders = new Orders({ deadLetter: { subject: 'dead' }, maxDeliveries: 5 });
+    for (const version of [1, 2]) await orders.handle('a', version);
+    orders.failures.set('a.1', new FinalFailure('gone'));
+    await orders.handleAndGoOn('a', 0);
+    expect(orders.letters).toEqual([['dead', expect.anything()]]);
+    expect(await orders.parked()).toEqual([2]);
+    expect(orders.types()).toEqual(['parked', 'parked', 'handlerError', 'deadLettered']);
+  });
+
+  it('is dead-lettered with a short description of its failure, where the whole one is too large for the server', async () => {
+    const orders = new Orders({ deadLetter: { subject: 'dead' } });
+    orders.maxLetterBytes = 2_000;
+    orders.failures.set('a.1', new FinalFailure('gone'.repeat(1_000)));
+    await orders.handle('a', 1);
+    await orders.handleAndGoOn('a', 0);
+    expect(orders.letters).toHaveLength(1);
+    expect(orders.types()).toEqual(['parked', 'handlerError', 'deadLettered']);
+  });
+
+  it('is dead-lettered after `maxDeliveries` runs where its failures cannot be stored, which is said once', async () => {
+    const orders = new Orders({ maxDeliveries: 3, deadLetter: { subject: 'ticket:dead' }, retry: { delayMs: 0 } });
+    const refusal = new Error('invalid byte sequence');
+    orders.store.failParked = () => Promise.reject(refusal);
+    orders.failures.set('a.1', new Error('sold out'));
+    orders.counting.start();
+    await orders.handle('a', 1);
+    await orders.handleAndGoOn('a', 0);
+    for (let sweeps = 0; sweeps < 4; sweeps += 1) {
+      await orders.clock.advance(100);
+      await quietFor(20);
+    }
+    expect(orders.letters).toEqual([['ticket:dead', expect.objectContaining({ deliveries: 3 })]]);
+    expect(orders.sweepFailures).toEqual([expect.objectContaining({ cause: refusal })]);
+  });
+
+  it('is dead-lettered where its transaction can never be committed after its handler has run', async () => {
+    const orders = new Orders({ maxDeliveries: 1, deadLetter: { subject: 'ticket:dead' } });
+    const { transaction } = orders.store;
+    await orders.handle('a', 1);
+    orders.store.transaction = (work) =>
+      transaction(async (tx) => {
+        const result = await work(tx);
+        if (orders.ran.at(-1) === 'a.1') {
+          orders.ran.push('rolled back');
+          throw new Error('violates a deferred constraint');
+        }
+        return result;
+      });
+    await orders.handleAndGoOn('a', 0);
+    await quietFor(20);
+    expect(orders.letters).toHaveLength(1);
+  });
+
+  it('keeps the text of its failure as it can be stored and printed', async () => {
+    const orders = new Orders();
+    orders.failures.set('a.1', new Error('unexpected text: "a\u0000b"'));
+    await orders.handle('a', 1);
+    await orders.handleAndGoOn('a', 0);
+    await quietFor(20);
+    const [parked] = await orders.store.listParked('orders', { limit: 1 });
+    expect(parked?.lastError).toBe('Error: unexpected text: "a\\u0000b"');
+  });
+
+  it('that a later run finds counted already leaves the store as stale', async () => {
+    const orders = new Orders();
+    await orders.handle('a', 1);
+    for (const version of [0, 1])
+      await orders.store.transaction((tx) => orders.store.advance(tx, { ...rules, version }));
+    orders.counting.start();
+    await orders.clock.advance(100);
+    await orders.clock.advance(0);
+    expect(orders.ran).toEqual([]);
+    expect(orders.events.at(-1)).toMatchObject({ type: 'unparked', outcome: 'stale' });
+  });
+
+  it('finds its handler by the subject where the method was renamed since', async () => {
+    const store = new Store({ sweepMs: 100 });
+    const before = new Orders({}, store, 'Tickets.changed');
+    await before.handle('a', 1);
+    const after = new Orders({}, store, 'Tickets.updated');
+    await after.handleAndGoOn('a', 0);
+    expect(after.ran).toEqual(['a.0', 'a.1']);
+  });
+});
+
+describe('the sweeper', () => {
+  it('runs what another process has left due, in order', async () => {
+    const store = new Store({ sweepMs: 100 });
+    const dead = new Orders({}, store);
+    for (const version of [1, 2]) await dead.handle('a', version);
+    await store.transaction((tx) => store.advance(tx, { ...rules, version: 0 }));
+    const orders = new Orders({}, store);
+    orders.counting.start();
+    await orders.clock.advance(99);
+    expect(orders.ran).toEqual([]);
+    await orders.clock.advance(1);
+    await orders.clock.advance(0);
+    expect(orders.ran).toEqual(['a.1', 'a.2']);
+  });
+
+  it('has all run that is due, and takes no more than a handler needs while that is paused', async () => {
+    const orders = new Orders({}, await storeWithDue(450));
+    orders.pipeline.pause();
+    orders.counting.start();
+    for (let sweeps = 0; sweeps < 5; sweeps += 1) {
+      await orders.clock.advance(100);
+      await orders.untilAtRest();
+    }
+    expect([orders.pipeline.waitingCount(), orders.ran]).toEqual([200, []]);
+    orders.pipeline.resume();
+    await eventually(async () => {
+      await orders.clock.advance(100);
+      return orders.ran.length === 450;
+    });
+  });
+
+  it('does not leave an event behind those that wait for the handler of another subject', async () => {
+    const store = await storeWithDue(1_500, 'ticket:paused');
+    await leaveDue(store, 'last', 'ticket:updated');
+    const orders = new Orders({}, store);
+    orders.pausedSubject = 'ticket:paused';
+    orders.counting.start();
+    for (let sweeps = 0; sweeps < 5; sweeps += 1) await orders.clock.advance(100);
+    await eventually(() => orders.ran.includes('last.1'));
+  });
+
+  it('reports a gap once it is old enough, and counts it while it is open', async () => {
+    const orders = new Orders({ gapWarnMs: 1 });
+    await orders.handle('a', 2);
+    await quietFor(5);
+    orders.counting.start();
+    await orders.clock.advance(100);
+    const gap = { consumer: 'orders', stream: 'ticket', key: 'a', expected: 0, parked: 1 };
+    expect(orders.events).toContainEqual(expect.objectContaining({ type: 'gapOpen', ...gap }));
+    expect(orders.counting.openGapCount).toBe(1);
+    await orders.handle('a', 0);
+    await orders.handle('a', 1);
+    await orders.clock.advance(100);
+    expect(orders.counting.openGapCount).toBe(0);
+  });
+
+  it('reports an outage of the store once, and goes on after it', async () => {
+    const orders = new Orders();
+    orders.store.away = new Error('the database is away');
+    orders.counting.start();
+    for (let sweeps = 0; sweeps < 3; sweeps += 1) await orders.clock.advance(100);
+    expect(orders.sweepFailures).toEqual([orders.store.away]);
+    orders.store.away = undefined;
+    await orders.clock.advance(100);
+    expect(orders.store.pruned).toBe(1);
+  });
+
+  it('removes old ids until none is left, however many there are', async () => {
+    const orders = new Orders();
+    let old = 20_000;
+    orders.store.prune = () => {
+      const removed = Math.min(old, 5_000);
+      old -= removed;
+      return Promise.resolve(removed);
+    };
+    orders.counting.start();
+    await orders.clock.advance(1_000);
+    expect(old).toBe(0);
+  });
+
+  it('removes old ids once a minute, and leaves no timer after its stop', async () => {
+    const orders = new Orders();
+    orders.counting.start();
+    await orders.clock.advance(59_000);
+    expect(orders.store.pruned).toBe(1);
+    await orders.clock.advance(2_000);
+    expect(orders.store.pruned).toBe(2);
+    await orders.counting.stop();
+    expect(orders.clock.pendingCount()).toBe(0);
+  });
+});

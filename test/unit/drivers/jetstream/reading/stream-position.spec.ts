@@ -1,0 +1,98 @@
+import { describe, expect, it } from 'vitest';
+import type { ConsumerInfo, JetStreamApi, StreamInfo } from '../../../../../lib/drivers/jetstream/jetstream-api.js';
+import type { JetStreamMessage } from '../../../../../lib/drivers/jetstream/reading/jetstream-message.js';
+import { StreamPosition } from '../../../../../lib/drivers/jetstream/reading/stream-position.js';
+
+const created = '2026-01-01T00:00:00.123456789Z';
+const later = '2026-01-02T00:00:00Z';
+/** When the event with a sequence was stored. */
+const storedAt = (sequence: number) => new Date(Date.parse(created) + sequence * 1_000);
+
+function stream(last: number, more: object = {}): StreamInfo {
+  return { config: { name: 'SHOP' }, created, state: { last_seq: last }, ...more } as unknown as StreamInfo;
+}
+
+interface Position {
+  readonly sent: number;
+  readonly acked?: number;
+  readonly made?: string;
+  readonly after?: string;
+}
+
+function consumer({ sent, acked = sent, made = created, after }: Position): ConsumerInfo {
+  return {
+    config: { metadata: { ...(after !== undefined && { 'nestjs-stan.after': after }) } },
+    ...{ created: made, delivered: { stream_seq: sent, consumer_seq: sent }, ack_floor: { stream_seq: acked } },
+  } as unknown as ConsumerInfo;
+}
+
+function message(sequence: number, redeliveryCount = 0): JetStreamMessage {
+  const timestampNs = storedAt(sequence).getTime() * 1e6;
+  return { sequence, timestampNs, redeliveryCount, redelivered: redeliveryCount > 0 } as JetStreamMessage;
+}
+
+/** A subscription that has had events up to a sequence, the last of them longer ago than an ack wait. */
+function memoryAt(sequence: number, stored: (seq: number) => Date = storedAt) {
+  const ask = (_: string, { seq }: { seq: number }) =>
+    Promise.resolve({ message: { seq, time: stored(seq).toISOString() } });
+  const memory = new StreamPosition({ ask } as unknown as JetStreamApi);
+  const reading = { isMadeHere: false, isReading: false };
+  memory.follow(stream(0), consumer({ sent: 0 }), { ...reading, isSameStream: false });
+  for (let next = 1; next <= sequence; next += 1) memory.arrived(message(next));
+  for (let beat = 0; beat < 3; beat += 1) memory.heartbeat(1);
+  return {
+    memory,
+    /** Whether an event that was handled before is handled again after a new connection. */
+    handlesAgain: (found: ConsumerInfo, sent: JetStreamMessage, isSameStream = true) => {
+      memory.follow(stream(sequence), found, { ...reading, isSameStream });
+      memory.arrived(sent);
+      return memory.isWantedAgain(sent);
+    },
+  };
+}
+
+describe('what a subscription remembers of its stream', () => {
+  it.each([
+    ['whose server has lost its last moments', { sent: 19, at: 20, isAgain: false }],
+    ['that was set back', { sent: 3, at: 4, isAgain: true }],
+    ['that an operator has made anew', { sent: 19, at: 20, made: later, isAgain: true }],
+    ['that another member has made to go on', { sent: 3, at: 4, made: later, after: created, isAgain: false }],
+    ['that was made by the settings of one before', { sent: 3, at: 4, made: later, after: later, isAgain: true }],
+  ])('counts for a consumer %s: handled again %o', (_, { at, isAgain, ...position }) => {
+    const { memory, handlesAgain } = memoryAt(19);
+    memory.arrived(message(20));
+    expect(handlesAgain(consumer(position), message(at))).toBe(isAgain);
+  });
+
+  it('counts no more if the stream is another one', () => {
+    expect(memoryAt(20).handlesAgain(consumer({ sent: 19 }), message(20), false)).toBe(true);
+  });
+
+  it('never makes a redelivery wanted that was handled', () => {
+    expect(memoryAt(20).handlesAgain(consumer({ sent: 3 }), message(4, 1))).toBe(false);
+  });
+
+  it('knows a stream that was set back by its length, or by the time of its last event', async () => {
+    await expect(memoryAt(20).memory.whatChanged(stream(25))).resolves.toBeUndefined();
+    await expect(memoryAt(20).memory.whatChanged(stream(3))).resolves.toMatch(/older copy/);
+    const { memory } = memoryAt(20, (sequence) => storedAt(sequence + 100));
+    await expect(memory.whatChanged(stream(25))).resolves.toMatch(/older copy/);
+    await expect(memory.whatChanged(stream(25, { created: later }))).resolves.toMatch(/deleted/);
+  });
+
+  it('knows a consumer that has survived a loss of events', () => {
+    const { memory } = memoryAt(20);
+    expect(memory.isAhead(stream(3), consumer({ sent: 20 }), undefined)).toBe(true);
+    expect(memory.isAhead(stream(25), consumer({ sent: 20 }), 'set back')).toBe(true);
+    expect(memory.isAhead(stream(25), consumer({ sent: 3 }), 'set back')).toBe(false);
+    expect(memory.isAhead(stream(20), consumer({ sent: 20 }), undefined)).toBe(false);
+  });
+
+  it('goes on from what other members of the group have handled', async () => {
+    const { memory } = memoryAt(5);
+    memory.follow(stream(20), consumer({ sent: 20 }), { isMadeHere: false, isReading: true, isSameStream: true });
+    await memory.loadTimestamp();
+    for (let beat = 0; beat < 3; beat += 1) memory.heartbeat(1);
+    expect(memory.handledTo).toEqual({ sequence: 20, timestampNs: storedAt(20).getTime() * 1e6 });
+  });
+});

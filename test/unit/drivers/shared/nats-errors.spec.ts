@@ -1,0 +1,88 @@
+// The tables of what servers answer, against the servers' sources: `node scripts/list-server-answers.mjs` makes the list.
+import { readFileSync } from 'node:fs';
+import { describe, expect, it } from 'vitest';
+import {
+  classifyApiError,
+  apiErrors,
+  codesOfOtherRequests,
+  pullStatuses,
+  classifyPullStatus,
+} from '../../../../lib/drivers/jetstream/connection/api-errors.js';
+import { findKnownError, natsErrors } from '../../../../lib/drivers/shared/nats-errors.js';
+import { getAdvice, classifyStanError, stanErrors } from '../../../../lib/drivers/stan/server-errors.js';
+
+const { nats, stan } = JSON.parse(readFileSync(new URL('server-answers.json', import.meta.url), 'utf8'));
+
+/** Fills in what the server fills in. */
+const asSent = (text: string) => text.replaceAll(/%\w/g, 'x');
+
+describe('what a NATS server says by -ERR', () => {
+  it('is in the table, whole, with what to do', () => {
+    const known = nats.errors.map((text: string) => findKnownError(natsErrors, `'${asSent(text)}'`));
+    expect(nats.errors.filter((_: string, index: number) => known[index] === undefined)).toEqual([]);
+    for (const answer of natsErrors) expect(answer.advice, answer.text).not.toBe('');
+  });
+});
+
+describe('what JetStream answers', () => {
+  it('has a meaning for each error code of the server, and for no other', () => {
+    const codes = [...apiErrors.keys(), ...codesOfOtherRequests].sort((one, other) => one - other);
+    expect(codes).toEqual(nats.apiErrors);
+  });
+
+  it('has each status of a pull request', () => {
+    const unknown = nats.pullStatuses.filter((line: string) => {
+      const [code, ...words] = line.split(' ');
+      return !pullStatuses.includes(classifyPullStatus(Number(code), words.join(' ')));
+    });
+    expect(unknown).toEqual([]);
+  });
+
+  it('tries again what a busy server refuses, and what it does not know by its status', () => {
+    expect(classifyApiError(10_167, 429, 'too many requests').kind).toBe('passes');
+    for (const status of [408, 409, 429, 500, 503])
+      expect(classifyApiError(10_999, status, 'news').kind).toBe('passes');
+    for (const status of [400, 404, 412]) expect(classifyApiError(10_999, status, 'news').kind).toBe('final');
+  });
+
+  it.each([
+    ['maximum messages exceeded', 'setup'],
+    ['maximum messages per subject exceeded', 'setup'],
+    ['write /data/1.blk: no space left on device', 'setup'],
+    ['message too large', 'setup'],
+    ['store is closed', 'passes'],
+  ])('reads the reason in an error of a general code: %s', (reason, means) => {
+    expect(classifyApiError(10_077, 503, reason).kind).toBe(means);
+  });
+});
+
+describe('what a STAN server answers', () => {
+  /** Of the server's own start, and of calls that it never makes for a client. */
+  const neverSent = [
+    ...['already exists', 'not found', 'not supported', 'no server state recovered but channels present'],
+    ...[
+      'stan: no configured channel',
+      'stan: cannot restart server in clustered mode if it was not previously clustered',
+    ],
+    ...['node is the leader', 'node is not a voter', 'nothing new to snapshot', 'bootstrap only works on new clusters'],
+    'operation not supported with current protocol version',
+  ];
+
+  it('is in the table, each text under its own entry', () => {
+    const texts: string[] = [...stan.texts, ...stan.raftTexts];
+    const unknown = texts.filter((text) => findKnownError(stanErrors, asSent(text)) === undefined);
+    expect(unknown.sort()).toEqual(neverSent.sort());
+    for (const answer of stanErrors) expect(findKnownError(stanErrors, answer.text)).toBe(answer);
+  });
+
+  it('means for a publish what it means for the event', () => {
+    const passing = stan.raftTexts.filter((text: string) => !neverSent.includes(text));
+    for (const text of [...passing, 'stan: channel is being deleted'])
+      expect(classifyStanError('publish', text)).toBe('passes');
+    for (const text of passing) expect(classifyStanError('subscribe', text)).toBe('passes');
+    expect(classifyStanError('publish', 'stan: invalid publish request')).toBe('session');
+    expect(classifyStanError('publish', 'too many channels')).toBe('setup');
+    expect(classifyStanError('publish', 'write /data/msgs.1.dat: no space left on device')).toBe('setup');
+    expect(getAdvice('write /data/msgs.1.dat: no space left on device')).toMatch(/log of the server/);
+  });
+});

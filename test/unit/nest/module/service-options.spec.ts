@@ -1,0 +1,105 @@
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { StanServiceOptions } from 'nestjs-stan';
+import { StanLag } from 'nestjs-stan';
+import { describe, expect, it } from 'vitest';
+import { testEnvironment } from '../../../../lib/nest/module/test-environment.js';
+import { defaultClientId, resolveSettings } from '../../../../lib/nest/module/service-options.js';
+import { cleanUpAfterTest } from '../../../support/cleanup.js';
+
+const pod = { KUBERNETES_SERVICE_HOST: '10.0.0.1' };
+
+describe('the client id of a service', () => {
+  it.each([
+    ['orders-0', 'orders-0'],
+    ['orders-7d9f-x2x', 'orders-7d9f-x2x'],
+    ['ordering-0', 'orders-ordering-0'],
+    ['worker.node', 'orders-worker-node'],
+  ])('is, in the pod %s, %s', (host, id) => {
+    expect(defaultClientId('orders', pod, host)).toBe(id);
+  });
+
+  it('is another one at each start elsewhere, and for each process of pm2', () => {
+    for (const env of [{}, { ...pod, NODE_APP_INSTANCE: '1' }]) {
+      const id = defaultClientId('orders', env, 'orders-0') as () => string;
+      expect(id()).toMatch(/^orders-/);
+      expect(id()).not.toBe(id());
+    }
+  });
+});
+
+describe('the settings of a service', () => {
+  it('come from the variables that the commands read', async () => {
+    const settings = await within({
+      NATS_URL: 'nats://stan:4222',
+      NATS_CLUSTER_ID: 'shop',
+      NATS_USER: 'ann',
+      NATS_PASSWORD: 'secret',
+      NATS_MONITORING_URL: 'stan:8222',
+    });
+    const address = { servers: 'nats://stan:4222', clusterId: 'shop', connection: { user: 'ann', pass: 'secret' } };
+    expect(settings).toMatchObject({ server: { ...address, service: 'orders' }, client: address, missing: [] });
+    expect(settings.server.lag).toBeInstanceOf(StanLag);
+    expect(settings.client).not.toHaveProperty('subscription');
+  });
+
+  it('are read without the quotes that docker leaves around them, except in a password', async () => {
+    const quoted = {
+      NATS_URL: `"stan:4222"`,
+      NATS_CLUSTER_ID: `'shop'`,
+      NATS_DRIVER: '"stan"',
+      NATS_PASSWORD: '"secret"\n',
+    };
+    const { server } = await within({ ...quoted, NATS_USER: 'ann' });
+    expect(server).toMatchObject({ servers: 'stan:4222', clusterId: 'shop', connection: { pass: '"secret"' } });
+  });
+
+  it('give server and client ids of their own, which belong together', async () => {
+    const { server, client } = await within({});
+    const id = (server.clientId as () => string)();
+    expect((client.clientId as () => string)()).toBe(`${id}-publisher`);
+    expect(await within({}, { clientId: 'orders-7' })).toMatchObject({
+      ...{ server: { clientId: 'orders-7' }, client: { clientId: 'orders-7-publisher' } },
+    });
+  });
+
+  it('are for JetStream if the environment says so', async () => {
+    const { server, client, missing } = await within({ NATS_DRIVER: 'jetstream', NATS_URL: 'nats://nats:4222' });
+    expect([server.driver?.broker, client.driver?.broker]).toEqual(['JetStream', 'JetStream']);
+    expect(missing).toEqual([]);
+  });
+
+  it('name the variables that are missing, with what is taken instead', async () => {
+    const { missing } = await within({ NATS_URL: '' });
+    expect(missing).toEqual([
+      'NATS_URL (it tries nats://127.0.0.1:4222)',
+      'NATS_CLUSTER_ID (it asks for "test-cluster")',
+    ]);
+    expect((await within({ NATS_URL: 'stan:4222', NATS_CLUSTER_ID: 'shop' })).missing).toEqual([]);
+  });
+
+  it('read the files of a login', async () => {
+    const folder = await mkdtemp(join(tmpdir(), 'login-'));
+    cleanUpAfterTest(() => rm(folder, { recursive: true }));
+    await writeFile(join(folder, 'ca.pem'), 'a certificate');
+    const { server } = await within({ NATS_CA: join(folder, 'ca.pem') });
+    expect(server.connection).toEqual({ tls: { ca: 'a certificate' } });
+  });
+
+  it.each([
+    [{ NATS_DRIVER: 'kafka' }, {}, 'option "NATS_DRIVER" of the environment: expected stan or jetstream'],
+    [{ NATS_CA: '/no/such/file' }, {}, 'option "NATS_CA" of the environment: expected a file that can be read'],
+    [{ NATS_MONITORING_URL: '8222' }, {}, 'option "NATS_MONITORING_URL" of the environment: expected a URL'],
+    [{ NATS_MONITORING_URL: 'ftp://stan' }, {}, 'option "NATS_MONITORING_URL" of the environment: expected a URL'],
+    [{}, { service: 'my orders' }, 'option "service" of StanModule.forRoot(): expected letters, digits'],
+    [{}, { service: undefined as never }, 'option "service" of StanModule.forRoot(): expected letters, digits'],
+    [{}, { clientID: 'orders' }, 'did you mean "clientId"?'],
+  ])('refuse %o with %o', async (variables, options, text) => {
+    await expect(within(variables, options)).rejects.toThrow(text);
+  });
+});
+
+function within(variables: Record<string, string>, options: Partial<StanServiceOptions> = {}) {
+  return testEnvironment.run({ variables, options: {} }, () => resolveSettings({ service: 'orders', ...options }));
+}

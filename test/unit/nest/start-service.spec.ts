@@ -1,0 +1,53 @@
+import { createServer } from 'node:net';
+import type { AddressInfo } from 'node:net';
+import type { INestApplication } from '@nestjs/common';
+import { Module } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { StanHealthIndicator, StanModule, startService } from 'nestjs-stan';
+import { describe, expect, it } from 'vitest';
+import { testEnvironment } from '../../../lib/nest/module/test-environment.js';
+import { cleanUpAfterTest } from '../../support/cleanup.js';
+import { listenerFor } from '../../support/contract.js';
+import { collectingLogger, moduleOf } from '../../support/stan-app.js';
+
+describe('startService', () => {
+  it('names the missing variable if nobody answers', async () => {
+    const servers = `127.0.0.1:${String(await closedPort())}`;
+    const forRoot = StanModule.forRoot({ service: 'orders', servers, reconnect: { firstConnectTimeoutMs: 600 } });
+    const controllers = [listenerFor('tickets', {}, () => undefined)];
+    const logger = collectingLogger();
+    const app = await testEnvironment.run({ variables: {}, options: { servers } }, () =>
+      NestFactory.create(moduleOf({ imports: [forRoot], controllers }), { logger, abortOnError: false }),
+    );
+    cleanUpAfterTest(() => app.close());
+    await expect(startService(app)).rejects.toThrow(
+      'check servers, clusterId and the network; or set NATS_CLUSTER_ID (it asks for "test-cluster")',
+    );
+    expect(
+      logger.lines.filter(({ text }) => text.includes('not set in the environment: NATS_CLUSTER_ID')),
+    ).toHaveLength(1);
+  });
+
+  it('says what the app needs', async () => {
+    const app = await NestFactory.create(moduleOf({}), { logger: false });
+    cleanUpAfterTest(() => app.close());
+    await expect(startService(app)).rejects.toThrow('an app whose module imports StanModule.forRoot({ service');
+    await expect(startService({} as INestApplication)).rejects.toThrow('an app made by NestFactory.create()');
+  });
+});
+
+it('health among the providers says that the module brings its own', async () => {
+  @Module({ providers: [StanHealthIndicator] })
+  class OrdersModule {}
+  await expect(
+    NestFactory.createApplicationContext(OrdersModule, { logger: false, abortOnError: false }),
+  ).rejects.toThrow('With StanModule.forRoot() leave the class out of "providers"');
+});
+
+async function closedPort(): Promise<number> {
+  const server = createServer().listen(0, '127.0.0.1');
+  await new Promise((resolve) => server.once('listening', resolve));
+  const { port } = server.address() as AddressInfo;
+  await new Promise((resolve) => server.close(resolve));
+  return port;
+}
