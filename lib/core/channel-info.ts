@@ -1,13 +1,13 @@
 /** Where the channels of a broker and their readers can be looked at. Looking changes nothing there, and makes no channel. */
 export interface ChannelSource {
   /**
-   * One channel, or `undefined` if there is none of this name. `onAway` hears of subscriptions that are there, and not known
-   * at the moment, since their servers are away. Without `onAway` it rejects then.
+   * One channel, or `undefined` if there is none of this name. `onUnavailable` hears of subscriptions that are there, and not known
+   * at the moment, since their servers are away. Without `onUnavailable` it rejects then.
    */
   channel(subject: string, onUnavailable?: (what: string) => void): Promise<ChannelInfo | undefined>;
   /**
-   * All channels with their subscriptions; one made or deleted meanwhile may be missing or come twice. `onAway` hears of
-   * what is there, and not known at the moment, since its servers are away: `the stream "orders"`. Without `onAway` the
+   * All channels with their subscriptions; one made or deleted meanwhile may be missing or come twice. `onUnavailable` hears of
+   * what is there, and not known at the moment, since its servers are away: `the stream "orders"`. Without `onUnavailable` the
    * iteration ends with an error then.
    */
   channels(onUnavailable?: (what: string) => void): AsyncIterable<ChannelInfo>;

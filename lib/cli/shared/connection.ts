@@ -16,7 +16,7 @@ import type { PublishOutcome } from '../../core/publishing/publish-queue.js';
 import { PublishLedger } from '../../core/publishing/publish-ledger.js';
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
 import { readDriverName, parseMonitoringUrls, readVariable } from '../../core/environment/environment.js';
-import { readLoginVariables, loginVariables, toClientOptions } from '../../core/environment/login.js';
+import { readLoginVariables, loginVariables, toClientOptions } from '../../drivers/login.js';
 import { jetstream } from '../../jetstream/jetstream.js';
 import type { CliIo } from './cli-io.js';
 import { printMessage, UsageError } from './cli-io.js';
@@ -270,7 +270,7 @@ function reportConnection(driver: Driver, { timeout, staysOn }: ConnectionFlags,
   });
 }
 
-/** All channels, by name. `onAway` hears of what is there, and whose servers are away. */
+/** All channels, by name. `onUnavailable` hears of what is there, and whose servers are away. */
 export async function readChannels(
   source: ChannelSource,
   onUnavailable: (what: string) => void,

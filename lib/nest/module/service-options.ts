@@ -14,7 +14,7 @@ import { getControlSubject, isServiceName, serviceNameExpected } from '../../cor
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
 import { readDriverName, parseMonitoringUrls, readVariable } from '../../core/environment/environment.js';
 import type { Environment } from '../../core/environment/environment.js';
-import { readLoginVariables, loginVariables, toClientOptions } from '../../core/environment/login.js';
+import { readLoginVariables, loginVariables, toClientOptions } from '../../drivers/login.js';
 import { testEnvironment } from './test-environment.js';
 import type { TestEnvironment } from './test-environment.js';
 import { StanLag, StanMonitoring } from '../../monitoring/index.js';

@@ -203,7 +203,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
       ackWaitMs: this.request.ackWaitMs,
       pendingCount: async () => (await api.consumerInfo(this.stream?.name ?? '', this.consumer)).num_ack_pending,
       deliver: (message) => this.onMessage(message),
-      onTurnLost: () => this.request.onPinLost?.(),
+      onPinLost: () => this.request.onPinLost?.(),
       onStalled: () => this.lost(),
       onUnpinnedDelivery: (message) => {
         message.retryAfter(unpinnedPauseMs);

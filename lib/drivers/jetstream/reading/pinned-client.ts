@@ -15,7 +15,7 @@ interface PinnedClientHost {
   pendingCount(): Promise<number>;
   deliver(message: PinnedMessage): void;
   /** Another member gets the events: what was delivered here and has not begun is to be given back. */
-  onTurnLost(): void;
+  onPinLost(): void;
   /**
    * This process has not run for so long that the server may have sent its events to another reader. The subscription asks the
    * server anew, and calls `begin()` again.
@@ -109,7 +109,7 @@ export class PinnedClient {
     const given = inOrder([...(this.held ?? []), ...this.deferred.takeAll()]);
     this.held = undefined;
     for (const message of given) message.release();
-    if (wasPinned) this.host.onTurnLost();
+    if (wasPinned) this.host.onPinLost();
     this.host.requests.setPolicy({ maxBatch: 1, group });
   }
 

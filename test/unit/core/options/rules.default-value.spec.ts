@@ -34,8 +34,8 @@ const groups: readonly [file: string, group: new () => object][] = [
   ['subscription.ts', RetryOptions],
   ['subscription.ts', DeadLetterOptions],
   ['subscription.ts', StanSubscriptionOptions],
-  ['counting.ts', VersionOptions],
-  ['counting.ts', InboxOptions],
+  ['exactly-once.ts', VersionOptions],
+  ['exactly-once.ts', InboxOptions],
 ];
 
 const brokerGroups: typeof groups = [

@@ -16,11 +16,11 @@ it('begins nothing that came while the process stood still, until it has asked t
   const nothing = () => undefined;
   const requests = {
     ...{ isOpen: () => true, isRequesting: () => false, unackedCount: () => 0 },
-    ...{ setPolicy: nothing, pullIfIdle: nothing, pull: nothing, msSinceLastPull: () => 0 },
+    ...{ setPolicy: nothing, pullIfIdle: nothing, sendPull: nothing, msSinceLastPull: () => 0 },
     settled: ({ sequence }: PinnedMessage) => void dropped.push(sequence),
   } as unknown as PullRequests;
   const reader = new PinnedClient({
-    ...{ clock, requests, ackWaitMs, onTurnLost: nothing, onUnpinnedDelivery: nothing },
+    ...{ clock, requests, ackWaitMs, onPinLost: nothing, onUnpinnedDelivery: nothing },
     pendingCount: () => Promise.resolve(0),
     deliver: ({ sequence }) => void begun.push(sequence),
     onStalled: () => (askedAnewCount += 1),

@@ -1,5 +1,5 @@
-import type { Environment } from './environment.js';
-import { readPath, readSecret } from './environment.js';
+import type { Environment } from '../core/environment/environment.js';
+import { readPath, readSecret } from '../core/environment/environment.js';
 
 /** The login to the server, and its certificates. */
 export interface Login {
