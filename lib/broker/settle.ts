@@ -1,20 +1,20 @@
 import { performance, setImmediate, setTimeout } from './base/real-timers.js';
 
-/** What {@link settle} looks at. */
+/** The state that {@link settle} polls. */
 export interface Quietness {
-  /** A count that moves with every byte in or out. */
+  /** A counter that increases with all traffic. */
   activity(): number;
   isBusy(): boolean;
-  /** True while a client owes an answer. */
+  /** True while a request to a client has no reply. */
   awaitsReply(): boolean;
 }
 
-/** Turns of the event loop without a byte moved: by then a client in this process has answered. */
+/** After this many event loop turns without traffic, a client in this process has replied. */
 const quietTurns = 6;
-/** How long a client that owes an answer is waited for, in real time: it may live in another process, or be dead. */
+/** How long to wait for a client's reply, in real time: the client may be in another process, or dead. */
 const maxWaitMs = 200;
 
-/** Resolves when nothing has moved for a few turns of the event loop and no request is open. */
+/** Resolves when there was no traffic for a few turns of the event loop and no request is open. */
 export async function settle(quietness: Quietness): Promise<void> {
   const startedMs = performance.now();
   let seen = quietness.activity();

@@ -22,7 +22,7 @@ import { settle } from './settle.js';
 import { randomId } from './base/strings.js';
 import { StreamingServer } from './streaming/streaming-server.js';
 
-/** A restart waits this often, and this long each time, for its port to be free again. */
+/** How often, and at what interval, a restart retries binding its port. */
 const restartAttempts = 40;
 const restartPauseMs = 50;
 
@@ -32,20 +32,20 @@ const restartPauseMs = 50;
  * @publicApi
  */
 export class StanBroker {
-  /** Makes the broker fail on purpose. */
+  /** Fault injection. */
   readonly faults: BrokerFaults;
   private readonly plan = new FaultPlan();
   private readonly events: EventFeed;
-  /** What the broker does follows it. @internal */
+  /** The broker's only source of time. @internal */
   readonly clock: Clock;
   private running: RunningServers | undefined;
-  /** Instead of a STAN server. Its state outlives a restart. */
+  /** Set instead of a STAN server. Its state survives a restart. */
   private readonly jetstream: JetStreamServer | undefined;
   private monitoring: MonitoringServer | undefined;
   private listeningPort: number | undefined;
   private frozen = false;
   private isClosed = false;
-  /** Starts, stops and restarts wait for each other. */
+  /** Serializes starts, stops and restarts. */
   private lastOperation: Promise<void> = Promise.resolve();
 
   private constructor(private readonly options: ResolvedBrokerOptions) {
@@ -118,9 +118,9 @@ export class StanBroker {
   }
 
   /**
-   * Moves a virtual clock. Timers fire in their order; after each moment the broker waits until its connections are quiet,
-   * so that clients in this process have seen and answered what it led to.
-   * @throws BrokerOptionError (STAN_INVALID_OPTION) on a real clock, or for a span that is none.
+   * Advances a virtual clock. Timers fire in order; after each due time the broker waits until its connections are
+   * idle, so that clients in this process have reacted.
+   * @throws BrokerOptionError (STAN_INVALID_OPTION) on a real clock, or for an invalid duration.
    */
   async advance(duration: Duration): Promise<void> {
     const { clock } = this;
@@ -128,7 +128,7 @@ export class StanBroker {
     await clock.advance(durationToMs(duration), () => this.settle());
   }
 
-  /** Resolves when the broker and its connections have had nothing to do for a moment. */
+  /** Resolves when the broker and its connections are idle. */
   async settle(): Promise<void> {
     await settle({
       activity: () => this.running?.nats.activity ?? 0,
@@ -138,7 +138,10 @@ export class StanBroker {
     });
   }
 
-  /** Goes down as if killed: connections end, what was not stored is lost, the port refuses. `restart()` brings it back. */
+  /**
+   * Stops as if killed: connections are cut, unflushed writes are lost and the port is closed. `restart()` starts it
+   * again.
+   */
   async stop(): Promise<void> {
     await this.serialize(() => this.shut());
   }
@@ -154,14 +157,14 @@ export class StanBroker {
       if (how.state === 'lose') {
         await this.options.store.clear();
         this.jetstream?.clear();
-        // Clients tell new messages from lost ones of the same sequence by their time stamps.
+        // Clients distinguish new messages from lost ones with the same sequence by their timestamps.
         if (this.clock instanceof VirtualClock) await this.advance(1);
       }
       await this.open();
     });
   }
 
-  /** Ends everything for good: connections, ports, store. Idempotent. */
+  /** Permanently closes the connections, the ports and the store. Idempotent. */
   async close(): Promise<void> {
     await this.serialize(async () => {
       this.isClosed = true;
@@ -196,7 +199,7 @@ export class StanBroker {
   }
 
   private async listen(nats: NatsServer, port: number): Promise<void> {
-    // A client that tries to reconnect to a port of the ephemeral range can be given that very port for its own end.
+    // A client that reconnects to an ephemeral port can be assigned that same port as its local port.
     const attempts = this.listeningPort === undefined ? 1 : restartAttempts;
     try {
       await this.listenWithRetry(nats, port, attempts);
@@ -220,7 +223,7 @@ export class StanBroker {
   private async openMonitoring(): Promise<void> {
     const { host, monitoringPort } = this.options;
     if (monitoringPort === false) return;
-    // Loaded here: a broker without it starts sooner, and most are without it.
+    // Imported lazily: most brokers have no monitoring port, and start faster without it.
     const { MonitoringServer } = await import('./monitoring/monitoring-server.js');
     const monitoring = new MonitoringServer(() => this.running, this.options.logger);
     try {
@@ -237,7 +240,7 @@ export class StanBroker {
     this.running = undefined;
     if (running === undefined) return;
     running.jetstream?.stop();
-    running.streaming?.stop(); // first: what waits for the end of a freeze must not be sent any more
+    running.streaming?.stop(); // first, so that output held by a freeze is never sent
     await running.nats.close();
     this.thaw();
     await this.options.store.close();
@@ -268,7 +271,7 @@ export class StanBroker {
 
   private async serialize(task: () => Promise<void>): Promise<void> {
     const result = this.lastOperation.then(task);
-    this.lastOperation = result.catch(() => undefined); // the caller gets the failure; the next turn only waits
+    this.lastOperation = result.catch(() => undefined); // the caller gets the failure; the next operation only waits
     await result;
   }
 }

@@ -11,9 +11,9 @@ export class StoreCorruptError extends StanError {
   readonly code = 'STAN_BROKER_STORE_CORRUPT';
 
   constructor(
-    /** The directory or file that holds the state. */
+    /** The directory or file of the store. */
     readonly location: string,
-    /** What was found wrong. */
+    /** A description of the damage. */
     readonly finding: string,
     options: StoreCorruptDetails = {},
   ) {
@@ -22,9 +22,9 @@ export class StoreCorruptError extends StanError {
   }
 }
 
-/** What else a {@link StoreCorruptError} may say. @publicApi */
+/** Optional details of a {@link StoreCorruptError}. @publicApi */
 export interface StoreCorruptDetails extends ErrorOptions {
-  /** What to do about it, if moving the store away or restoring a copy is not the answer. */
+  /** The remedy, if it is something other than moving the store aside or restoring a backup. */
   readonly advice?: string;
 }
 
@@ -37,7 +37,7 @@ export class BrokerStartError extends StanError {
 }
 
 /**
- * An option of the broker has a value that it cannot work with, or a name that it does not know.
+ * A broker option has an invalid value or an unknown name.
  * @publicApi
  */
 export class BrokerOptionError extends InvalidOptionError {
@@ -46,7 +46,7 @@ export class BrokerOptionError extends InvalidOptionError {
   }
 }
 
-/** The place of a group of the broker's options, for errors; without a path the outermost. */
+/** The location of a group of broker options, for error messages; without a path, the top level. */
 export function brokerOptionPath(path?: string): OptionLocation {
   return {
     path,
@@ -55,7 +55,6 @@ export function brokerOptionPath(path?: string): OptionLocation {
   };
 }
 
-/** What was thrown, as an error. */
 export function asError(thrown: unknown): Error {
   return thrown instanceof Error ? thrown : new Error(String(thrown));
 }

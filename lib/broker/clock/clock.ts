@@ -2,13 +2,13 @@ import { types } from 'node:util';
 
 /** A timer that was started on a {@link Clock}. */
 export interface ClockTimer {
-  /** Keeps the callback from being called. Idempotent; harmless after the timer fired. */
+  /** Idempotent; harmless after the timer has fired. */
   cancel(): void;
 }
 
 /**
- * What a timer is for. A virtual clock that is moved by a day does not stop every few seconds for signs of life: those that are
- * due are shown once it stops for an `event`, or has arrived, and only then does anybody look for them.
+ * A virtual clock that advances by a day does not stop for every heartbeat. `signOfLife` timers (heartbeats) fire when
+ * it stops for an `event` or reaches its target, and `lookForLife` timers (inactivity checks) fire after them.
  */
 export type TimerPurpose = 'event' | 'signOfLife' | 'lookForLife';
 
@@ -25,7 +25,7 @@ export interface Clock {
   resume(): void;
 }
 
-/** Runs `task`; what it throws or rejects goes to `onFailure`. Thrown out of a timer it would end the process. */
+/** Runs `task` and passes any error or rejection to `onFailure`. An error thrown from a timer would end the process. */
 export function attempt(task: () => unknown, onFailure: (thrown: unknown) => void): void {
   try {
     const returned = task();

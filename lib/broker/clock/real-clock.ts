@@ -1,14 +1,14 @@
 import { attempt } from './clock.js';
 import type { Clock, ClockTimer } from './clock.js';
 
-/** Node fires a longer delay at once; a timer that long is set again in steps. */
+/** Node fires a longer delay immediately, so longer timers are re-armed in steps. */
 const longestDelayMs = 2_147_483_647;
 const nsPerMs = 1_000_000n;
 const toleratedDriftMs = 50;
 
-/** The time of the machine. */
+/** The system clock. */
 export class RealClock implements Clock {
-  /** The wall clock ticks in milliseconds: between two ticks the monotonic one tells how far we are. */
+  /** The wall clock has millisecond resolution; the monotonic clock supplies the fraction. */
   private anchorMs = Date.now();
   private anchorNs = BigInt(this.anchorMs) * nsPerMs;
   private anchorMark = performance.now();
@@ -26,7 +26,7 @@ export class RealClock implements Clock {
     const mark = performance.now();
     const elapsedMs = mark - this.anchorMark;
     const wallMs = Date.now();
-    // Bigints as late as can be: this is called for every message, and each of their operations makes a new one.
+    // This runs for every message and each bigint operation allocates, so convert as late as possible.
     if (Math.abs(wallMs - this.anchorMs - elapsedMs) <= toleratedDriftMs) {
       return this.anchorNs + BigInt(Math.round(elapsedMs * 1e6));
     }

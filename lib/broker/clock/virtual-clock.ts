@@ -3,8 +3,8 @@ import { attempt } from './clock.js';
 import type { Clock, ClockTimer, TimerPurpose } from './clock.js';
 
 /**
- * A clock that stands still until it is moved. Timers fire in the order of their due times, equal ones in the order they
- * were started, and each sees the time at which it was due.
+ * A clock that only moves when it is advanced. Timers fire in order of due time, then of creation, and each callback
+ * sees its own due time.
  */
 export class VirtualClock implements Clock {
   private timers: VirtualTimer[] = [];
@@ -53,8 +53,8 @@ export class VirtualClock implements Clock {
   }
 
   /**
-   * Moves the time by `durationMs`, firing what comes due. `settle` is awaited before the first timer, after every
-   * moment at which timers fired and at the end, so that clients can answer before time goes on.
+   * Advances the time by `durationMs` and fires due timers. `settle` is awaited before the first timer, after each
+   * group of timers and at the end, so that clients can reply before the clock advances further.
    */
   async advance(durationMs: number, settle: () => Promise<void>): Promise<void> {
     const targetMs = this.currentMs + durationMs;
@@ -79,7 +79,7 @@ export class VirtualClock implements Clock {
     this.ticksNs = 0n;
   }
 
-  /** Returns whether any was due. */
+  /** Returns whether any timer fired. */
   private fireDue(matches: (timer: VirtualTimer) => boolean): boolean {
     let hasFired = false;
     while (!this.paused) {

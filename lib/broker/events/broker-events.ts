@@ -1,17 +1,19 @@
 import { attempt } from '../clock/clock.js';
 
-/** Hands events to its listeners. Ask {@link EventFeed.hasListeners} before making an event: without listeners it is wasted. */
+/**
+ * Dispatches broker events to listeners. Check {@link EventFeed.hasListeners} first to avoid building an unused event.
+ */
 export class EventFeed {
   private listeners: BrokerEventListener[] = [];
 
-  /** `onFailure` receives what a listener throws; the broker carries on. */
+  /** `onFailure` receives errors thrown by listeners. */
   constructor(private readonly onFailure: (thrown: unknown) => void) {}
 
   get hasListeners(): boolean {
     return this.listeners.length > 0;
   }
 
-  /** Returns the function that ends the listening. */
+  /** Returns a function that removes the listener. */
   listen(listener: BrokerEventListener): () => void {
     this.listeners = [...this.listeners, listener];
     return () => {
@@ -24,7 +26,7 @@ export class EventFeed {
   }
 }
 
-/** Which subscription an event is about. @publicApi */
+/** Identifies the subscription that an event refers to. @publicApi */
 export interface SubscriptionFacts {
   readonly channel: string;
   readonly clientId: string;
@@ -55,7 +57,9 @@ export type BrokerEvent =
       readonly clientId: string;
       readonly sequence: number;
       readonly data: Uint8Array;
-      /** The reply field, which the server stores and sends on; clients of nestjs-stan put headers there. Empty if unset. */
+      /**
+       * The reply field, which the server stores and forwards; nestjs-stan clients put headers there. Empty if unset.
+       */
       readonly reply: string;
     }
   | { readonly type: 'publishRefused'; readonly channel: string; readonly clientId: string; readonly error: string }

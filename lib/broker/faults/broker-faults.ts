@@ -7,7 +7,7 @@ import type { FaultPlan } from './fault-plan.js';
 import type { FaultPoint, FaultTarget } from './fault-point.js';
 
 /**
- * Makes the broker fail on purpose. Faults outlive a restart of the broker; {@link BrokerFaults.clear} ends them all.
+ * Injects faults into the broker. Faults survive a broker restart; {@link BrokerFaults.clear} removes them all.
  * @publicApi
  */
 export class BrokerFaults {
@@ -17,27 +17,27 @@ export class BrokerFaults {
     private readonly broker: FaultTargetBroker,
   ) {}
 
-  /** Messages get lost. */
+  /** Drops messages. */
   drop(point: FaultPoint, filter: FaultFilter = {}): Fault {
     return this.add(point, filter, strikes.drop());
   }
 
-  /** Messages arrive later by `delay`, by the broker's clock. */
+  /** Delays messages by `delay`, on the broker's clock. */
   delay(point: FaultPoint, delay: Duration, filter: FaultFilter = {}): Fault {
     return this.add(point, filter, strikes.delay(this.broker.clock, durationToMs(delay)));
   }
 
-  /** Messages arrive twice. */
+  /** Delivers messages twice. */
   duplicate(point: FaultPoint, filter: FaultFilter = {}): Fault {
     return this.add(point, filter, strikes.duplicate());
   }
 
-  /** Of every two messages the second arrives first; an odd last one stays away until another follows. */
+  /** Swaps each pair of messages; an odd last message is held until another follows. */
   reorder(point: FaultPoint, filter: FaultFilter = {}): Fault {
     return this.add(point, filter, strikes.reorder());
   }
 
-  /** Publishes are refused with this text, as by a store that cannot write, until the function it returns is called. */
+  /** Rejects publishes with this error text, like a store that cannot write, until the returned function is called. */
   refuseToStore(error: string): () => void {
     this.plan.storeRefusal = error;
     return () => {
@@ -46,30 +46,30 @@ export class BrokerFaults {
   }
 
   /**
-   * The server forgets a client and its subscriptions without telling it; durables stay, offline. Returns whether the
-   * client was known.
-   * @throws BrokerOptionError (STAN_INVALID_OPTION) on JetStream, which has no sessions to forget: cut the connections
+   * Drops a client and its subscriptions without notifying it; durables remain, offline. Returns whether the client was
+   * known.
+   * @throws BrokerOptionError (STAN_INVALID_OPTION) on JetStream, which has no sessions: cut the connections instead
    */
   forgetClient(clientId: string): boolean {
     return this.broker.forgetClient(clientId);
   }
 
-  /** The broker stands still: connections stay open, nothing is read, answered or sent, no timer fires. */
+  /** Freezes the broker: connections stay open, but nothing is read or sent, and no timer fires. */
   freeze(): void {
     this.broker.freeze();
   }
 
-  /** The broker goes on, with all that has arrived meanwhile. */
+  /** Resumes the broker, which then processes everything that arrived in the meantime. */
   unfreeze(): void {
     this.broker.unfreeze();
   }
 
-  /** Ends every TCP connection without a word; clients may connect again at once. */
+  /** Destroys every TCP connection without notice; clients may reconnect immediately. */
   cutConnections(): void {
     this.broker.cutConnections();
   }
 
-  /** Ends every fault, a freeze included. Messages that a delay holds back still arrive. */
+  /** Removes every fault, including a freeze. Delayed messages still arrive. */
   clear(): void {
     this.plan.clear();
     this.unfreeze();
@@ -90,36 +90,35 @@ export class BrokerFaults {
 }
 
 /**
- * Which messages a fault strikes; without a filter all that pass its point.
+ * Selects the messages that a fault applies to; by default, all messages at its fault point.
  * @publicApi
  */
 export interface FaultFilter {
   readonly clientId?: string;
   readonly channel?: string;
-  /** Struck only if this returns true. */
+  /** The fault applies only if this returns true. */
   readonly where?: (target: FaultTarget) => boolean;
   /**
-   * How many messages are struck; the fault ends by itself after the last.
+   * How many messages are affected before the fault removes itself.
    * @defaultValue Infinity
    */
   readonly times?: number;
 }
 
 /**
- * A fault in force.
+ * An active fault.
  * @publicApi
  */
 export interface Fault {
-  /** Messages struck so far. */
+  /** The number of messages affected so far. */
   readonly hits: number;
-  /** Ends the fault. Idempotent. */
+  /** Removes the fault. Idempotent. */
   remove(): void;
 }
 
-/** What faults need of the broker. */
 export interface FaultTargetBroker {
   readonly clock: Clock;
-  /** Where a message can be struck. */
+  /** The fault points that this broker supports. */
   readonly points: readonly FaultPoint[];
   forgetClient(clientId: string): boolean;
   freeze(): void;

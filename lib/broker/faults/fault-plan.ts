@@ -1,9 +1,9 @@
 import type { Clock } from '../clock/clock.js';
 import type { FaultPoint, FaultTarget } from './fault-point.js';
 
-/** The faults in force. Without any, a message passes at the cost of one comparison. */
+/** The active faults. With none, the overhead is one comparison per message. */
 export class FaultPlan {
-  /** The error text with which publishes are refused; undefined while they are stored. */
+  /** If set, publishes are rejected with this error text. */
   storeRefusal: string | undefined;
   private rules: ActiveRule[] = [];
 
@@ -26,7 +26,7 @@ export class FaultPlan {
     this.storeRefusal = undefined;
   }
 
-  /** Lets the first rule that applies decide about the message; without one it passes. */
+  /** Applies the first matching rule, or forwards the message if none matches. */
   apply(target: FaultTarget, pass: Pass): void {
     const active = this.rules.find(({ rule }) => applies(rule, target));
     if (active === undefined) {
@@ -39,23 +39,21 @@ export class FaultPlan {
   }
 }
 
-/** Passes one message on; called later, twice or never, as the fault wants it. */
+/** Forwards one message. A fault may call it late, twice or never. */
 type Pass = () => void;
 
 type FaultAction = (pass: Pass) => void;
 
-/** What a rule applies to. */
 export interface FaultRule {
   readonly point: FaultPoint;
   readonly clientId: string | undefined;
   readonly channel: string | undefined;
-  /** How many messages are struck; the rule is gone after the last. */
+  /** How many messages are affected before the rule is removed. */
   readonly times: number;
   readonly where: ((target: FaultTarget) => boolean) | undefined;
   readonly action: FaultAction;
 }
 
-/** A rule in force. */
 export interface ActiveRule {
   readonly rule: FaultRule;
   hits: number;

@@ -1,9 +1,10 @@
 /**
- * The points at which a fault can strike: each is one kind of STAN message on its way through the broker.
+ * Where a fault can be injected: each point is one kind of STAN message on its way through the broker.
  *
  * From the client: `publish`, `ack`. From the broker: `publishAck`, `message` (first deliveries and redeliveries),
- * `heartbeat`, and the answers `connectResponse`, `subscribeResponse`, `unsubscribeResponse` (also to a close of a
- * subscription), `closeResponse`, `pingResponse`. JetStream has the first four alone: `publish`, `ack`, `publishAck`, `message`.
+ * `heartbeat`, and the responses `connectResponse`, `subscribeResponse`, `unsubscribeResponse` (also for closing a
+ * subscription), `closeResponse`, `pingResponse`. JetStream has only the first four: `publish`, `ack`, `publishAck`,
+ * `message`.
  * @publicApi
  */
 export type FaultPoint = (typeof faultPoints)[number];
@@ -21,16 +22,16 @@ export const faultPoints = [
   'pingResponse',
 ] as const;
 
-/** Those that JetStream has, too: it knows neither sessions nor their heartbeats. */
+/** JetStream has no sessions or client heartbeats. */
 export const jetStreamFaultPoints: readonly FaultPoint[] = ['publish', 'ack', 'publishAck', 'message'];
 
 /**
- * What is known about the message that a fault may strike.
+ * Describes the message that a fault may apply to.
  * @publicApi
  */
 export interface FaultTarget {
   readonly point: FaultPoint;
-  /** Empty if the message does not tell. */
+  /** Empty if the message does not identify its client. */
   readonly clientId: string;
   /** Empty if the message belongs to no channel. */
   readonly channel: string;

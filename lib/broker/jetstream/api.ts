@@ -11,7 +11,6 @@ import { formatTimestamp } from './stream.js';
 import type { SourceConfig, StreamConfig } from './stream-config.js';
 import { nsPerMs, resolveStreamConfig } from './stream-config.js';
 
-/** What requests are answered from. */
 export interface ApiHost {
   readonly streams: Map<string, Stream>;
   nowMs(): number;
@@ -19,11 +18,11 @@ export interface ApiHost {
   makeStream(config: StreamConfig): Stream;
   updateStream(stream: Stream, config: StreamConfig): void;
   removeStream(stream: Stream): void;
-  /** Sends an answer that is no JSON. */
+  /** Sends a raw reply. */
   send(subject: string, headers: HeaderBlock, data?: Buffer): void;
 }
 
-/** A request, with what stands in its subject behind the name of the request. */
+/** `tokens` are the subject tokens after the operation name. */
 interface Request {
   readonly tokens: readonly string[];
   readonly body: string;
@@ -47,10 +46,10 @@ const typePrefix = 'io.nats.jetstream.api.v1.';
 const namesPerPage = 1_024;
 const itemsPerPage = 256;
 
-/** Answers the requests of `$JS.API.>`. Source: nats-server 2.15.2 server/jetstream_api.go. */
+/** Handles requests to `$JS.API.>`. Source: nats-server 2.15.2 server/jetstream_api.go. */
 export class JetStreamApi {
-  /** Longer names first: some begin with another. */
-  private readonly requests: readonly (readonly [name: string, type: string, answer: RequestHandler])[] = [
+  /** Longer names come first, because some names are prefixes of others. */
+  private readonly requests: readonly (readonly [name: string, type: string, handler: RequestHandler])[] = [
     ['STREAM.CREATE', 'stream_create', (request) => this.createStream(request)],
     ['STREAM.UPDATE', 'stream_update', (request) => this.updateStream(request)],
     ['STREAM.NAMES', 'stream_names', (request) => this.listStreams(request, 'names')],
@@ -76,7 +75,7 @@ export class JetStreamApi {
 
   constructor(private readonly host: ApiHost) {}
 
-  /** Answers a request; one that the embedded broker does not know is refused in words. */
+  /** An unsupported request gets an error response that says so. */
   receive({ subject, reply = '', payload, headerBytes }: BusMessage): void {
     const path = subject.slice(apiPrefix.length);
     const found = this.requests.find(([name]) => path === name || path.startsWith(`${name}.`));
@@ -142,7 +141,7 @@ export class JetStreamApi {
     if (isTaken) throw new RequestError(400, 10_065, 'subjects overlap with an existing stream');
   }
 
-  /** Two streams that copy from each other would never come to an end. */
+  /** Streams that source from each other would copy forever. */
   private assertNoCycle(config: StreamConfig): void {
     const seen = new Set<string>();
     const visit = (names: readonly SourceConfig[]): void => {
@@ -207,7 +206,7 @@ export class JetStreamApi {
     return { success: true };
   }
 
-  /** The filter in the subject, if there is one, is that of the configuration: permissions can be given for it. */
+  /** A filter in the subject must match the configuration, because permissions can be granted per filter. */
   private createConsumer({ tokens: [stream = '', name, ...filter], body }: Request): object {
     const { config, action = '' } = read<{ readonly config?: Partial<ConsumerConfig>; readonly action?: string }>(body);
     if (config === undefined) throw new RequestError(400, 10_078, 'consumer config required');
@@ -257,7 +256,7 @@ export class JetStreamApi {
     return {};
   }
 
-  /** On a real server each consumer has a listener of its own, so a request to a missing one gets no answer. */
+  /** On a real server each consumer has its own subscription, so a pull from a missing consumer has no responders. */
   private pull({ tokens: [stream = '', name = ''], body, reply }: Request): undefined {
     const consumer = this.host.streams.get(stream)?.consumers.get(name);
     if (consumer === undefined) this.host.send(reply, statusBlock('503'));

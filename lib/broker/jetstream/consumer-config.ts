@@ -3,7 +3,7 @@ import { invalidStream, RequestError, unsupported } from './request-error.js';
 import { isAssetName, nsPerMs } from './stream-config.js';
 import type { StreamConfig } from './stream-config.js';
 
-/** What is known of a consumer's configuration; the rest is kept as it was given. Durations in nanoseconds. */
+/** The consumer settings that the broker implements; others are stored unchanged. Durations are in nanoseconds. */
 export interface ConsumerConfig {
   readonly name: string;
   readonly durable_name?: string;
@@ -12,7 +12,7 @@ export interface ConsumerConfig {
   readonly opt_start_time?: string;
   readonly ack_policy: 'none' | 'all' | 'explicit';
   readonly ack_wait?: number;
-  /** Instead of the ack wait, by delivery. */
+  /** Overrides the ack wait, per delivery attempt. */
   readonly backoff?: readonly number[];
   /** No limit: -1. */
   readonly max_deliver: number;
@@ -40,7 +40,7 @@ const defaultWaiting = 512;
 const defaultPinNs = 120_000 * nsPerMs;
 
 /**
- * Completes and checks what a request wants. Source: nats-server 2.15.2 server/consumer.go (checkConsumerCfg).
+ * Applies defaults and validates. Source: nats-server 2.15.2 server/consumer.go (checkConsumerCfg).
  * @throws RequestError
  */
 export function resolveConsumerConfig(
@@ -66,7 +66,7 @@ export function getFilters({
   return filter === undefined ? filters : [filter];
 }
 
-/** The server leaves out what is empty, so an answer is equal to a configuration that has it and one that has not. */
+/** The server omits empty fields, so an empty field and a missing one compare equal. */
 function omitEmpty(given: Partial<ConsumerConfig>): Partial<ConsumerConfig> {
   const isEmpty = (value: unknown): boolean =>
     [undefined, null, false, 0, ''].includes(value as string) || (Array.isArray(value) && value.length === 0);
@@ -172,7 +172,10 @@ function checkGroups(config: ConsumerConfig): void {
   if (timeout > 0) throw new RequestError(400, 10_197, 'PinnedTTL cannot be set when PriorityPolicy is none');
 }
 
-/** What no update may change, with the server's words for it. Source: nats-server 2.15.2 server/consumer.go (checkNewConsumerConfig). */
+/**
+ * Immutable settings, with their names in the server's errors. Source: nats-server 2.15.2 server/consumer.go
+ * (checkNewConsumerConfig).
+ */
 const fixed: readonly (readonly [keyof ConsumerConfig, string])[] = [
   ['deliver_policy', 'deliver policy'],
   ['opt_start_seq', 'start sequence'],

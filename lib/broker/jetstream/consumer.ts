@@ -16,7 +16,6 @@ import { nsPerMs } from './stream-config.js';
 import { UnackedEvents } from './unacked-events.js';
 import type { FoundEvent } from './unacked-events.js';
 
-/** What a consumer needs of its stream, and of the server around it. */
 export interface ConsumerHost {
   readonly clock: Clock;
   readonly stream: string;
@@ -25,16 +24,16 @@ export interface ConsumerHost {
   hasListener(subject: string): boolean;
   /** Sends an event to an inbox, under its own subject. */
   deliver(delivery: Delivery): void;
-  /** Sends to a subject what is no event. */
+  /** Sends a status message. */
   send(subject: string, headers: HeaderBlock): void;
-  /** Tells everybody what has become of a consumer. */
+  /** Publishes a consumer advisory. */
   advise(kind: string, details: object): void;
   onAcked(consumer: Consumer, message: StoredMessage): void;
-  /** It had no request for so long that it is removed. */
+  /** The inactive threshold has passed without a pull request. */
   onInactive(consumer: Consumer): void;
 }
 
-/** One event on its way to one reader. */
+/** One delivery of a message to an inbox. */
 export interface Delivery {
   readonly consumer: Consumer;
   readonly inbox: string;
@@ -47,19 +46,19 @@ export interface Delivery {
 
 const defaultThresholdMs = 5_000;
 
-/** A reader's place in a stream: what it was sent, and what it has answered. Source: nats-server 2.15.2 server/consumer.go. */
+/** A position in a stream, with its deliveries and acks. Source: nats-server 2.15.2 server/consumer.go. */
 export class Consumer implements PullRequestHost {
   readonly created: string;
-  /** The next event of the stream that may be sent. */
+  /** The next stream sequence to consider for delivery. */
   private nextSequence: number;
   private lastActive: string | undefined;
   private readonly unacked: UnackedEvents;
-  /** With `last_per_subject`: the events that are sent first, and where it goes on. */
+  /** With `last_per_subject`: the sequences to deliver first, and where to continue afterwards. */
   private initialBatch: { readonly sequences: number[]; readonly resumeAt: number } | undefined;
   private readonly requests: PullRequests;
   private isDelivering = false;
   private unread = 0;
-  /** By the clock of the broker. */
+  /** On the broker's clock. */
   private pausedToMs = -Infinity;
   private wasPaused = false;
   private readonly requestTimer: DueTimer;
@@ -111,7 +110,7 @@ export class Consumer implements PullRequestHost {
     return this.unread + this.unacked.redeliveryCount;
   }
 
-  /** As the API describes it. */
+  /** The `CONSUMER.INFO` response. */
   get info(): object {
     this.requests.review(false);
     const { config, host, unacked, requests } = this;
@@ -135,7 +134,7 @@ export class Consumer implements PullRequestHost {
     };
   }
 
-  /** After a restart of the server: acks are waited for again, and readers have to ask again. */
+  /** After a server restart: ack timers run again, and clients have to pull again. */
   resume(): void {
     this.requests.clear();
     this.isEnded = false;
@@ -144,14 +143,14 @@ export class Consumer implements PullRequestHost {
     this.inactivityTimer.set(this.nowMs() + this.thresholdMs);
   }
 
-  /** Its timers do nothing more, until `resume()`. */
+  /** Stops the timers until `resume()`. */
   suspend(): void {
     this.isEnded = true;
     this.unacked.suspend();
     for (const timer of [this.requestTimer, this.pauseTimer, this.pinTimer, this.inactivityTimer]) timer.cancel();
   }
 
-  /** It was deleted, and so are all open requests. */
+  /** The consumer was deleted: ends all open pull requests. */
   end(): void {
     this.requests.endAll('409 Consumer Deleted');
     this.suspend();
@@ -169,7 +168,7 @@ export class Consumer implements PullRequestHost {
   }
 
   /**
-   * Begins again with an event of the stream, or behind those that are acked. Returns where. Source: nats-server 2.15.2
+   * Restarts at a stream sequence, or after the ack floor, and returns the new start. Source: nats-server 2.15.2
    * server/consumer.go (resetStartingSeq).
    * @throws RequestError
    */
@@ -197,7 +196,7 @@ export class Consumer implements PullRequestHost {
     this.deliver();
   }
 
-  /** Lets the next reader have its turn. */
+  /** Releases the pin, so that the next client can take it. */
   unpin(): void {
     if (this.requests.pinId === undefined) return;
     this.requests.pinId = undefined;
@@ -209,7 +208,7 @@ export class Consumer implements PullRequestHost {
     if (this.requests.add(reply, body)) this.deliver();
   }
 
-  /** Takes what a reader answers to a delivery. */
+  /** Handles an ack, nak, term or in-progress message. */
   handleAck({ sequence, consumerSequence }: AckedDelivery, text: string, reply: string | undefined): void {
     if (text === '' || text === '+ACK' || text === '+OK') this.ack(sequence, consumerSequence);
     else if (text.startsWith('-NAK')) this.unacked.nak(sequence, parseNakDelay(text.slice('-NAK'.length).trim()));
@@ -228,14 +227,14 @@ export class Consumer implements PullRequestHost {
     if (message.sequence >= this.nextSequence && this.wants(message)) this.unread += 1;
   }
 
-  /** A message was removed from the stream: forgets it. */
+  /** A message was removed from the stream. */
   removed(message: StoredMessage): void {
     const { sequence } = message;
     if (sequence < this.nextSequence) this.unacked.settle(sequence);
     else if (this.wants(message)) this.unread -= 1;
   }
 
-  /** Whether it may still send a message. */
+  /** Whether the message is undelivered or unacked. */
   needs(message: StoredMessage): boolean {
     if (!this.wants(message)) return false;
     return message.sequence >= this.nextSequence || this.unacked.has(message.sequence);
@@ -246,7 +245,7 @@ export class Consumer implements PullRequestHost {
     return filters.length === 0 || filters.some((filter) => covers(filter, subject));
   }
 
-  /** Sends what there is to those who have asked. */
+  /** Delivers available messages to the open pull requests. */
   deliver(): void {
     if (this.isDelivering || this.isEnded) return;
     this.isDelivering = true;
@@ -258,7 +257,7 @@ export class Consumer implements PullRequestHost {
     }
   }
 
-  // What its requests need of it.
+  // PullRequestHost
 
   nowMs(): number {
     return this.host.clock.nowMs();
@@ -327,7 +326,7 @@ export class Consumer implements PullRequestHost {
     return this.pausedToMs > this.nowMs();
   }
 
-  /** Tells everybody, and goes on when the pause is over. */
+  /** Publishes the pause advisory, and resumes delivery when the pause ends. */
   private announcePause(): void {
     const isPaused = this.isPaused();
     this.pauseTimer.set(isPaused ? this.pausedToMs : undefined);
@@ -338,7 +337,7 @@ export class Consumer implements PullRequestHost {
     if (!isPaused) this.deliver();
   }
 
-  /** Sends until no event or no reader is left. Events without an ack may hold it up. */
+  /** Delivers until messages or pull requests run out, or `max_ack_pending` is reached. */
   private sendAll(): 'done' | 'held up' {
     while (this.requests.count > 0) {
       const found = this.unacked.takeRedelivery() ?? this.takeNew();
@@ -381,7 +380,7 @@ export class Consumer implements PullRequestHost {
     return undefined;
   }
 
-  /** Returns false if none of those who have asked gets it. */
+  /** Returns false if no pull request can take the message. */
   private sendMessage(message: StoredMessage, deliveries: number): boolean {
     const { sequence, timeNs } = message;
     const { host, config, requests, unacked } = this;
@@ -432,13 +431,13 @@ export class Consumer implements PullRequestHost {
   }
 }
 
-/** Which delivery an answer is for. */
+/** The delivery that an ack refers to. */
 export interface AckedDelivery {
   readonly sequence: number;
   readonly consumerSequence: number;
 }
 
-/** For how long, as JSON or as a duration; empty for now. What cannot be read counts as no delay, as for the server. */
+/** The delay of a nak, as JSON or as a Go duration. As on the server, an empty or invalid one means no delay. */
 function parseNakDelay(text: string): number {
   if (text.startsWith('{')) {
     try {

@@ -1,6 +1,6 @@
 import type { Clock, ClockTimer, TimerPurpose } from '../clock/clock.js';
 
-/** A timer that is set by the time at which it is due, and can be set again. */
+/** A reusable timer that is set to an absolute time. */
 export class DueTimer {
   private timer: ClockTimer | undefined;
   private dueMs = Infinity;
@@ -11,7 +11,7 @@ export class DueTimer {
     private readonly purpose?: TimerPurpose,
   ) {}
 
-  /** Without a time it is off. */
+  /** `undefined` cancels the timer. */
   set(dueMs: number | undefined): void {
     if (dueMs === this.dueMs) return;
     this.cancel();

@@ -6,7 +6,7 @@ export type HeaderBlock = Buffer;
 
 export const noHeaders: HeaderBlock = Buffer.alloc(0);
 
-/** The value of a header, whose name must be spelled as it was sent; `undefined` if it is not there. */
+/** The name is case-sensitive. */
 export function getHeader(block: HeaderBlock, name: string): string | undefined {
   if (block.length === 0) return undefined;
   const text = block.toString('latin1');
@@ -16,7 +16,7 @@ export function getHeader(block: HeaderBlock, name: string): string | undefined 
   return text.slice(valueFrom, text.indexOf(lineEnd, valueFrom)).trim();
 }
 
-/** A copy of a block without the headers whose names are unwanted, and with further ones. */
+/** Copies a header block, removing some headers and adding others. */
 export function changeHeaders(
   block: HeaderBlock,
   isUnwanted: (name: string) => boolean,
@@ -29,7 +29,7 @@ export function changeHeaders(
   return Buffer.from(`${preamble}${all.join(lineEnd)}${lineEnd}${lineEnd}`, 'latin1');
 }
 
-/** A message that is a status alone, such as `404 No Messages`. */
+/** The header block of a status message, such as `404 No Messages`. */
 export function statusBlock(status: string, headers: Readonly<Record<string, string | number>> = {}): HeaderBlock {
   const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}${lineEnd}`);
   return Buffer.from(`NATS/1.0 ${status}${lineEnd}${lines.join('')}${lineEnd}`, 'latin1');

@@ -13,7 +13,6 @@ import { RequestError } from './request-error.js';
 import { Stream } from './stream.js';
 import type { StreamConfig } from './stream-config.js';
 
-/** What the server is built on. */
 export interface JetStreamDependencies {
   readonly clock: Clock;
   readonly faults: FaultPlan;
@@ -22,7 +21,7 @@ export interface JetStreamDependencies {
 
 /** The header in which nestjs-stan sends the headers of an event (`lib/drivers/jetstream/publishing/jetstream-publisher.ts`). */
 const eventHeaders = 'Stan-Headers';
-/** What nestjs-stan notes in the metadata of its consumers (`lib/drivers/jetstream/reading/service-consumer.ts`). */
+/** The consumer metadata that nestjs-stan writes (`lib/drivers/jetstream/reading/service-consumer.ts`). */
 const metadataKeys = {
   client: 'nestjs-stan.client',
   group: 'nestjs-stan.group',
@@ -32,17 +31,17 @@ const metadataKeys = {
 const ackPrefix = '$JS.ACK.';
 
 /**
- * JetStream as nats-server 2.15.2 has it, in memory: streams, pull consumers, schedules. It outlives the NATS server beneath:
- * `start()` and `stop()` connect it to one and take it off again, and what it has stored stays.
+ * An in-memory JetStream that follows nats-server 2.15.2: streams, pull consumers, schedules. `start()` and `stop()`
+ * attach it to a NATS server and detach it; its data survives both.
  */
 export class JetStreamServer {
   readonly streams = new Map<string, Stream>();
   private readonly api: JetStreamApi;
   private bus: Bus | undefined;
-  /** The subjects of each stream, as it listens to them. */
+  /** The bus subscriptions for each stream's subjects. */
   private readonly streamSubscriptions = new Map<Stream, readonly BusSubscription[]>();
   private isCopying = false;
-  /** The inboxes to which events were sent. */
+  /** The inboxes that have received a delivery. */
   private readonly readers = new Set<string>();
 
   constructor(private readonly parts: JetStreamDependencies) {
@@ -81,7 +80,7 @@ export class JetStreamServer {
     }));
   }
 
-  /** Forgets everything that is stored; only while it is stopped. */
+  /** Deletes all data. Call it only while stopped. */
   clear(): void {
     this.streams.clear();
   }
@@ -134,9 +133,9 @@ export class JetStreamServer {
     this.streamSubscriptions.delete(stream);
   }
 
-  /** Takes what a client has published. */
+  /** Handles a publish. */
   private receive(stream: Stream, { subject, reply, payload, headerBytes, sender }: BusMessage): void {
-    // The payload is a view into what the network has brought.
+    // The payload is a view into the network buffer.
     const bytes = Buffer.from(payload);
     const publisher = sender?.clientName ?? '';
     const incoming = { subject, headers: bytes.subarray(0, headerBytes), data: bytes.subarray(headerBytes), publisher };
@@ -148,7 +147,7 @@ export class JetStreamServer {
     });
   }
 
-  /** The text of an ack. Clients read it byte by byte: it has no blanks, but for the one that a real server sends. */
+  /** Clients compare the ack byte by byte, so its whitespace matches the real server's. */
   private createPubAck(take: () => ReturnType<Stream['publish']>, stream: string): string {
     try {
       const refusal = this.parts.faults.storeRefusal;
@@ -214,7 +213,7 @@ export class JetStreamServer {
     this.send(subject, noHeaders, Buffer.from(JSON.stringify({ ...advisory, stream, ...details })));
   }
 
-  /** Hands a message on, unless a fault decides otherwise. */
+  /** Forwards a message, subject to injected faults. */
   private pass(point: FaultPoint, clientId: string, channel: string, sequence: number, pass: () => void): void {
     const { faults } = this.parts;
     if (faults.isEmpty) pass();

@@ -1,6 +1,5 @@
 import type { HeaderBlock } from './headers.js';
 
-/** An event as a stream keeps it. */
 export interface StoredMessage {
   readonly sequence: number;
   readonly subject: string;
@@ -8,11 +7,11 @@ export interface StoredMessage {
   readonly data: Buffer;
   /** When it was stored, in nanoseconds since 1970. */
   readonly timeNs: bigint;
-  /** When it is removed whatever the stream's age says: `Infinity` for never, `undefined` if it has no time of its own. */
+  /** From the per-message TTL, which overrides `max_age`: `Infinity` for never, `undefined` without a TTL. */
   readonly expiresMs: number | undefined;
 }
 
-/** Removed messages are let go of in one go, once there are so many at the beginning. */
+/** The array is compacted once this many leading slots are empty. */
 const maxRemovedSlots = 1_024;
 
 /** The messages of a stream in the order of their sequences, which may have gaps. */
@@ -30,7 +29,7 @@ export class MessageLog {
     this.first = firstSequence;
   }
 
-  /** The sequence of the first message; of the next one if there is none. */
+  /** The sequence of the first message, or the next sequence if the log is empty. */
   get firstSequence(): number {
     return this.first;
   }
@@ -39,7 +38,7 @@ export class MessageLog {
     return this.slotsFrom + this.slots.length - 1;
   }
 
-  /** Sequences between the last one and that of the message stay empty. */
+  /** Skipped sequences stay empty. */
   append(message: StoredMessage): void {
     while (this.lastSequence < message.sequence - 1) this.skip();
     this.slots.push(message);
@@ -51,7 +50,7 @@ export class MessageLog {
     this.moveFirst();
   }
 
-  /** Uses a sequence up without a message. */
+  /** Consumes a sequence without storing a message. */
   skip(): void {
     this.slots.push(undefined);
     this.moveFirst();
@@ -74,7 +73,7 @@ export class MessageLog {
     return message;
   }
 
-  /** The messages from a sequence on; those that are added or removed meanwhile are taken into account. */
+  /** Iterates from a sequence; messages may be added or removed during the iteration. */
   *from(sequence: number): Generator<StoredMessage, void, undefined> {
     for (let at = Math.max(sequence, this.first); at <= this.lastSequence; at += 1) {
       const message = this.get(at);
@@ -82,7 +81,6 @@ export class MessageLog {
     }
   }
 
-  /** The last message that is wanted. */
   last(isWanted: (message: StoredMessage) => boolean): StoredMessage | undefined {
     for (let at = this.lastSequence; at >= this.first; at -= 1) {
       const message = this.get(at);
@@ -91,14 +89,14 @@ export class MessageLog {
     return undefined;
   }
 
-  /** The first sequence whose message is not older than a time; the next one if there is none. */
+  /** The first sequence stored at or after a time, or the next sequence if there is none. */
   firstSince(ms: number): number {
     const fromNs = BigInt(Math.floor(ms)) * 1_000_000n;
     for (const { timeNs, sequence } of this.from(0)) if (timeNs >= fromNs) return sequence;
     return this.lastSequence + 1;
   }
 
-  /** The sequences of a subject, in their order. */
+  /** In ascending order. */
   getSequences(subject: string): ReadonlySet<number> {
     return this.bySubject.get(subject) ?? new Set();
   }
@@ -116,7 +114,7 @@ export class MessageLog {
   }
 }
 
-/** As a stream in memory counts it. Source: nats-server 2.15.2 server/memstore.go (memStoreMsgSize). */
+/** The size that a memory store accounts for. Source: nats-server 2.15.2 server/memstore.go (memStoreMsgSize). */
 export function getStoredSize({ subject, headers, data }: Pick<StoredMessage, 'subject' | 'headers' | 'data'>): number {
   return subject.length + headers.length + data.length + 16;
 }

@@ -7,12 +7,12 @@ import type { MessageLog } from './message-log.js';
 import { RequestError, unsupported } from './request-error.js';
 import type { StreamConfig } from './stream-config.js';
 
-/** An event before it is stored. */
+/** A message before it is stored. */
 export interface IncomingMessage {
   readonly subject: string;
   readonly headers: HeaderBlock;
   readonly data: Buffer;
-  /** The name of the client that has sent it; empty for the server itself. */
+  /** The client's connection name; empty for the server itself. */
   readonly publisher: string;
 }
 
@@ -33,10 +33,10 @@ export const headerNames = {
   marker: 'Nats-Marker-Reason',
 } as const;
 
-/** Headers for what only a real server does. */
+/** Headers of features that only a real server has. */
 const unsupportedHeaders = ['Nats-Batch-Id', 'Nats-Incr', 'Nats-Schedule-Source', 'Nats-Schedule-Time-Zone'] as const;
 /**
- * Whether a stream takes the headers of a message.
+ * Validates the headers against the stream's configuration.
  * @throws RequestError
  */
 export function checkHeaders({ subject, headers }: IncomingMessage, config: StreamConfig): void {
@@ -69,7 +69,7 @@ function checkSchedule(subject: string, headers: HeaderBlock, config: StreamConf
 }
 
 /**
- * Whether the stream stands where a publisher expects it.
+ * Checks the `Nats-Expected-*` headers.
  * @throws RequestError
  */
 export function checkExpected(headers: HeaderBlock, { name, lastSequence, lastId }: StreamPosition): void {
@@ -85,7 +85,7 @@ export function checkExpected(headers: HeaderBlock, { name, lastSequence, lastId
     throw unsupported(`the header ${headerNames.expectedOnSubject}`);
 }
 
-/** Lets a publisher make sure that no other one was quicker. */
+/** The state that optimistic concurrency control compares with. */
 interface StreamPosition {
   readonly name: string;
   readonly lastSequence: number;
@@ -94,7 +94,7 @@ interface StreamPosition {
 }
 
 /**
- * Whether a stream has room for a message, if it refuses new ones when it is full.
+ * Enforces `max_msg_size`, and the limits of a stream with `discard: new`.
  * @throws RequestError
  */
 export function checkCapacity(
@@ -110,14 +110,14 @@ export function checkCapacity(
   const perSubject = config.max_msgs_per_subject;
   const isSubjectFull = perSubject > 0 && log.getSequences(subject).size >= perSubject;
   if (isSubjectFull && config.discard_new_per_subject === true) throw exceeded('messages per subject');
-  // The oldest one of the subject makes room.
+  // The subject's oldest message is discarded instead.
   if (isSubjectFull) return;
   if (maxMessages > 0 && log.count >= maxMessages) throw exceeded('messages');
   if (maxBytes > 0 && log.bytes + getStoredSize(incoming) > maxBytes) throw exceeded('bytes');
 }
 
 /**
- * When a message is to be published elsewhere, by its headers.
+ * The due time in the `Nats-Schedule` header.
  * @throws RequestError
  */
 export function parseDueMs(headers: HeaderBlock): number {
@@ -128,7 +128,7 @@ export function parseDueMs(headers: HeaderBlock): number {
   throw new RequestError(400, 10_189, 'message schedules pattern is invalid');
 }
 
-/** `never`, a duration of Go, or a number of seconds. */
+/** Accepts `never`, a Go duration, or a number of seconds. */
 export function parseTtlMs(text: string): number {
   if (text.toLowerCase() === 'never') return Infinity;
   const ms = /^\d+$/.test(text) ? Number(text) * 1_000 : parseGoDuration(text);

@@ -3,28 +3,28 @@ import { statusBlock } from './headers.js';
 import type { HeaderBlock } from './headers.js';
 import { nsPerMs } from './stream-config.js';
 
-/** A request for events that is open. */
+/** An open pull request. */
 export interface PullRequest {
   readonly reply: string;
-  /** How many events it may still get. */
+  /** The remaining batch size. */
   left: number;
-  /** How many bytes of events; 0 if there is no limit. */
+  /** The remaining bytes; 0 if there is no limit. */
   bytesLeft: number;
   readonly hasByteLimit: boolean;
   deliveredCount: number;
   readonly noWait: boolean;
-  /** `undefined` for one that stays open. */
+  /** `undefined` if it never expires. */
   readonly expiresMs: number | undefined;
   readonly heartbeatMs: number;
   heartbeatDueMs: number;
   readonly group: string;
-  /** The name that its reader was given. */
+  /** The pin id that the client sent. */
   readonly pinId: string;
   readonly minPending: number;
   readonly minAckPending: number;
 }
 
-/** A request as it is sent. Durations in nanoseconds. */
+/** The wire format. Durations are in nanoseconds. */
 interface RequestBody {
   readonly batch?: number;
   readonly max_bytes?: number;
@@ -37,12 +37,11 @@ interface RequestBody {
   readonly min_ack_pending?: number;
 }
 
-/** What the queue needs of its consumer. */
 export interface PullRequestHost {
   readonly config: ConsumerConfig;
-  /** Events that were not sent yet. */
+  /** Messages that were never delivered. */
   readonly unreadCount: number;
-  /** The same, with those that are to be sent again. */
+  /** Undelivered messages plus queued redeliveries. */
   readonly availableCount: number;
   readonly unackedCount: number;
   nowMs(): number;
@@ -51,14 +50,14 @@ export interface PullRequestHost {
   /** The last sequences that were sent, for a heartbeat. */
   lastSent(): Readonly<Record<string, number>>;
   newId(): string;
-  /** Another reader has its turn, for `priority_timeout` from now on. */
+  /** A client was pinned, for `priority_timeout` from now. */
   onPinned(): void;
 }
 
-/** The requests of a consumer's readers, which take turns. Source: nats-server 2.15.2 server/consumer.go (nextWaiting). */
+/** A consumer's pull requests, served round-robin. Source: nats-server 2.15.2 server/consumer.go (nextWaiting). */
 export class PullRequests {
   private open: PullRequest[] = [];
-  /** The name of the only reader with `pinned_client`. */
+  /** The id of the pinned client, with `pinned_client`. */
   pinId: string | undefined;
   lastActiveMs: number;
 
@@ -70,12 +69,12 @@ export class PullRequests {
     return this.open.length;
   }
 
-  /** What all of them may still get. */
+  /** The sum of the remaining batch sizes. */
   get wantedCount(): number {
     return this.open.reduce((sum, { left }) => sum + left, 0);
   }
 
-  /** Takes a request, or says why not. Returns false if it was refused. */
+  /** Queues a request. Returns false, after sending a status, if it is rejected. */
   add(reply: string, body: string): boolean {
     const { host } = this;
     const refuse = (status: string): false => {
@@ -94,7 +93,7 @@ export class PullRequests {
     }
     if (this.open.length >= host.config.max_waiting) {
       this.review(false);
-      // A reader that has heartbeats notices it by itself.
+      // A client that asked for heartbeats notices that they are missing.
       if (this.open.length >= host.config.max_waiting)
         return request.heartbeatMs === 0 ? refuse('409 Exceeded MaxWaiting') : false;
     }
@@ -102,7 +101,7 @@ export class PullRequests {
     return true;
   }
 
-  /** The request that gets an event of so many bytes; its place in the queue is then the last one. */
+  /** Picks the request for a message of this size, and moves it to the end of the queue. */
   next(size: number): PullRequest | undefined {
     const isPinned = this.host.config.priority_policy === 'pinned_client';
     for (let passed = 0; passed < this.open.length;) {
@@ -138,8 +137,8 @@ export class PullRequests {
   }
 
   /**
-   * Ends requests whose time is over, or whose reader has gone, and sends heartbeats. With `isAtEnd` there is no further
-   * event, so those that do not wait end, too. Returns when it has to be called again.
+   * Ends expired and abandoned requests, and sends heartbeats. With `isAtEnd` no messages are left, so `no_wait`
+   * requests end too. Returns the time of the next review.
    */
   review(isAtEnd: boolean): number | undefined {
     const nowMs = this.host.nowMs();
@@ -161,12 +160,12 @@ export class PullRequests {
     return nextMs === Infinity ? undefined : nextMs;
   }
 
-  /** Tells all readers why they get nothing more. */
+  /** Ends all requests with a status. */
   endAll(status: string): void {
     for (const request of [...this.open]) this.end(request, status);
   }
 
-  /** The connections of all readers have gone. */
+  /** All client connections are gone. */
   clear(): void {
     this.open = [];
     this.pinId = undefined;
@@ -192,7 +191,7 @@ export class PullRequests {
     return undefined;
   }
 
-  /** Whether the reader of a request has its turn. If no reader has a name, the first one gets it. */
+  /** Whether the request belongs to the pinned client. If no client is pinned, the first one becomes it. */
   private getPinStatus({ pinId }: PullRequest): 'next' | 'waits' | 'wrong' {
     if (this.pinId === undefined) return pinId === '' ? 'next' : 'wrong';
     if (pinId === this.pinId) return 'next';
@@ -204,7 +203,7 @@ export class PullRequests {
     this.host.onPinned();
   }
 
-  /** With `overflow`, a reader that only helps out if there is much to do. */
+  /** With `overflow`: whether the backlog is below the request's thresholds. */
   private isSpare({ minPending, minAckPending }: PullRequest): boolean {
     const { config, unreadCount, unackedCount } = this.host;
     if (config.priority_policy !== 'overflow' || minPending + minAckPending === 0) return false;
@@ -240,12 +239,12 @@ export class PullRequests {
   }
 }
 
-/** With what a request has not got. */
+/** A status with the request's remaining messages and bytes. */
 export function pendingStatus(status: string, { left, bytesLeft }: PullRequest): HeaderBlock {
   return statusBlock(status, { 'Nats-Pending-Messages': left, 'Nats-Pending-Bytes': bytesLeft });
 }
 
-/** The request, or what is wrong with it. An empty one asks for one event, a number for so many. */
+/** Returns the request or an error text. An empty body asks for one message, and a number is a batch size. */
 function readRequest(reply: string, body: string, nowMs: number): PullRequest | string {
   const text = body.trim();
   let given: RequestBody;

@@ -1,4 +1,4 @@
-/** A request that is refused, as the server words it. Source: nats-server 2.15.2 server/errors.json. */
+/** A JetStream API error, with the server's text. Source: nats-server 2.15.2 server/errors.json. */
 export class RequestError extends Error {
   constructor(
     readonly status: number,
@@ -8,7 +8,7 @@ export class RequestError extends Error {
     super(description);
   }
 
-  /** As it stands in an answer. */
+  /** The `error` field of a response. */
   get apiError(): object {
     return { code: this.status, err_code: this.errorCode, description: this.message };
   }
@@ -16,7 +16,7 @@ export class RequestError extends Error {
 
 const badRequest = 10_003;
 
-/** What a real server does, and the embedded one does not. */
+/** The error for a feature that only a real server has. */
 export function unsupported(what: string): RequestError {
   return new RequestError(
     400,

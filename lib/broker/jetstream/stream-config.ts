@@ -3,7 +3,7 @@ import { invalidStream, RequestError, unsupported } from './request-error.js';
 import { SubjectTransform } from './subject-transform.js';
 import type { TransformConfig } from './subject-transform.js';
 
-/** What is known of a stream's configuration; the rest is kept as it was given. Durations in nanoseconds. */
+/** The stream settings that the broker implements; others are stored unchanged. Durations are in nanoseconds. */
 export interface StreamConfig {
   readonly name: string;
   readonly subjects?: readonly string[];
@@ -28,7 +28,7 @@ export interface StreamConfig {
   readonly allow_direct: boolean;
   readonly allow_msg_ttl?: boolean;
   readonly allow_msg_schedules?: boolean;
-  /** Where the last event of a subject expires, a marker stays for so long. */
+  /** The TTL of the marker that is left when a subject's last message expires. */
   readonly subject_delete_marker_ttl?: number;
   readonly first_seq?: number;
   readonly mirror?: SourceConfig;
@@ -38,7 +38,7 @@ export interface StreamConfig {
   readonly metadata?: Readonly<Record<string, string>>;
 }
 
-/** The stream whose events another one copies. */
+/** A source or mirror of a stream. */
 export interface SourceConfig {
   readonly name: string;
   readonly filter_subject?: string;
@@ -54,7 +54,7 @@ const defaultDuplicateWindowNs = 120_000 * nsPerMs;
 const minDurationNs = 100 * nsPerMs;
 const maxNameLength = 255;
 
-/** Settings that change what a stream does, and that only a real server has. */
+/** Settings that change a stream's behaviour and that only a real server implements. */
 const unsupportedSettings = [
   'republish',
   'allow_msg_counter',
@@ -64,7 +64,7 @@ const unsupportedSettings = [
 ] as const;
 
 /**
- * Completes and checks what a request wants. Source: nats-server 2.15.2 server/stream.go (checkStreamCfg).
+ * Applies defaults and validates. Source: nats-server 2.15.2 server/stream.go (checkStreamCfg).
  * @throws RequestError
  */
 export function resolveStreamConfig(given: Partial<StreamConfig>): StreamConfig {
@@ -124,7 +124,7 @@ function complete(given: Partial<StreamConfig>): StreamConfig {
     deny_delete: given.deny_delete ?? false,
     deny_purge: given.deny_purge ?? false,
     ...(hasMarkers && { allow_msg_ttl: true }),
-    // Each new schedule, and a marker, takes the place of what was there before.
+    // Schedules and markers roll up their subject.
     allow_rollup_hdrs: given.allow_rollup_hdrs === true || given.allow_msg_schedules === true || hasMarkers,
     allow_direct: given.allow_direct ?? false,
     consumer_limits: given.consumer_limits ?? {},
@@ -175,7 +175,7 @@ function checkSubjects({ subjects = [], mirror, sources = [], ...config }: Strea
 }
 
 /**
- * Refuses what an update must not change. Source: nats-server 2.15.2 server/stream.go (configUpdateCheck).
+ * Rejects changes to immutable settings. Source: nats-server 2.15.2 server/stream.go (configUpdateCheck).
  * @throws RequestError
  */
 export function checkStreamUpdate(before: StreamConfig, next: StreamConfig): void {
@@ -196,7 +196,7 @@ export function checkStreamUpdate(before: StreamConfig, next: StreamConfig): voi
     throw new RequestError(400, 10_055, 'stream mirror configuration can not be updated');
 }
 
-/** A name of a stream or a consumer must fit into one token of a subject. */
+/** A stream or consumer name must be a single subject token. */
 export function isAssetName(name: string): boolean {
   return /^[^\s.*>\\/]+$/.test(name);
 }

@@ -4,18 +4,18 @@ import { RequestError } from './request-error.js';
 import type { SourceConfig, StreamConfig } from './stream-config.js';
 import { SubjectTransform } from './subject-transform.js';
 
-/** The streams that one copies from, and how far it has copied each. */
+/** A stream's sources or mirror, and its position in each. */
 export class StreamSources {
   private sources: readonly Source[] = [];
 
   constructor(
     private readonly findStream: (name: string) => CopiedStream | undefined,
-    /** Takes a message under its subject here. */
+    /** Stores a message under its transformed subject. */
     private readonly store: (message: StoredMessage, subject: string, source: SourceConfig) => void,
   ) {}
 
   /**
-   * A source that stays as it was goes on where it is.
+   * An unchanged source keeps its position.
    * @throws RequestError
    */
   configure({ mirror, sources = [] }: Pick<StreamConfig, 'mirror' | 'sources'>): void {
@@ -26,7 +26,7 @@ export class StreamSources {
     });
   }
 
-  /** Copies what is new there. Returns whether there was anything. */
+  /** Copies new messages. Returns whether there were any. */
   copy(): boolean {
     let isNew = false;
     for (const source of this.sources) isNew = this.copyFrom(source) || isNew;
@@ -53,7 +53,6 @@ export class StreamSources {
   }
 }
 
-/** What a copy needs of the stream that it is made of. */
 interface CopiedStream {
   messagesFrom(sequence: number): Iterable<StoredMessage>;
   firstSince(ms: number): number;
@@ -61,9 +60,9 @@ interface CopiedStream {
 
 interface Source {
   readonly config: SourceConfig;
-  /** To a subject of the stream that copies, or `undefined` for an event that is not copied. */
+  /** Returns the transformed subject, or `undefined` if the message is filtered out. */
   readonly map: (subject: string) => string | undefined;
-  /** The stream that was copied from last. If another one has its name now, the copy begins with the first message. */
+  /** The origin at the last copy. If the stream was recreated, copying restarts at its first message. */
   from: CopiedStream | undefined;
   nextSequence: number;
 }

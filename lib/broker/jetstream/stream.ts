@@ -16,17 +16,15 @@ import type { SourceConfig, StreamConfig } from './stream-config.js';
 import { StreamSources, invalidTransform } from './stream-sources.js';
 import { SubjectTransform } from './subject-transform.js';
 
-/** What a stream needs of the server around it. */
 export type StreamHost = Omit<ConsumerHost, 'stream' | 'log' | 'onAcked' | 'onInactive'> & {
-  /** A stream by its name, to copy from. */
   findStream(name: string): Stream | undefined;
-  /** Has streams that copy from others see what is new there. */
+  /** Lets every stream copy new messages from its sources. */
   copyAll(): void;
   onStored(message: StoredMessage, publisher: string): void;
   onAcked(consumer: Consumer, message: StoredMessage): void;
 };
 
-/** How an event was taken. */
+/** The result of a publish. */
 export interface Receipt {
   readonly sequence: number;
   readonly isDuplicate: boolean;
@@ -44,9 +42,9 @@ export class Stream {
   private lastId = '';
   private readonly sources: StreamSources;
   private transform: SubjectTransform | undefined;
-  /** When the message of a subject is to be published elsewhere. */
+  /** The pending schedule of each subject. */
   private readonly schedules = new Map<string, { readonly sequence: number; readonly dueMs: number }>();
-  /** Messages with a time of their own. */
+  /** The expiry times of messages with a TTL, by sequence. */
   private readonly expiring = new Map<number, number>();
   private timer: ClockTimer | undefined;
   private isStopped = false;
@@ -68,7 +66,7 @@ export class Stream {
     return this.config.name;
   }
 
-  /** As the API describes it; with a filter, with the number of messages of each subject that fits. */
+  /** The `STREAM.INFO` response; with a filter, it includes the message count of each matching subject. */
   info(subjectsFilter?: string): object {
     const { mirror, sources = [] } = this.config;
     const describeSource = ({ name, filter_subject, subject_transforms }: SourceConfig): object => ({
@@ -125,7 +123,7 @@ export class Stream {
     for (const consumer of this.consumers.values()) consumer.suspend();
   }
 
-  /** It was deleted with all its consumers. */
+  /** The stream was deleted, with all its consumers. */
   end(): void {
     this.suspend();
     for (const consumer of this.consumers.values()) consumer.end();
@@ -156,20 +154,19 @@ export class Stream {
     return { sequence: this.store({ ...incoming, subject }, id), isDuplicate: false };
   }
 
-  /** Has consumers and streams that copy from this one see what is new. */
+  /** Notifies consumers and sourcing streams of new messages. */
   notify(): void {
     for (const consumer of this.consumers.values()) consumer.deliver();
     this.host.copyAll();
   }
 
-  /** Copies what is new in the streams that this one copies from. Returns whether there was anything. */
+  /** Copies new messages from the sources. Returns whether there were any. */
   copy(): boolean {
     const isNew = this.sources.copy();
     if (isNew) this.notify();
     return isNew;
   }
 
-  /** The message with a sequence. */
   get(sequence: number): StoredMessage | undefined {
     return this.log.get(sequence);
   }
@@ -178,7 +175,7 @@ export class Stream {
     return this.log.from(sequence);
   }
 
-  /** The first message from a sequence on whose subject fits. */
+  /** The first matching message at or after a sequence. */
   next(sequence: number, subject: string): StoredMessage | undefined {
     for (const message of this.log.from(sequence)) if (covers(subject, message.subject)) return message;
     return undefined;
@@ -203,7 +200,7 @@ export class Stream {
     return true;
   }
 
-  /** Removes the messages of the subjects that fit, up to a sequence or but for the last ones. Returns how many. */
+  /** Returns the number of purged messages. */
   purge({ filter = '>', seq: before = Infinity, keep = 0 }: PurgeRequest): number {
     const matching = [...this.log.from(0)].filter(
       ({ subject, sequence }) => covers(filter, subject) && sequence < before,
@@ -215,7 +212,7 @@ export class Stream {
   }
 
   /**
-   * Makes or changes a consumer.
+   * Creates or updates a consumer.
    * @throws RequestError
    */
   put(given: Partial<ConsumerConfig>, name: string, action: string): Consumer {
@@ -256,7 +253,7 @@ export class Stream {
   removeConsumer(name: string): void {
     this.consumer(name).end();
     this.consumers.delete(name);
-    // No other consumer may need them.
+    // Messages may have lost their last interested consumer.
     if (this.config.retention === 'interest')
       for (const message of [...this.log.from(0)]) if (!this.isNeeded(message)) this.remove(message.sequence);
   }
@@ -367,7 +364,7 @@ export class Stream {
     this.store({ subject, headers, data, publisher: '' }, id);
   }
 
-  /** Sets the timer for the next message that expires, or is to be published. */
+  /** Sets the timer for the next expiry or schedule. */
   private schedule(): void {
     this.timer?.cancel();
     this.timer = undefined;
@@ -388,7 +385,7 @@ export class Stream {
     return nextMs;
   }
 
-  /** Publishes what is due, and removes what is too old. */
+  /** Fires due schedules and removes expired messages. */
   private removeOld(): void {
     const nowMs = this.nowMs();
     for (const [subject, { dueMs, sequence }] of [...this.schedules].sort(
@@ -405,7 +402,7 @@ export class Stream {
     this.schedule();
   }
 
-  /** The last event of a subject leaves a marker, if the stream is to have them. */
+  /** A subject's last message leaves a delete marker, if the stream is configured for them. */
   private expire(sequence: number): void {
     const message = this.log.get(sequence);
     const { subject_delete_marker_ttl: markerNs = 0 } = this.config;
@@ -447,9 +444,9 @@ export class Stream {
 
 export interface PurgeRequest {
   readonly filter?: string;
-  /** Up to this sequence, without it. */
+  /** Exclusive. */
   readonly seq?: number;
-  /** The last ones stay. */
+  /** The number of newest messages to keep. */
   readonly keep?: number;
 }
 
@@ -462,7 +459,7 @@ function toMs(timeNs: bigint): number {
   return Number(timeNs / BigInt(nsPerMs));
 }
 
-/** A time as the API writes it, to the nanosecond; that of no message is the year 1. */
+/** RFC 3339 with nanoseconds; Go's zero time if there is no message. */
 export function formatTimestamp(message: StoredMessage | undefined): string {
   if (message === undefined) return '0001-01-01T00:00:00Z';
   const { timeNs } = message;

@@ -1,19 +1,19 @@
 import { covers, isValidSubject } from '../nats/subject.js';
 import { unsupported } from './request-error.js';
 
-/** How a configuration spells it; without `src` it is for all subjects. */
+/** Without `src`, it applies to all subjects. */
 export interface TransformConfig {
   readonly src?: string;
   readonly dest?: string;
 }
 
-/** Gives the events of some subjects other ones. Source: nats-server 2.15.2 server/subject_transform.go. */
+/** Maps subjects to other subjects. Source: nats-server 2.15.2 server/subject_transform.go. */
 export class SubjectTransform {
   private readonly source: string;
   private readonly destination: string;
 
   /**
-   * `refuse` makes the error for a subject that cannot be.
+   * `createError` builds the error for an invalid subject.
    * @throws RequestError for functions such as `partition`, which are not supported
    */
   constructor({ src = '', dest = '' }: TransformConfig, createError: (reason: string) => Error) {
@@ -29,7 +29,7 @@ export class SubjectTransform {
     if (this.source.endsWith('>') !== this.destination.endsWith('>')) throw createError('invalid subject');
   }
 
-  /** The new subject; `undefined` for one that it is not for. */
+  /** Returns `undefined` if the subject does not match. */
   apply(subject: string): string | undefined {
     if (!covers(this.source, subject)) return undefined;
     if (this.destination === '>' || this.destination === this.source) return subject;
@@ -47,7 +47,7 @@ export class SubjectTransform {
   }
 }
 
-/** Which wildcard of the source a token stands for: `$1` or `{{wildcard(1)}}`. */
+/** The source wildcard that a token refers to: `$1` or `{{wildcard(1)}}`. */
 function parseWildcardIndex(token: string): number | undefined {
   const [, short, long] = /^(?:\$(\d+)|\{\{\s*wildcard\(\s*(\d+)\s*\)\s*\}\})$/i.exec(token) ?? [];
   return short === undefined && long === undefined ? undefined : Number(short ?? long);

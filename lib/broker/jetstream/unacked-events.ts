@@ -4,10 +4,10 @@ import { DueTimer } from './due-timer.js';
 import type { MessageLog, StoredMessage } from './message-log.js';
 import { nsPerMs } from './stream-config.js';
 
-/** What a consumer was sent and has not acked, and what of it is to be sent again. */
+/** A consumer's unacked deliveries and its redelivery queue. */
 export class UnackedEvents {
   private readonly pending = new Map<number, Pending>();
-  /** Events that are sent before any new one, in this order. */
+  /** Sent before any new message, in this order. */
   private redeliveries: number[] = [];
   private readonly deliveryCounts = new Map<number, number>();
   private deliveryNumber = 1;
@@ -56,7 +56,7 @@ export class UnackedEvents {
     return this.pending.has(sequence);
   }
 
-  /** Forgets everything: the next event is the first one. */
+  /** Clears all state and restarts at a sequence. */
   beginAt(sequence: number): void {
     this.pending.clear();
     this.deliveryCounts.clear();
@@ -66,12 +66,11 @@ export class UnackedEvents {
     this.floor = this.last;
   }
 
-  /** Its timer does nothing more, until the next `check()`. */
+  /** Stops the timer until the next `check()`. */
   suspend(): void {
     this.timer.cancel();
   }
 
-  /** The next event that is to be sent again. */
   takeRedelivery(): FoundEvent | undefined {
     for (let sequence = this.redeliveries.shift(); sequence !== undefined; sequence = this.redeliveries.shift()) {
       const message = this.host.log.get(sequence);
@@ -81,7 +80,7 @@ export class UnackedEvents {
     return undefined;
   }
 
-  /** No reader has room for it: it is sent before all others next time. */
+  /** No pull request could take the message: returns it to the head of the queue. */
   putFirst(sequence: number): void {
     this.redeliveries.unshift(sequence);
   }
@@ -94,7 +93,7 @@ export class UnackedEvents {
     this.deliveryNumber += 1;
   }
 
-  /** Events up to a sequence. */
+  /** The pending sequences up to and including this one. */
   upTo(sequence: number): number[] {
     return [...this.pending.keys()].filter((one) => one <= sequence);
   }
@@ -119,7 +118,6 @@ export class UnackedEvents {
     return true;
   }
 
-  /** Its reader does not want it now. */
   nak(sequence: number, delayMs: number): void {
     const pending = this.pending.get(sequence);
     if (pending === undefined) return;
@@ -134,13 +132,13 @@ export class UnackedEvents {
     this.timer.setSooner(nowMs + delayMs);
   }
 
-  /** Its ack wait begins again. */
+  /** Restarts the ack wait. */
   extend(sequence: number): void {
     const pending = this.pending.get(sequence);
     if (pending !== undefined) pending.sinceMs = this.host.clock.nowMs();
   }
 
-  /** Has events sent again that were not acked in time. */
+  /** Queues messages whose ack wait has expired for redelivery. */
   check(): void {
     const nowMs = this.host.clock.nowMs();
     const waiting = new Set(this.redeliveries);
@@ -158,7 +156,7 @@ export class UnackedEvents {
     this.host.onDue();
   }
 
-  /** When the last of their ack waits is over. */
+  /** When the last ack wait expires. */
   lastDueMs(): number {
     return Math.max(...[...this.pending].map(([sequence, { sinceMs }]) => sinceMs + this.ackWaitMs(sequence)));
   }
@@ -167,7 +165,7 @@ export class UnackedEvents {
     return this.deliveryCounts.get(sequence) ?? 1;
   }
 
-  /** An event that was sent as often as it may be is sent no more, whether it was handled or not. */
+  /** A message that has reached `max_deliver` is not redelivered, even though it is unacked. */
   private isGivenUp(sequence: number): boolean {
     const { max_deliver: maxDeliver } = this.host.config();
     const deliveries = this.getDeliveryCount(sequence);
@@ -189,36 +187,34 @@ export class UnackedEvents {
     const { ack_wait: ackWait = 0, backoff = [] } = this.host.config();
     const tried = this.getDeliveryCount(sequence) - 1;
     const waitMs = (backoff[Math.min(tried, backoff.length - 1)] ?? ackWait) / nsPerMs;
-    // Who sets so short a wait has everything sent again now, also while a virtual clock stands still.
+    // An ack wait this short means "redeliver now", even while a virtual clock is stopped.
     return waitMs <= 1 ? 0 : waitMs;
   }
 }
 
-/** What they need of their consumer. */
 interface UnackedEventsHost {
   readonly clock: Clock;
   readonly log: MessageLog;
   config(): ConsumerConfig;
-  /** An event was sent as often as it may be. */
+  /** A message has reached `max_deliver`. */
   onGivenUp(sequence: number, deliveries: number): void;
-  /** Events are to be sent again. */
+  /** Redeliveries are ready. */
   onDue(): void;
 }
 
-/** An event that is to be sent, and how often it will have been sent then. */
+/** A message to deliver, with its delivery count including this delivery. */
 export interface FoundEvent {
   readonly message: StoredMessage;
   readonly deliveries: number;
 }
 
-/** A place among all deliveries, and in the stream. */
+/** A consumer sequence and a stream sequence. */
 interface Position {
   readonly consumer_seq: number;
   readonly stream_seq: number;
 }
 
 interface Pending {
-  /** Its number among all deliveries. */
   readonly consumerSequence: number;
   /** When its ack wait began. */
   sinceMs: number;

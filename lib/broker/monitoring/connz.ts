@@ -9,7 +9,7 @@ const descending =
   (one, other) =>
     getValue(other) - getValue(one);
 
-/** The orders that the real server knows, less those of closed connections, which are not kept here. */
+/** The real server's sort orders, except those for closed connections, which are not kept here. */
 const orders: ReadonlyMap<string, Compare> = new Map<string, Compare>([
   ['', (one, other) => one.id - other.id],
   ['cid', (one, other) => one.id - other.id],
@@ -74,7 +74,7 @@ function parseDetails(query: URLSearchParams): Details {
   };
 }
 
-/** Connections that are over are not kept: there is none to show. */
+/** Closed connections are not kept, so such a query has an empty result. */
 function isClosedOnly(query: URLSearchParams): boolean {
   const state = query.get('state') ?? '';
   if (['', 'open', 'any', 'all'].includes(state.toLowerCase())) return false;
@@ -135,7 +135,7 @@ function detail(cid: number, { subject, queue, sid, delivered, maxMessages }: Su
   };
 }
 
-/** The accounts of a server that has none of its own: everybody is in `$G`. */
+/** Without configured accounts, every client is in `$G`. */
 const globalAccount = '$G';
 const systemAccount = '$SYS';
 
@@ -187,7 +187,7 @@ export function accstatz(view: MonitoringView, query: URLSearchParams): object {
   return { server_id: serverId, now: view.now, account_statz: isListed ? [account] : [] };
 }
 
-/** A query that the server cannot read; it answers 400 with the reason. */
+/** An invalid query; the response is 400 with the reason. */
 export class QueryError extends Error {
   get page(): Page {
     return textPage(400, this.message);

@@ -8,10 +8,10 @@ import { channelsz, channelz, clientsz, clientz, serverz, storez } from './strea
 import { MonitoringView, htmlPage, jsonPage, textPage } from './view.js';
 import type { Page, RunningServers } from './view.js';
 
-/** The HTTP endpoints that tell about the server, with the paths and fields of nats-streaming-server. */
+/** The HTTP monitoring endpoints, with the paths and fields of nats-streaming-server. */
 export class MonitoringServer {
   private http: Server | undefined;
-  /** How often each path was asked for; of the known ones alone, which are few. */
+  /** Request counts, for known paths only, so the map is bounded. */
   private readonly requests = new Map<string, number>();
 
   constructor(
@@ -56,7 +56,7 @@ export class MonitoringServer {
     response.end(page.body);
   }
 
-  /** A page that cannot be made is the fault of that page alone. */
+  /** An error in one page must not affect the server. */
   private pageOrFailure(path: string): Page {
     try {
       return this.renderPage(path);
@@ -111,7 +111,7 @@ function parseUrl(path: string): URL | undefined {
   try {
     return new URL(path, 'http://monitoring');
   } catch {
-    return undefined; // the caller answers 400
+    return undefined; // the caller responds with 400
   }
 }
 

@@ -18,10 +18,10 @@ const pages: ReadonlyMap<string, Describe> = new Map<string, Describe>([
   ['/gatewayz', gatewayz],
 ]);
 
-/** The paths of the NATS server's pages, `/` among them. */
+/** The paths of the NATS server's pages, including `/`. */
 export const natsPaths: readonly string[] = ['/', ...pages.keys()];
 
-/** A page of the NATS server inside; undefined if it has none at this path. */
+/** A page of the embedded NATS server; undefined for an unknown path. */
 export function natsPage(url: URL, view: MonitoringView, http: HttpStats): Page | undefined {
   if (url.pathname === '/') return htmlPage(rootPage);
   const describe = pages.get(url.pathname);
@@ -62,7 +62,7 @@ ${links.map(([path, name]) => `      <li><a href="./${path}">${name}</a></li>`).
 </html>
 `;
 
-/** The pages of parts that this server does not have, as a real server shows them when they are not in use. */
+/** Pages for features that this server lacks, as a real server shows them when they are unused. */
 
 export function routez(view: MonitoringView): object {
   return { server_id: view.natsStats.serverId, server_name: '', now: view.now, num_routes: 0, routes: [] };
@@ -101,8 +101,8 @@ export function jsz(view: MonitoringView): object {
 }
 
 /**
- * How many subscriptions there are, the server's own among them, and how messages find them.
- * Source: nats-server 2.9.24 server/sublist.go SublistStats.
+ * Subscription and match cache statistics, including the server's own subscriptions. Source: nats-server 2.9.24
+ * server/sublist.go SublistStats.
  */
 export function subsz(view: MonitoringView): object {
   const { subscriptions, inserts, removes, matches, hits, fanouts } = view.natsStats.subjects;

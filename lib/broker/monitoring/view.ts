@@ -50,7 +50,7 @@ export class MonitoringView {
   }
 }
 
-/** The servers of a broker that runs: that of NATS, and one of the others. */
+/** The servers of a running broker: NATS, plus either STAN or JetStream. */
 export interface RunningServers {
   readonly nats: NatsServer;
   readonly streaming?: StreamingServer;
@@ -62,7 +62,7 @@ export function subscriptionCount(channel: Channel): number {
   return channel.subscriptions.online().length + channel.subscriptions.offline().length;
 }
 
-/** What a path of the monitoring port answers. */
+/** A response of the monitoring port. */
 export interface Page {
   readonly status: number;
   readonly type: string;

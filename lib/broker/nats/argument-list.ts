@@ -3,7 +3,7 @@ import { StringCache } from '../base/strings.js';
 const space = 32;
 const tab = 9;
 const maxSizeDigits = 9;
-/** No operation takes as many: what is beyond is not looked at. */
+/** No operation takes this many arguments; further ones are ignored. */
 const maxArguments = 5;
 
 /** The arguments of one control line, as positions in its buffer: nothing is copied before it is asked for. */
@@ -12,10 +12,10 @@ export class ArgumentList {
   private readonly starts: number[] = Array<number>(maxArguments).fill(0);
   private readonly ends: number[] = Array<number>(maxArguments).fill(0);
   private readonly memo = new StringCache('latin1');
-  /** How many there are; from five on it may be more. */
+  /** Capped at five. */
   count = 0;
 
-  /** Reads the arguments between two positions of a buffer; those read before are forgotten. */
+  /** Parses the arguments in a range of a buffer, replacing the previous ones. */
   read(buffer: Buffer, from: number, end: number): this {
     this.buffer = buffer;
     this.count = 0;

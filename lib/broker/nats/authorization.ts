@@ -3,7 +3,7 @@ import { timingSafeEqual, createHash } from 'node:crypto';
 import type { BrokerAuth } from '../options/stan-broker.options.js';
 import type { ConnectOptions } from './connect-options.js';
 
-/** True when the client showed the credentials that the server asks for. */
+/** Whether the client presented the required credentials. */
 export function isAuthorized(auth: BrokerAuth, shown: Pick<ConnectOptions, 'user' | 'pass' | 'token'>): boolean {
   if ('token' in auth) return isSame(auth.token, shown.token);
   // Both are always compared, so that the time taken reveals nothing.

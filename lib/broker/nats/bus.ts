@@ -16,7 +16,7 @@ export interface BusMessage {
 
 /** A connection, as the servers on the bus know it. */
 export interface BusClient {
-  /** The name that it has given itself; empty for none. */
+  /** The name from CONNECT; empty for none. */
   readonly clientName: string;
 }
 
@@ -56,8 +56,8 @@ export class Bus {
   }
 
   /**
-   * Delivers to everybody but `exceptOwner`, and returns how many got the message. Subscribers of `to` get it if that is
-   * given: an event can come to an inbox under its own subject.
+   * Delivers to all subscribers except `exceptOwner`, and returns their number. `to` overrides the routing subject, so
+   * that a message can reach an inbox under its original subject.
    */
   publish(message: BusMessage, exceptOwner?: object, to = message.subject): number {
     const interests = this.index.match(to);
@@ -82,7 +82,7 @@ function deliverToAll(
   exceptOwner?: object,
 ): number {
   let delivered = 0;
-  // Copies: a delivery may end a subscription (its last message, a connection that is cut).
+  // Copy the sets: a delivery may remove a subscription (auto-unsubscribe, or a slow consumer).
   for (const subscription of interests.flatMap((interest) => [...interest.plain])) {
     delivered += deliverTo(subscription, message, exceptOwner);
   }
@@ -93,7 +93,7 @@ function deliverToAll(
   return delivered;
 }
 
-/** A queue of one name is one queue, on whichever of the matching patterns its members subscribed. */
+/** Queue groups of the same name are merged across all matching patterns. */
 function mergeQueueGroups(interests: readonly Interest<BusSubscription>[]): Map<string, BusSubscription[]> {
   const queues = new Map<string, BusSubscription[]>();
   for (const { groups } of interests) {

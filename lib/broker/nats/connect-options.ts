@@ -15,8 +15,7 @@ export interface ConnectOptions {
 }
 
 /**
- * What holds before CONNECT, and for all that a CONNECT leaves out: clients that want less say so.
- * Source: nats-server 2.9.24 server/client.go defaultOpts.
+ * The defaults before CONNECT, and for fields that it omits. Source: nats-server 2.9.24 server/client.go defaultOpts.
  */
 export const unconnectedOptions: ConnectOptions = Object.freeze({
   verbose: true,
@@ -48,7 +47,9 @@ const keys: Readonly<Record<keyof ConnectOptions, string>> = {
   version: 'version',
 };
 
-/** Reads the JSON of CONNECT over the current options; undefined if it is no JSON object, or if a field has the wrong type. */
+/**
+ * Merges the JSON of CONNECT into the current options; undefined if it is not an object, or a field has the wrong type.
+ */
 export function parseConnectOptions(json: string, current: ConnectOptions): ConnectOptions | undefined {
   const given = parseObject(json);
   if (given === undefined) return undefined;

@@ -2,7 +2,7 @@ import type { BusClient, BusMessage, BusSubscription } from './bus.js';
 import type { SubscriptionFacts } from './nats-stats.js';
 import { hasWildcard } from './subject.js';
 
-/** A client's SUB: hands its messages to the connection until the maximum of an UNSUB is reached. */
+/** A client's SUB: forwards messages to the connection until the maximum of an UNSUB is reached. */
 export class ConnectionSubscription implements BusSubscription {
   private head = Buffer.alloc(0);
   private headSubject: string | undefined;

@@ -18,14 +18,14 @@ import type { ParserHandler, Violation } from './parser.js';
 import { PingMonitor } from './ping-monitor.js';
 import { isValidLiteralSubject, isValidSubject } from './subject.js';
 
-/** Why a connection is cut that does not take what it is sent. */
+/** The reason for cutting a connection that does not read its data. */
 export const slowConsumer = 'slow consumer';
 
 /** One client connection of the NATS server, over any duplex stream. */
 export class NatsConnection implements ParserHandler, BusClient {
   readonly maxPayloadBytes: number;
   options: ConnectOptions = unconnectedOptions;
-  /** Belongs to the server: true while a flush of this connection is on its way. */
+  /** Owned by the server: true while a flush of this connection is scheduled. */
   isScheduled = false;
   private connected = false;
   private readonly parser = new NatsParser(this);
@@ -93,7 +93,7 @@ export class NatsConnection implements ParserHandler, BusClient {
     };
   }
 
-  /** Begins to read, and greets the client with `info` the first time. */
+  /** Starts reading, after sending `info` if it is given. */
   start(info: string | undefined): void {
     if (info !== undefined) this.send(`INFO ${info}\r\n`);
     this.stream.on('data', (chunk: Buffer | string) => this.receive(chunk));
@@ -253,13 +253,13 @@ export class NatsConnection implements ParserHandler, BusClient {
     this.stream.end(() => this.stream.destroy());
   }
 
-  /** Ends the connection without a word, as a broken network does. */
+  /** Destroys the connection without notice, like a network failure. */
   cut(): void {
     this.end('cut');
     this.stream.destroy();
   }
 
-  /** Tells the client why, and ends the connection. */
+  /** Sends `-ERR` and closes the connection. */
   reject(text: string): void {
     this.error(text);
     this.close(text);
@@ -302,9 +302,9 @@ export interface ConnectionContext {
   readonly maxPingsOut: number;
   readonly authTimeoutMs: number;
   readonly jetstream: boolean;
-  /** Asks for one `flush()` soon; may be called any number of times before it. */
+  /** Schedules one `flush()`; repeated calls are coalesced. */
   scheduleFlush(connection: NatsConnection): void;
-  /** Called once, when the connection is over. */
+  /** Called once, when the connection has closed. */
   closed(connection: NatsConnection, reason: string, traffic: Readonly<Traffic>): void;
   /** Called when bytes move, in either direction. */
   active(): void;

@@ -30,11 +30,10 @@ export interface NatsServerSettings {
   readonly authTimeoutMs: number;
   readonly clock: Clock;
   readonly logger: BrokerLogger;
-  /** Whether it tells its clients that it has JetStream. */
+  /** Whether INFO advertises JetStream. */
   readonly jetstream: boolean;
 }
 
-/** Facts about the server. */
 export interface NatsServerStats {
   readonly serverId: string;
   readonly version: string;
@@ -60,12 +59,12 @@ export class NatsServer {
   private nextId = 1;
   private frozen = false;
   private readonly startedMs: number;
-  /** Of connections that are over. */
+  /** Of closed connections. */
   private readonly pastTraffic = noTraffic();
   private slowConsumers = 0;
   private accepted = 0;
   private waiting: { readonly stream: Duplex; readonly greet: boolean }[] = [];
-  /** Counts bytes moved; a virtual clock waits until it stands still. */
+  /** Increases with all traffic; a virtual clock waits until it stops changing. */
   activity = 0;
 
   constructor(
@@ -155,7 +154,7 @@ export class NatsServer {
     connection.start(greet ? this.info(connection.id) : undefined);
   }
 
-  /** Ends every connection; those that come later are served. */
+  /** Destroys all current connections; new ones are still accepted. */
   cutConnections(): void {
     for (const connection of [...this.connections]) connection.cut();
     for (const stream of this.streams) stream.destroy();
@@ -172,7 +171,7 @@ export class NatsServer {
     await closed;
   }
 
-  /** As SIGSTOP would: connections stay open, nothing is read, answered or sent. */
+  /** Like SIGSTOP: connections stay open, but nothing is read or sent. */
   freeze(): void {
     this.frozen = true;
     for (const connection of this.connections) connection.hold();
@@ -194,7 +193,7 @@ export class NatsServer {
     this.upgrade(socket, this.settings.tls);
   }
 
-  /** NATS greets in plain text and only then speaks TLS. */
+  /** NATS sends INFO in plain text before the TLS handshake. */
   private upgrade(socket: Socket, tls: TlsOptions): void {
     socket.on('error', (error) => this.settings.logger.debug(`TLS handshake: ${error.message}`));
     const timer = this.settings.clock.after(this.settings.authTimeoutMs, () => socket.destroy());

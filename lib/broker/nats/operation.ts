@@ -2,7 +2,7 @@ const space = 32;
 const tab = 9;
 const caseBit = 0x20;
 
-/** What a client can say; names in lower case. */
+/** The client's protocol operations, in lower case. */
 export type Operation = 'connect' | 'pub' | 'hpub' | 'sub' | 'unsub' | 'ping' | 'pong' | 'info' | '+ok' | '-err';
 const operations: readonly Operation[] = [
   'pub',
@@ -16,21 +16,21 @@ const operations: readonly Operation[] = [
   '+ok',
   '-err',
 ];
-const names = operations.map((operation) => ({ operation, letters: [...Buffer.from(operation)].map(lowerCase) }));
-/** Letters of the longest name. */
+const names = operations.map((operation) => ({ operation, chars: [...Buffer.from(operation)].map(lowerCase) }));
+/** The length of the longest operation name. */
 export const longestOperation = 7;
 
 /** The operation that a control line begins with; undefined for none. */
 export function operationAt(buffer: Buffer, start: number, end: number): Operation | undefined {
-  for (const { operation, letters } of names) {
-    if (end - start < letters.length || !beginsWith(buffer, start, letters, letters.length)) continue;
+  for (const { operation, chars } of names) {
+    if (end - start < chars.length || !beginsWith(buffer, start, chars, chars.length)) continue;
     if (endsAfter(buffer, start, end, operation)) return operation;
   }
   return undefined;
 }
 
-function beginsWith(buffer: Buffer, start: number, letters: readonly number[], count: number): boolean {
-  for (let i = 0; i < count; i += 1) if (lowerCase(buffer[start + i] ?? 0) !== letters[i]) return false;
+function beginsWith(buffer: Buffer, start: number, chars: readonly number[], count: number): boolean {
+  for (let i = 0; i < count; i += 1) if (lowerCase(buffer[start + i] ?? 0) !== chars[i]) return false;
   return true;
 }
 
@@ -46,8 +46,8 @@ function endsAfter(buffer: Buffer, start: number, end: number, name: Operation):
   return end > start + name.length && (next === space || next === tab);
 }
 
-/** Garbage without a line end is refused on its first bytes, not when it has filled a control line. */
+/** Lets the parser reject garbage on its first bytes, instead of waiting for a full control line. */
 export function canBecomeOperation(line: Buffer): boolean {
   const length = Math.min(line.length, longestOperation);
-  return names.some(({ letters }) => beginsWith(line, 0, letters, Math.min(length, letters.length)));
+  return names.some(({ chars }) => beginsWith(line, 0, chars, Math.min(length, chars.length)));
 }

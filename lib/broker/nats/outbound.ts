@@ -8,12 +8,12 @@ const copyLimitBytes = 16 * 1_024;
 /** Digits of the largest payload that there can be. */
 const longestSize = 16;
 /**
- * From this many bytes on a socket gets them before the turn is over: the client works on them while we go on. Without it
- * a client that is sent a whole max in flight waits for all of it, and then the server for all of its acks.
+ * From this size, data is flushed before the end of the event loop turn, so that client and server work in parallel.
+ * Otherwise a client waits for a whole max in flight, and then the server for all of its acks.
  */
 const earlyFlushBytes = 16 * 1_024;
 
-/** Collects what one connection has to be sent and hands it to the stream in few, large writes. */
+/** Buffers a connection's output and passes it to the stream in few, large writes. */
 export class Outbound {
   private chunk: Buffer = Buffer.alloc(0);
   private flushed = 0;
@@ -21,19 +21,19 @@ export class Outbound {
   private ready: Uint8Array[] = [];
   private readyBytes = 0;
 
-  /** Another duplex may hand what is written to its reader, and the reader's answer to us, before the write returns. */
+  /** A duplex other than a socket may deliver the data, and the peer's reply, before `write()` returns. */
   private readonly takesEarlyWrites: boolean;
 
   constructor(private readonly stream: Duplex) {
     this.takesEarlyWrites = stream instanceof Socket;
   }
 
-  /** True if it is worth a write of its own before the turn is over. */
+  /** Whether enough is buffered for an early flush. */
   get isWorthFlushing(): boolean {
     return this.takesEarlyWrites && this.readyBytes + (this.filled - this.flushed) >= earlyFlushBytes;
   }
 
-  /** Bytes that were not yet taken by the network. */
+  /** Bytes not yet accepted by the network. */
   get pendingBytes(): number {
     return this.readyBytes + (this.filled - this.flushed) + this.stream.writableLength;
   }

@@ -3,7 +3,7 @@ import { isJsonObject } from './connect-options.js';
 import { canBecomeOperation, longestOperation, operationAt } from './operation.js';
 import type { Operation } from './operation.js';
 
-/** Why a connection broke the protocol; the connection answers and closes. */
+/** A protocol violation; the connection sends an error and closes. */
 export type Violation =
   'unknownOperation' | 'badArguments' | 'controlLine' | 'payload' | 'unauthorized' | 'headersNotSupported';
 
@@ -142,7 +142,7 @@ export class NatsParser {
         if (!isJsonObject(buffer.toString('utf8', from, end))) this.refuse('badArguments');
         return;
       case '-err':
-        this.refuse('badArguments'); // a peer that reports an error is given up, as by the server
+        this.refuse('badArguments'); // like the real server, drop a peer that sends -ERR
         return;
       case '+ok':
         return;
@@ -245,7 +245,7 @@ export class NatsParser {
   }
 }
 
-/** Control lines are short: a loop is through one before a native call has begun. */
+/** Control lines are short, so a loop is faster than a native call. */
 function newlineFrom(chunk: Buffer, at: number): number {
   for (let i = at; i < chunk.length; i += 1) if (chunk[i] === newline) return i;
   return -1;

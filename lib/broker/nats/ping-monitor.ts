@@ -2,7 +2,7 @@ import type { Clock, ClockTimer } from '../clock/clock.js';
 
 /**
  * Finds dead connections that TCP has not noticed: pings a connection that was silent for an interval, and reports it as
- * stale when too many pings stay unanswered.
+ * stale when too many pings are outstanding.
  */
 export class PingMonitor {
   private timer: ClockTimer | undefined;
@@ -47,7 +47,7 @@ export class PingMonitor {
   }
 
   private arm(): void {
-    // A STAN client that answers no more is missed within one move of a virtual clock; JetStream keeps no clients.
+    // One advance of a virtual clock must detect a dead STAN client; JetStream does not track clients.
     const purpose = this.settings.jetstream ? 'signOfLife' : 'event';
     this.timer = this.settings.clock.after(this.settings.pingIntervalMs, () => this.check(), purpose);
   }

@@ -5,9 +5,9 @@ const maxCacheEntries = 10_000;
 const maxCachedSubjectLength = 256;
 
 /**
- * Finds the subscriptions that a published subject reaches. Literal subjects are looked up in a map, so that thousands
- * of inboxes cost nothing; only patterns are walked token by token. What was found is remembered until a subscription
- * comes or goes that could change it.
+ * Finds the subscriptions that match a published subject. Literal subjects are in a map, so thousands of inboxes cost
+ * nothing; only patterns are walked token by token. Results are cached until a relevant subscription is added or
+ * removed.
  */
 export class SubjectIndex<S extends Indexed> {
   private readonly literals = new Map<string, Interest<S>>();
@@ -96,7 +96,6 @@ export class SubjectIndex<S extends Indexed> {
   }
 }
 
-/** What the index must know about a subscription. */
 export interface Indexed {
   readonly subject: string;
   readonly queue: string | undefined;

@@ -29,7 +29,7 @@ export function hasEmptyToken(subject: string): boolean {
   return subject.includes('..') || subject.startsWith('.') || subject.endsWith('.');
 }
 
-/** True if the pattern has every subject that the other stands for, which may be a pattern itself. */
+/** True if the pattern matches every subject that the other, which may itself be a pattern, matches. */
 export function covers(pattern: string, subject: string): boolean {
   if (pattern === subject || pattern === '>') return true;
   const wanted = pattern.split('.');
@@ -41,7 +41,7 @@ export function covers(pattern: string, subject: string): boolean {
   return wanted.length === tokens.length;
 }
 
-/** True if some subject fits both patterns. */
+/** True if some subject matches both patterns. */
 export function overlap(one: string, other: string): boolean {
   const [left, right] = [one.split('.'), other.split('.')];
   for (let index = 0; index < Math.max(left.length, right.length); index += 1) {

@@ -30,7 +30,7 @@ export function resolveBrokerOptions(input: StanBrokerOptions): ResolvedBrokerOp
   });
 }
 
-/** What a channel may hold is said by the streams themselves there. */
+/** On JetStream, limits are part of each stream's configuration. */
 function assertNoStanOptions({ limits, store = 'memory' }: StanBrokerOptions): void {
   if (limits !== undefined) throw new BrokerOptionError('limits', limits, 'to be left out with jetstream: true');
   if (store !== 'memory') throw new BrokerOptionError('store', store, "'memory' with jetstream: true");
@@ -61,7 +61,7 @@ function checkAuth(value: BrokerAuth): BrokerAuth {
   throw new BrokerOptionError('auth', value, '{ user, pass } or { token }, none of them empty');
 }
 
-/** Tried once, here: otherwise the first connection finds out. The error does not show the key. */
+/** Validated up front, so that the first connection does not fail instead. The error does not include the key. */
 function checkTls(tls: TlsOptions): TlsOptions {
   if (tls.pfx === undefined && tls.SNICallback === undefined && (tls.key === undefined || tls.cert === undefined)) {
     throw new BrokerStartError('tls needs a key and a cert (or a pfx); no client could connect without them');
@@ -88,8 +88,8 @@ function makeStore(value: NonNullable<StanBrokerOptions['store']>): Store {
 type Level = keyof BrokerLogger;
 
 /**
- * A logger that may do anything: what it throws or rejects is left alone, since a broker has clients to serve. Names in a
- * message come from clients, so none of them can begin a line or steer a terminal.
+ * Errors and rejections of the logger are ignored, so that it cannot stop the broker. Messages contain names chosen by
+ * clients, so control characters are escaped.
  */
 export function guardedLogger(logger: BrokerLogger): BrokerLogger {
   // Typed as void, yet an async method returns a promise.

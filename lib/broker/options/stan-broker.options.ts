@@ -47,11 +47,11 @@ export class StanBrokerOptions {
   @Flag({ kind: 'duration', names: ['hbi', 'hb_interval'], help: 'interval between two heartbeats to a client' })
   readonly heartbeatIntervalMs?: number = 30_000;
   /**
-   * How long the server waits for the answer to a heartbeat. Unit: milliseconds.
+   * How long the server waits for the reply to a heartbeat. Unit: milliseconds.
    * @defaultValue 10000
    */
   @ExpectAtLeast(1)
-  @Flag({ kind: 'duration', names: ['hbt', 'hb_timeout'], help: 'time a client has to answer a heartbeat' })
+  @Flag({ kind: 'duration', names: ['hbt', 'hb_timeout'], help: 'time a client has to reply to a heartbeat' })
   readonly heartbeatTimeoutMs?: number = 10_000;
   /**
    * Heartbeats that may fail in a row; with one more the client is closed.
@@ -63,7 +63,7 @@ export class StanBrokerOptions {
   /** Limits of channels, messages and subscriptions. */
   @ExpectObject()
   readonly limits?: BrokerLimits;
-  /** Credentials that a NATS connection must show; without it everybody may connect. */
+  /** Credentials that a NATS connection must present; without them any client may connect. */
   @ExpectObject()
   readonly auth?: BrokerAuth;
   /** Key and certificate, as `node:tls` takes them: connections are then upgraded to TLS. */
@@ -112,7 +112,7 @@ export class StanBrokerOptions {
   @ExpectAtLeast(1)
   readonly pingIntervalMs?: number = 120_000;
   /**
-   * Pings that may stay unanswered; with one more the connection is stale.
+   * Outstanding pings; with one more the connection is stale.
    * @defaultValue 2
    */
   @ExpectAtLeast(0)
@@ -146,7 +146,7 @@ export interface BrokerLogger {
  */
 export type BrokerAuth = { readonly user: string; readonly pass: string } | { readonly token: string };
 
-/** Options that have no default: without them the broker does not have what they set. */
+/** Options without a default: omitting one turns its feature off. */
 type Optional = 'limits' | 'auth' | 'tls' | 'logger';
 
 /** The types of these two defaults are narrower than what their options take. */
@@ -155,7 +155,7 @@ interface Defaults extends Omit<Required<Omit<StanBrokerOptions, Optional>>, 'po
   readonly store: 'memory';
 }
 
-/** What an option is when it is not given. @publicApi */
+/** The default values of the options. @publicApi */
 export const stanBrokerDefaults: Readonly<Defaults> = Object.freeze(
   getDefaults<StanBrokerOptions, Optional>(StanBrokerOptions) as Defaults,
 );

@@ -135,7 +135,7 @@ export function decodePing(buffer: Buffer): Buffer {
   return connectionId;
 }
 
-/** Returns undefined for bytes that cannot be decoded; each request has an answer of its own to that. */
+/** Returns undefined for bytes that cannot be decoded; each request has its own error response for that. */
 export function tryDecode<T>(decode: (buffer: Buffer) => T, payload: Uint8Array): T | undefined {
   try {
     return decode(payload as Buffer);

@@ -24,7 +24,7 @@ export class StanEncoder {
     return this.writer.reset().text(5, error).view();
   }
 
-  /** `guid` is a place in `bytes`. */
+  /** `guid` is a range of `bytes`. */
   pubAck(bytes: Buffer, guid: Span, error: string): Buffer {
     return this.writer.reset().span(1, bytes, guid).text(2, error).view();
   }
@@ -33,7 +33,7 @@ export class StanEncoder {
     return this.writer.reset().subject(2, ackInbox).text(3, error).view();
   }
 
-  /** Also the answer to a Ping: both have the error as their only field. */
+  /** Also the response to a Ping: both have the error as their only field. */
   errorResponse(error: string): Buffer {
     return this.writer.reset().text(1, error).view();
   }

@@ -24,7 +24,10 @@ export interface Span {
 /** Of a field that is left out. */
 export const nowhere: Span = Object.freeze({ start: 0, end: 0 });
 
-/** A client publishes. Fields are places in the bytes of the NATS message: a Buffer for each would cost more than the rest. */
+/**
+ * A client publishes. Fields are ranges of the NATS message, because allocating a Buffer for each would dominate the
+ * cost.
+ */
 export interface PubMsg {
   readonly bytes: Buffer;
   readonly clientId: Span;
@@ -64,7 +67,6 @@ export interface Ack {
   readonly sequence: number;
 }
 
-/** The five ways to begin. */
 export const startPositions = {
   newOnly: 0,
   lastReceived: 1,

@@ -1,6 +1,6 @@
 import type { Span } from './messages.js';
 
-/** The bytes are no valid message; the server answers with its own text for the request. */
+/** The bytes are not a valid message; the server responds with its error text for the request. */
 export class ProtobufDecodeError extends Error {}
 
 export const wireTypes = { varint: 0, fixed64: 1, bytes: 2, fixed32: 5 } as const;
@@ -69,7 +69,7 @@ export class ProtoReader {
     return BigInt.asIntN(64, this.bigVarint());
   }
 
-  /** Passes over the current field, whatever it is. */
+  /** Skips the current field, whatever its type. */
   skip(): void {
     switch (this.wireType) {
       case wireTypes.varint:

@@ -2,7 +2,7 @@ import type { Span } from './messages.js';
 
 const initialBytes = 4 * 1_024;
 const largeBytes = 8 * 1_024;
-/** Up to here a loop has copied the bytes before a native call has begun. */
+/** Up to this size a loop copies faster than a native call. */
 const loopBytes = 64;
 
 /**

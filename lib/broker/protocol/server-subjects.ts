@@ -1,4 +1,4 @@
-/** If the server listens. Source: nats-streaming-server 0.25.6 server/server.go start(). */
+/** The subjects that the server subscribes to. Source: nats-streaming-server 0.25.6 server/server.go start(). */
 export interface ServerSubjects {
   readonly discover: string;
   readonly pings: string;

@@ -1,6 +1,6 @@
 /**
- * The texts in which the server refuses a request; clients compare them.
- * Source: nats-streaming-server 0.25.6 server/server.go, stores/store.go.
+ * The server's error texts; clients compare them. Source: nats-streaming-server 0.25.6 server/server.go,
+ * stores/store.go.
  */
 export const stanErrorTexts = {
   invalidSubject: 'stan: invalid subject',
@@ -25,10 +25,10 @@ export const stanErrorTexts = {
   replacedClient: 'client has been replaced or is no longer registered',
 } as const;
 
-/** A request that the server refuses, with the text that the client gets. */
+/** A rejected request, with the error text for the client. */
 export class Refusal extends Error {}
 
-/** The refusal of a channel that differs from an existing one by case alone. */
+/** The error for a channel name that differs from an existing one only by case. */
 export function channelCaseText(name: string, existing: string): string {
   return `rejecting channel "${name}" because channel "${existing}" alreay exists (different cases not allowed)`;
 }

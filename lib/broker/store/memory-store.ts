@@ -11,7 +11,7 @@ import type {
 } from './store.js';
 
 /**
- * Keeps everything in the memory of this process: gone with it, but there again when the same store is opened again.
+ * Keeps everything in this process's memory. The data survives closing and reopening the same store object.
  * @publicApi
  */
 export class MemoryStore implements Store {

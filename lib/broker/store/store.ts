@@ -48,14 +48,14 @@ export interface SubscriptionRecord {
   readonly isClosed: boolean;
 }
 
-/** A subscription found again: `record.lastSent` already covers every pending sequence and every acked one. @publicApi */
+/** A recovered subscription: `record.lastSent` already covers every pending sequence and every acked one. @publicApi */
 export interface RecoveredSubscription {
   readonly record: SubscriptionRecord;
   /** Sequences sent and not acked, ascending. */
   readonly pending: readonly number[];
 }
 
-/** A channel found again. @publicApi */
+/** A recovered channel. @publicApi */
 export interface RecoveredChannel {
   readonly store: ChannelStore;
   readonly subscriptions: readonly RecoveredSubscription[];
@@ -172,6 +172,6 @@ export interface Store {
   /** Flushes and releases everything (files, locks). Idempotent. */
   close(): Promise<void>;
 
-  /** Forgets everything. Called on a closed store only: a restart of the broker without its state. */
+  /** Deletes everything. Called only on a closed store, when the broker restarts without its state. */
   clear(): Promise<void>;
 }

@@ -54,7 +54,7 @@ export class StreamingServer {
     this.channels = new ChannelRegistry(store, settings.limits, clock, channelReporter(parts));
     this.clients = new ClientRegistry(store);
     this.guard = new TaskGuard(logger);
-    // Each flow takes from these what it declares to need.
+    // Each flow picks its dependencies from these.
     const base = {
       ...parts,
       channels: this.channels,
@@ -108,7 +108,7 @@ export class StreamingServer {
     return this.publishing.isBusy || this.flushGate.isFlushing;
   }
 
-  /** True while a client has been asked something and has not answered. */
+  /** True while a request to a client has no reply. */
   get awaitsReply(): boolean {
     return this.requester.awaitsReply;
   }
@@ -143,7 +143,7 @@ export class StreamingServer {
     this.recovery.redeliver();
   }
 
-  /** Does nothing more: no answers, no timers. The store is left to its owner. */
+  /** Stops all responses and timers. The owner closes the store. */
   stop(): void {
     this.stopping.abort();
     this.channels.stop();
@@ -166,7 +166,7 @@ export class StreamingServer {
     this.serve(subjects.subClose, (message) => this.subscribing.receiveSubClose(message));
     this.serve(subjects.unsubscribe, (message) => this.subscribing.receiveUnsubscribe(message));
     this.serve(subjects.close, (message) => {
-      // What the client published before it closes is answered before its close is.
+      // Publishes sent before a close are acked before the close is.
       this.publishing.endBatch();
       this.connecting.receiveClose(message);
     });
@@ -188,13 +188,11 @@ export class StreamingServer {
   }
 }
 
-/** What the streaming server is configured with. */
 export interface StreamingSettings extends HeartbeatSettings {
   readonly clusterId: string;
   readonly limits: LimitTable;
 }
 
-/** What the streaming server is built on. */
 export interface StreamingParts {
   readonly settings: StreamingSettings;
   readonly bus: Bus;

@@ -8,9 +8,9 @@ const lastPageAt = 144;
 const transactionAt = 152;
 
 /**
- * What is wrong with an LMDB data file as far as its two meta pages tell, or `undefined`. LMDB maps the file into memory
- * and believes it: reading a page that a truncated file no longer has would end the process with SIGBUS.
- * An absent or empty file is a new one and fine.
+ * Describes the damage that the two meta pages of an LMDB data file reveal, or returns `undefined`. LMDB maps the file
+ * and trusts it: reading a page beyond the end of a truncated file would kill the process with SIGBUS. A missing or
+ * empty file is a new one.
  */
 export async function findDamage(path: string): Promise<string | undefined> {
   const file = await open(path, 'r').catch(() => undefined);
@@ -33,8 +33,8 @@ export async function findDamage(path: string): Promise<string | undefined> {
 }
 
 /**
- * Refuses what LMDB would open although it is no file: a directory in the place of its lock file ends the process with
- * SIGSEGV, and a named pipe is waited for without end. What does not exist is made.
+ * Rejects anything but a regular file: a directory at the path of LMDB's lock file kills the process with SIGSEGV, and
+ * a named pipe blocks forever. A missing file is created later.
  */
 export async function assertFile(path: string): Promise<void> {
   const found = await stat(path).catch((error: unknown) => {
@@ -43,7 +43,7 @@ export async function assertFile(path: string): Promise<void> {
   });
   if (found === undefined) return;
   if (!found.isFile()) throw new Error(`"${path}" is not a file`);
-  const file = await open(path, 'r+'); // tells what may not be written
+  const file = await open(path, 'r+'); // fails if the file is not writable
   await file.close();
 }
 

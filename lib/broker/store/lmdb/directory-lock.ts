@@ -52,12 +52,12 @@ export class DirectoryLock {
   }
 }
 
-/** What a broker answers on its socket. */
+/** What a broker sends to a client of its socket. */
 interface Holder {
   readonly pid: number;
   readonly host: string;
   readonly token: string;
-  /** False while it still looks for other brokers. */
+  /** False while it is still checking for other brokers. */
   readonly isHolding: boolean;
 }
 
@@ -111,7 +111,7 @@ class Claim {
     return this.location.hasFiles ? `${lockName}.${this.token}` : lockName;
   }
 
-  /** The socket gets its name when it listens: earlier it would look like that of a killed process. */
+  /** The socket is renamed only once it listens; earlier, it would be mistaken for that of a killed process. */
   async publish(): Promise<void> {
     if (!this.location.hasFiles) {
       await listen(this.server, this.location.path(this.name));

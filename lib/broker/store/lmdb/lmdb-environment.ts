@@ -8,7 +8,9 @@ export interface KeyRange {
   readonly limit?: number;
 }
 
-/** What the store uses of lmdb's database, in words of its own: without the package its types are missing too. */
+/**
+ * The subset of lmdb's API that the store uses. It is declared here because the package, with its types, is optional.
+ */
 export interface LmdbEnvironment {
   getBinary(key: Buffer): Buffer | undefined;
   getRange(range: KeyRange): Iterable<{ key: Buffer; value: Buffer }>;

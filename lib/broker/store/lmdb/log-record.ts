@@ -47,7 +47,7 @@ export function readSalt(file: Buffer): Buffer | undefined {
 
 export function newSalt(): Buffer {
   const salt = randomBytes(saltBytes);
-  salt[0] = (salt[0] ?? 0) | 1; // never all zeros, which is what an empty place looks like
+  salt[0] = (salt[0] ?? 0) | 1; // never all zeros, which is what unwritten space contains
   return salt;
 }
 
@@ -74,8 +74,8 @@ function writeChange(record: Buffer, start: number, { key, row }: RowChange): nu
 }
 
 /**
- * Every whole record of a file, in the order of their places: those of an earlier pass lie behind the newest ones, and one
- * that is damaged is passed over.
+ * Every complete record of a file, in file order: records of an earlier pass follow the newest ones, and damaged ones
+ * are skipped.
  */
 export function decodeRecords(file: Buffer): LogRecord[] {
   const salt = readSalt(file);
@@ -98,7 +98,7 @@ function recordAt(file: Buffer, at: number): Buffer | undefined {
   return checksum(bytes) === bytes.readUInt32BE(checksumAt) ? bytes : undefined;
 }
 
-/** Over everything but the place of the checksum itself. */
+/** Covers everything except the checksum field. */
 function checksum(record: Buffer): number {
   return crc32(record.subarray(recordHeadBytes), crc32(record.subarray(0, checksumAt)));
 }

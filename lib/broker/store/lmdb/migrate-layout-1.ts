@@ -81,7 +81,7 @@ async function copyStore(lmdb: LmdbPackage, from: string, to: string): Promise<s
     const fresh = openEnvironment(lmdb, to);
     try {
       await copyRows(old, fresh);
-      const { channels } = recover(fresh); // nothing damaged may take the place of the old file
+      const { channels } = recover(fresh); // a damaged copy must not replace the old file
       const events = channels.reduce((sum, { log }) => sum + countMessages(log), 0);
       return `${events} events of ${channels.length} channels`;
     } finally {
@@ -165,7 +165,7 @@ function countMessages(log: { readonly firstSequence: number; readonly lastSeque
 /** Gives the new file the owner and the permissions of the old one. */
 async function copyPermissions(path: string, draft: string): Promise<void> {
   const { mode, uid, gid } = await stat(path);
-  await chown(draft, uid, gid).catch(() => undefined); // only root may give a file away
+  await chown(draft, uid, gid).catch(() => undefined); // only root may change the owner
   await chmod(draft, mode);
 }
 
@@ -190,8 +190,8 @@ async function copyWhole(from: string, to: string): Promise<void> {
 }
 
 /**
- * The releases that write layout 1 lock a folder by a file that names their process. If that process is alive, the
- * folder is locked; our own file keeps such processes away while we copy.
+ * Releases that write layout 1 lock a folder with a file that names their process. If that process is alive, the folder
+ * is locked; our own lock file keeps such processes out during the copy.
  * @throws StoreLockedError (STAN_BROKER_START_FAILED)
  */
 async function lockAsLayout1(directory: string): Promise<string> {
@@ -239,7 +239,7 @@ function isThere(pid: number): boolean {
   }
 }
 
-/** When a process began, as its system says it; without /proc its id alone has to do. */
+/** The start time of a process; without /proc, the pid alone has to identify it. */
 async function readProcessStartTime(pid: number): Promise<string> {
   const line = await readFile(`/proc/${pid}/stat`, 'utf8').catch(() => '');
   // The name, in parentheses, may hold spaces; the start time is the 22nd field.

@@ -4,11 +4,11 @@ export interface RowWriter {
   remove(key: Buffer): void;
 }
 
-/** Something with writes that the next batch has to take along. */
+/** A part of the store with writes for the next batch. */
 export interface DirtyPart {
   /** Hands over every write since the last call. What it has handed over counts as written. */
   writeTo(writer: RowWriter): void;
 }
 
-/** Told that a part has something to write. */
+/** Called when a part has something to write. */
 export type MarkDirty = (part: DirtyPart) => void;

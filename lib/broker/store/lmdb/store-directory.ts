@@ -7,8 +7,8 @@ import { RowDamagedError } from './rows.js';
 import { StoreFailedError } from './store-failed.error.js';
 
 /**
- * Makes the folder and those above it. Not by `mkdir`'s own `recursive`: that never ends if a file system answers
- * ENOENT for good, as /proc does.
+ * Creates the folder and its parents. `mkdir`'s `recursive` option loops forever if a file system keeps returning
+ * ENOENT, as /proc does.
  */
 export async function makeDirectory(path: string): Promise<void> {
   try {
@@ -23,7 +23,7 @@ export async function makeDirectory(path: string): Promise<void> {
   }
 }
 
-/** What the file system refuses while a store is opened, as an error that says where and what to do. */
+/** Wraps a file system error from opening a store in an error that names the path and the remedy. */
 export function asStartError(directory: string, cause: unknown): Error {
   if (cause instanceof StanError) return cause;
   const reason = errorText(cause);
@@ -33,10 +33,10 @@ export function asStartError(directory: string, cause: unknown): Error {
   );
 }
 
-/** Of a file that is there in a form or with rights that make it unusable. */
+/** Errors of a file that exists, but has the wrong type or permissions. */
 const unusableCodes = ['EISDIR', 'EACCES', 'EPERM', 'EROFS', 'ELOOP', 'ENOTDIR', 'ENXIO'];
 
-/** Awaits writes to the store's files: what the file system refuses is reported as that, not as damage. */
+/** Awaits writes to the store's files, so that a file system error is not reported as corruption. */
 export async function asWritable<T>(dataFile: string, work: Promise<T>): Promise<T> {
   try {
     return await work;
@@ -48,7 +48,7 @@ export async function asWritable<T>(dataFile: string, work: Promise<T>): Promise
   }
 }
 
-/** A new name is there after a loss of power only if its directory was synced; not every system can do that. */
+/** A new file name survives a power loss only if its directory was synced; not every system supports that. */
 export async function syncDirectory(path: string): Promise<void> {
   const directory = await open(path, 'r').catch(() => undefined);
   if (directory === undefined) return;

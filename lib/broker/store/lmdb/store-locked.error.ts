@@ -6,13 +6,13 @@ import { StanError } from '../../../core/errors/base.js';
  */
 export class StoreLockedError extends StanError {
   readonly code = 'STAN_BROKER_START_FAILED';
-  /** The other broker may end. */
+  /** The other broker may exit. */
   override readonly retryable = true;
 
   readonly directory: string;
-  /** Process id of the broker that has it, as its own system counts; 0 if it did not answer. */
+  /** Process id of the holder, in its own pid namespace; 0 if it did not reply. */
   readonly holderPid: number;
-  /** Host name of the broker that has it, in a container the container's; empty if it did not answer. */
+  /** Host name of the holder, or of its container; empty if it did not reply. */
   readonly holderHost: string;
 
   constructor(directory: string, holderPid: number, holderHost: string, options?: ErrorOptions);

@@ -7,7 +7,6 @@ import type { Subscription } from '../state/subscription.js';
 import type { Dispatch } from './dispatch.js';
 import type { TaskGuard } from './task-guard.js';
 
-/** What {@link Acknowledging} needs. */
 export interface AcknowledgingDeps {
   readonly bus: Bus;
   readonly faults: FaultPlan;

@@ -18,7 +18,6 @@ import type { FlushGate } from './flush-gate.js';
 /** How long a client has to prove that its id is in use. Source: server.go defaultCheckDupCIDTimeout. */
 const duplicateProbeMs = 500;
 
-/** What {@link Connecting} needs. */
 export interface ConnectingDeps {
   readonly subjects: ServerSubjects;
   readonly clients: ClientRegistry;
@@ -63,7 +62,7 @@ export class Connecting {
     this.probe(known, request, reply);
   }
 
-  /** [STAN-CONN-2] The id is taken: by a client that still answers, or by one that died without closing. */
+  /** [STAN-CONN-2] The id is in use, either by a live client or by one that died without closing. */
   private probe(known: Client, request: ConnectRequest, reply: string): void {
     const { clientId } = request;
     this.probing.add(clientId);

@@ -9,10 +9,11 @@ import type { Traffic } from '../state/traffic.js';
 import type { Outlet } from './outlet.js';
 import { describeSubscription } from './describe-subscription.js';
 
-/** A message that expires within this span is taken along, so that the timer does not fire once per message. */
+/**
+ * Messages that expire within this window are redelivered together, so that the timer does not fire once per message.
+ */
 const togetherMs = 15;
 
-/** What {@link Dispatch} needs. */
 export interface DispatchDeps {
   readonly clients: ClientRegistry;
   readonly outlet: Outlet;
@@ -86,7 +87,7 @@ export class Dispatch {
     subscription.releaseNew();
   }
 
-  /** Sends again what has waited for its ack too long. At a restart it goes to the member that had it before. */
+  /** Redelivers messages whose ack wait has expired. After a restart, each goes to the member that had it before. */
   redeliverExpired(channel: Channel, subscription: Subscription, isStartup: boolean): void {
     if (this.deps.stopped.aborted || !subscription.hasAckTimer) return;
     if (subscription.pendingCount === 0) {
@@ -102,7 +103,7 @@ export class Dispatch {
     this.adjustAckTimer(channel, subscription, this.redeliverDue(channel, subscription, isStartup));
   }
 
-  /** Sets when the subscription's pending messages are looked at again. */
+  /** Schedules the next check of the subscription's pending messages. */
   setAckTimer(channel: Channel, subscription: Subscription, delayMs: number): void {
     const onExpiry = (): void => this.redeliverExpired(channel, subscription, false);
     subscription.setAckTimer(this.deps.clock.after(delayMs, onExpiry));

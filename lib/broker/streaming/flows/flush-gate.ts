@@ -3,7 +3,6 @@ import type { BrokerLogger } from '../../options/stan-broker.options.js';
 import type { Store } from '../../store/store.js';
 import type { TaskGuard } from './task-guard.js';
 
-/** What {@link FlushGate} needs. */
 export interface FlushGateDeps {
   readonly store: Pick<Store, 'flush'>;
   readonly guard: TaskGuard;
@@ -11,7 +10,7 @@ export interface FlushGateDeps {
   readonly stopped: AbortSignal;
 }
 
-/** Waits for writes to be stored for good before their requests are answered. */
+/** Holds responses back until their writes are durable. */
 export class FlushGate {
   private flushing = 0;
   private storeFailure: Error | undefined;
@@ -29,7 +28,7 @@ export class FlushGate {
     return this.storeFailure;
   }
 
-  /** Calls `done` when everything written so far is stored for good, or with the reason why it is not; in the order of the calls. */
+  /** Calls `done` once all writes so far are durable, or with the error; callbacks run in call order. */
   afterFlush(done: (failure: Error | undefined) => void): void {
     const flushed = this.storeFailure !== undefined ? undefined : this.startFlush();
     if (flushed === undefined && this.flushing === 0) {

@@ -10,7 +10,6 @@ export interface HeartbeatSettings {
   readonly maxFailedHeartbeats: number;
 }
 
-/** What {@link Heartbeats} needs. */
 export interface HeartbeatsDeps {
   readonly settings: HeartbeatSettings;
   readonly clients: ClientRegistry;

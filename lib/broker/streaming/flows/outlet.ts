@@ -2,14 +2,14 @@ import type { FaultPlan } from '../../faults/fault-plan.js';
 import type { FaultTarget } from '../../faults/fault-point.js';
 import type { Bus } from '../../nats/bus.js';
 
-/** Sends what the server has to say, unless a fault decides otherwise. */
+/** Sends the server's messages, subject to injected faults. */
 export class Outlet {
   constructor(
     private readonly bus: Bus,
     private readonly faults: FaultPlan,
   ) {}
 
-  /** `target` is what faults look at. Without a subject (a request that asked for no reply) nothing is sent. */
+  /** Faults match on `target`. Nothing is sent without a subject (a request without a reply inbox). */
   send(target: FaultTarget, subject: string, payload: Uint8Array): void {
     if (this.faults.isEmpty) {
       this.transmit(subject, payload);

@@ -20,7 +20,6 @@ import type { Outlet } from './outlet.js';
 import type { TaskGuard } from './task-guard.js';
 import type { FlushGate } from './flush-gate.js';
 
-/** What {@link Publishing} needs. */
 export interface PublishingDeps {
   readonly channels: ChannelRegistry;
   readonly clients: ClientRegistry;
@@ -44,9 +43,7 @@ interface Stored {
   readonly sequence: number;
 }
 
-/**
- * Handles publishes: each is checked and written as it arrives; once its batch is stored for good, delivered and acknowledged.
- */
+/** Handles publishes: each is validated and written on arrival, then delivered and acked once its batch is durable. */
 export class Publishing {
   private batch: Stored[] = [];
 
@@ -129,7 +126,10 @@ export class Publishing {
     }
   }
 
-  /** [STAN-PUB-1] All that came in one chunk from the network shares one flush; a client that closes does not wait for its end. */
+  /**
+   * [STAN-PUB-1] Publishes from one network chunk share a flush; a closing client does not wait for the end of the
+   * chunk.
+   */
   endBatch(): void {
     const { batch } = this;
     this.batch = [];

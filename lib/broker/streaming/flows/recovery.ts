@@ -8,7 +8,6 @@ import type { Subscription } from '../state/subscription.js';
 import type { Acknowledging } from './acknowledging.js';
 import type { Dispatch } from './dispatch.js';
 
-/** What {@link Recovery} needs. */
 export interface RecoveryDeps {
   readonly channels: ChannelRegistry;
   readonly clients: ClientRegistry;

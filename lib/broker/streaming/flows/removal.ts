@@ -9,7 +9,6 @@ import type { Dispatch } from './dispatch.js';
 /** Messages that a leaving member left unacked go to the others this soon. */
 const handOverDelayMs = 100;
 
-/** What {@link Removal} needs. */
 export interface RemovalDeps {
   readonly channels: ChannelRegistry;
   readonly acknowledging: Acknowledging;
@@ -17,7 +16,7 @@ export interface RemovalDeps {
   readonly clock: Clock;
 }
 
-/** Closes subscriptions (a durable stays, offline) or removes them for good. */
+/** Closes subscriptions (a durable remains, offline) or removes them permanently. */
 export class Removal {
   constructor(private readonly deps: RemovalDeps) {}
 

@@ -5,7 +5,6 @@ import type { Bus, BusSubscription } from '../../nats/bus.js';
 import { newInbox } from '../../base/strings.js';
 import type { TaskGuard } from './task-guard.js';
 
-/** What {@link Requester} needs. */
 export interface RequesterDeps {
   readonly bus: Bus;
   readonly faults: FaultPlan;
@@ -44,7 +43,7 @@ export class Requester {
       subject: reply,
       queue: undefined,
       owner: undefined,
-      deliver: () => guard.run('answer', () => finish(true)),
+      deliver: () => guard.run('reply', () => finish(true)),
     };
     const timer = clock.after(timeoutMs, () => finish(false));
     this.openRequests += 1;

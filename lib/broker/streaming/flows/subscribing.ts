@@ -24,7 +24,6 @@ import type { Removal } from './removal.js';
 import { describeSubscription } from './describe-subscription.js';
 import type { FlushGate } from './flush-gate.js';
 
-/** What {@link Subscribing} needs. */
 export interface SubscribingDeps {
   readonly channels: ChannelRegistry;
   readonly clients: ClientRegistry;
@@ -39,7 +38,7 @@ export interface SubscribingDeps {
   readonly logger: BrokerLogger;
 }
 
-/** Makes subscriptions, resumes durables, and ends both. */
+/** Creates, resumes, closes and removes subscriptions. */
 export class Subscribing {
   constructor(private readonly deps: SubscribingDeps) {}
 
@@ -66,7 +65,7 @@ export class Subscribing {
     }
   }
 
-  /** The server's own order of checks: a request with several faults is refused for the first. */
+  /** Checks in the real server's order, so that a request with several errors gets the same one. */
   private validate(request: SubscriptionRequest): string | undefined {
     if (request.clientId === '') return stanErrorTexts.missingClient;
     if (request.ackWaitSecs <= 0) return stanErrorTexts.invalidAckWait;
@@ -127,7 +126,7 @@ export class Subscribing {
     channel.subscriptions.resume(subscription);
   }
 
-  /** [STAN-SUB-6] Answers the subscriber, and only then sends messages. */
+  /** [STAN-SUB-6] Sends the response before any message. */
   private begin(channel: Channel, subscription: Subscription, reply: string, resumed: boolean): void {
     const { events, encoder, outlet, dispatch } = this.deps;
     const { clientId } = subscription;

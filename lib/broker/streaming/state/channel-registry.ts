@@ -7,7 +7,7 @@ import { Channel } from './channel.js';
 /** Record header and index entry of a message. Source: nats-streaming-server 0.25.6 stores/filestore.go msgRecordOverhead. */
 const fileRecordOverheadBytes = 40;
 
-/** The channels of the server: made by the first publish or subscribe, deleted after their inactivity limit. */
+/** The server's channels: created by the first publish or subscribe, deleted after their inactivity limit. */
 export class ChannelRegistry {
   private readonly channels = new Map<string, Channel>();
   private readonly namesByLowerCase = new Map<string, string>();
@@ -77,7 +77,7 @@ export class ChannelRegistry {
   }
 }
 
-/** Notified when a channel comes into being or goes. */
+/** Notified when a channel is created or deleted. */
 export interface ChannelListener {
   created(channel: string): void;
   deleted(channel: string): void;

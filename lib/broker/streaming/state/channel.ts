@@ -5,10 +5,9 @@ import { SubscriptionSet } from './subscription-set.js';
 
 const nsPerMs = 1_000_000n;
 
-/** A log as everybody but its channel sees it. */
+/** A read-only view of a channel's log. */
 export type ReadableLog = Omit<MessageLog, 'append' | 'removeThrough'>;
 
-/** What a channel is made with. */
 export interface ChannelSetup {
   readonly clock: Clock;
   readonly limits: ResolvedChannelLimits;
@@ -54,12 +53,12 @@ export class Channel {
     return this.log.lastSequence + 1;
   }
 
-  /** Messages up to here are stored for good and may be delivered. */
+  /** Messages up to this sequence are durable and may be delivered. */
   get deliverable(): number {
     return this.flushedSequence;
   }
 
-  /** What the messages held come to, as limits and monitoring count it. */
+  /** The size of the stored messages, as limits and monitoring count it. */
   get bytes(): number {
     return this.log.bytes + this.log.count * this.setup.messageOverheadBytes;
   }
@@ -78,12 +77,12 @@ export class Channel {
     if (this.ageTimer === undefined) this.armAgeTimer();
   }
 
-  /** Messages up to `sequence` are stored for good. */
+  /** Messages up to `sequence` are durable. */
   stored(sequence: number): void {
     if (sequence > this.flushedSequence) this.flushedSequence = sequence;
   }
 
-  /** Its inactivity begins again. */
+  /** Resets the inactivity timer. */
   used(): void {
     this.lastUsedMs = this.clock.nowMs();
   }

@@ -2,7 +2,7 @@ import { RedeliveryCounts } from './redelivery-counts.js';
 import { removeFromList } from './remove-from-list.js';
 import type { Subscription } from './subscription.js';
 
-/** The members of one queue group on one channel, and how far the group as a whole has come. */
+/** The members of one queue group on one channel, and the group's position. */
 export class QueueGroup {
   private readonly list: Subscription[] = [];
   private readonly redeliveries = new RedeliveryCounts();
@@ -59,7 +59,7 @@ export class QueueGroup {
     member.shareRedeliveries(this.redeliveries);
   }
 
-  /** [STAN-QUEUE-4] A durable group without members: what kept its state becomes the first member again. */
+  /** [STAN-QUEUE-4] Turns the shadow subscription of a durable group without members into its first member. */
   wake(): Subscription | undefined {
     const { shadow } = this;
     this.shadow = undefined;
@@ -77,7 +77,9 @@ export class QueueGroup {
     member.savePosition(this.position);
   }
 
-  /** [STAN-QUEUE-3] Deals the unacked messages of a member that left out to those that stay; they expire at `expiresMs`. */
+  /**
+   * [STAN-QUEUE-3] Distributes the unacked messages of a leaving member among the others; they expire at `expiresMs`.
+   */
   handOver(left: Subscription, expiresMs: number): HandOver {
     const receivers = new Set<Subscription>();
     let includesLastSent = false;
@@ -98,8 +100,9 @@ export class QueueGroup {
   }
 
   /**
-   * [STAN-QUEUE-1] The member that gets the next message: among those that are not stalled and whose client answers heartbeats, the one
-   * with the fewest unacked messages; the first one if there is none. A first member that was chosen moves to the end.
+   * [STAN-QUEUE-1] The member that gets the next message: among members that are not stalled and have not missed
+   * heartbeats, the one with the fewest unacked messages, or else the first one. A first member that was chosen moves
+   * to the end.
    */
   pick(): Subscription | undefined {
     const { list } = this;
@@ -133,7 +136,7 @@ export class QueueGroup {
   }
 }
 
-/** What a leaving member's unacked messages came to. */
+/** The result of redistributing a leaving member's unacked messages. */
 export interface HandOver {
   /** The members that got some of them, in the order of the members. */
   readonly receivers: ReadonlySet<Subscription>;

@@ -3,7 +3,7 @@ import { QueueGroup } from './queue-group.js';
 import { removeFromList } from './remove-from-list.js';
 import { Subscription } from './subscription.js';
 
-/** The subscriptions of one channel, under every key by which the server looks for them. */
+/** The subscriptions of one channel, indexed by every key that the server uses. */
 export class SubscriptionSet {
   /** Those without a queue group, online durables included. */
   private readonly plainList: Subscription[] = [];
@@ -49,7 +49,7 @@ export class SubscriptionSet {
     return this.byAckInbox.get(inbox) ?? this.byInbox.get(inbox);
   }
 
-  /** True if somebody listens now: offline durables do not count. */
+  /** True if any subscription is online. */
   get hasActive(): boolean {
     if (this.plainList.length > 0) return true;
     for (const group of this.groupsByName.values()) if (!group.isEmpty) return true;

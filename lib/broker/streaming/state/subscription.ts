@@ -92,12 +92,12 @@ export class Subscription {
     return this.settings.clientId === '';
   }
 
-  /** False until the subscriber has its answer (it could not place an earlier message), and while it is offline. */
+  /** False while offline, and until the subscriber has its response: it could not route an earlier message. */
   get canReceive(): boolean {
     return this.isStarted && !this.isOffline;
   }
 
-  /** True from the moment at which as many messages were unacked as may be, until an ack makes room. */
+  /** True from reaching max in flight until the next ack. */
   get isStalled(): boolean {
     return this.stalled;
   }
@@ -146,7 +146,7 @@ export class Subscription {
     this.isStarted = true;
   }
 
-  /** Notes that a message was sent. If it was unacked already, its ack wait is extended by another one. */
+  /** Records a delivery. If the message was already pending, its expiry is extended by one ack wait. */
   sent(sequence: number, nowMs: number): void {
     if (sequence > this.position) this.position = sequence;
     const expiresMs = this.pending.get(sequence);
@@ -237,7 +237,6 @@ export class Subscription {
     this.ackTimer = undefined;
   }
 
-  /** Its client answers heartbeats, or fails to. */
   heartbeatsMissed(missed: boolean): void {
     this.missesHeartbeats = missed;
   }
