@@ -8,6 +8,8 @@ const eventStore = '^lib/core/event-store\\.ts$';
 const channelFacts = '^lib/core/channel-info\\.ts$';
 /** How groups of options are declared: also used by the broker and the command. */
 const optionRules = '^lib/core/options/rules\\.ts$';
+/** Subject matching and time units, which the broker shares with the clients. */
+const natsBasics = '^lib/core/(clock|options/subject-patterns)\\.ts$';
 const only = (name, from, to, comment) => ({
   name,
   comment,
@@ -22,6 +24,7 @@ const inBroker = (folders) =>
     only(`broker/${name}`, { path: folder(`broker/${name}`) }, [
       folder(`broker/(${[name, ...below].join('|')})`),
       optionRules,
+      natsBasics,
       folder('core/errors'),
     ]),
   );
@@ -169,7 +172,12 @@ module.exports = {
       folder('core'),
       '^lib/drivers/choose-driver\\.ts$',
     ]),
-    only('broker-stands-alone', { path: folder('broker') }, [folder('broker'), optionRules, folder('core/errors')]),
+    only('broker-stands-alone', { path: folder('broker') }, [
+      folder('broker'),
+      optionRules,
+      natsBasics,
+      folder('core/errors'),
+    ]),
     only('migrate', { path: folder('migrate') }, [
       folder('migrate'),
       folder('drivers'),

@@ -11,6 +11,9 @@ export interface Clock {
   startTimer(ms: number, callback: () => void): ClockTimer;
 }
 
+/** NATS measures times and durations in nanoseconds. */
+export const nsPerMs = 1_000_000;
+
 /** A running timer. While `ref`ed, as it is at the start, it keeps the process alive. */
 export interface ClockTimer {
   ref(): unknown;

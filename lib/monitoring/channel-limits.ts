@@ -1,3 +1,4 @@
+import { covers } from '../core/options/subject-patterns.js';
 import type { ChannelLimits, Storez } from './streaming-types.js';
 
 /**
@@ -11,16 +12,6 @@ export function getChannelLimits({ limits }: Pick<Storez, 'limits'>, channel: st
     undefined,
   );
   return (narrowest === undefined ? undefined : limits.channels?.[narrowest]) ?? limits;
-}
-
-function covers(pattern: string, channel: string): boolean {
-  const tokens = channel.split('.');
-  const wanted = pattern.split('.');
-  for (const [index, token] of wanted.entries()) {
-    if (token === '>') return tokens.length > index;
-    if (token !== '*' && token !== tokens[index]) return false;
-  }
-  return wanted.length === tokens.length;
 }
 
 /** `>` is wider than `*`, and `*` wider than a name; the first token that differs decides. */

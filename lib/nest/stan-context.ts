@@ -3,6 +3,7 @@ import type { ExecutionContext } from '@nestjs/common';
 import { BaseRpcContext } from '@nestjs/microservices';
 import { inspect } from 'node:util';
 
+import { nsPerMs } from '../core/clock.js';
 import { retainShape } from '../core/kept-shapes.js';
 import type { HandlerDelivery } from '../core/delivery/delivery.js';
 import { hasBrand, setBrand } from '../core/errors/base.js';
@@ -37,7 +38,7 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
 
   /** When the server stored the event. */
   getTimestamp(): Date {
-    return new Date(this.args[0].message.timestampNs / 1e6);
+    return new Date(this.args[0].message.timestampNs / nsPerMs);
   }
 
   /** Whether the server has sent it before, to this handler or to another member of its queue group. */

@@ -1,16 +1,16 @@
+import { nsPerMs } from '../../core/clock.js';
 import { attempt } from './clock.js';
 import type { Clock, ClockTimer } from './clock.js';
 
 /** Node fires a longer delay immediately, so longer timers are re-armed in steps. */
 const longestDelayMs = 2_147_483_647;
-const nsPerMs = 1_000_000n;
 const toleratedDriftMs = 50;
 
 /** The system clock. */
 export class RealClock implements Clock {
   /** The wall clock has millisecond resolution; the monotonic clock supplies the fraction. */
   private anchorMs = Date.now();
-  private anchorNs = BigInt(this.anchorMs) * nsPerMs;
+  private anchorNs = BigInt(this.anchorMs) * BigInt(nsPerMs);
   private anchorMark = performance.now();
   private paused = false;
   private overdue: (() => void)[] = [];
@@ -28,11 +28,11 @@ export class RealClock implements Clock {
     const wallMs = Date.now();
     // This runs for every message and each bigint operation allocates, so convert as late as possible.
     if (Math.abs(wallMs - this.anchorMs - elapsedMs) <= toleratedDriftMs) {
-      return this.anchorNs + BigInt(Math.round(elapsedMs * 1e6));
+      return this.anchorNs + BigInt(Math.round(elapsedMs * nsPerMs));
     }
     // The wall clock was set, or the machine slept.
     this.anchorMs = wallMs;
-    this.anchorNs = BigInt(wallMs) * nsPerMs;
+    this.anchorNs = BigInt(wallMs) * BigInt(nsPerMs);
     this.anchorMark = mark;
     return this.anchorNs;
   }

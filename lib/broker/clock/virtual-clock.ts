@@ -1,3 +1,4 @@
+import { nsPerMs } from '../../core/clock.js';
 import { BrokerOptionError } from '../base/errors.js';
 import { attempt } from './clock.js';
 import type { Clock, ClockTimer, TimerPurpose } from './clock.js';
@@ -24,7 +25,7 @@ export class VirtualClock implements Clock {
 
   nowNs(): bigint {
     if (this.ticksNs < 999_999n) this.ticksNs += 1n;
-    return BigInt(Math.floor(this.currentMs)) * 1_000_000n + this.ticksNs;
+    return BigInt(Math.floor(this.currentMs)) * BigInt(nsPerMs) + this.ticksNs;
   }
 
   after(delayMs: number, callback: () => void, purpose: TimerPurpose = 'event'): ClockTimer {

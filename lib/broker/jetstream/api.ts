@@ -1,3 +1,4 @@
+import { nsPerMs } from '../../core/clock.js';
 import type { BusMessage } from '../nats/bus.js';
 import { overlap } from '../nats/subject.js';
 import type { Consumer } from './consumer.js';
@@ -9,7 +10,7 @@ import { invalidJson, noMessageFound, RequestError, streamNotFound, unsupported 
 import type { Stream, PurgeRequest } from './stream.js';
 import { formatTimestamp } from './stream.js';
 import type { SourceConfig, StreamConfig } from './stream-config.js';
-import { nsPerMs, resolveStreamConfig } from './stream-config.js';
+import { resolveStreamConfig } from './stream-config.js';
 
 export interface ApiHost {
   readonly streams: Map<string, Stream>;

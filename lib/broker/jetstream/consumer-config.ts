@@ -1,6 +1,8 @@
-import { covers, isValidSubject } from '../nats/subject.js';
+import { covers } from '../../core/options/subject-patterns.js';
+import { nsPerMs } from '../../core/clock.js';
+import { isValidSubject } from '../nats/subject.js';
 import { invalidStream, RequestError, unsupported } from './request-error.js';
-import { isAssetName, nsPerMs } from './stream-config.js';
+import { isAssetName } from './stream-config.js';
 import type { StreamConfig } from './stream-config.js';
 
 /** The consumer settings that the broker implements; others are stored unchanged. Durations are in nanoseconds. */

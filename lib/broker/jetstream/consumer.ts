@@ -1,6 +1,7 @@
+import { covers } from '../../core/options/subject-patterns.js';
+import { nsPerMs } from '../../core/clock.js';
 import { parseGoDuration } from '../base/go-duration.js';
 import type { Clock } from '../clock/clock.js';
-import { covers } from '../nats/subject.js';
 import { toBrokerTime } from './client-times.js';
 import { checkConsumerUpdate, getFilters } from './consumer-config.js';
 import type { ConsumerConfig } from './consumer-config.js';
@@ -12,7 +13,6 @@ import { getStoredSize } from './message-log.js';
 import { pendingStatus, PullRequests } from './pull-requests.js';
 import type { PullRequestHost } from './pull-requests.js';
 import { RequestError } from './request-error.js';
-import { nsPerMs } from './stream-config.js';
 import { UnackedEvents } from './unacked-events.js';
 import type { FoundEvent } from './unacked-events.js';
 

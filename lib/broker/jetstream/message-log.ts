@@ -1,3 +1,4 @@
+import { nsPerMs } from '../../core/clock.js';
 import type { HeaderBlock } from './headers.js';
 
 export interface StoredMessage {
@@ -91,7 +92,7 @@ export class MessageLog {
 
   /** The first sequence stored at or after a time, or the next sequence if there is none. */
   firstSince(ms: number): number {
-    const fromNs = BigInt(Math.floor(ms)) * 1_000_000n;
+    const fromNs = BigInt(Math.floor(ms)) * BigInt(nsPerMs);
     for (const { timeNs, sequence } of this.from(0)) if (timeNs >= fromNs) return sequence;
     return this.lastSequence + 1;
   }

@@ -1,7 +1,7 @@
+import { nsPerMs } from '../../core/clock.js';
 import type { ConsumerConfig } from './consumer-config.js';
 import { statusBlock } from './headers.js';
 import type { HeaderBlock } from './headers.js';
-import { nsPerMs } from './stream-config.js';
 
 /** An open pull request. */
 export interface PullRequest {

@@ -1,3 +1,4 @@
+import { nsPerMs } from '../../core/clock.js';
 import { isValidSubject, overlap } from '../nats/subject.js';
 import { invalidStream, RequestError, unsupported } from './request-error.js';
 import { SubjectTransform } from './subject-transform.js';
@@ -49,7 +50,6 @@ export interface SourceConfig {
   readonly consumer?: unknown;
 }
 
-export const nsPerMs = 1_000_000;
 const defaultDuplicateWindowNs = 120_000 * nsPerMs;
 const minDurationNs = 100 * nsPerMs;
 const maxNameLength = 255;

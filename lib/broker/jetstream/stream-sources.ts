@@ -1,4 +1,4 @@
-import { covers } from '../nats/subject.js';
+import { covers } from '../../core/options/subject-patterns.js';
 import type { StoredMessage } from './message-log.js';
 import { RequestError } from './request-error.js';
 import type { SourceConfig, StreamConfig } from './stream-config.js';

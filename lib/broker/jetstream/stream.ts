@@ -1,5 +1,7 @@
+import { covers } from '../../core/options/subject-patterns.js';
+import { nsPerMs } from '../../core/clock.js';
 import type { ClockTimer } from '../clock/clock.js';
-import { covers, overlap } from '../nats/subject.js';
+import { overlap } from '../nats/subject.js';
 import { toBrokerTime } from './client-times.js';
 import { Consumer } from './consumer.js';
 import type { ConsumerHost } from './consumer.js';
@@ -11,7 +13,7 @@ import type { StoredMessage } from './message-log.js';
 import { checkExpected, checkHeaders, checkCapacity, parseDueMs, headerNames, parseTtlMs } from './publish-checks.js';
 import type { IncomingMessage } from './publish-checks.js';
 import { consumerNotFound, RequestError } from './request-error.js';
-import { checkStreamUpdate, nsPerMs } from './stream-config.js';
+import { checkStreamUpdate } from './stream-config.js';
 import type { SourceConfig, StreamConfig } from './stream-config.js';
 import { StreamSources, invalidTransform } from './stream-sources.js';
 import { SubjectTransform } from './subject-transform.js';

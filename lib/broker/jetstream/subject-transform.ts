@@ -1,4 +1,5 @@
-import { covers, isValidSubject } from '../nats/subject.js';
+import { covers } from '../../core/options/subject-patterns.js';
+import { isValidSubject } from '../nats/subject.js';
 import { unsupported } from './request-error.js';
 
 /** Without `src`, it applies to all subjects. */

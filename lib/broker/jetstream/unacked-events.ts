@@ -1,8 +1,8 @@
+import { nsPerMs } from '../../core/clock.js';
 import type { Clock } from '../clock/clock.js';
 import type { ConsumerConfig } from './consumer-config.js';
 import { DueTimer } from './due-timer.js';
 import type { MessageLog, StoredMessage } from './message-log.js';
-import { nsPerMs } from './stream-config.js';
 
 /** A consumer's unacked deliveries and its redelivery queue. */
 export class UnackedEvents {

@@ -1,5 +1,6 @@
 import { availableParallelism } from 'node:os';
 
+import { nsPerMs } from '../../core/clock.js';
 import { maxControlLineBytes } from '../nats/parser.js';
 import { QueryError, accountz, accstatz, connz } from './connz.js';
 import { htmlPage, jsonPage, uptime } from './view.js';
@@ -120,7 +121,6 @@ export function subsz(view: MonitoringView): object {
 }
 
 /** Go writes durations as nanoseconds. */
-const nanosecondsPerMs = 1_000_000;
 
 /** The address of the pages, and the number of requests for each. */
 export interface HttpStats {
@@ -147,7 +147,7 @@ export function varz(view: MonitoringView, http: HttpStats): object {
     ...(settings.tls !== undefined && { tls_required: true }),
     ...(settings.tls?.requestCert === true && { tls_verify: true }),
     max_connections: settings.maxConnections,
-    ping_interval: settings.pingIntervalMs * nanosecondsPerMs,
+    ping_interval: settings.pingIntervalMs * nsPerMs,
     ping_max: settings.maxPingsOut,
     http_host: settings.host,
     http_port: http.port,
@@ -164,7 +164,7 @@ export function varz(view: MonitoringView, http: HttpStats): object {
     websocket: {},
     jetstream: {},
     tls_timeout: settings.authTimeoutMs / 1_000,
-    write_deadline: 10_000 * nanosecondsPerMs,
+    write_deadline: 10_000 * nsPerMs,
     start,
     now: view.now,
     uptime: uptime(view.nowMs - startedMs),

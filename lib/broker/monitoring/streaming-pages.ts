@@ -1,5 +1,6 @@
 import { readFileSync, readdirSync } from 'node:fs';
 
+import { nsPerMs } from '../../core/clock.js';
 import type { ResolvedChannelLimits } from '../options/channel-limits.js';
 import type { Channel } from '../streaming/state/channel.js';
 import type { Client } from '../streaming/state/client.js';
@@ -114,8 +115,6 @@ export function serverz(view: MonitoringView): object {
     ...fileDescriptors(),
   };
 }
-
-const nsPerMs = 1_000_000;
 
 /** What is stored, and within which limits. Durations are in nanoseconds, as on the real server. */
 export function storez(view: MonitoringView): object {

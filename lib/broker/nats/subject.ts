@@ -29,18 +29,6 @@ export function hasEmptyToken(subject: string): boolean {
   return subject.includes('..') || subject.startsWith('.') || subject.endsWith('.');
 }
 
-/** True if the pattern matches every subject that the other, which may itself be a pattern, matches. */
-export function covers(pattern: string, subject: string): boolean {
-  if (pattern === subject || pattern === '>') return true;
-  const wanted = pattern.split('.');
-  const tokens = subject.split('.');
-  for (const [index, token] of wanted.entries()) {
-    if (token === '>') return tokens.length > index;
-    if (tokens[index] === '>' || (token !== '*' && token !== tokens[index])) return false;
-  }
-  return wanted.length === tokens.length;
-}
-
 /** True if some subject matches both patterns. */
 export function overlap(one: string, other: string): boolean {
   const [left, right] = [one.split('.'), other.split('.')];

@@ -1,3 +1,4 @@
+import { covers } from '../../core/options/subject-patterns.js';
 import { getOptionNames, readOptionGroup } from '../../core/options/rules.js';
 import { BrokerOptionError, brokerOptionPath } from '../base/errors.js';
 import { BrokerLimits, ChannelLimits, brokerLimitsDefaults } from './broker-limits.js';
@@ -82,18 +83,6 @@ function compareWidth(a: string, b: string): number {
 function width(token: string | undefined): number {
   if (token === '>') return 0;
   return token === '*' ? 1 : 2;
-}
-
-/** True if `pattern` covers every channel that `channel` stands for. */
-function covers(pattern: string, channel: string): boolean {
-  const wanted = pattern.split('.');
-  const tokens = channel.split('.');
-  for (const [index, token] of wanted.entries()) {
-    if (token === '>') return tokens.length > index;
-    if (tokens[index] === '>') return false;
-    if (token !== '*' && token !== tokens[index]) return false;
-  }
-  return wanted.length === tokens.length;
 }
 
 /**

@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto';
+import { nsPerMs } from '../../core/clock.js';
 import { errorText } from '../../core/errors/describe.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { isAlreadyExists, JetStreamApi } from '../../drivers/jetstream/jetstream-api.js';
@@ -9,7 +10,6 @@ import { CommandError, printMessage } from '../shared/cli-io.js';
 import type { ConnectionFlags } from '../shared/connection.js';
 import { currentUser, isJetStream } from '../shared/connection.js';
 
-const nsPerMs = 1_000_000;
 /** How long the lock of a process that was killed stays. */
 const leaseMs = 10_000;
 const renewEveryMs = 2_000;

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
+import { nsPerMs } from '../../core/clock.js';
 import { getServiceName } from '../../core/channel-info.js';
 import type { ChannelInfo, ChannelLimitInfo, SubscriptionFacts } from '../../core/channel-info.js';
 import { activePauses } from '../../core/delivery/pauses.js';
@@ -73,7 +74,6 @@ export function takeSnapshot(flags: ConnectionFlags, io: CliIo): Promise<Snapsho
 }
 
 const noLimits: ChannelLimitInfo = { maxEvents: 0, maxBytes: 0, maxAgeMs: 0 };
-const nsPerMs = 1_000_000;
 
 function toLimits(storez: Storez, subject: string): ChannelLimitInfo {
   const { max_msgs: maxEvents, max_bytes: maxBytes, max_age: maxAge } = getChannelLimits(storez, subject);

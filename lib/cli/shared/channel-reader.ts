@@ -1,3 +1,4 @@
+import { nsPerMs } from '../../core/clock.js';
 import type { Driver, DriverMessage, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import { readEvents, ReadError } from '../../drivers/shared/read-events.js';
 import type { ReadTimeouts } from '../../drivers/shared/read-events.js';
@@ -17,8 +18,6 @@ export interface StoredMessage {
 }
 
 export const readTimeouts = { emptyAfterMs: 1_000, stalledAfterMs: 30_000 } as const satisfies ReadTimeouts;
-
-const nanosecondsPerMs = 1e6;
 
 /** How many channels a command reads at the same time: one with a thousand of them must not wait for each in turn. */
 export const readConcurrency = 32;
@@ -146,7 +145,7 @@ export function readRequest(
 }
 
 export function toStored({ subject, sequence, timestampNs, data, headerText }: DriverMessage): StoredMessage {
-  return { subject, sequence, storedAt: new Date(timestampNs / nanosecondsPerMs), timestampNs, data, headerText };
+  return { subject, sequence, storedAt: new Date(timestampNs / nsPerMs), timestampNs, data, headerText };
 }
 
 function stalled(subject: string, sequence: number): ReadError {

@@ -1,3 +1,4 @@
+import { nsPerMs } from '../clock.js';
 import type { Driver, DriverMessage } from '../driver/driver.js';
 import type { StanError } from '../errors/base.js';
 import { describeError } from '../errors/describe.js';
@@ -63,7 +64,7 @@ export function createDeadLetter(message: Omit<DriverMessage, 'ack'>, info: Dead
     version: 1,
     subject: message.subject,
     sequence: message.sequence,
-    timestamp: new Date(message.timestampNs / 1e6).toISOString(),
+    timestamp: new Date(message.timestampNs / nsPerMs).toISOString(),
     deliveries,
     failedAt: new Date().toISOString(),
     error: describeError(error),
@@ -209,7 +210,7 @@ export function originalMessage(deadLetter: DeadLetter, message: DriverMessage):
   return {
     subject: deadLetter.subject,
     sequence: deadLetter.sequence,
-    timestampNs: Date.parse(deadLetter.timestamp) * 1e6,
+    timestampNs: Date.parse(deadLetter.timestamp) * nsPerMs,
     redelivered: true,
     redeliveryCount: deadLetter.deliveries,
     data: decodePayload(deadLetter.payload),

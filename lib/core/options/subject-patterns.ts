@@ -6,15 +6,28 @@ export function isPattern(subject: string): boolean {
   return /[*>]/.test(subject);
 }
 
-/** Whether all that is published to a subject, which may be a pattern too, fits a pattern. */
+/** Whether a pattern matches a subject, or every subject of another pattern. Allocates nothing: publishes call it. */
 export function covers(pattern: string, subject: string): boolean {
-  const [wanted, tokens] = [pattern.split('.'), subject.split('.')];
-  const isOpen = wanted.at(-1) === '>';
-  if (isOpen ? tokens.length < wanted.length : tokens.length !== wanted.length) return false;
-  return wanted.every((token, index) => {
-    const given = tokens[index];
-    return token === given || token === '>' || (token === '*' && given !== '>');
-  });
+  for (let from = 0, at = 0; ;) {
+    const to = tokenEnd(pattern, from);
+    const end = tokenEnd(subject, at);
+    const wildcard = to - from === 1 ? pattern[from] : '';
+    if (wildcard === '>') return true;
+    if (wildcard === '*') {
+      if (end - at === 1 && subject[at] === '>') return false;
+    } else {
+      if (to - from !== end - at) return false;
+      for (; from < to; from += 1, at += 1) if (pattern.charCodeAt(from) !== subject.charCodeAt(at)) return false;
+    }
+    if (to === pattern.length || end === subject.length) return to === pattern.length && end === subject.length;
+    from = to + 1;
+    at = end + 1;
+  }
+}
+
+function tokenEnd(subject: string, from: number): number {
+  const dot = subject.indexOf('.', from);
+  return dot < 0 ? subject.length : dot;
 }
 
 /** Whether there are subjects that fit both patterns. */

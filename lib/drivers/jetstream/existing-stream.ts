@@ -1,11 +1,10 @@
+import { nsPerMs } from '../../core/clock.js';
 import { UnusedStreamOptionsError } from '../../core/errors/options.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { holds } from './jetstream-api.js';
 import type { StreamConfig } from './jetstream-api.js';
 import { createStreamConfig } from './jetstream-options.js';
 import type { JetStreamStreamOptions, ResolvedJetStreamOptions } from './jetstream-options.js';
-
-const nsPerMs = 1_000_000;
 
 /** A limit of a stream: its setting, the unit of the option in that of the setting, and the flag of `nats stream edit`. */
 interface Limit {

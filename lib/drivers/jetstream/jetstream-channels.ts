@@ -1,3 +1,4 @@
+import { nsPerMs } from '../../core/clock.js';
 import { errorText } from '../../core/errors/describe.js';
 import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../../core/channel-info.js';
 import { getServiceName } from '../../core/channel-info.js';
@@ -11,7 +12,6 @@ import type { ConsumerInfo, JetStreamApi, StreamInfo } from './jetstream-api.js'
 import { copiedChannelKey, toStreamName } from './jetstream-streams.js';
 import { consumerMetadata, getConsumerOwner } from './reading/service-consumer.js';
 
-const nsPerMs = 1_000_000;
 const hourMs = 3_600_000;
 
 /** Added to the ack wait when deciding whether a reader that requests nothing is still at work. */

@@ -1,10 +1,9 @@
+import { nsPerMs } from '../../core/clock.js';
 import { handledSubjectProblem } from '../../core/options/subscription.js';
 import { holds } from './jetstream-api.js';
 import type { StreamConfig } from './jetstream-api.js';
 import type { ConsumerIdentity } from './reading/service-consumer.js';
 import { Expect, ExpectDurationMs, ExpectObject, ExpectWholeNumber } from '../../core/options/rules.js';
-
-const nsPerMs = 1_000_000;
 
 /** The server's own default, which it lowers to the limits of its operator; a window that is asked for it refuses then. */
 const defaultWindowMs = 120_000;

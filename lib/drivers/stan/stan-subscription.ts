@@ -1,6 +1,6 @@
 import type { Message } from 'node-nats-streaming';
 
-import { afterAtMost } from '../../core/clock.js';
+import { afterAtMost, nsPerMs } from '../../core/clock.js';
 import { retainShape } from '../../core/kept-shapes.js';
 import type { DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import type { StanError } from '../../core/errors/base.js';
@@ -407,7 +407,7 @@ export class NativeMessage implements Message {
   }
 
   getTimestamp(): Date {
-    return new Date(this.message.timestampNs / 1e6);
+    return new Date(this.message.timestampNs / nsPerMs);
   }
 
   isRedelivered(): boolean {

@@ -1,4 +1,4 @@
-import { pauseFor, systemClock } from '../../core/clock.js';
+import { nsPerMs, pauseFor, systemClock } from '../../core/clock.js';
 import { Backoff } from '../../core/backoff.js';
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 import type { Channelz } from '../../monitoring/index.js';
@@ -37,7 +37,6 @@ export interface ChannelCopyOptions {
   readonly report: (message: string) => void;
 }
 
-const nsPerMs = 1_000_000;
 /** A channel that is this far behind waits for its turn to catch up. */
 const largeBacklog = 1_000;
 const inFlightToCluster = 16;

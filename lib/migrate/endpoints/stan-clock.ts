@@ -1,4 +1,4 @@
-import { systemClock } from '../../core/clock.js';
+import { nsPerMs, systemClock } from '../../core/clock.js';
 import type { StanMonitoring } from '../../monitoring/index.js';
 
 /** The clock of the STAN server, by which it has dated its events: this machine's may be wrong by hours. */
@@ -16,6 +16,6 @@ export class StanClock {
 
   /** How old an event is, in milliseconds. */
   getAgeMs({ timestampNs }: { readonly timestampNs: number }): number {
-    return Math.max(0, systemClock.nowMs() + this.aheadMs - timestampNs / 1e6);
+    return Math.max(0, systemClock.nowMs() + this.aheadMs - timestampNs / nsPerMs);
   }
 }

@@ -1,4 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises';
+import { nsPerMs } from '../../core/clock.js';
 import { unlessMissing } from '../../drivers/jetstream/jetstream-api.js';
 import { putWithinLimits } from '../../drivers/jetstream/reading/jetstream-consumer.js';
 import type { ConsumerConfig, ConsumerInfo } from '../../drivers/jetstream/jetstream-api.js';
@@ -53,7 +54,6 @@ export interface MovedConsumer {
 
 const recordKey = 'nestjs-stan.move';
 const pauseKey = 'nestjs-stan.paused-until';
-const nsPerMs = 1_000_000;
 
 /**
  * Who may ask a consumer for events whose position is being taken over: the server refuses a request without this name, so a

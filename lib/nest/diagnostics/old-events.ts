@@ -1,9 +1,8 @@
-import { isDoneWithin } from '../../core/clock.js';
+import { isDoneWithin, nsPerMs } from '../../core/clock.js';
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 
 /** How long the server may take to send the first and the last event of a channel. */
 const readTimeoutMs = 5_000;
-const nsPerMs = 1_000_000;
 
 /** Which subscription has got its first event. */
 export interface NewReader {

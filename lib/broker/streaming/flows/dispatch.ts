@@ -1,3 +1,4 @@
+import { nsPerMs } from '../../../core/clock.js';
 import type { Clock } from '../../clock/clock.js';
 import type { EventFeed } from '../../events/broker-events.js';
 import type { StanEncoder } from '../../protocol/encode.js';
@@ -207,5 +208,5 @@ function nextSequence(channel: Channel, receiver: Subscription | QueueGroup): nu
 /** The store has no time of sending: after a restart, messages count as sent when they were published. */
 function publishedMs(channel: Channel, sequence: number): number | undefined {
   const timestampNs = channel.messages.timestampOf(sequence);
-  return timestampNs === undefined ? undefined : Number(timestampNs / 1_000_000n);
+  return timestampNs === undefined ? undefined : Number(timestampNs / BigInt(nsPerMs));
 }

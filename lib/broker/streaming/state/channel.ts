@@ -1,9 +1,8 @@
+import { nsPerMs } from '../../../core/clock.js';
 import type { Clock, ClockTimer } from '../../clock/clock.js';
 import type { ResolvedChannelLimits } from '../../options/channel-limits.js';
 import type { ChannelStore, MessageLog } from '../../store/store.js';
 import { SubscriptionSet } from './subscription-set.js';
-
-const nsPerMs = 1_000_000n;
 
 /** A read-only view of a channel's log. */
 export type ReadableLog = Omit<MessageLog, 'append' | 'removeThrough'>;
@@ -120,7 +119,7 @@ export class Channel {
     if (this.limits.maxAgeMs === 0) return;
     const oldestNs = this.log.timestampOf(this.log.firstSequence);
     if (oldestNs === undefined) return;
-    const ageMs = this.clock.nowMs() - Number(oldestNs / nsPerMs);
+    const ageMs = this.clock.nowMs() - Number(oldestNs / BigInt(nsPerMs));
     // At least 1 ms: timestamps are finer than timers, and a timer that fires too early would be set again at once.
     const delayMs = Math.max(this.limits.maxAgeMs - ageMs, 1);
     this.ageTimer = this.clock.after(delayMs, () => this.expire());
@@ -128,7 +127,7 @@ export class Channel {
 
   private expire(): void {
     const { log } = this;
-    const bound = this.clock.nowNs() - BigInt(this.limits.maxAgeMs) * nsPerMs;
+    const bound = this.clock.nowNs() - BigInt(this.limits.maxAgeMs) * BigInt(nsPerMs);
     let expired = log.firstSequence - 1;
     for (;;) {
       const timestampNs = log.timestampOf(expired + 1);

@@ -1,3 +1,4 @@
+import { nsPerMs } from '../../../core/clock.js';
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StanError } from '../../../core/errors/base.js';
 import { resumeCommand } from '../../../core/errors/shell-command.js';
@@ -14,7 +15,6 @@ interface ConsumerNoticesHost {
   onWarning(error: StanError): void;
 }
 
-const nsPerMs = 1_000_000;
 /** The server needs an end for each pause: `nestjs-stan pause` without one names a time in a hundred years. */
 const endlessMs = 50 * 365 * 86_400_000;
 

@@ -1,3 +1,4 @@
+import { nsPerMs } from '../../../core/clock.js';
 import type { StartAt } from '../../../core/options/subscription.js';
 import { decodeHeaders, unlessMissing } from '../jetstream-api.js';
 import type { JetStreamApi, StoredEvent, StreamConfig } from '../jetstream-api.js';
@@ -85,6 +86,6 @@ async function find(api: JetStreamApi, stream: string, which: object): Promise<F
   const { seq, time } = event.message;
   const headers = decodeHeaders(event);
   const timestampNs = timestampHeader.exec(headers)?.[1];
-  const storedAtMs = timestampNs === undefined ? Date.parse(time) : Number(timestampNs) / 1e6;
+  const storedAtMs = timestampNs === undefined ? Date.parse(time) : Number(timestampNs) / nsPerMs;
   return { sequence: seq, storedAtMs, headers };
 }

@@ -1,4 +1,4 @@
-import { pauseFor } from '../../../core/clock.js';
+import { nsPerMs, pauseFor } from '../../../core/clock.js';
 import type { Clock } from '../../../core/clock.js';
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StanError } from '../../../core/errors/base.js';
@@ -48,7 +48,6 @@ export interface NewStart {
   readonly advice?: string;
 }
 
-const nsPerMs = 1_000_000;
 /** How far the clock of a server may be behind that of the one before. What comes twice by that is known here. */
 const clockDifferenceMs = 5_000;
 /** A server that has just started may not know yet how far a stream goes; an operator may be replacing a consumer. */

@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
+import { nsPerMs } from '../../../core/clock.js';
 import type { Clock } from '../../../core/clock.js';
 import { formatShellCommand, formatShellOption } from '../../../core/errors/shell-command.js';
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
@@ -16,8 +17,6 @@ import {
   getAckWaitMetadata,
   serviceConsumer,
 } from './service-consumer.js';
-
-const nsPerMs = 1_000_000;
 
 /** How long a consumer without a durable name outlives its last reader: a restart of the server must not cost it. */
 const inactiveThresholdMs = 300_000;

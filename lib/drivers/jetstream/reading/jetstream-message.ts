@@ -1,3 +1,4 @@
+import { nsPerMs } from '../../../core/clock.js';
 import type { DriverMessage } from '../../../core/driver/driver.js';
 import { readText } from '../../shared/read-text.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
@@ -24,7 +25,6 @@ export interface MessageOrigin {
 }
 
 export const nakText = Buffer.from('-NAK');
-const nsPerMs = 1_000_000;
 
 const headerStart = `\r\n${headersName}: `;
 

@@ -1,4 +1,4 @@
-import { pauseFor } from '../../../core/clock.js';
+import { nsPerMs, pauseFor } from '../../../core/clock.js';
 import type { Clock } from '../../../core/clock.js';
 import type { PullRequests } from './pull-requests.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
@@ -31,7 +31,6 @@ const renewPinEveryMs = pinTimeoutMs / 4;
 /** How long a request for what the reader before has left behind stays open, and the pause behind it. */
 const pendingPullMs = 300;
 const pauseMs = 50;
-const nsPerMs = 1_000_000;
 
 /** All members are in the only group of the consumer. */
 const group = 'active';

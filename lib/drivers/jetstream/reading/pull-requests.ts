@@ -1,3 +1,4 @@
+import { nsPerMs } from '../../../core/clock.js';
 import { backoffDelayMs } from '../../../core/backoff.js';
 import type { Clock } from '../../../core/clock.js';
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
@@ -35,7 +36,6 @@ const silenceAdvice =
   'check that the user may publish to $JS.API.CONSUMER.MSG.NEXT.> and subscribe to its inboxes, and max_waiting of the consumer';
 const singleReplyAdvice =
   'if JetStream is imported from another account, export $JS.API.> there with response_type: stream';
-const nsPerMs = 1_000_000;
 /** The status for a request by a name that is not, or no more, the reader's. */
 const pinMismatch = 423;
 

@@ -1,7 +1,6 @@
+import { nsPerMs } from '../../../core/clock.js';
 import type { ConsumerConfig, ConsumerInfo } from '../jetstream-api.js';
 import { escapeName } from '../escape-name.js';
-
-const nsPerMs = 1_000_000;
 
 /**
  * Which service reads which subject.

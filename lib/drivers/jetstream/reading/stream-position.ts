@@ -1,3 +1,4 @@
+import { nsPerMs } from '../../../core/clock.js';
 import { isForbidden, isMissing } from '../jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, StoredEvent, StreamInfo } from '../jetstream-api.js';
 import type { JetStreamMessage } from './jetstream-message.js';
@@ -18,8 +19,6 @@ export interface FollowOptions {
   /** Its events have been coming all the time. */
   readonly isReading: boolean;
 }
-
-const nsPerMs = 1_000_000;
 
 /**
  * What a subscription remembers of its stream and its consumer. That holds only as long as both go on: operators delete them
