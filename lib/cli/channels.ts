@@ -6,7 +6,7 @@ import { addConnectionFlags, readChannels, createUnavailableReporter, withChanne
 import { formatBytes, printJson, printTable } from './shared/output.js';
 import { createProgram, onRun, runProgram } from './shared/program.js';
 
-/** Runs `nestjs-stan channels`: what the server keeps, and for how many readers. */
+/** Runs `nestjs-stan channels`: lists each channel with its size and its services. */
 export function runChannels(argv: readonly string[], io: CliIo): Promise<number> {
   const program = addConnectionFlags(createProgram('channels', 'Lists the channels of the server.', io), io).option(
     '--json',

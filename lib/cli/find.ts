@@ -45,7 +45,7 @@ interface FindOptions extends ConnectionFlags {
   readonly json?: boolean;
 }
 
-/** Runs `nestjs-stan find`: an event, and what became of it at each service. */
+/** Runs `nestjs-stan find`: shows an event and its state at each service. */
 export function runFind(argv: readonly string[], io: CliIo): Promise<number> {
   const program = addConnectionFlags(createProgram('find', 'Finds events, and says what became of them.', io), io)
     .argument('<channel>', 'where it was published', toSubject)
@@ -176,7 +176,7 @@ async function readDeadLetters(
   return found.flat();
 }
 
-/** For each event what the event store has of it, or nothing if none is named. */
+/** Reads the event store's records for each event; `undefined` without `--database`. */
 async function readRecords(
   events: readonly StoredMessage[],
   { subject, subscriptions }: ChannelInfo,
@@ -215,7 +215,7 @@ interface EventTrace extends EventJson {
     readonly state: string;
     readonly cause: string;
   }[];
-  /** Only if a database is named. */
+  /** Only with `--database`. */
   readonly eventStore?: readonly EventRecord[];
 }
 
@@ -241,14 +241,16 @@ function traceEvent(event: StoredMessage, channel: ChannelInfo, dead: readonly F
   return { subject: channel.subject, ...toEventJson(event), services, deadLetters };
 }
 
-/** A service may have several handlers of the subject; letters of earlier releases name only the service. */
+/** A service may have several handlers for a subject. Dead letters of earlier releases name only the service. */
 function isFrom(letter: DeadLetter, one: SubscriptionFacts): boolean {
   if (letter.service !== getServiceName(one)) return false;
   const { subscription } = letter;
   return subscription === undefined || (isFromSubscription(letter, one) && subscription.pattern === one.pattern);
 }
 
-/** The broker keeps how far a service was sent events, and how many of those are not acked, but on STAN not which. */
+/**
+ * The broker reports the last sequence sent and the number of unacked events. STAN does not report which are unacked.
+ */
 function stateAt({ lastSent, unacked, handledUpTo = 0, isOffline }: SubscriptionFacts, sequence: number): string {
   if (sequence > lastSent) return `not sent yet: it is at ${lastSent}${isOffline ? ', and offline' : ''}`;
   if (unacked === 0 || sequence <= handledUpTo) return 'handled';

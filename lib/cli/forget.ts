@@ -25,7 +25,7 @@ interface ForgetOptions extends ConnectionFlags {
   readonly yes?: boolean;
 }
 
-/** Runs `nestjs-stan forget`: removes the durables of a service that is gone. */
+/** Runs `nestjs-stan forget`: removes the durables of a stopped service. */
 export function runForget(argv: readonly string[], io: CliIo): Promise<number> {
   const program = addConnectionFlags(
     createProgram('forget', 'Removes the durables of a service that is gone for good, with their positions.', io),
@@ -46,7 +46,7 @@ export function runForget(argv: readonly string[], io: CliIo): Promise<number> {
     );
     printTable(io, columns, found.map(toCells));
     if (options.yes !== true) await confirm(io, service, found);
-    // Somebody may have started the service while the question was open.
+    // The service may have been started while the prompt was open.
     const removed = await withChannels(options, io, async (channels, connect) => {
       const gone = await findOfflineDurables(channels, connect, wanted);
       if (channels.removeService === undefined) return removeFromStan(options, io, gone);
@@ -68,9 +68,9 @@ interface Wanted {
   readonly service: string;
   /** Undefined for all channels. */
   readonly channel: string | undefined;
-  /** What leads to the server, as it is typed. */
+  /** The connection flags, for suggested commands. */
   readonly flags: readonly string[];
-  /** Called with what is left out, since its servers are away. */
+  /** Called for each stream or consumer that is skipped because its servers are down. */
   readonly onUnavailable: (what: string) => void;
 }
 
@@ -115,7 +115,7 @@ function assertOffline(service: string, subscriptions: readonly SubscriptionFact
   );
 }
 
-/** A running service leaves a paused subject alone, and needs its position for the resume. */
+/** A running service unsubscribes from a paused subject but needs its durable to resume. */
 async function assertNotPaused(
   control: ChannelInfo | undefined,
   connect: Connect,
@@ -142,7 +142,7 @@ async function confirm(io: CliIo, service: string, durables: readonly Subscripti
   if (!/^y(es)?$/i.test(reply.trim())) throw new CommandError('nothing was changed');
 }
 
-/** A durable without a queue group belongs to its client id, under which alone it can be removed. */
+/** A durable without a queue group can only be removed under the client id that owns it. */
 async function removeFromStan(
   options: ForgetOptions,
   io: CliIo,

@@ -38,7 +38,7 @@ export function runLag(argv: readonly string[], io: CliIo): Promise<number> {
           io,
         );
         unavailable.forEach(createUnavailableReporter(io));
-        // What is not known may be behind.
+        // An unavailable subscription may be lagging.
         return options.above === undefined || unavailable.length === 0 ? code : exitCodes.failed;
       }),
     ),
@@ -54,7 +54,7 @@ async function findChannels(
   const named = subject === undefined ? undefined : await channels.channel(subject, onUnavailable);
   if (named !== undefined) return [named];
   const all = await readChannels(channels, onUnavailable);
-  // Readers of a mirror are listed, and have no channel of their own.
+  // Consumers of a mirror are listed but have no channel of their own.
   return subject === undefined ? all : all.filter((channel) => channel.subject === subject);
 }
 
@@ -88,7 +88,7 @@ function show(lags: readonly SubscriptionLag[], options: LagOptions, io: CliIo):
         ...[offline ? 'yes' : 'no', String(row.lost)],
       ]),
     );
-  // An alarm with a misspelt name would never ring.
+  // An alert with a misspelled name would never fire.
   const isUnknownName =
     rows.length === 0 && options.above !== undefined && (service !== undefined || subject !== undefined);
   if (isUnknownName || (rows.length === 0 && json !== true)) io.stderr.write('no subscription of this kind\n');

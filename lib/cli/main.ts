@@ -5,19 +5,19 @@ import { runCli } from './run-cli.js';
 
 const signals = ['SIGINT', 'SIGTERM'] as const;
 
-// `| head` closes the output. Without a listener that ends the process with a stack.
+// `| head` closes stdout. Without a listener, EPIPE would crash the process.
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
   if (error.code !== 'EPIPE') throw error;
 });
 
 const exitCode = await runCli(process.argv.slice(2), processIo);
-// What was printed may still be on its way into a pipe.
+// Flush output that is still buffered for a pipe.
 await Promise.all([process.stdout, process.stderr].map(untilWritten));
 const signal = signals.find((name) => interruptedBy(name) === exitCode);
 if (signal !== undefined) {
-  // A script goes on with its next line if Ctrl-C has not ended the program itself.
+  // Re-raise the signal: a shell script only stops if its child died of it.
   process.kill(process.pid, signal);
-  // The first process of a container is not ended by it.
+  // PID 1 in a container ignores the signal.
   await setTimeout(100);
 }
 // The file given to `asyncapi print` may have started its app, which would keep this process alive.

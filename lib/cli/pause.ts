@@ -33,7 +33,7 @@ interface ServiceOptions extends ConnectionFlags {
   readonly control?: string;
 }
 
-/** Runs `nestjs-stan pause`: a service handles no more events of a subject for a while. */
+/** Runs `nestjs-stan pause`: stops a service from handling a subject. */
 export function runPause(argv: readonly string[], io: CliIo): Promise<number> {
   const program = addServiceFlags(
     createProgram('pause', 'Lets a service handle no more events of a subject; running handlers finish.', io),
@@ -56,7 +56,7 @@ export function runPause(argv: readonly string[], io: CliIo): Promise<number> {
   return runProgram(program, argv, io);
 }
 
-/** Runs `nestjs-stan resume`: the service goes on where it stopped. */
+/** Runs `nestjs-stan resume`: the service continues where it stopped. */
 export function runResume(argv: readonly string[], io: CliIo): Promise<number> {
   const program = addServiceFlags(
     createProgram('resume', 'Lets a service go on with a subject that is paused.', io),
@@ -69,7 +69,7 @@ export function runResume(argv: readonly string[], io: CliIo): Promise<number> {
   return runProgram(program, argv, io);
 }
 
-/** JetStream needs an end for each pause; this one stands for none. */
+/** JetStream requires an end time for every pause, so an indefinite pause uses this duration. */
 export const foreverMs = 100 * 365 * 86_400_000;
 
 type Program = ReturnType<typeof createProgram>;
@@ -88,7 +88,10 @@ interface Change {
   readonly onServer: Date | undefined;
 }
 
-/** By the control channel of the service if it has one, so that each instance knows who did it; else on the server. */
+/**
+ * Uses the service's control channel if it has one, so that instances know who paused them. Otherwise pauses the
+ * consumer.
+ */
 async function change(options: ServiceOptions, io: CliIo, subject: string, wanted: Change): Promise<void> {
   const { service, control = `${service}:control` } = options;
   return withChannels(options, io, async (channels, connect) => {
@@ -104,8 +107,8 @@ async function change(options: ServiceOptions, io: CliIo, subject: string, wante
       : await channels.channel(subject, onUnavailable);
     const readers = channel === undefined ? [] : ownSubscriptions(channel, service);
     if (isNew) assertWholePattern(channel, service);
-    // Also when the list stays as it is: a running service may still keep a pause that the channel has lost to its limits, or
-    // may have been refused the subscription at the end of one.
+    // Publish even an unchanged list: an instance may still hold a pause that the channel's limits have dropped, or may
+    // have failed to resubscribe after one.
     await storePauses(await connect(), control, wanted.inList(before), subject);
     if (isNew && readers.length === 0)
       printMessage(io.stderr, `nobody reads "${subject}" as "${service}" now; ${whoReads}`);
@@ -121,7 +124,7 @@ async function change(options: ServiceOptions, io: CliIo, subject: string, wante
         );
       return;
     }
-    // Somebody may have paused its consumer, too.
+    // The consumer may also be paused on the server.
     if (readers.some(({ pausedUntil }) => pausedUntil !== undefined))
       await channels.pauseService?.(subject, service, undefined);
     else if (before.every((pause) => pause.subject !== subject)) {
@@ -134,7 +137,7 @@ async function change(options: ServiceOptions, io: CliIo, subject: string, wante
   });
 }
 
-/** Running members of a service that do not read its control channel; STAN knows them by name. */
+/** Running members that do not subscribe to the control channel. STAN only. */
 function findUncontrolledMembers(control: ChannelInfo, subscriptions: readonly SubscriptionFacts[]): string[] {
   const followers = new Set(control.subscriptions.map(({ clientId }) => clientId));
   const members = subscriptions.flatMap(({ readers }) => readers).filter(({ isOffline }) => !isOffline);
@@ -144,20 +147,23 @@ function findUncontrolledMembers(control: ChannelInfo, subscriptions: readonly S
 /** How long the instances of a service may take to stop reading. */
 const stopsWithinMs = 3_000;
 
-/** JetStream does not know the members. An instance that reads on after a while does not follow; resolves with '' if none does. */
+/**
+ * JetStream does not report members, so wait to see whether the consumer is still being read. Resolves with '' if it is
+ * not.
+ */
 async function stillRead(channels: ChannelSource, subject: string, service: string): Promise<string> {
   const endMs = Date.now() + stopsWithinMs;
   while (Date.now() < endMs) {
     const channel = await channels.channel(subject);
     const [found] = channel === undefined ? [] : ownSubscriptions(channel, service);
-    // With unacked events it counts as read for a while, even without a reader.
+    // A consumer with unacked events counts as online for a while, even without a client.
     if (found === undefined || found.isOffline || found.unacked > 0) return '';
     await sleep(200);
   }
   return `an instance of "${service}"`;
 }
 
-/** A service without a durable leaves no trace of what it reads while it is down. */
+/** A stopped service without a durable leaves no other record of its subjects. */
 async function wasEverPaused({ driver }: BrokerConnection, control: string, subject: string): Promise<boolean> {
   const events = await readChannel(driver, control);
   return events.some(({ data }) => parsePauses(data)?.some((pause) => pause.subject === subject));
@@ -185,7 +191,7 @@ async function changeOnServer(
   throw new CommandError(`no service "${service}" reads "${subject}"; ${whoReads}`);
 }
 
-/** A pause concerns a handler, which has one subject or one pattern. */
+/** A pause applies to a whole handler, which has one subject or pattern. */
 function assertWholePattern(channel: ChannelInfo | undefined, service: string): void {
   const pattern = channel === undefined ? undefined : findServicePattern(channel, service);
   if (pattern === undefined) return;
@@ -196,8 +202,8 @@ function assertWholePattern(channel: ChannelInfo | undefined, service: string): 
 }
 
 /**
- * What the last event of a control channel says; `undefined` if it is no list of pauses. A service that was never paused has
- * an empty one; to read that is to wait until its silence is long enough.
+ * Reads the pauses from the last message of a control channel; `undefined` if it has another format. Empty channels are
+ * not read, because that would wait for a timeout.
  */
 export async function readPauses(
   connect: Connect,

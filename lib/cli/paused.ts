@@ -48,7 +48,7 @@ export function runPaused(argv: readonly string[], io: CliIo): Promise<number> {
 
 const columns = ['SUBJECT', 'SERVICE', 'BY', 'SINCE', 'UNTIL'].map((title) => ({ title }));
 
-/** A pause on JetStream itself has neither a person nor a beginning. */
+/** A pause of a JetStream consumer has no author or start time. */
 interface PausedRow {
   readonly subject: string;
   readonly service: string;
@@ -87,7 +87,7 @@ async function findPauses(
   return { controls, rows };
 }
 
-/** Without the end that stands for none. */
+/** Maps the far-future end of an indefinite pause to `undefined`. */
 function toPauseEnd(until: string): string | undefined {
   return Date.parse(until) - Date.now() > foreverMs / 2 ? undefined : until;
 }

@@ -15,7 +15,7 @@ interface PeekOptions extends ConnectionFlags {
   readonly json?: boolean;
 }
 
-/** Runs `nestjs-stan peek`: shows the last events of a channel, and moves no durable. */
+/** Runs `nestjs-stan peek`: shows the last events of a channel without affecting any durable. */
 export function runPeek(argv: readonly string[], io: CliIo): Promise<number> {
   const program = addChannelFlags(createProgram('peek', 'Shows the last events of a channel.', io), io)
     .option('--last <count>', 'how many', toSequence, 10)
@@ -38,7 +38,10 @@ export function runPeek(argv: readonly string[], io: CliIo): Promise<number> {
   }
 }
 
-/** The last events; in a stream of several subjects those of the others lie between them. */
+/**
+ * Reads the last events. In a stream with several subjects their sequences have gaps, so the range grows until it has
+ * enough.
+ */
 async function readEnd(driver: Driver, channel: ChannelInfo, count: number): Promise<StoredMessage[]> {
   const { subject } = channel;
   const last = await readLast(driver, subject);

@@ -2,9 +2,9 @@ import { nearestName } from '../core/errors/nearest-name.js';
 import type { CliIo } from './shared/cli-io.js';
 import { printLine, printMessage, readVersion } from './shared/cli-io.js';
 
-/** Runs the command that the first argument names, loading no other; resolves with the exit code. */
+/** Loads and runs the command named by the first argument, and resolves with the exit code. */
 export async function runCli(words: readonly string[], io: CliIo): Promise<number> {
-  // A script with the line ends of Windows leaves one behind the last word of each line, or as a word of its own.
+  // A script with CRLF line endings leaves a CR after the last argument, or as an extra argument.
   const [name, ...argv] = words.filter((word) => word !== '\r').map((word) => word.replace(/\r$/, ''));
   const command = commands.find((one) => one.name === name);
   if (command !== undefined) return command.run(argv, io);

@@ -5,8 +5,8 @@ import type { StoredMessage } from './shared/channel-reader.js';
 import type { BrokerConnection } from './shared/connection.js';
 
 /**
- * Stores the pauses of a service after a change of one subject. Then it reads the channel, and stores the list again if the
- * change of somebody else is missing in it.
+ * Publishes a service's pauses after one subject has changed. Then reads the channel back and republishes if a
+ * concurrent change was overwritten.
  */
 export async function storePauses(
   connection: BrokerConnection,

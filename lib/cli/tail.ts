@@ -11,7 +11,7 @@ import { printJsonLine } from './shared/output.js';
 import { createProgram, onRun, runProgram } from './shared/program.js';
 import { untilStopped } from './shared/watch.js';
 
-/** Runs `nestjs-stan tail`: the events of a channel as they come, a line each, until it is asked to stop. */
+/** Runs `nestjs-stan tail`: prints a channel's events as they arrive, one per line, until stopped. */
 export function runTail(argv: readonly string[], io: CliIo): Promise<number> {
   const description = 'Shows the events of a channel as they come, until Ctrl+C.';
   const program = addChannelFlags(createProgram('tail', description, io), io).option(
@@ -38,16 +38,18 @@ export function runTail(argv: readonly string[], io: CliIo): Promise<number> {
   return runProgram(program, argv, io);
 }
 
-/** Few enough for large events. */
+/** Small enough for large events. */
 const maxInFlight = 64;
 
-/** How many events a tail knows again: what the server sends while the connection is lost comes later, behind newer ones. */
+/**
+ * How many events are remembered for deduplication. Events sent during a disconnect are redelivered after newer ones.
+ */
 const knownEvents = 10_000;
 
-/** Covers what was stored before the last event arrived, and clocks that differ. */
+/** Allows for delivery delay and clock skew. */
 const repeatedMs = 60_000;
 
-/** Where a tail is, so that it goes on there in a later session. */
+/** Tracks where to resume after a reconnect. */
 class TailPosition {
   private readonly taken = new HandledMemory(knownEvents);
   private last: DriverMessage | undefined;
@@ -60,7 +62,7 @@ class TailPosition {
     this.lastAtMs = io.now().getTime();
   }
 
-  /** False for an event that was taken before. */
+  /** Returns false for a duplicate. */
   take(message: DriverMessage): boolean {
     const { sequence, timestampNs } = message;
     if (this.taken.has(sequence, timestampNs)) return false;
@@ -70,7 +72,7 @@ class TailPosition {
     return true;
   }
 
-  /** A server that has lost its events counts from 1 again, so there only the time says what is new. */
+  /** A server that lost its store restarts its sequences at 1, so resume by time. */
   resumeAt(serverChanged: boolean): StartAt {
     if (!serverChanged) return { sequence: (this.last?.sequence ?? this.lastSequence) + 1 };
     const elapsedMs = this.io.now().getTime() - this.lastAtMs;

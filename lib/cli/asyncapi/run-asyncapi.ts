@@ -13,8 +13,8 @@ import { printLine, printMessage } from '../shared/cli-io.js';
 import { exitCodes, createProgram, onRun, runProgram } from '../shared/program.js';
 
 /**
- * Runs `nestjs-stan asyncapi …` and resolves with the exit code; never rejects for what a person can cause.
- * @param argv - what follows `asyncapi` on the command line
+ * Runs `nestjs-stan asyncapi …` and resolves with the exit code. Never rejects on a user error.
+ * @param argv - the arguments after `asyncapi`
  */
 export async function runAsyncApi(argv: readonly string[], io: CliIo): Promise<number> {
   const description = "Writes the AsyncAPI document of an app's events, and finds what breaks between two documents.";

@@ -2,7 +2,7 @@ import type { AsyncApiDocument } from '../../asyncapi/create-document.js';
 import { readDocument } from '../shared/asyncapi-document.js';
 import { CommandError } from '../shared/cli-io.js';
 
-/** Checks payloads against an AsyncAPI document: each against all messages of its subject, of which one must fit. */
+/** Validates payloads against an AsyncAPI document. A payload must match one of the messages of its subject. */
 export class Contract {
   private constructor(
     private readonly file: string,
@@ -10,13 +10,13 @@ export class Contract {
     private readonly compile: (schema: object) => (value: unknown) => string | undefined,
   ) {}
 
-  /** @throws AsyncApiError for a file that is no such document, CommandError without the package ajv */
+  /** @throws AsyncApiError if the file is not an AsyncAPI document, CommandError if ajv is not installed */
   static async open(file: string): Promise<Contract> {
     const document = await readDocument(file);
     const { Ajv } = await import('ajv').catch((cause: unknown) => {
       throw new CommandError('--contract needs the package ajv; run: npm install ajv', { cause });
     });
-    // A document has words of its own beside those of JSON schema. Formats would need one more package.
+    // AsyncAPI adds its own keywords to JSON Schema. Validating formats would need another package.
     const ajv = new Ajv({ strict: false, validateFormats: false, validateSchema: false, allErrors: true });
     const { channels, components } = document;
     ajv.addSchema({ channels, components }, root);
@@ -27,8 +27,8 @@ export class Contract {
   }
 
   /**
-   * The check for the payloads of a subject.
-   * @throws CommandError if the document does not describe them
+   * Returns the validator for the payloads of a subject.
+   * @throws CommandError if the document does not describe the subject
    */
   for(subject: string): (payload: Buffer) => void {
     const channels: Readonly<Record<string, DescribedChannel>> = this.document.channels;
@@ -47,7 +47,7 @@ export class Contract {
   }
 }
 
-/** A channel as other tools write it too: without an address, and with messages in place of references. */
+/** Other tools may omit a channel's address and inline its messages. */
 interface DescribedChannel {
   readonly address?: string | null;
   readonly messages?: Readonly<Record<string, { readonly $ref?: string }>>;

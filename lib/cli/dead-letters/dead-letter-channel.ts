@@ -6,10 +6,10 @@ import type { StoredMessage } from '../shared/channel-reader.js';
 import { toEntry } from './dead-letter-entry.js';
 import type { DeadLetterEntry } from './dead-letter-entry.js';
 
-/** A dead letter without its bytes, of which a channel may hold more than the memory of this process. */
+/** A dead letter without its payload. A channel can hold more data than fits in memory. */
 export interface EntrySummary {
   readonly sequence: number;
-  /** The last marker for it; `undefined` while it is open. */
+  /** The latest done marker; `undefined` while the entry is open. */
   readonly done: DoneMarker | undefined;
   /** Whether this release can read it. */
   readonly isReadable: boolean;
@@ -17,19 +17,19 @@ export interface EntrySummary {
   readonly isDeadLetter: boolean;
 }
 
-/** The dead letters of a subject. Only those that are asked for are in memory, a part at a time. */
+/** The dead letters on a subject. Payloads are loaded on demand, in chunks. */
 export class DeadLetterChannel {
   private constructor(
     private readonly driver: Driver,
     private readonly subject: string,
-    /** All of them, by sequence. */
+    /** In sequence order. */
     readonly letters: readonly EntrySummary[],
-    /** The messages of a small channel, which is read only once. */
+    /** Cached messages of a small channel, so that it is read only once. */
     private readonly kept: ReadonlyMap<number, StoredMessage> | undefined,
     private readonly partBytes: number,
   ) {}
 
-  /** @param partBytes - how much may be in memory at a time */
+  /** @param partBytes - the maximum size of a chunk in memory */
   static async open(driver: Driver, subject: string, partBytes = 32_000_000): Promise<DeadLetterChannel> {
     const markers = new Map<number, DoneMarker>();
     const entries: Omit<EntrySummary, 'done'>[] = [];
@@ -54,7 +54,7 @@ export class DeadLetterChannel {
     return new DeadLetterChannel(driver, subject, known, size <= partBytes ? kept : undefined, partBytes);
   }
 
-  /** Reads these letters, which are in order of their sequence. */
+  /** Loads the given entries, which must be in sequence order. */
   async *read(entries: readonly EntrySummary[]): AsyncGenerator<DeadLetterEntry> {
     const wanted = new Map(entries.map((entry) => [entry.sequence, entry]));
     const last = entries.at(-1)?.sequence ?? 0;
@@ -89,7 +89,6 @@ export class DeadLetterChannel {
   }
 }
 
-/** How many dead letters of a subject are open. */
 export async function countOpenDeadLetters(driver: Driver, subject: string): Promise<number> {
   const open = new Set<number>();
   const isWanted = ({ sequence, data }: StoredMessage): boolean => {

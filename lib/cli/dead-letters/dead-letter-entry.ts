@@ -2,20 +2,20 @@ import type { DeadLetter, DoneMarker } from '../../core/delivery/dead-letter.js'
 import { newerDeadLetterVersion, parseDeadLetter, parseDoneMarker } from '../../core/delivery/dead-letter.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
 
-/** One message of a dead-letter channel that is no marker, and what became of it. */
+/** A message on a dead-letter channel (other than a done marker) and its state. */
 export interface DeadLetterEntry {
-  /** Its sequence on the dead-letter channel: the number by which a person names it. */
+  /** Sequence on the dead-letter channel. The commands select entries by it. */
   readonly sequence: number;
   readonly storedAt: Date;
-  /** The bytes as they stand on the channel. */
+  /** The raw message. */
   readonly bytes: Buffer;
-  /** `undefined` if the bytes are no dead letter that this version can read. */
+  /** `undefined` if this release cannot parse the message as a dead letter. */
   readonly letter: DeadLetter | undefined;
-  /** The last marker for it; `undefined` while it is open. */
+  /** The latest done marker; `undefined` while the entry is open. */
   readonly done: DoneMarker | undefined;
 }
 
-/** Puts the messages of a dead-letter channel and the markers behind them together, by sequence. */
+/** Joins the messages of a dead-letter channel with their done markers. */
 export function toEntries(messages: readonly StoredMessage[]): DeadLetterEntry[] {
   const markers = new Map<number, DoneMarker>();
   const deadLetters: StoredMessage[] = [];
@@ -31,7 +31,7 @@ export function toEntry({ sequence, storedAt, data }: StoredMessage, done: DoneM
   return { sequence, storedAt, bytes: data, letter: parseDeadLetter(data), done };
 }
 
-/** What bytes are that this release cannot read as a dead letter. */
+/** Describes a message that this release cannot parse as a dead letter. */
 export function describeUnreadable(bytes: Buffer): string {
   const version = newerDeadLetterVersion(bytes);
   return version === undefined

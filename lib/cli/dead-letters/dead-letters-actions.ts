@@ -23,12 +23,12 @@ import { dropStep, replayStep, takeSteps } from './settle-entries.js';
 export interface CommonOptions extends ConnectionFlags {
   readonly subject: string;
   readonly json?: boolean;
-  /** Where to ask whether the subject is known. */
+  /** The STAN monitoring URL, used to check that the subject exists. */
   readonly monitoring?: string;
 }
 
 export interface ListOptions extends CommonOptions {
-  /** Shows what is done too. */
+  /** Includes replayed and dropped entries. */
   readonly all?: boolean;
 }
 
@@ -40,11 +40,11 @@ export interface ReplayOptions extends SettleOptions {
   readonly handler?: boolean;
   /** Opens the payload in an editor first. */
   readonly edit?: boolean;
-  /** An AsyncAPI document that the edited payload must fit. */
+  /** An AsyncAPI document that the edited payload must match. */
   readonly contract?: string;
 }
 
-/** Prints the open dead letters, oldest first; with `all` those that are done too. */
+/** Prints the open dead letters, oldest first. With `all`, also prints replayed and dropped ones. */
 export async function listDeadLetters(options: ListOptions, io: CliIo): Promise<void> {
   const { subject, all = false, json = false, monitoring } = options;
   await withBrokerConnection(options, io, async ({ driver }) => {
@@ -137,7 +137,7 @@ async function settle(
       const take = async (): Promise<void> => {
         const channel = await openChannel(connection.driver, options);
         const entries = selectEntries(channel.letters, selection);
-        // Checks what may be refused, and what a person has edited, before anything is sent.
+        // Validate unreadable entries and edited payloads before anything is sent.
         const doubtful = entries.length === 1 ? entries : entries.filter(({ isReadable }) => !isReadable);
         const checked: Step[] = [];
         for await (const entry of channel.read(doubtful)) checked.push(await toStep(entry));
@@ -149,7 +149,7 @@ async function settle(
       printSteps(taken, options, io);
     },
   ).catch((error: unknown) => {
-    // Its own advice is another client id, with which both would send the same events.
+    // The original error suggests another client id, which would bypass the lock.
     if (!(error instanceof DuplicateClientIdError) || options.clientId !== undefined) throw error;
     throw new CommandError(
       `somebody else is changing the dead letters of "${subject}": wait until that is done, and look at the list again`,
@@ -165,7 +165,7 @@ async function* each<Item, Result>(
   for await (const item of items) yield await work(item);
 }
 
-/** A misspelt subject looks like this, too. */
+/** A misspelled subject also appears empty. */
 const emptyChannel =
   'The channel is empty; if it did not exist before, it does now. With --monitoring <url>, subjects that the server does not have are refused.';
 
@@ -218,7 +218,7 @@ function printSteps(steps: readonly TakenStep[], { json, dryRun = false }: Settl
 
 async function openChannel(driver: BrokerConnection['driver'], options: CommonOptions): Promise<DeadLetterChannel> {
   const { subject, monitoring, driver: broker } = options;
-  // JetStream can always be asked. NATS_MONITORING_URL may be set for the STAN server beside it.
+  // On JetStream, ignore NATS_MONITORING_URL: it may point to a STAN server that runs alongside.
   const channels =
     broker === 'jetstream'
       ? driver.channels

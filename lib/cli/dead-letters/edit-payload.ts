@@ -8,7 +8,7 @@ import type { CliIo } from '../shared/cli-io.js';
 import { CommandError, UsageError } from '../shared/cli-io.js';
 import { readVariable } from '../../core/environment/environment.js';
 
-/** What somebody has saved. It stays in its file until it is discarded: typing it again takes longer than anything else here. */
+/** An edited payload. Its file is kept until `discard()`, so a failed replay does not lose the user's edits. */
 export interface EditedPayload {
   readonly file: string;
   /**
@@ -20,8 +20,8 @@ export interface EditedPayload {
 }
 
 /**
- * Opens a payload in the person's editor; resolves once it was saved. JSON is laid out for reading, and must still be JSON
- * afterwards; it is sent as compact as it came.
+ * Opens a payload in the user's editor and resolves when the editor exits. JSON is pretty-printed for editing, must
+ * still be valid afterwards, and is sent compact.
  * @throws CommandError if nothing was changed
  */
 export async function editPayload(payload: Buffer, { env }: Pick<CliIo, 'env'>): Promise<EditedPayload> {
@@ -31,7 +31,7 @@ export async function editPayload(payload: Buffer, { env }: Pick<CliIo, 'env'>):
   const text = payload.toString('utf8');
   if (!Buffer.from(text).equals(payload)) throw new CommandError('the payload is no text, so it cannot be edited');
   const value = parse(text);
-  // Editors end the last line, whether it was ended or not.
+  // Editors append a trailing newline.
   const shown = `${value === undefined ? text : layOut(text, value)}\n`;
   const folder = await mkdtemp(join(tmpdir(), 'nestjs-stan-'));
   const discard = (): Promise<void> => rm(folder, { recursive: true, force: true });
@@ -49,11 +49,11 @@ export async function editPayload(payload: Buffer, { env }: Pick<CliIo, 'env'>):
 }
 
 async function savedBy(editor: string, file: string): Promise<string> {
-  // EDITOR may have arguments, such as "code --wait", so a shell reads it, as git has it done.
+  // EDITOR may include arguments ("code --wait"), so run it through a shell, as git does.
   const child = spawn('/bin/sh', ['-c', `${editor} "$1"`, editor, file], { stdio: 'inherit' });
   const [code] = (await once(child, 'exit')) as [number | null];
   if (code !== 0) throw new CommandError(`the editor ended with ${String(code)}; nothing was sent`);
-  // Some editors put a byte order mark before it.
+  // Some editors prepend a byte order mark.
   return (await readFile(file, 'utf8')).replace(/^\uFEFF/, '');
 }
 
@@ -68,12 +68,12 @@ function compactJson(saved: string): string {
   return compact(saved);
 }
 
-/** Another program may tell apart what is one value here, such as 1.0 and 1, or two numbers of 64 bits: that stays as it is. */
+/** Pretty-prints only if that is lossless: JavaScript cannot distinguish 1.0 from 1, or large 64-bit integers. */
 function layOut(text: string, value: unknown): string {
   return JSON.stringify(value) === compact(text) ? JSON.stringify(value, undefined, 2) : text;
 }
 
-/** JSON without the blanks between its parts. */
+/** Removes insignificant whitespace from JSON. */
 function compact(json: string): string {
   return json.replace(/("(?:[^"\\]+|\\.)*")|\s+/g, '$1');
 }

@@ -13,7 +13,7 @@ export const entryColumns: readonly Column[] = [
 ];
 const maxCauseLength = 60;
 
-/** The list as a program reads it: all that the dead letter says, and what became of it. */
+/** The `--json` form of an entry: the whole dead letter and its state. */
 export function entryAsJson(entry: DeadLetterEntry, now: Date): Record<string, unknown> {
   const { sequence, storedAt, letter, done, bytes } = entry;
   return {
@@ -26,7 +26,7 @@ export function entryAsJson(entry: DeadLetterEntry, now: Date): Record<string, u
   };
 }
 
-/** One entry with all that is known of it, stack and payload included. */
+/** Formats an entry in full, including stack and payload. */
 export function describeEntry(entry: DeadLetterEntry, now: Date): string {
   const { sequence, storedAt, letter, done, bytes } = entry;
   const rows: [string, string][] = [
@@ -59,7 +59,7 @@ function headerRows({ headers = {} }: DeadLetter): [string, string][] {
   return Object.entries(headers).map(([name, value]) => [`header ${name}`, value]);
 }
 
-/** A step that was taken, without its bytes. */
+/** A completed step, without its payload. */
 export interface TakenStep extends Pick<Step, 'sequence' | 'action'> {
   readonly to: string | undefined;
   readonly bytes: number;
@@ -69,13 +69,12 @@ export function toTaken({ sequence, action, send }: Step): TakenStep {
   return { sequence, action, to: send?.subject, bytes: send?.data.length ?? 0 };
 }
 
-/** What a step does, or has done. */
 export function describeStep({ sequence, action, to, bytes }: TakenStep): string {
   const sent = to === undefined ? '' : ` to ${printable(to)} (${bytes} bytes)`;
   return `${sequence} ${action}${sent}`;
 }
 
-/** A line of the list as a person reads it. */
+/** One row of the `list` table. */
 export function entryRow({ sequence, storedAt, letter, done, bytes }: DeadLetterEntry, now: Date): string[] {
   const start = [String(sequence), formatAge(now.getTime() - storedAt.getTime()), done?.action ?? 'open'];
   if (letter === undefined)

@@ -2,8 +2,8 @@ import type { ChannelInfo } from '../../core/channel-info.js';
 import { replaySubject } from '../../core/delivery/dead-letter.js';
 
 /**
- * The channels that hold dead letters. A service that has one listens beside it for what is replayed.
- * @param named - takes channels with such a name too, as a service may have left them behind
+ * Finds dead-letter channels by the replay channel that a service opens next to each.
+ * @param named - also matches channels by name, for services that have been removed
  */
 export function findDeadLetterChannels(channels: readonly ChannelInfo[], named?: RegExp): ChannelInfo[] {
   const subjects = new Set(channels.map(({ subject }) => subject));

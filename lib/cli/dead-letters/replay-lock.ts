@@ -10,22 +10,22 @@ import { CommandError, printMessage } from '../shared/cli-io.js';
 import type { ConnectionFlags } from '../shared/connection.js';
 import { currentUser, isJetStream } from '../shared/connection.js';
 
-/** How long the lock of a process that was killed stays. */
+/** How long the lock outlives a killed process. */
 const leaseMs = 10_000;
 const renewEveryMs = 2_000;
 
 /**
- * The client id under which dead letters are changed: the same for everybody. NATS Streaming refuses a second live client
- * of one id, so it lets only one person at a time replay or drop the dead letters of one subject.
+ * The client id shared by every command that modifies dead letters. NATS Streaming rejects a second live client with
+ * the same id, so the id acts as a lock per subject.
  */
 export function lockingClientId(subject: string): string {
   return `nestjs-stan-dead-letters-${subject.replace(/[^a-zA-Z0-9_-]/g, '_')}`;
 }
 
 /**
- * Runs `work` while this process alone may change the dead letters of a subject. JetStream allows any number of clients
- * with one id, so there the lock is a consumer that only one process can create. It reads nothing and ends with its process.
- * @throws CommandError if somebody else has the lock
+ * Runs `work` under an exclusive lock on the dead letters of a subject. JetStream does not enforce unique client ids,
+ * so there the lock is a consumer that only one process can create. It expires with its process.
+ * @throws CommandError if another process holds the lock
  */
 export async function whileLocked<T>(
   flags: ConnectionFlags & { readonly io: CliIo },
@@ -41,7 +41,7 @@ export async function whileLocked<T>(
   const name = lockingClientId(subject);
   const config = {
     ...({ durable_name: name, ack_policy: 'explicit', deliver_policy: 'new', filter_subject: subject } as const),
-    // It may be sent one event, which it keeps.
+    // The consumer receives at most one message and never acks it.
     max_ack_pending: 1,
     max_deliver: 1,
     ack_wait: 3_600_000 * nsPerMs,
@@ -52,7 +52,7 @@ export async function whileLocked<T>(
     await api.putConsumer(stream, config, 'create');
   } catch (error) {
     if (!isAlreadyExists(error)) {
-      // A stream may allow no further consumer, or the user may not make one.
+      // The stream may have reached its consumer limit, or the user may lack the permission.
       const reason = errorText(error);
       printMessage(flags.io.stderr, `not locked (${reason}): nobody else should change these dead letters now`);
       return work();
@@ -73,7 +73,7 @@ export async function whileLocked<T>(
   }
 }
 
-/** A consumer that is asked for events stays. */
+/** A pull request resets the consumer's inactivity timer. */
 function renew(connection: NatsConnection, subject: string): void {
   const request = JSON.stringify({ batch: 1, expires: renewEveryMs * nsPerMs });
   connection.request(subject, request, { timeout: renewEveryMs * 2 }).catch(() => undefined);

@@ -5,12 +5,12 @@ import { createProgram, onRun, runProgram, toSequence, toSubject } from '../shar
 import type { CommonOptions, ListOptions, ReplayOptions, SettleOptions } from './dead-letters-actions.js';
 import { dropDeadLetters, listDeadLetters, replayDeadLetters, showDeadLetter } from './dead-letters-actions.js';
 
-/** Of a command that could not do its work: scripts know it. */
+/** The exit code on failure. Scripts rely on it. */
 const failed = 1;
 
 /**
- * Runs `nestjs-stan dead-letters …` and resolves with the exit code; never rejects for what a person can cause.
- * @param argv - what follows `dead-letters` on the command line
+ * Runs `nestjs-stan dead-letters …` and resolves with the exit code. Never rejects on a user error.
+ * @param argv - the arguments after `dead-letters`
  */
 export function runDeadLetters(argv: readonly string[], io: CliIo): Promise<number> {
   const program = createProgram('dead-letters', 'Lists what a service gave up on, and sends it back or drops it.', io);
@@ -62,7 +62,7 @@ function withSelection(command: Command): Command {
     .option('--dry-run', 'print what would be done, without doing it');
 }
 
-/** Commander shows its own default arguments when a function is given directly, so that each call gets what came before. */
+/** Commander calls the parser of a variadic argument once per value, with the previous result. */
 function collectSequence(text: string, previous: number[] | undefined): number[] {
   return [...(previous ?? []), toSequence(text)];
 }

@@ -1,19 +1,19 @@
 import { CommandError, UsageError } from '../shared/cli-io.js';
 import type { EntrySummary } from './dead-letter-channel.js';
 
-/** Which entries a person means: named ones, all open ones, or the open ones of a range. */
+/** Selects entries by sequence, by range, or all open ones. */
 export interface Selection {
   readonly sequences: readonly number[];
   readonly all?: boolean | undefined;
   readonly from?: number | undefined;
   readonly to?: number | undefined;
-  /** Takes entries too that are done already. */
+  /** Includes entries that are already done. */
   readonly again?: boolean | undefined;
 }
 
 /**
- * Says before anything is read whether a selection means something.
- * @throws UsageError if nothing, or two things at once, was named
+ * Validates a selection before anything is read.
+ * @throws UsageError unless exactly one kind of selection is given
  */
 export function assertClearSelection({ sequences, all = false, from, to }: Selection): void {
   const isRange = from !== undefined || to !== undefined;
@@ -22,9 +22,9 @@ export function assertClearSelection({ sequences, all = false, from, to }: Selec
 }
 
 /**
- * The entries that a selection means, by sequence.
- * @throws CommandError if the selection is empty or ambiguous, names an entry that is unknown or done, or means all of a
- * channel without dead letters
+ * Returns the selected entries in sequence order.
+ * @throws CommandError if the selection is empty or ambiguous, names an unknown or done entry, or covers a channel that
+ * has no dead letters
  */
 export function selectEntries(entries: readonly EntrySummary[], selection: Selection): EntrySummary[] {
   assertClearSelection(selection);
@@ -34,7 +34,7 @@ export function selectEntries(entries: readonly EntrySummary[], selection: Selec
   return entries.filter((entry) => (again || entry.done === undefined) && isWithin(entry.sequence, from, to));
 }
 
-/** Marking everything in a channel of live events would send each of its services as many markers. */
+/** On a channel of live events, every done marker would be delivered to its subscribers. */
 function assertDeadLetterChannel(entries: readonly EntrySummary[]): void {
   if (entries.length === 0 || entries.some(({ isDeadLetter: isLetter }) => isLetter)) return;
   throw new CommandError(
@@ -52,10 +52,7 @@ function namedEntries(entries: readonly EntrySummary[], sequences: readonly numb
   return named.sort((one, other) => one.sequence - other.sequence);
 }
 
-/**
- * The entry of this sequence.
- * @throws CommandError if there is none
- */
+/** @throws CommandError if no entry has this sequence */
 export function findEntry(entries: readonly EntrySummary[], sequence: number): EntrySummary {
   const entry = entries.find((candidate) => candidate.sequence === sequence);
   if (entry !== undefined) return entry;

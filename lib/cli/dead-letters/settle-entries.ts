@@ -5,19 +5,19 @@ import type { DeadLetterEntry } from './dead-letter-entry.js';
 import type { DoneAction } from '../../core/delivery/dead-letter.js';
 import type { BrokerConnection } from '../shared/connection.js';
 
-/** What is to be done with one entry: where it is sent first, if anywhere. */
+/** The action for one entry, and the message to publish first, if any. */
 export interface Step {
   readonly sequence: number;
   readonly action: DoneAction;
-  /** Somebody has changed the payload; the dead letter keeps the original. */
+  /** The payload was edited; the dead letter keeps the original. */
   readonly isEdited?: boolean;
   readonly send: { readonly subject: string; readonly data: Buffer; readonly headerText?: string } | undefined;
 }
 
 /**
- * The step that sends an entry back: its original bytes and headers to its original subject, where every service gets them; or, with
- * `toHandler`, the dead letter to the service that gave it up, for the one handler that it names.
- * @throws CommandError if the bytes are no dead letter
+ * Creates the step that replays an entry. By default it publishes the original payload and headers to the original
+ * subject, for every service. With `toHandler` it sends the dead letter to the handler that failed.
+ * @throws CommandError if the entry is not a readable dead letter
  */
 export function replayStep(entry: DeadLetterEntry, deadLetterSubject: string, toHandler: boolean): Step {
   const { sequence, letter, bytes } = entry;
@@ -36,9 +36,9 @@ export function dropStep({ sequence }: DeadLetterEntry): Step {
 }
 
 /**
- * Takes the steps one after the other: each is sent, and marked as done once the server has stored it. A failure ends it,
- * and leaves the entry open: it may have been sent, so sending it once more may double it, but none is ever lost.
- * @throws StanError of the publish that failed
+ * Runs the steps in order, marking each entry as done once the server has stored its message. A failure stops the run
+ * and leaves the entry open, so a retry may duplicate an event but never loses one.
+ * @throws StanError of the failed publish
  */
 export async function takeSteps(
   steps: Iterable<Step> | AsyncIterable<Step>,

@@ -2,7 +2,7 @@ import type { CliIo } from '../shared/cli-io.js';
 import { printLine } from '../shared/cli-io.js';
 import type { Finding } from './rules.js';
 
-/** Prints the findings for people. Of a rule with many of them it shows the worst, so that those of other rules stay in sight. */
+/** Prints findings as text. A rule with many findings shows only its worst, so that other rules stay visible. */
 export function printFindings(findings: readonly Finding[], io: Pick<CliIo, 'stdout'>): void {
   for (const name of new Set(findings.map(({ rule }) => rule))) {
     const found = findings.filter(({ rule }) => rule === name);

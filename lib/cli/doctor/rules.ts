@@ -10,11 +10,11 @@ import { formatBytes, formatTime } from '../shared/output.js';
 import { isWaiting } from './snapshot.js';
 import type { Snapshot, LimitedChannel } from './snapshot.js';
 
-/** Something that is wrong, or soon will be. */
+/** A current or imminent problem. */
 export interface Finding {
-  /** `error`: events are lost, or nothing is handled. `warning`: that is what comes next. `info`: somebody wants it so. */
+  /** `error`: events are lost or not handled. `warning`: that is likely to happen. `info`: probably intentional. */
   readonly severity: 'error' | 'warning' | 'info';
-  /** Stays the same in every release. */
+  /** Stable across releases. */
   readonly rule: string;
   readonly subject?: string;
   readonly service?: string;
@@ -22,7 +22,7 @@ export interface Finding {
   readonly remedy: string;
 }
 
-/** `weight` tells the worst findings of a rule: events, or a share of a limit. */
+/** `weight` ranks the findings of a rule: a number of events, or a fraction of a limit. */
 type Weighed<Found> = Found & { readonly weight?: number };
 
 type Rule = (snapshot: Snapshot) => Weighed<Finding>[];
@@ -39,7 +39,7 @@ export function examine(snapshot: Snapshot): Finding[] {
   );
 }
 
-/** A finding begins at this share of a limit. */
+/** The fraction of a limit at which a finding is reported. */
 const nearLimit = 0.8;
 const fewFilesLeft = 0.9;
 
@@ -128,7 +128,7 @@ const rules: Readonly<Record<string, Rule>> = {
   aboutToLose: perSubscription((subscription, channel) => {
     const { behind, isDurable, lastSent } = subscription;
     const share = getUsage(channel).share;
-    // What is next to go is the oldest tenth of the channel.
+    // The oldest tenth of the channel is dropped next.
     const oldest = channel.firstSequence + channel.events * (1 - nearLimit) * 0.5;
     if (!isDurable || behind === 0 || share < nearLimit || lastSent >= oldest) return undefined;
     return {
@@ -314,7 +314,7 @@ const rules: Readonly<Record<string, Rule>> = {
       })),
 };
 
-/** What is said of a stream concerns all of its subjects; the first one that has readers stands for them. */
+/** Picks one channel per stream, preferring one with subscriptions, for findings that apply to the whole stream. */
 function oncePerStream(channels: readonly LimitedChannel[]): LimitedChannel[] {
   const first = new Map<string, LimitedChannel>();
   for (const channel of channels) {
@@ -326,13 +326,15 @@ function oncePerStream(channels: readonly LimitedChannel[]): LimitedChannel[] {
   return [...first.values()];
 }
 
-/** Each has subjects of its own beside shared ones. If only one side has more, it is another release of the same service. */
+/**
+ * True if the sets overlap and each has subjects of its own. A superset is just another release of the same service.
+ */
 function areTwoServices(one: readonly string[], other: readonly string[]): boolean {
   const shared = one.filter((subject) => other.includes(subject)).length;
   return shared > 0 && shared < one.length && shared < other.length;
 }
 
-/** What differs between members of one group that say what they handle, by group. */
+/** Describes, per queue group, how the announced handlers of its members differ. */
 function findNameClashes(members: readonly GroupHandlers[]): Map<string, string> {
   const found = new Map<string, string>();
   const seen = new Map<string, HandlerBySubject[]>();
@@ -342,7 +344,7 @@ function findNameClashes(members: readonly GroupHandlers[]): Map<string, string>
     const differences = others
       .filter((other) => haveCommonSubject(other, handlers))
       .map((other) => diffHandlers(other, handlers));
-    // Most members are alike, and need not be compared with each other.
+    // Most members are identical, so keep one of each kind.
     if (!others.some((other) => isDeepStrictEqual(other, handlers))) others.push(handlers);
     const difference = differences.find((one) => one !== undefined);
     if (difference !== undefined && !found.has(group))
@@ -351,7 +353,7 @@ function findNameClashes(members: readonly GroupHandlers[]): Map<string, string>
   return found;
 }
 
-/** The subjects of each running member of a queue group, by group and client id; only STAN knows the members. */
+/** The subjects of each running member, by queue group and client id. Only STAN reports members. */
 function subjectsOfMembers(channels: readonly LimitedChannel[]): Map<string, Map<string, string[]>> {
   const services = new Map<string, Map<string, string[]>>();
   for (const { subject, subscriptions } of channels) {
@@ -384,7 +386,7 @@ function perSubscription(rule: SubscriptionRule): Rule {
     );
 }
 
-/** True for a durable with events to handle that no instance reads, unless the service runs and has paused the subject. */
+/** True for an offline durable with a backlog, unless a running service has paused the subject. */
 function isAbandoned(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
   return isWaiting(subscription) && findPause(snapshot, subscription) === undefined;
 }
@@ -393,13 +395,13 @@ function findPause({ pauses }: Snapshot, subscription: SubscriptionFacts): StanP
   return pauses.get(getServiceName(subscription))?.find(({ subject }) => subject === subscription.subject);
 }
 
-/** A service that reads this channel and has a similar name, such as `orders-v2` for `orders`. */
+/** Finds an online service on this channel with a similar name, such as `orders-v2` for `orders`. */
 function renamedTo({ subscriptions }: ChannelInfo, service: string): string | undefined {
   const online = subscriptions.filter(({ isOffline }) => !isOffline).map(getServiceName);
   return online.find((other) => other !== service && (other.startsWith(service) || service.startsWith(other)));
 }
 
-/** How full a channel is, by the limit that it is nearest to. */
+/** A channel's usage of the limit that it is closest to. */
 function getUsage({ events, bytes, limits }: LimitedChannel): { readonly share: number; readonly what: string } {
   const byCount = limits.maxEvents > 0 ? events / limits.maxEvents : 0;
   const bySize = limits.maxBytes > 0 ? bytes / limits.maxBytes : 0;

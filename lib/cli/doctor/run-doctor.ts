@@ -13,11 +13,11 @@ import type { Finding } from './rules.js';
 interface DoctorOptions extends ConnectionFlags {
   readonly watch?: number;
   readonly json?: boolean;
-  /** `warning` is the word of the findings; `warn` came first. */
+  /** `warn` is an alias of `warning`. */
   readonly failOn: 'warn' | 'warning' | 'error';
 }
 
-/** Runs `nestjs-stan doctor`: what is wrong on the server, or soon will be, each with its remedy. */
+/** Runs `nestjs-stan doctor`: reports current and imminent problems, each with a remedy. */
 export function runDoctor(argv: readonly string[], io: CliIo): Promise<number> {
   const program = addConnectionFlags(
     createProgram('doctor', 'Says what is wrong on the server, and the remedy.', io),

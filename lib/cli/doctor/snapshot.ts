@@ -18,20 +18,20 @@ import type { Connect, ConnectionFlags } from '../shared/connection.js';
 import { isJetStream, createMonitoring, readChannels, withChannels } from '../shared/connection.js';
 import { readConcurrency } from '../shared/channel-reader.js';
 
-/** Everything that the rules look at, read once. */
+/** The input of the doctor's rules. */
 export interface Snapshot {
-  /** Of a STAN server; JetStream has none of it. */
+  /** STAN only. */
   readonly server?: ServerSnapshot;
   readonly channels: readonly LimitedChannel[];
-  /** What is there, and not among the channels, since its servers are away. */
+  /** Streams and consumers that are missing from `channels` because their servers are down. */
   readonly unavailable: readonly string[];
   /** Open dead letters by subject. */
   readonly deadLetters: ReadonlyMap<string, number>;
-  /** Of services that run and leave events unread, as far as their control channels have the usual name. */
+  /** Pauses of running services that have an offline durable. Only control channels with the default name are read. */
   readonly pauses: ReadonlyMap<string, readonly StanPause[]>;
-  /** The options that lead to the server, as they are typed to a command that mends something there. */
+  /** The connection flags, for the commands that remedies suggest. */
   readonly typedFlags?: readonly string[];
-  /** What each running member of this package says that it handles. */
+  /** The handlers that each running instance announces. */
   readonly members?: readonly GroupHandlers[];
 }
 
@@ -42,11 +42,11 @@ export interface ServerSnapshot extends Pick<Serverz, 'state' | 'role' | 'open_f
 
 export type LimitedChannel = ChannelInfo & {
   readonly limits: ChannelLimitInfo;
-  /** After how long without use the server deletes it; 0 or left out: never. */
+  /** The inactivity period after which the server deletes the channel; 0 or absent for never. */
   readonly maxIdleMs?: number;
 };
 
-/** Reads the facts. Dead letters and pauses need a session; everything else comes from the monitoring port, or from JetStream. */
+/** Dead letters and pauses need a session. Everything else comes from the monitoring port or the JetStream API. */
 export function takeSnapshot(flags: ConnectionFlags, io: CliIo): Promise<Snapshot> {
   const cluster = isJetStream(flags) ? '' : flags.cluster;
   return withChannels(flags, io, async (source, connect) => {
@@ -80,7 +80,7 @@ function toLimits(storez: Storez, subject: string): ChannelLimitInfo {
   return { maxEvents, maxBytes, maxAgeMs: maxAge / nsPerMs };
 }
 
-/** A standby, or a cluster without a leader, takes no session. */
+/** A standby, or a cluster without a leader, accepts no sessions. */
 async function isServing(monitoring: StanMonitoring, { state, role }: Serverz): Promise<boolean> {
   if (role !== undefined) return role === 'Leader';
   return !state.startsWith('FT_') || (await monitoring.isFTActive());
@@ -102,7 +102,7 @@ async function readSessionState(
   return { deadLetters, pauses, members };
 }
 
-/** How long members may take to answer. */
+/** How long to wait for instances to reply. */
 const discoveryTimeoutMs = 1_000;
 
 async function discoverMembers(connect: Connect, cluster: string): Promise<readonly GroupHandlers[]> {
@@ -128,9 +128,9 @@ async function readPausesOfOffline(
     readConcurrency,
     async (service): Promise<[string, readonly StanPause[]]> => {
       const control = channels.find(({ subject }) => subject === `${service}:control`);
-      // Each running instance reads it: without one the service is down, paused or not.
+      // Every running instance subscribes to the control channel, so no subscribers means the service is down.
       if (control === undefined || control.subscriptions.length === 0) return [service, []];
-      // Without the right to read it, everything else is still reported; the remedy for an offline service names a pause, too.
+      // Lacking permission to read it must not hide other findings. The remedy for an offline service mentions pauses.
       const paused = await readPauses(connect, control).catch(() => undefined);
       return [service, activePauses(paused ?? [])];
     },

@@ -3,8 +3,8 @@ import { LostEvents } from '../../core/delivery/lost-events.js';
 import type { Serverz } from '../../monitoring/index.js';
 
 /**
- * The figures of a broker in Prometheus' text format: those that an app has by `StanMetrics`, and those that the official
- * exporter had for STAN (`nss_*`), under their names.
+ * Renders broker metrics in the Prometheus text format: those of `StanMetrics`, and the `nss_*` metrics of the official
+ * exporter.
  */
 export class MetricsPage {
   private readonly lostCounts = new Map<string, number>();
@@ -22,7 +22,7 @@ export class MetricsPage {
     for (const one of listDurables(channels)) this.lost.observe(one);
   }
 
-  /** `undefined` for channels if the broker did not answer. */
+  /** `channels` is `undefined` if the broker did not respond. */
   write(channels: readonly ChannelInfo[] | undefined, server: Serverz | undefined): string {
     const text = new MetricsText();
     text.add('stan_monitoring_up', 'gauge', '1 while the server says what it has.', [
@@ -56,7 +56,7 @@ export class MetricsPage {
     return text.toString();
   }
 
-  /** A series is shown with 0 before it grows: `increase()` needs two values. */
+  /** A new series starts at 0, because `increase()` needs two samples. */
   private getLostCount(one: SubscriptionFacts): number {
     const key = toSeriesKey(one);
     if (this.shown.has(key)) return this.lostCounts.get(key) ?? 0;
@@ -88,7 +88,7 @@ function escapeLabel(text: string): string {
   return text.replace(/\\/g, '\\\\').replace(/"/g, '\\"').replace(/\n/g, '\\n');
 }
 
-/** If two clients have a durable of one name, the series shows the one with the larger lag. */
+/** If two clients have durables with the same name, the series shows the one with the larger lag. */
 function listDurables(channels: readonly ChannelInfo[]): SubscriptionFacts[] {
   const found = new Map<string, SubscriptionFacts>();
   for (const one of channels.flatMap(({ subscriptions }) => subscriptions)) {

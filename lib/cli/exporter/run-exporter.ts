@@ -13,10 +13,10 @@ import { addConnectionFlags, isJetStream, createMonitoring, readChannels, withCh
 import { createProgram, onRun, runProgram } from '../shared/program.js';
 import { MetricsPage } from './metrics-page.js';
 
-/** How often limits are checked between two scrapes. */
+/** The polling interval between scrapes, for counting lost events. */
 const pollIntervalMs = 5_000;
 
-/** Runs `nestjs-stan exporter`: serves lag and server figures until it is asked to stop, also while the services are down. */
+/** Runs `nestjs-stan exporter`: serves lag and server metrics until stopped, even while the services are down. */
 export function runExporter(argv: readonly string[], io: CliIo): Promise<number> {
   const description = 'Serves /metrics for Prometheus and /lag for KEDA, from a process of its own.';
   const program = addConnectionFlags(createProgram('exporter', description, io), io).option(
@@ -50,7 +50,9 @@ class Exporter {
     private readonly flags: ConnectionFlags,
   ) {}
 
-  /** All channels, or `undefined` if the broker does not answer; callers at the same time share the answer. */
+  /**
+   * Resolves with all channels, or `undefined` if the broker does not respond. Concurrent callers share one request.
+   */
   poll(): Promise<readonly ChannelInfo[] | undefined> {
     this.pendingRead ??= this.read().finally(() => (this.pendingRead = undefined));
     return this.pendingRead;
@@ -73,7 +75,7 @@ class Exporter {
     response.end(this.page.write(channels, server));
   }
 
-  /** A wrong name must not look like a service that has nothing to do: it would be scaled to 0. */
+  /** An unknown name must not report a lag of 0, or the service would be scaled to zero. */
   private async serveLag(query: URLSearchParams, response: ServerResponse): Promise<void> {
     const [subject, durableName, queueGroup] = ['channel', 'durable', 'queue'].map(
       (name) => query.get(name) || undefined,
@@ -86,7 +88,7 @@ class Exporter {
       const unavailable: string[] = [];
       const channel = await this.channels.channel(subject, (what) => unavailable.push(what));
       const lag = channel === undefined ? undefined : findLag(channel, durableName, queueGroup);
-      // It may be the one that is away: this rejects then.
+      // Rejects if the subscription may be on an unavailable server.
       if (lag === undefined && unavailable.length > 0) await this.channels.channel(subject);
       if (lag === undefined) send(response, 404, { error: 'the server knows no such subscription' });
       else send(response, 200, { lag: lag.total, behind: lag.behind, unacked: lag.unacked });
@@ -109,7 +111,7 @@ class Exporter {
   }
 }
 
-/** `durableQueue('orders')` names both alike, so the durable alone finds it too. */
+/** `durableQueue('orders')` uses one name for both, so the durable name alone also matches. */
 function findLag(channel: ChannelInfo, durableName: string | undefined, queueGroup: string | undefined) {
   const exact = findSubscription(channel, { durableName, queueGroup });
   if (exact !== undefined || queueGroup !== undefined) return exact;

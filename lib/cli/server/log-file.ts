@@ -4,10 +4,7 @@ import { Writable } from 'node:stream';
 import { errorText } from '../../core/errors/describe.js';
 import { BrokerStartError } from '../../broker/index.js';
 
-/**
- * The file that takes the server's log in place of the terminal. A write that fails later, on a full disk, ends the log
- * and not the server.
- */
+/** The server's log file. A failed write, as on a full disk, stops logging but not the server. */
 export class LogFile extends Writable {
   private readonly file: Writable;
   private failed = false;

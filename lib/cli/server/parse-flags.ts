@@ -8,9 +8,9 @@ import { UsageError } from '../shared/cli-io.js';
 const byName = new Map(serverFlags.flatMap((flag) => flag.names.map((name) => [name, flag] as const)));
 
 /**
- * Reads flags the way Go's flag package does: one dash or two, `-p 4222` or `-p=4222`; a switch takes a value only
- * behind `=`. The last of several counts.
- * @throws UsageError for a flag that is not known, with the nearest that is, and for a value that does not fit
+ * Parses flags as Go's flag package does: one or two dashes, `-p 4222` or `-p=4222`. A boolean flag takes a value only
+ * after `=`. The last occurrence wins.
+ * @throws UsageError for an unknown flag (with a suggestion) or an invalid value
  */
 export function parseFlags(argv: readonly string[]): ServerSettings {
   const settings = defaultSettings();

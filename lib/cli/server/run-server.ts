@@ -17,8 +17,8 @@ const failed = 1;
 const usageError = 2;
 
 /**
- * Runs `nestjs-stan server …`: serves until it is asked to stop, and resolves with the exit code.
- * @param argv - what follows `server` on the command line
+ * Runs `nestjs-stan server …` until it is stopped, and resolves with the exit code.
+ * @param argv - the arguments after `server`
  */
 export async function runServer(
   argv: readonly string[],
@@ -39,13 +39,13 @@ export async function runServer(
     }
     if (!(error instanceof StanError)) throw error;
     printMessage(io.stderr, `error: ${error.message}`);
-    // A port out of range, or a cluster id that is none: the command line is wrong.
+    // An invalid port or cluster id is a usage error.
     return error instanceof InvalidOptionError ? usageError : failed;
   }
 }
 
 async function serve(settings: ServerSettings, io: CliIo, untilStop: () => Promise<string>): Promise<void> {
-  // Listened for first: a signal that comes while the server starts stops it as well.
+  // Listen for signals first, so that one received during startup is not missed.
   const stopped = untilStop();
   const log = openLog(settings, io);
   const broker = await StanBroker.start(await brokerOptions(settings, { ...io, stderr: log ?? io.stderr }));
@@ -73,7 +73,7 @@ async function brokerOptions(settings: ServerSettings, io: CliIo): Promise<StanB
   };
 }
 
-/** Loaded here: a server that keeps its state in memory starts sooner without it. */
+/** Imported lazily, so that a memory store starts faster. */
 async function fileStore(directory: string): Promise<Store> {
   const { LmdbStore } = await import('../../broker/store/lmdb/lmdb-store.js');
   return new LmdbStore({ directory });

@@ -8,7 +8,7 @@ import { UsageError } from '../shared/cli-io.js';
 /** Every flag, in the order of the help text. */
 export const serverFlags: readonly DeclaredFlag[] = [...brokerFlags, ...limitFlags, ...commandFlags];
 
-/** How the value of each kind of flag is read, and what it is called. */
+/** The parser and description of each kind of flag. */
 const kinds: Readonly<Record<FlagKind, FlagType>> = {
   text: { expected: 'a string', read: parseText },
   secret: { expected: 'a string', read: parseSecret },
@@ -27,19 +27,19 @@ interface FlagType {
   readonly value?: string;
   /** Completes "takes …". */
   readonly expected: string;
-  /** `undefined` for what is not of this kind. */
+  /** Returns `undefined` for an invalid value. */
   readonly read: (text: string) => unknown;
 }
 
-/** What stands for a flag's value in the help text; `undefined` for a switch. */
+/** The placeholder for a flag's value in the help text; `undefined` for a boolean flag. */
 export function valueName({ kind, value }: DeclaredFlag): string | undefined {
   return value ?? kinds[kind].value;
 }
 
 /**
- * Sets what a flag sets.
+ * Parses a flag's value into the settings.
  * @param shown - the flag as it was typed
- * @throws UsageError for a value that the flag cannot take
+ * @throws UsageError for an invalid value
  */
 export function applyFlag(flag: DeclaredFlag, settings: ServerSettings, text: string, shown: string): void {
   const { read, expected } = kinds[flag.kind];
@@ -57,7 +57,7 @@ function parseChoice(allowed: readonly string[], text: string, shown: string): s
   throw new UsageError(`${shown} takes ${names}, got "${text}"`);
 }
 
-/** Flags of nats-streaming-server that mean something the embedded broker does not have. */
+/** Flags of nats-streaming-server that the embedded broker does not support. */
 export const foreignFlags: readonly string[] = [
   'ft_group clustered cluster_node_id cluster_bootstrap cluster_peers routes cluster_log_path',
   'cluster_sync cluster cluster_allow_add_remove_node cluster_log_cache_size cluster_log_snapshots',
@@ -73,7 +73,7 @@ export const foreignFlags: readonly string[] = [
   'replace_durable P pid s syslog r remote_syslog syslog_name',
 ].flatMap((names) => names.split(' '));
 
-/** A flag's name as people type it: the short ones with one dash. */
+/** Adds one dash to a short flag name and two to a long one. */
 export function spell(name: string): string {
   return name.length > 3 ? `--${name}` : `-${name}`;
 }

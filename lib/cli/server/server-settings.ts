@@ -5,7 +5,7 @@ import { StanBrokerOptions } from '../../broker/options/stan-broker.options.js';
 
 const storeTypes = ['MEMORY', 'FILE'] as const;
 
-/** What the command line says besides the broker's own options. */
+/** Command-line options other than the broker's own. */
 export class CommandOptions {
   @Flag({
     kind: 'text',
@@ -49,7 +49,7 @@ export class CommandOptions {
 type Mutable<Options> = { -readonly [Name in keyof Options]-?: Options[Name] };
 type NotFromFlags = 'limits' | 'auth' | 'tls' | 'store' | 'clock' | 'logger';
 
-/** What the command line of `nestjs-stan server` says. */
+/** The parsed command line of `nestjs-stan server`. */
 export interface ServerSettings
   extends Mutable<Omit<StanBrokerOptions, NotFromFlags>>, Mutable<Omit<BrokerLimits, 'channels'>>, CommandOptions {}
 
@@ -59,7 +59,7 @@ export const brokerFlags: readonly DeclaredFlag[] = getFlags(StanBrokerOptions);
 export const limitFlags: readonly DeclaredFlag[] = getFlags(BrokerLimits);
 export const commandFlags: readonly DeclaredFlag[] = getFlags(CommandOptions);
 
-/** The settings of a command line without flags: the real server's own, but for loopback only. */
+/** The real server's defaults, except that it listens on loopback only. */
 export function defaultSettings(): ServerSettings {
   return { ...new StanBrokerOptions(), ...new BrokerLimits(), ...new CommandOptions() } as ServerSettings;
 }

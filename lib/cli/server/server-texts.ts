@@ -4,7 +4,6 @@ import { formatCount, formatDuration } from '../shared/go-values.js';
 import { serverFlags, spell, valueName } from './server-flags.js';
 import type { ServerSettings } from './server-settings.js';
 
-/** What `--help` prints. */
 export function helpText(): string {
   const rows = serverFlags.map((flag) => {
     const spelled = flag.names.map(spell).join(', ');
@@ -25,7 +24,7 @@ ${lines.join('\n')}
 Example: nestjs-stan server -p 4222 -m 8222 -hbi 5s -hbt 5s -hbf 2 -SD -cid ticketing`;
 }
 
-/** What is printed once the server serves. */
+/** Printed once the server is ready. */
 export function banner(broker: StanBroker, settings: ServerSettings, version: string): string {
   const rows: readonly (readonly [string, string])[] = [
     ['cluster id', settings.clusterId],

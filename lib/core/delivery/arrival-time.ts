@@ -2,15 +2,15 @@ import { queueMicrotask } from '../clock.js';
 import type { Clock } from '../clock.js';
 
 /**
- * When events arrived. All events of one read from the socket arrived together, also those that wait while the handlers of
- * others keep the process busy. So the clock is read once for all of them, which a short delivery notices.
+ * Timestamps arrivals. All events of one socket read share a timestamp, including those that wait behind synchronous
+ * handlers. Reading the clock once per read also matters on the hot path.
  */
 export class ArrivalTime {
   private atMs: number | undefined = undefined;
 
   constructor(
     private readonly clock: Clock,
-    /** Called when the events of a read have been taken. */
+    /** Called after all events of a read have been dispatched. */
     private readonly onTickEnd: () => void,
   ) {}
 
@@ -22,7 +22,7 @@ export class ArrivalTime {
     return this.atMs;
   }
 
-  /** Whether what arrived at that time is still being taken. */
+  /** Whether the read with this timestamp is still being dispatched. */
   isNow(arrivedAtMs: number): boolean {
     return arrivedAtMs === this.atMs;
   }

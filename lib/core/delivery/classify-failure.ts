@@ -3,38 +3,39 @@ import { ignoreRejection, isError } from '../errors/describe.js';
 import { isTransactionError, isStoreUnavailable } from '../errors/stores-and-tools.js';
 
 /**
- * What an error says about the event whose handling it has ended, on every road by which an event comes to its handler.
- * - `badBytes`: the event cannot be decoded; `onUndecodable` decides.
- * - `storeAway`: the event store failed before the handler had begun, which says nothing about the event: it is not counted.
- * - `final`: no further run can succeed.
- * - `later`: the handler asks for a later run.
- * - `again`: it may pass, so the event is tried again, up to `maxDeliveries`.
+ * The kind of a failure, for delivered, parked and replayed events alike.
+ * - `undecodable`: the payload cannot be decoded; `onUndecodable` decides.
+ * - `storeUnavailable`: the event store failed before the handler started; the delivery is not counted.
+ * - `final`: no retry can succeed.
+ * - `deferred`: the handler asked for a delay.
+ * - `retriable`: possibly transient; retried up to `maxDeliveries`.
  */
 export type ClassifiedFailure =
-  { readonly is: 'badBytes' | 'storeAway' | 'final' | 'again' } | { readonly is: 'later'; readonly afterMs: number };
+  | { readonly kind: 'undecodable' | 'storeUnavailable' | 'final' | 'retriable' }
+  | { readonly kind: 'deferred'; readonly afterMs: number };
 
 /**
- * The meaning of a failure. What an exception filter or an interceptor answers comes first; if that says nothing about the next
- * run, as a text does, the error that it has replaced decides.
+ * Classifies a failure. The result of an exception filter or interceptor takes precedence. If it implies nothing about
+ * retrying (a plain string, say), the error that it replaced decides.
  */
 export function classifyFailure(
   { error, replaced = [], isDecoding = false }: Thrown,
   classifier: FailureClassifier,
 ): ClassifiedFailure {
-  if (isDecoding && isUndecodable(error, classifier)) return { is: 'badBytes' };
+  if (isDecoding && isUndecodable(error, classifier)) return { kind: 'undecodable' };
   const reported = isTransactionError(error) ? [error.cause] : [];
-  // The errors that were replaced last are nearest to the answer.
+  // Check the most recently replaced errors first.
   for (const thrown of [error, ...reported, ...[...replaced].reverse()]) {
     const classified = classifyError(thrown, classifier);
     if (classified !== undefined) return classified;
   }
-  return { is: 'again' };
+  return { kind: 'retriable' };
 }
 
-/** What a run has ended with. */
+/** The errors of a failed run. */
 export interface Thrown {
   readonly error: unknown;
-  /** What guards, pipes or the method have thrown, if it was replaced on the way; oldest first. */
+  /** Errors from guards, pipes or the method that a filter or interceptor replaced, oldest first. */
   readonly replaced?: readonly unknown[] | undefined;
   /** True if the handler has not been called, because the event could not be decoded. */
   readonly isDecoding?: boolean;
@@ -49,8 +50,8 @@ export interface FailureClassifier {
 }
 
 /**
- * Whether an error from decoding means that the bytes are bad. They are not if another member or the next release knows a newer
- * version, or if the deserializer asks for a later try; a missing key is found only in bytes that could be read.
+ * Whether a decoding error means that the payload is invalid. It is valid if a newer release could read it, if only its
+ * key is unusable, or if the deserializer asked for a delay.
  */
 function isUndecodable(error: unknown, classifier: FailureClassifier): boolean {
   if (isError(error) && (error instanceof NewerEventVersionError || error instanceof UnusableKeyError)) return false;
@@ -58,13 +59,15 @@ function isUndecodable(error: unknown, classifier: FailureClassifier): boolean {
 }
 
 function classifyError(error: unknown, classifier: FailureClassifier): ClassifiedFailure | undefined {
-  if (tryInspect(() => classifier.isFinal(error)) === true) return { is: 'final' };
+  if (tryInspect(() => classifier.isFinal(error)) === true) return { kind: 'final' };
   const afterMs = tryInspect(() => classifier.retryLaterMs(error));
-  if (afterMs !== undefined) return { is: 'later', afterMs };
-  return isStoreUnavailable(error) ? { is: 'storeAway' } : undefined;
+  if (afterMs !== undefined) return { kind: 'deferred', afterMs };
+  return isStoreUnavailable(error) ? { kind: 'storeUnavailable' } : undefined;
 }
 
-/** Calls a function that examines what a handler has thrown, which may be anything: a getter of it may throw. */
+/**
+ * Runs a function that inspects a thrown value. A handler can throw anything, including objects whose getters throw.
+ */
 export function tryInspect<T>(inspect: () => T): T | undefined {
   try {
     return inspect();

@@ -7,29 +7,29 @@ import { PublishLedger } from '../publishing/publish-ledger.js';
 import { decodeHeaders, encodeHeaders, isHeaderName } from '../payload/headers.js';
 
 /**
- * A message on a dead-letter subject: one event that a service has given up, as JSON, with its original bytes.
+ * A message on a dead-letter subject: a failed event with its original payload, as JSON.
  * @publicApi
  */
 export interface DeadLetter {
   readonly version: 1;
-  /** Where the event was published, and under which sequence the server keeps it there. */
+  /** The subject and sequence of the original event. */
   readonly subject: string;
   readonly sequence: number;
   /** When the server stored the event, ISO 8601. */
   readonly timestamp: string;
-  /** Deliveries that failed, the last one included. */
+  /** The number of failed deliveries. */
   readonly deliveries: number;
-  /** When it was given up, ISO 8601. */
+  /** When the event was dead-lettered, ISO 8601. */
   readonly failedAt: string;
   readonly error: { readonly name: string; readonly message: string; readonly stack?: string };
-  /** The handler's method, as far as it is known. */
+  /** The handler's method name, if known. */
   readonly handler: string;
   /** The service: its queue group, else its durable name, else its client id. */
   readonly service: string;
   readonly clientId: string;
   /**
-   * The subscription of the handler, by which a replay finds it whatever a build or the next release names its class. Letters of
-   * earlier releases have none, and neither has a handler without queue group and durable.
+   * The handler's subscription. A replay finds the handler by it, even if the class was renamed or minified. Absent in
+   * dead letters of earlier releases, and for handlers without a queue group or durable.
    */
   readonly subscription?: DeadLetterSubscription | undefined;
   /** The event's headers, if it has any; a replay restores them. */
@@ -39,7 +39,7 @@ export interface DeadLetter {
 }
 
 /**
- * What tells a handler from the others of its subject in a service.
+ * Identifies a handler among a service's handlers for the same subject.
  * @publicApi
  */
 export interface DeadLetterSubscription {
@@ -49,7 +49,7 @@ export interface DeadLetterSubscription {
   readonly pattern?: string | undefined;
 }
 
-/** What a dead letter says about the failure. */
+/** The failure details stored in a dead letter. */
 export interface DeadLetterInfo extends Pick<
   DeadLetter,
   'handler' | 'service' | 'clientId' | 'deliveries' | 'subscription'
@@ -57,7 +57,6 @@ export interface DeadLetterInfo extends Pick<
   readonly error: unknown;
 }
 
-/** The dead letter of an event. */
 export function createDeadLetter(message: Omit<DriverMessage, 'ack'>, info: DeadLetterInfo): DeadLetter {
   const { handler, service, clientId, deliveries, error, subscription } = info;
   return {
@@ -85,12 +84,12 @@ function toSubscriptionField({ queueGroup, durableName, pattern }: DeadLetterSub
   return { subscription: { queueGroup, durableName, ...(pattern !== undefined && { pattern }) } };
 }
 
-/** Whether a letter is from this subscription. False for a letter that does not say it. */
+/** Whether a dead letter came from this subscription. False if it does not name one. */
 export function isFromSubscription(
   deadLetter: DeadLetter,
   { queueGroup, durableName }: DeadLetterSubscription,
 ): boolean {
-  // Another program may have written anything there, which must not keep the letter from being read.
+  // The field is not validated: an invalid value from another program must not make the dead letter unreadable.
   const from = deadLetter.subscription as Partial<Record<keyof DeadLetterSubscription, unknown>> | null | undefined;
   if (from === undefined || from === null || (queueGroup ?? durableName) === undefined) return false;
   return from.queueGroup === queueGroup && from.durableName === durableName;
@@ -98,13 +97,13 @@ export function isFromSubscription(
 
 export function encodePayload(bytes: Buffer): DeadLetter['payload'] {
   const text = bytes.toString('utf8');
-  // Text is kept as text only if that restores the same bytes.
+  // Store as UTF-8 only if the bytes round-trip.
   return Buffer.from(text, 'utf8').equals(bytes)
     ? { encoding: 'utf8', data: text }
     : { encoding: 'base64', data: bytes.toString('base64') };
 }
 
-/** Headers as a dead letter keeps them: no property if there are none. */
+/** Omits the property if there are no headers. */
 export function toHeadersField(headerText: string): Pick<DeadLetter, 'headers'> {
   const headers = decodeHeaders(headerText);
   return headers.size === 0 ? {} : { headers: Object.fromEntries(headers) };
@@ -135,14 +134,14 @@ export function parseDeadLetter(bytes: Uint8Array): DeadLetter | undefined {
   }
 }
 
-/** The number of a dead letter that only a newer release can read; `undefined` for other bytes. */
+/** Returns the format version of a dead letter written by a newer release; otherwise `undefined`. */
 export function newerDeadLetterVersion(bytes: Uint8Array): number | undefined {
   try {
     const value = JSON.parse(Buffer.from(bytes).toString('utf8')) as Partial<Record<keyof DeadLetter, unknown>> | null;
     const version = value?.version;
     return typeof version === 'number' && version > 1 && typeof value?.subject === 'string' ? version : undefined;
   } catch {
-    return undefined; // no JSON, so no dead letter of any release
+    return undefined; // not JSON
   }
 }
 
@@ -182,7 +181,7 @@ function isPayload(value: unknown): boolean {
 }
 
 /**
- * The subject on which a service takes dead letters back, only for the handler that gave them up.
+ * The subject on which a service receives dead letters that are replayed to their handler.
  * @publicApi
  */
 export function replaySubject(deadLetterSubject: string): string {
@@ -191,21 +190,20 @@ export function replaySubject(deadLetterSubject: string): string {
 
 const replaySuffix = '.replay';
 
-/** The dead-letter subject whose letters come back on this one; `undefined` if the subject is no replay's. */
+/** The inverse of `replaySubject()`; `undefined` for any other subject. */
 export function replayedSubject(subject: string): string | undefined {
   return subject.endsWith(replaySuffix) ? subject.slice(0, -replaySuffix.length) : undefined;
 }
 
 /**
- * The headers of the event in their text form, for a replay. Invalid headers, in a letter that another program wrote,
- * are left out.
+ * Encodes the original headers for a replay, skipping invalid ones that another program may have written.
  * @throws InvalidHeadersError (STAN_INVALID_HEADERS) if they are too long
  */
 export function originalHeaderText({ subject, headers = {} }: DeadLetter): string {
   return encodeHeaders(subject, new Map(Object.entries(headers).filter(([name]) => isHeaderName(name))));
 }
 
-/** The message of a replayed letter as its handler knew it: original subject, sequence, time and bytes. */
+/** Restores the original message from a dead letter: subject, sequence, timestamp and payload. */
 export function originalMessage(deadLetter: DeadLetter, message: DriverMessage): Omit<DriverMessage, 'ack'> {
   return {
     subject: deadLetter.subject,
@@ -219,10 +217,7 @@ export function originalMessage(deadLetter: DeadLetter, message: DriverMessage):
   };
 }
 
-/**
- * The letter of a replay that failed: the original event with the new cause, instead of a letter that contains a
- * letter.
- */
+/** When a replay fails, stores the original event with the new cause instead of nesting one dead letter in another. */
 export function unwrapFailedReplay(failed: DeadLetter): DeadLetter {
   const original = parseDeadLetter(decodePayload(failed.payload));
   if (original === undefined) return failed;
@@ -249,7 +244,7 @@ export interface DoneMarker {
   readonly kind: 'done';
   readonly sequence: number;
   readonly action: DoneAction;
-  /** The subject that a replayed letter was sent to. */
+  /** The subject that the event was replayed to. */
   readonly to?: string;
   /** True if its payload was changed before it was sent. */
   readonly isEdited?: boolean;
@@ -303,7 +298,7 @@ export class DeadLetterPublisher {
     return this.storeBytes(subject, encodeDeadLetter(deadLetter));
   }
 
-  /** The same for what else a server publishes. */
+  /** Like `store()`, for the server's other messages. */
   storeBytes(subject: string, data: Buffer, headerText = ''): Promise<void> {
     return new Promise((resolve, reject) => {
       const settle = (error: StanError | undefined): void => {

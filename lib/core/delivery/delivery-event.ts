@@ -14,21 +14,21 @@ import type { FailureClassifier } from './classify-failure.js';
  */
 export type AfterFailure = 'retry' | 'redelivery' | 'deadLetter' | 'givenUp' | 'parked' | 'lost';
 
-/** The message and the handler that an event is about. */
+/** Identifies the message and the handler. */
 interface DeliveryAttributes {
   readonly subject: string;
-  /** The subject of the handler, if it is a pattern: it stays the same for all events, as labels of metrics must. */
+  /** The handler's subject, if it is a pattern. Unlike `subject`, it is safe to use as a metric label. */
   readonly pattern?: string;
   readonly sequence: number;
-  /** The handler's method, as far as it is known. */
+  /** The handler's method name, if known. */
   readonly handler: string;
-  /** The trace that it belongs to, if its publisher or the telemetry of this process has set one. */
+  /** The trace id, if the publisher or this process's telemetry has set one. */
   readonly traceId?: string;
 }
 
 /** How long a run took. Measured only if there are listeners to `handled` or subscribers of the delivery channel. */
 interface RunTiming {
-  /** Unit: milliseconds, from the arrival here to the start of the handler: the wait for a free place, or for a retry. */
+  /** Unit: milliseconds, from arrival to the start of the handler, including waits for a slot or a retry. */
   readonly waitedMs: number;
   /** Unit: milliseconds, from the start of the handler to its end. */
   readonly tookMs: number;
@@ -60,7 +60,10 @@ export interface HandlerErrorEvent extends DeliveryAttributes, Partial<RunTiming
   /** Runs of the handler in this delivery. */
   readonly tries: number;
   readonly next: AfterFailure;
-  /** With `sparesOutages`, while no event passes here: after ten failures it is left out, and logged, once in each ack wait. */
+  /**
+   * With `sparesOutages`: set after ten failures without a success, except once per ack wait. Such failures are not
+   * logged.
+   */
   readonly isRepeated?: true;
 }
 
@@ -76,7 +79,7 @@ export interface DeadLetteredEvent extends DeliveryAttributes {
 }
 
 /**
- * An event could not be stored on the dead-letter subject; it stays in place and is delivered again.
+ * An event could not be stored on the dead-letter subject. It stays unacked and is redelivered.
  * @publicApi
  */
 export interface DeadLetterFailedEvent extends DeliveryAttributes {
@@ -101,8 +104,8 @@ export interface UndecodableEvent extends DeliveryAttributes {
 }
 
 /**
- * A handler took nearly as long as its ack wait, or longer. Past it the server sends the event again while the handler
- * still runs. Emitted once per subscription; with `orderAtRisk` each time.
+ * A handler took nearly as long as its ack wait, or longer. After the ack wait, the server redelivers the event while
+ * the handler is still running. Emitted once per subscription, but every time with `orderAtRisk`.
  * @publicApi
  */
 export interface AckWaitNearEvent extends DeliveryAttributes {
@@ -110,17 +113,17 @@ export interface AckWaitNearEvent extends DeliveryAttributes {
   readonly tookMs: number;
   readonly ackWaitMs: number;
   /**
-   * With `singleActive`: the server had not heard of this process for a whole ack wait while the handler ran, so another
-   * instance may have begun beside it.
+   * With `singleActive`: the server received nothing from this process for a whole ack wait while the handler ran, so
+   * another instance may have started concurrently.
    */
   readonly orderAtRisk?: true;
 }
 
 /**
- * The handler was not started for a delivery. The reasons: the event is already `running` here or `waiting` for its
- * start; it was `handled` before, and is acked again; it has waited past its ack wait (`expired`); it came before the
- * time that `RetryLaterException` asked for (`tooEarly`); it was `givenUp`; its version (`stale`) or its id
- * (`duplicate`) has counted before.
+ * The handler was not started for a delivery. The reasons: the event is already `running` here or `waiting` to start;
+ * it was `handled` before, and is acked again; it waited past its ack wait (`expired`); it arrived before the delay of
+ * a `RetryLaterException` was over (`tooEarly`); it was `givenUp`; its version (`stale`) or its id (`duplicate`) was
+ * already applied.
  * @publicApi
  */
 export interface DeliverySkippedEvent extends DeliveryAttributes {
@@ -130,12 +133,12 @@ export interface DeliverySkippedEvent extends DeliveryAttributes {
   readonly deliveries: number;
   /** Why it was given up; only with the reason `givenUp`. */
   readonly error?: unknown;
-  /** Which version has counted before; only with the reason `stale`. */
+  /** The version that was already applied; only with the reason `stale`. */
   readonly counted?: CountedVersion;
 }
 
 /**
- * A version of an entity, as the option `version` has found it in an event.
+ * An entity version, as extracted from an event by the option `version`.
  * @publicApi
  */
 export interface CountedVersion {
@@ -154,7 +157,7 @@ export type DeliveryEvent =
   | AckWaitNearEvent
   | DeliverySkippedEvent;
 
-/** What every event about a delivery contains. */
+/** The fields common to all delivery events. */
 type MessageAttributes = Pick<DeliverySkippedEvent, 'subject' | 'sequence' | 'handler' | 'traceId'>;
 
 export function getMessageAttributes(
@@ -167,7 +170,7 @@ export function getMessageAttributes(
   return { ...attributes, ...(pattern !== undefined && { pattern }), ...(traceId !== undefined && { traceId }) };
 }
 
-/** What a pipeline works with. */
+/** The configuration and dependencies of a pipeline. */
 export interface DeliveryPipelineSetup {
   readonly options: ResolvedSubscriptionOptions;
   /** The handler's method, for events and dead letters. */
@@ -177,11 +180,11 @@ export interface DeliveryPipelineSetup {
   /** The service's name in dead letters. */
   readonly service: string;
   readonly clientId: string;
-  /** Bytes to data, or to a `DecodedEvent`; throws, or rejects, on bytes that it refuses. */
+  /** Decodes a message to data or a `DecodedEvent`. Throws or rejects on an invalid payload. */
   readonly decode: (message: DriverMessage) => unknown;
   /**
-   * Runs the handler. Resolves when it has finished, with `skipped` if it did not have to run, or with `left` if the event is
-   * to come again, which is no failure; rejects if it failed. Returns undefined if it has already finished.
+   * Runs the handler, and rejects if it fails. Resolves with `skipped` if the handler did not need to run, or with
+   * `left` to have the event redelivered without a failure. Returns undefined if the handler finished synchronously.
    */
   readonly handle: (data: unknown, delivery: Delivery) => Promise<unknown> | undefined;
   readonly classifier: FailureClassifier;
@@ -189,9 +192,9 @@ export interface DeliveryPipelineSetup {
   readonly storeDeadLetter: (subject: string, deadLetter: DeadLetter) => Promise<void>;
   /** Must not throw. */
   readonly emit: (event: DeliveryEvent) => void;
-  /** Whether `handled` events are wanted. If not, none are made. */
+  /** `handled` events are created only if this returns true. */
   readonly hasListeners: () => boolean;
-  /** The trace that a message belongs to, if it is known. */
+  /** The trace id of a message, if known. */
   readonly getTraceId: (message: DriverMessage) => string | undefined;
   readonly clock: Clock;
 }

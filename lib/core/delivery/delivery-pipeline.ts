@@ -15,8 +15,8 @@ import { OutageDetector } from './outage-detector.js';
 import { RedeliveryGuard } from './redelivery-guard.js';
 
 /**
- * The one way into a handler: each event is read, waits, runs, fails and is settled in the same way, whether the server has
- * delivered it, or it was parked or is replayed.
+ * The single entry point to a handler. Delivered, parked and replayed events are all decoded, scheduled, run and
+ * settled here.
  */
 export class DeliveryPipeline {
   private readonly guard: RedeliveryGuard;
@@ -29,13 +29,13 @@ export class DeliveryPipeline {
   private warnedSlowHandler = false;
   private orderWarnedAtMs = -Infinity;
   private readonly arrival: ArrivalTime;
-  /** The last one whose handler had finished when it returned, until the events that arrived with it are taken. */
+  /** The last delivery of the current socket read whose handler finished synchronously. */
   private lastSyncDelivery: Delivery | undefined = undefined;
   private isExtending = false;
   private readonly setup: DeliveryPipelineSetup;
   /**
-   * The async context of the subscription. Each delivery runs in a child of it, so that none sees what another one
-   * enters.
+   * The subscription's async context. Each delivery runs in its own child, so `enterWith()` cannot leak between
+   * deliveries.
    */
   private readonly context = new AsyncResource('StanSubscription', manualDestroy);
 
@@ -50,7 +50,7 @@ export class DeliveryPipeline {
     const schedulerSetup = {
       options,
       clock,
-      // A deserializer has an async context of its own, as a handler does. Without lanes it shares that of its handler.
+      // With lanes, decoding runs on arrival and needs its own async context. Otherwise it shares the handler's.
       decode:
         options.lane === undefined
           ? decode
@@ -65,17 +65,16 @@ export class DeliveryPipeline {
     this.ackedOnArrival = options.ackMode === 'onDelivery';
   }
 
-  /** How many handlers run. */
   runningCount(): number {
     return this.scheduler.runningCount();
   }
 
-  /** Deliveries that wait for a free place, for their turn in a lane, or for the end of a pause. */
+  /** Deliveries waiting for a slot, for their lane, or for a pause to end. */
   waitingCount(): number {
     return this.scheduler.waitingCount();
   }
 
-  /** Lanes that an event is in. */
+  /** The number of non-empty lanes. */
   laneCount(): number {
     return this.scheduler.laneCount();
   }
@@ -88,12 +87,12 @@ export class DeliveryPipeline {
     return this.failures.hasOpen(slots, this.setup.clock.nowMs());
   }
 
-  /** Whether every event fails; known only with the option `sparesOutages`. */
+  /** Whether an outage is in progress. Always false without `sparesOutages`. */
   isFailingAll(): boolean {
     return this.outages?.isOutage() === true;
   }
 
-  /** Calls back after each failure that leaves an event to the server; only with the option `sparesOutages`. */
+  /** Sets the listener for failures that leave an event for redelivery. Only with `sparesOutages`. */
   onFailures(listener: () => void): void {
     if (this.outages !== undefined) this.outages.onFailed = listener;
   }
@@ -103,7 +102,7 @@ export class DeliveryPipeline {
     return this.guard.resumeAt(serverChanged);
   }
 
-  /** Takes one arrival. Never throws; called synchronously, in order, by the driver. */
+  /** Accepts a message from the driver, which calls this synchronously and in order. Never throws. */
   accept(message: DriverMessage): void {
     if (this.ackedOnArrival) {
       const delivery = this.guard.admitSettled(message);
@@ -111,7 +110,7 @@ export class DeliveryPipeline {
       else this.scheduler.enter(delivery, 0);
       return;
     }
-    // Also while stopping: a running handler acks through the newest arrival, and a handled event is acked again.
+    // This also runs while stopping: a running handler must ack the newest arrival, and a handled event is acked again.
     const verdict = this.guard.judge(message);
     if (verdict.action === 'skip') this.skip(message, verdict.reason, verdict.error);
     else if (this.scheduler.isOpen()) {
@@ -121,14 +120,14 @@ export class DeliveryPipeline {
     }
   }
 
-  /** Takes an event that comes from elsewhere than the server's delivery. Never throws. */
+  /** Accepts a parked or replayed event. Never throws. */
   take(message: DriverMessage, origin: Origin): void {
     this.scheduler.enter(this.guard.admitFrom(message, origin), 0);
   }
 
   /**
-   * Starts nothing new until `goOn()`. The server sends waiting events again; parked and replayed ones wait here. Events that
-   * were acked on arrival would be lost, so they are still handled.
+   * Starts no new handlers until `resume()`. The server redelivers waiting events; parked and replayed ones wait here.
+   * Events acked on arrival would be lost, so they are still handled.
    */
   pause(): void {
     this.scheduler.pause();
@@ -138,12 +137,12 @@ export class DeliveryPipeline {
     this.scheduler.resume();
   }
 
-  /** Has the server send what has not begun here to the member that gets the events from now on. */
+  /** Releases events that have not started, so that the server sends them to the newly pinned member. */
   releaseWaiting(): void {
     this.scheduler.releaseWaiting();
   }
 
-  /** As `pause()`, but for good: parked and replayed events stay where they came from. */
+  /** Like `pause()`, but permanent. Parked and replayed events stay at their source. */
   stop(): void {
     this.scheduler.stop();
   }
@@ -159,8 +158,8 @@ export class DeliveryPipeline {
   }
 
   /**
-   * Extends the ack wait of all events that run or wait here, if the broker can do that and the option asks for it. One that
-   * only begins to be extended with its handler might already be on its way to another process.
+   * Periodically extends the ack wait of running and waiting events, if enabled. Waiting events are included because
+   * the server could otherwise redeliver them to another process before they start.
    */
   private scheduleExtension(): void {
     const { clock, options } = this.setup;
@@ -181,9 +180,7 @@ export class DeliveryPipeline {
     if ((await delivery.message.extend?.()) === true) delivery.extended(sentAtMs);
   }
 
-  /**
-   * Never throws. Hot path: no async function, and no promise at all for a handler that has finished when it returns.
-   */
+  /** Never throws. Hot path: not an async function, and creates no promise for a synchronous handler. */
   private readonly run = (delivery: Delivery): void => {
     let data: unknown;
     try {
@@ -220,7 +217,7 @@ export class DeliveryPipeline {
       this.fail(delivery, error, true);
       return;
     }
-    // A lane starts the next event when one leaves. The promise keeps the runs from nesting.
+    // A lane starts its next event as soon as one ends. The promise prevents unbounded recursion.
     if (outcome === undefined && this.scheduler.startsNextAtEnd()) outcome = Promise.resolve();
     if (outcome === undefined) this.handled(delivery, outcome);
     else
@@ -232,7 +229,7 @@ export class DeliveryPipeline {
 
   private handled(delivery: Delivery, outcome: unknown): void {
     try {
-      // With the ack its failures are forgotten.
+      // Before the ack, which clears the event's failures.
       if (outcome !== 'skipped' && outcome !== 'left') this.outages?.succeeded(this.failedBefore(delivery));
       if (this.setup.options.ackMode === 'afterHandler' && outcome !== 'left') delivery.ack();
       if (delivery.startedAtMs !== undefined && outcome !== 'skipped') this.emitHandled(delivery);
@@ -243,7 +240,7 @@ export class DeliveryPipeline {
     this.end(delivery);
   }
 
-  /** A handler that asks for a later delivery has not failed. */
+  /** A `RetryLaterException` does not count as a failure here. */
   private failedBefore({ message }: Delivery): number {
     if (message.redeliveryCount === 0) return 0;
     const failure = this.failures.get(message.sequence, message.timestampNs);
@@ -275,11 +272,11 @@ export class DeliveryPipeline {
   private async handlerFailed(delivery: Delivery, error: unknown): Promise<void> {
     const failureContext = {
       ackWaitLeftMs: this.scheduler.ackWaitLeftMs(delivery),
-      // The event store counts each run, and keeps the event between two of them.
+      // Parked events are retried from the event store, which counts each run.
       mayRetryHere: this.scheduler.isOpen() && delivery.origin?.postpone === undefined,
     };
     const retryInMs = await this.failureHandler.handlerFailed(delivery, error, failureContext);
-    // A listener of the failure may have stopped the pipeline.
+    // A `handlerError` listener may have stopped the pipeline.
     if (retryInMs !== undefined && this.scheduler.isOpen()) this.scheduler.hold(delivery, retryInMs);
   }
 
@@ -293,7 +290,7 @@ export class DeliveryPipeline {
   private checkAckWait(delivery: Delivery): void {
     if (delivery.origin !== undefined) return;
     if (this.arrival.isNow(delivery.arrivedAtMs)) {
-      // It has waited longest of those that came with it.
+      // The last delivery of a read has waited longest, so only it is checked.
       this.lastSyncDelivery = delivery;
       return;
     }
@@ -310,7 +307,7 @@ export class DeliveryPipeline {
     this.emitAckWaitNear(message, tookMs);
   }
 
-  /** Once for all handlers that ran at that time. */
+  /** Warns once for all handlers that were running during the same stall. */
   private warnOrderAtRisk(message: DriverMessage, tookMs: number): void {
     const nowMs = this.setup.clock.nowMs();
     if (nowMs - tookMs < this.orderWarnedAtMs) return;
@@ -326,7 +323,7 @@ export class DeliveryPipeline {
   private skip(message: DriverMessage, reason: DeliverySkippedEvent['reason'], error?: unknown): void {
     const attributes = { ...getMessageAttributes(this.setup, message), deliveries: message.redeliveryCount + 1 };
     this.setup.emit({ type: 'deliverySkipped', ...attributes, reason, ...(reason === 'givenUp' && { error }) });
-    // It was sent again while its handler runs, so its ack wait is over.
+    // A redelivery during the run means that the ack wait has expired.
     if (reason === 'running') this.warnNearAckWait(message, this.setup.options.ackWaitMs);
   }
 }
@@ -334,13 +331,13 @@ export class DeliveryPipeline {
 /** How many failed messages each subscription remembers. */
 const failureCapacity = 10_000;
 
-/** How often per ack wait it is extended; two extensions may get lost. */
+/** Three extensions per ack wait tolerate the loss of two. */
 const extensionsPerAckWait = 3;
 
-/** A handler that takes this share of its ack wait is reported as slow. */
+/** A handler that takes this fraction of its ack wait is reported as slow. */
 const nearAckWait = 0.8;
 
-/** Shared, since making it takes as long as making the resource. */
+/** Shared, because allocating it costs as much as the resource itself. */
 const manualDestroy = { requireManualDestroy: true };
 
 const makeDeliveryContext = (): AsyncResource => new AsyncResource('StanDelivery', manualDestroy);

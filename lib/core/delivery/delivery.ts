@@ -9,17 +9,17 @@ export class Delivery {
   state: DeliveryState = 'waiting';
   /** How often the handler was started for this delivery. */
   tries = 0;
-  /** When the current run was started; noted only if there are listeners. */
+  /** When the current run started. Recorded only if there are listeners. */
   startedAtMs: number | undefined = undefined;
-  /** What the deserializer has read in the event beside its data. */
+  /** Headers returned by the deserializer. */
   headers: ReadonlyMap<string, string> | undefined = undefined;
   /** Cancels the timer of a held delivery. */
   cancelHold: (() => void) | undefined = undefined;
-  /** Called when its ack wait begins again. */
+  /** Called when its ack wait restarts. */
   whenRenewed: (() => void) | undefined = undefined;
-  /** The next delivery in the queue for a free place; only the queue sets it. */
+  /** The link in `DeliveryQueue`, which alone sets it. */
   nextWaiting: Delivery | undefined = undefined;
-  /** What its current run has thrown on the way to its end, oldest first. */
+  /** Errors thrown during the current run, oldest first. */
   private thrown: unknown[] | undefined = undefined;
   private settled = false;
   private renewalCount = 0;
@@ -43,7 +43,6 @@ export class Delivery {
     return this.latestArrivedAtMs;
   }
 
-  /** Whether its handler runs. */
   isRunning(): boolean {
     return this.state === 'running';
   }
@@ -58,12 +57,12 @@ export class Delivery {
     return this.latest.timestampNs === message.timestampNs;
   }
 
-  /** Arrivals after which no handler has run. The server counts them as deliveries, although no handler has failed. */
+  /** Arrivals that did not run the handler. The server counts them as deliveries, but they are not failures. */
   get renewals(): number {
     return this.renewalCount;
   }
 
-  /** How often its handler can have run before, if the event store knows. */
+  /** An upper bound on earlier runs, if the event store has counted them. */
   get maxRunsBefore(): number {
     return this.runsBefore;
   }
@@ -72,7 +71,7 @@ export class Delivery {
     this.runsBefore = before;
   }
 
-  /** Its handler could not be started. */
+  /** Excludes this arrival from the count, because its handler could not be started. */
   discount(): void {
     this.renewalCount += 1;
   }
@@ -85,7 +84,7 @@ export class Delivery {
     this.whenRenewed?.();
   }
 
-  /** The server has extended its ack wait, which began again at this time. */
+  /** The server has restarted the ack wait at this time. */
   extended(fromMs: number): void {
     if (fromMs <= this.latestArrivedAtMs) return;
     this.latestArrivedAtMs = fromMs;
@@ -93,17 +92,17 @@ export class Delivery {
   }
 
   /**
-   * How long the current run waited and took; undefined if its start was not noted. The wait counts from the arrival,
-   * before a retry too.
+   * How long the current run waited and took; undefined if its start was not recorded. The wait is measured from
+   * arrival, even for a retry.
    */
   timingAt(nowMs: number): { waitedMs: number; tookMs: number } | undefined {
     const { startedAtMs, latestArrivedAtMs } = this;
     if (startedAtMs === undefined) return undefined;
-    // If it was sent again while its handler runs, it arrived after the start.
+    // A redelivery during the run arrives after the start.
     return { waitedMs: Math.max(0, startedAtMs - latestArrivedAtMs), tookMs: nowMs - startedAtMs };
   }
 
-  /** Acks it, once; later calls do nothing. Never throws. */
+  /** Idempotent. Never throws. */
   ack(): void {
     if (this.settled) return;
     this.settled = true;
@@ -116,7 +115,7 @@ export class Delivery {
     this.thrown = [...(this.thrown ?? []), error];
   }
 
-  /** What {@link failedWith} has noted, once. */
+  /** Returns and clears the errors recorded by {@link failedWith}. */
   takeThrown(): readonly unknown[] | undefined {
     const { thrown } = this;
     this.thrown = undefined;
@@ -129,45 +128,42 @@ export class Delivery {
   }
 }
 
-/** Where an event stands that the server has not delivered to its handler, and what happens to it there. */
+/** The source of a parked or replayed event, which takes the role of the server. */
 export interface Origin {
-  /** How long it may still wait here; after that another process may have it. Unit: milliseconds. */
+  /** How long the event may still wait here before another process may receive it. Unit: milliseconds. */
   ackWaitLeftMs(): number;
   /**
-   * Keeps it for another run after a failure; never rejects. An origin without this method keeps nothing: a failure that is not
-   * to be tried again here makes a dead letter of the event.
-   * @param laterMs - the earliest time for the next run, if the handler has asked for one
+   * Keeps the event for another run after a failure. Never rejects. Without this method, a failure that is not retried
+   * in the process dead-letters the event.
+   * @param laterMs - the minimum delay, if the handler asked for one
    */
   postpone?(error: unknown, deliveries: number, laterMs: number | undefined): Promise<void>;
-  /** Called if the event is a dead letter, or is dropped unread. Never rejects. */
+  /** Called when the event is dead-lettered or dropped undecoded. Never rejects. */
   remove?(): Promise<void>;
-  /** It has left its handler: it is settled, or stays where it is. */
+  /** Called when the event leaves the pipeline. If it is not settled, it stays at its source. */
   left(isSettled: boolean): void;
 }
 
 /**
- * `waiting` for a free place, `running` in its handler, `held` until a moment in time, `gone` from this process
- * (settled, or left for the server to send again).
+ * `waiting` for a slot, `running` in its handler, `held` by a timer, or `gone` from this process (settled, or left for
+ * redelivery).
  */
 type DeliveryState = 'waiting' | 'running' | 'held' | 'gone';
 
-/**
- * A delivery as its handler and the handler's context see it: from the server, from the event store, or a dead letter that
- * is replayed.
- */
+/** The view of a delivery that the handler and its context get. */
 export interface HandlerDelivery {
   readonly message: Omit<DriverMessage, 'ack'>;
-  /** What the deserializer has read in the event beside its data. */
+  /** Headers returned by the deserializer. */
   readonly headers?: ReadonlyMap<string, string> | undefined;
   /** Undefined for an event that the server has delivered. */
   readonly origin?: Origin | undefined;
   ack(): void;
   isSettled(): boolean;
-  /** Takes the event store's count of the runs before this one, for an event that the server delivers. */
+  /** Sets the number of earlier runs as counted by the event store. Only for events delivered by the server. */
   setRunCount?(before: number): void;
   /**
-   * Called with an error of the run before an interceptor or an exception filter answers it, since only the answer reaches the
-   * transport; see `meaningOf()`.
+   * Records an error before an interceptor or exception filter replaces it, since the transport only sees the
+   * replacement. See `classifyFailure()`.
    */
   failedWith(error: unknown): void;
 }

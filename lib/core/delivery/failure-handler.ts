@@ -27,7 +27,7 @@ export class FailureHandler {
     this.policy = new FailurePolicy(setup.options, setup.classifier);
   }
 
-  /** The handler failed. Resolves with the wait before its next run here, or with undefined if there is none. */
+  /** Resolves with the delay before an in-process retry, or with undefined if there is none. */
   async handlerFailed(delivery: Delivery, error: unknown, failureContext: FailureContext): Promise<number | undefined> {
     if (delivery.isSettled()) {
       this.report(delivery, error, delivery.message.redeliveryCount + 1, 'lost');
@@ -41,7 +41,7 @@ export class FailureHandler {
       deliveries,
       tries: delivery.tries,
       ...failureContext,
-      // In an outage further runs would only keep other events waiting.
+      // During an outage, in-process retries would only delay other events.
       mayRetryHere: failureContext.mayRetryHere && this.outages?.isOutage() !== true,
       isAtFault: suspicion === undefined || this.outages?.isAtFault(suspicion) === true,
       isReplayed: delivery.origin !== undefined && delivery.origin.postpone === undefined,
@@ -59,12 +59,12 @@ export class FailureHandler {
     return undefined;
   }
 
-  /** Whether an error from decoding means that the bytes are bad. */
+  /** Whether a decoding error means that the payload is invalid. */
   isUndecodable(error: unknown): boolean {
-    return classifyFailure({ error, isDecoding: true }, this.setup.classifier).is === 'badBytes';
+    return classifyFailure({ error, isDecoding: true }, this.setup.classifier).kind === 'undecodable';
   }
 
-  /** The bytes of a delivery were refused; its handler did not run. */
+  /** Applies `onUndecodable` to a delivery whose payload could not be decoded. */
   async decodeFailed(delivery: Delivery, cause: unknown): Promise<void> {
     const { message } = delivery;
     const policy = this.setup.options.onUndecodable;
@@ -94,11 +94,11 @@ export class FailureHandler {
     const { message } = delivery;
     const { sequence, timestampNs } = message;
     const laterMs = decision.action === 'leave' ? decision.notBeforeMs : undefined;
-    // If the server itself waits, whatever it sends is due.
+    // If the server applies the delay, any redelivery is already due.
     const isKeptHere = laterMs !== undefined && message.retryAfter?.(laterMs) !== true;
     const notBeforeMs = isKeptHere ? this.setup.clock.nowMs() + laterMs : undefined;
     const givenUp = decision.action === 'giveUp';
-    // Only what the server has delivered takes a place of `maxInFlight`. If the event store is away, the handler is not the reason.
+    // Only events delivered by the server occupy a `maxInFlight` slot. An event store outage is reported separately.
     const isOpen = delivery.origin === undefined && !isStoreUnavailable(error);
     const comesWithinMs = redeliveryTimeoutMs(this.setup.options.ackWaitMs, laterMs);
     const openUntilMs = isOpen ? this.setup.clock.nowMs() + comesWithinMs : -Infinity;
@@ -132,13 +132,13 @@ export class FailureHandler {
     delivery.ack();
   }
 
-  /** The wait for an event that is given up, but stays where it is, is that of the server: its ack wait. */
+  /** A parked event that is given up waits one ack wait, as it would on the server. */
   private notBeforeMs(decision: FailureDecision): number | undefined {
     if (decision.action === 'giveUp') return this.setup.options.ackWaitMs;
     return decision.action === 'leave' ? decision.notBeforeMs : undefined;
   }
 
-  /** A restart of the server resets its count, a restart of this process resets ours, so the larger one is better. */
+  /** A server restart resets the server's count and a process restart resets ours, so use the larger one. */
   private countDeliveries(delivery: Delivery): number {
     const { redeliveryCount } = delivery.message;
     const maxBefore = Math.min(delivery.maxRunsBefore, redeliveryCount - this.countRenewals(delivery));
@@ -174,13 +174,13 @@ type FailureSetup = Omit<DeliveryPipelineSetup, 'decode' | 'handle' | 'hasListen
 
 /** What the pipeline knows about the failed delivery. */
 interface FailureContext {
-  /** Time until the server sends the event again. */
+  /** Time until the server redelivers the event. */
   readonly ackWaitLeftMs: number;
   /** False while stopping: nothing new is started. */
   readonly mayRetryHere: boolean;
 }
 
-/** What is left to the event store runs from there again. */
+/** A parked event is retried from the event store, not redelivered. */
 function toAfterFailure({ action }: FailureDecision, { origin }: Delivery): AfterFailure {
   const isLeft = action === 'leave' || action === 'giveUp';
   return isLeft && origin?.postpone !== undefined ? 'parked' : afterDecision[action];

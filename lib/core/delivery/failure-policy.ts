@@ -18,15 +18,15 @@ export class FailurePolicy {
 
   decide(failed: FailedDelivery): FailureDecision {
     const failure = classifyFailure(failed, this.classifier);
-    if (failure.is === 'final') return this.stopTrying();
-    const laterMs = failure.is === 'later' ? failure.afterMs : undefined;
+    if (failure.kind === 'final') return this.stopTrying();
+    const laterMs = failure.kind === 'deferred' ? failure.afterMs : undefined;
     if (laterMs === undefined) {
       const afterMs = this.nextRetryMs(failed);
       if (afterMs !== undefined) return { action: 'retry', afterMs };
     }
-    if (failure.is === 'storeAway') return { action: 'leave' };
+    if (failure.kind === 'storeUnavailable') return { action: 'leave' };
     const { maxDeliveries } = this.options;
-    // A replayed event has had its deliveries before.
+    // A replayed event's earlier deliveries do not count again.
     const deliveries = failed.isReplayed === true ? failed.tries : failed.deliveries;
     if (maxDeliveries !== undefined && deliveries >= maxDeliveries && failed.isAtFault !== false)
       return this.stopTrying();
@@ -43,9 +43,9 @@ export class FailurePolicy {
   private nextRetryMs(failed: FailedDelivery): number | undefined {
     const { retry } = this.options;
     if (retry === undefined || !failed.mayRetryHere || failed.tries >= retry.attempts) return undefined;
-    // This process does not learn a newer version by waiting.
+    // Retrying cannot help a process that does not know the event's version.
     if (isError(failed.error) && failed.error instanceof NewerEventVersionError) return undefined;
-    // If `retryOn` gives no clear yes, only the server delivers again.
+    // If `retryOn` throws or returns a promise, leave the event for redelivery.
     if (!isTruthySync(tryInspect(() => retry.retryOn(failed.error)))) return undefined;
     const afterMs = backoffDelayMs(retry, failed.tries, this.random);
     return leavesTimeToRun(afterMs, failed.ackWaitLeftMs) ? afterMs : undefined;
@@ -57,13 +57,13 @@ export interface FailedDelivery extends Thrown {
   readonly deliveries: number;
   /** How often the handler was started in this delivery. */
   readonly tries: number;
-  /** Time until the server sends the event again. */
+  /** Time until the server redelivers the event. */
   readonly ackWaitLeftMs: number;
   /** False while stopping: nothing new is started. */
   readonly mayRetryHere: boolean;
-  /** False if the event is not known to be the reason, so that it is not given up for its number of deliveries. */
+  /** False if the failures may be due to an outage. Then `maxDeliveries` does not apply. */
   readonly isAtFault?: boolean;
-  /** True for a dead letter that is replayed: it is one again, unless it is to run again here. */
+  /** True for a replayed dead letter, which is dead-lettered again unless it is retried in the process. */
   readonly isReplayed?: boolean;
 }
 
@@ -73,7 +73,7 @@ export type FailureDecision =
   | { readonly action: 'giveUp' }
   | { readonly action: 'leave'; readonly notBeforeMs?: number };
 
-/** Which part of the ack wait may pass before a run. The rest is for the run and its ack. */
+/** The fraction of the ack wait that may be spent waiting. The rest is reserved for the run and its ack. */
 const maxWaitRatio = 0.75;
 
 /**
@@ -84,7 +84,7 @@ export function leavesTimeToRun(waitMs: number, ackWaitMs: number): boolean {
   return waitMs <= ackWaitMs * maxWaitRatio;
 }
 
-/** A promise is no answer: it comes too late, and its rejection must not end the process. */
+/** A promise counts as false: it resolves too late, and its rejection must not crash the process. */
 function isTruthySync(result: unknown): boolean {
   ignoreRejection(result);
   return !types.isPromise(result) && Boolean(result);
@@ -95,25 +95,26 @@ export interface Failure {
   readonly timestampNs: number;
   /** Failed deliveries by the count of this process or of the server. */
   readonly deliveries: number;
-  /** Deliveries that the server has counted while the message only waited here for its start. */
+  /** Redeliveries that arrived while the message was still waiting to start. */
   readonly renewals: number;
   /** The earliest time for the next run, by the delivery clock. */
   readonly notBeforeMs: number | undefined;
   /** The wait that the handler asked for, whether the server or this process keeps it. Unit: milliseconds. */
   readonly laterMs: number | undefined;
   /**
-   * This process does not run it again: it is not retriable or out of deliveries, and there is no dead-letter subject.
+   * True if this process will not run it again: the failure is final or deliveries are exhausted, and there is no
+   * `deadLetter`.
    */
   readonly givenUp: boolean;
-  /** Why it was given up. The server still delivers it, and each time the reason is reported again. */
+  /** Why it was given up. Reported again on each redelivery. */
   readonly error: unknown;
   /** With the option `sparesOutages`. */
   readonly suspicion?: Suspicion | undefined;
-  /** If it has not come again by then, another member of the queue group has it. */
+  /** If it has not been redelivered here by then, another member of the queue group has it. */
   openUntilMs: number;
 }
 
-/** How long an unacked event may take to come again, after its ack wait or the later moment that its handler asked for. */
+/** How long to wait for the redelivery of an unacked event, including any delay that its handler asked for. */
 export function redeliveryTimeoutMs(ackWaitMs: number, laterMs = 0): number {
   return ackWaitMs * 2 + laterMs;
 }
@@ -138,7 +139,7 @@ export class FailureMemory {
     this.failures.set(sequence, failure);
   }
 
-  /** Whether at least so many events are left for the server to send again here. */
+  /** Whether at least `count` failed events are awaiting redelivery here. */
   hasOpen(count: number, nowMs: number): boolean {
     if (this.failures.size < count) return false;
     let found = 0;

@@ -7,9 +7,9 @@ import { DecodedEvent } from '../payload/codec.js';
 import type { Delivery } from './delivery.js';
 
 /**
- * Reads deliveries as they arrive, since the lane is in the payload, and hands them on in the order of their arrival,
- * even if an asynchronous deserializer takes longer for one than for the next. A delivery that takes longer than its
- * ack wait is passed over.
+ * Decodes deliveries on arrival, because the lane key is in the payload. Forwards them in arrival order even if an
+ * asynchronous deserializer finishes out of order. A delivery that takes longer than its ack wait stops blocking the
+ * others.
  */
 export class LaneReader {
   private first: Reading | undefined;
@@ -28,7 +28,7 @@ export class LaneReader {
     else this.push({ arrival, read, isSkipped: false, next: undefined });
   }
 
-  /** How many deliveries have not been handed on. */
+  /** The number of deliveries not yet forwarded. */
   count(): number {
     let count = 0;
     for (let each = this.first; each !== undefined; each = each.next) count += 1;
@@ -104,7 +104,7 @@ export class LaneReader {
   }
 }
 
-/** A delivery on its way into its lane. */
+/** A delivery that has not entered its lane yet. */
 export interface Arrival {
   readonly delivery: Delivery;
   /** The earliest time for its start, by the delivery clock. */
@@ -143,7 +143,7 @@ function getLaneKey(lane: LaneReaderSetup['lane'], data: unknown, message: Drive
   throw unusableKey(message, rule, key);
 }
 
-/** What errors say about the message that a key is taken from. */
+/** Identifies the message in key errors. */
 type KeyedMessage = Pick<DriverMessage, 'subject' | 'sequence'>;
 
 /** The option that a value comes from, and what is expected of it. */
@@ -152,7 +152,7 @@ interface KeyRule {
   readonly expected: string;
 }
 
-/** What errors say that a key must be. */
+/** Describes a valid key, for error messages. */
 export const keyExpected = `a string of 1 to ${maxKeyLength} characters, in well-formed Unicode and without NUL`;
 
 const loneSurrogate = /\p{Surrogate}/u;
@@ -167,7 +167,7 @@ export function isKey(value: unknown): value is string {
 }
 
 /**
- * Calls a function of the options with a payload.
+ * Calls a user-supplied option function with a payload.
  * @throws UnusableKeyError (STAN_UNUSABLE_KEY) if the function throws
  */
 export function callWithPayload(

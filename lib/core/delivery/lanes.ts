@@ -7,16 +7,16 @@ import { LaneReader } from './lane-reader.js';
 import type { Arrival, LaneReaderSetup, ReadDelivery } from './lane-reader.js';
 
 /**
- * Runs the events of one key one at a time, in the order in which they were stored; different keys run in parallel. An
- * event that fails blocks its lane until it is settled or given up. A lane exists only while an event is in it.
+ * Runs events with the same key one at a time, in stored order; different keys run in parallel. A failed event blocks
+ * its lane until it is settled or given up. A lane exists only while it has an event.
  *
- * Lanes belong to one subscription of one process. The server may redeliver a failed event to another member of the
- * queue group, so its lane waits two ack waits for it and then goes on.
+ * Lanes are local to one subscription in one process. The server may redeliver a failed event to another member of the
+ * queue group, so its lane waits at most two ack waits for it.
  */
 export class Lanes {
   private readonly lanes = new Map<string, Lane>();
   private readonly entries = new Map<Delivery, LaneEntry>();
-  /** Places of events that the server will send again, by sequence. */
+  /** Entries awaiting redelivery, by sequence. */
   private readonly awaited = new Map<number, LaneEntry>();
   /** The data that was decoded to find the lane, until the first run takes it. */
   private readonly reads = new Map<Delivery, ReadDelivery>();
@@ -31,7 +31,7 @@ export class Lanes {
     return this.lanes.size;
   }
 
-  /** How many deliveries wait for their turn. */
+  /** The number of deliveries queued in a lane or still being decoded. */
   waitingCount(): number {
     let count = this.reader.count();
     for (const entry of this.entries.values()) if (entry.state === 'waiting') count += 1;
@@ -72,7 +72,7 @@ export class Lanes {
     if (entry?.state === 'awaited') this.remove(entry);
   }
 
-  /** Those that have failed and that the server is to send again. */
+  /** Failed deliveries that are awaiting redelivery. */
   awaitedDeliveries(): Delivery[] {
     return [...this.awaited.values()].map(({ delivery }) => delivery);
   }
@@ -115,12 +115,12 @@ export class Lanes {
     const former = lane.first;
     lane.insert(entry);
     if (lane.first !== entry) return;
-    // An earlier event arrived: the old head loses its turn.
+    // An earlier event has replaced the head of the lane.
     if (former?.state === 'waiting') former.stopWaiting();
     this.startHead(lane);
   }
 
-  /** An event that was left for redelivery has come again and takes its old place. */
+  /** A redelivered event takes over its existing entry. */
   private reenter(entry: LaneEntry, { delivery, notBeforeMs }: Arrival): void {
     entry.stopWaiting();
     this.awaited.delete(delivery.message.sequence);
@@ -150,7 +150,8 @@ export class Lanes {
   }
 
   /**
-   * Its turn comes after its ack wait is over: the server is about to send it again, or has sent it to another member.
+   * The entry reached the head after its ack wait expired. The server is about to redeliver it, here or to another
+   * member.
    */
   private awaitRenewal(entry: LaneEntry): void {
     if (entry.cancelTimeout !== undefined) return;
@@ -177,33 +178,32 @@ export class Lanes {
   }
 }
 
-/** After so many ack waits without a redelivery, another member must have the event. */
+/** After this many ack waits without a redelivery, another member must have the event. */
 const timeoutInAckWaits = 2;
 
 interface LanesSetup extends LaneReaderSetup {
   readonly clock: Clock;
-  /** Whether a delivery may still begin here, as far as its ack wait is concerned. */
+  /** Whether enough ack wait is left to start a delivery. */
   readonly isInTime: (delivery: Delivery) => boolean;
-  /** What is remembered of an event whose handler has failed. */
+  /** The failure record of an event, if it has one. */
   readonly getFailure: (message: DriverMessage) => Failure | undefined;
-  /** Starts a delivery after a wait, as soon as there is a free place. */
+  /** Starts a delivery after a delay, as soon as a slot is free. */
   readonly begin: (delivery: Delivery, afterMs: number) => void;
   /** Drops a delivery that has waited past its ack wait and was not sent again. */
   readonly expire: (delivery: Delivery) => void;
 }
 
 /**
- * `waiting` for its turn; `begun`: the pipeline has it; `awaited`: it still has its turn, and the server must send it
- * again.
+ * `waiting`: queued in the lane. `begun`: passed to the scheduler. `awaited`: blocks the lane until it is redelivered.
  */
 type EntryState = 'waiting' | 'begun' | 'awaited';
 
-/** The place of one event in its lane. An event that fails keeps its place from delivery to delivery. */
+/** An event's position in its lane. A failed event keeps it across deliveries. */
 class LaneEntry {
   state: EntryState = 'waiting';
   previous: LaneEntry | undefined;
   next: LaneEntry | undefined;
-  /** Ends the wait for the server to send it again. */
+  /** Cancels the redelivery timeout. */
   cancelTimeout: (() => void) | undefined;
 
   constructor(
@@ -222,19 +222,18 @@ class LaneEntry {
   }
 }
 
-/** The events of one key, in the order in which the server has stored them. The first one has its turn. */
+/** The events of one key, in stored order. Only the head may run. */
 class Lane {
   private head: LaneEntry | undefined;
   private tail: LaneEntry | undefined;
 
   constructor(readonly key: string) {}
 
-  /** Whose turn it is. */
   get first(): LaneEntry | undefined {
     return this.head;
   }
 
-  /** Inserts an event behind those that were stored before it, and behind a running one. */
+  /** Inserts an event in stored order, but never ahead of a running one. */
   insert(entry: LaneEntry): void {
     let before = this.tail;
     while (before !== undefined && before.state !== 'begun' && byTime(before.delivery, entry.delivery) > 0) {
@@ -257,7 +256,7 @@ class Lane {
   }
 }
 
-/** Compares the time of storing first, since a server that lost its store gives low sequences to newer events. */
+/** Compares timestamps first, because a server that lost its store gives low sequences to newer events. */
 export function byTime({ message: one }: Delivery, { message: other }: Delivery): number {
   return one.timestampNs - other.timestampNs || one.sequence - other.sequence;
 }

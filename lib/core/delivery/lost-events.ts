@@ -1,7 +1,7 @@
 import type { LagOf, SubscriptionLag } from '../channel-info.js';
 
 /**
- * A channel's limits have dropped events that a service had not been sent: it never gets them.
+ * A channel's limits dropped events before they were delivered to a service.
  * @publicApi
  */
 export interface EventsLostEvent {
@@ -15,17 +15,16 @@ export interface EventsLostEvent {
   readonly count: number;
 }
 
-/** What a loss is read from. */
 export type LossInfo = LagOf & Pick<SubscriptionLag, 'subject' | 'lost' | 'lastSent'>;
 
-/** Reports each lost event once. The server shows a loss only until the service reads on, and to every process that asks. */
+/** Reports each lost event once. The server keeps showing a loss until the service reads past it. */
 export class LostEvents {
   private readonly reportedUpTo = new Map<string, number>();
 
   constructor(private readonly report: (event: EventsLostEvent) => void) {}
 
   observe({ subject, queueGroup, durableName, clientId, lost, lastSent }: LossInfo): void {
-    // An application's own source of the lag may not know which events it were.
+    // A custom lag source may not know which events were lost.
     if (lost <= 0 || lastSent === undefined) return;
     const key = JSON.stringify([subject, queueGroup, durableName, clientId]);
     const to = lastSent + lost;

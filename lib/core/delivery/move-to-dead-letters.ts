@@ -7,8 +7,8 @@ import type { DeadLetter, DeadLetterInfo } from './dead-letter.js';
 import type { DeliveryEvent, DeliveryPipelineSetup, DeliverySkippedEvent } from './delivery-event.js';
 
 /**
- * Stores an event on the dead-letter subject, removes it from its place, and reports the outcome. Resolves with false if it
- * could not be stored: the event stays in its place then. Rejects only if `remove` does.
+ * Stores an event on the dead-letter subject, removes it from its source, and reports the outcome. Resolves with false
+ * if it could not be stored, in which case the event stays at its source. Rejects only if `remove` does.
  */
 export async function moveToDeadLetters(
   { storeDeadLetter, emit }: Pick<DeliveryPipelineSetup, 'storeDeadLetter' | 'emit'>,
@@ -30,14 +30,13 @@ export async function moveToDeadLetters(
 interface GivenUpEvent {
   readonly message: Omit<DriverMessage, 'ack'>;
   readonly deadLetterSubject: string;
-  /** What every event about the delivery says. */
   readonly attributes: Pick<DeliverySkippedEvent, 'subject' | 'sequence' | 'handler' | 'traceId'>;
   readonly info: DeadLetterInfo;
   /** Acks the event, or deletes it from the event store. */
   readonly remove: () => void | Promise<void>;
 }
 
-/** The letter of an event near the server's maximum payload fits with a short description of the error, if at all. */
+/** If the dead letter exceeds the server's maximum payload, tries again with a shortened error. */
 async function storeFitting(
   store: DeliveryPipelineSetup['storeDeadLetter'],
   subject: string,

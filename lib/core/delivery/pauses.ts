@@ -1,7 +1,7 @@
 import { decodeHeaders, encodeHeaders } from '../payload/headers.js';
 
 /**
- * A subject that a service does not handle for a while.
+ * A subject that a service has paused.
  * @publicApi
  */
 export interface StanPause {
@@ -10,25 +10,25 @@ export interface StanPause {
   readonly by: string;
   /** Since when, ISO 8601. */
   readonly at: string;
-  /** When it goes on by itself, ISO 8601; otherwise it waits for a resume. */
+  /** When the pause ends, ISO 8601. Absent if it lasts until `resume`. */
   readonly until?: string;
 }
 
-/** Of the format in which pauses are stored. */
+/** The format version of control channel messages. */
 export const pausesVersion = 1;
 
-/** More would not be a pause of some subjects. */
+/** Bounds what is accepted from the channel. */
 const maxPauses = 1_000;
 
 /**
- * What a service's control channel holds. Each event has all pauses, so that its last one is enough:
- * `{ "version": 1, "paused": [{ "subject": "ticket:created", "by": "ann@laptop", "at": "2026-01-01T12:00:00.000Z" }] }`.
+ * Encodes a control channel message. Each message has the full state, so readers only need the last one: `{ "version":
+ * 1, "paused": [{ "subject": "ticket:created", "by": "ann@laptop", "at": "2026-01-01T12:00:00.000Z" }] }`.
  */
 export function encodePauses(paused: readonly StanPause[]): Buffer {
   return Buffer.from(JSON.stringify({ version: pausesVersion, paused }));
 }
 
-/** Reads an event of a control channel; `undefined` if it is none. */
+/** Parses a control channel message; `undefined` for any other bytes. */
 export function parsePauses(bytes: Uint8Array): readonly StanPause[] | undefined {
   try {
     const { version, paused } = JSON.parse(Buffer.from(bytes).toString('utf8')) as Record<string, unknown>;
@@ -39,13 +39,13 @@ export function parsePauses(bytes: Uint8Array): readonly StanPause[] | undefined
   }
 }
 
-/** The number of pauses that only a newer release can read; `undefined` for other bytes. */
+/** Returns the format version of a message written by a newer release; otherwise `undefined`. */
 export function newerPausesVersion(bytes: Uint8Array): number | undefined {
   try {
     const { version, paused } = JSON.parse(Buffer.from(bytes).toString('utf8')) as Record<string, unknown>;
     return typeof version === 'number' && version > pausesVersion && paused !== undefined ? version : undefined;
   } catch {
-    return undefined; // no JSON, so no pauses of any release
+    return undefined; // not JSON
   }
 }
 
@@ -56,12 +56,12 @@ function isPause(value: unknown): value is StanPause {
   return typeof subject === 'string' && typeof by === 'string' && isTime(at) && (until === undefined || isTime(until));
 }
 
-/** The pauses that still hold. */
+/** The pauses that have not expired. */
 export function activePauses(paused: readonly StanPause[], now = Date.now()): readonly StanPause[] {
   return paused.filter(({ until }) => until === undefined || Date.parse(until) > now);
 }
 
-/** The list with one pause more, in place of an earlier one of its subject. */
+/** Adds a pause, replacing any earlier one for its subject. */
 export function withPause(paused: readonly StanPause[], pause: StanPause): readonly StanPause[] {
   return [...withoutPause(paused, pause.subject), pause];
 }
@@ -70,17 +70,17 @@ export function withoutPause(paused: readonly StanPause[], subject: string): rea
   return activePauses(paused).filter((one) => one.subject !== subject);
 }
 
-/** Names the one subject that an event of a control channel changes; empty if it only repeats what others have changed. */
+/** Names the subject whose pause a message changes. Empty if the message changes no pause. */
 const changedHeader = 'changed';
 
-/** The headers of an event that changes the pause of this subject. */
 export function encodeChangeHeader(control: string, subject: string): string {
   return encodeHeaders(control, new Map([[changedHeader, subject]]));
 }
 
 /**
- * The events of a control channel in their order. Each has the whole list, so of two people who change something at the same
- * time the second one would undo the change of the first. An event that does not name its change counts as a whole.
+ * Merges the messages of a control channel. Each has the whole list, so the second of two concurrent changes would
+ * overwrite the first; only the subject in its `changed` header is applied. A message without that header replaces the
+ * list.
  */
 export class PauseHistory {
   private newest: readonly StanPause[] = [];
@@ -103,7 +103,7 @@ export class PauseHistory {
     return this.all;
   }
 
-  /** The pauses after all changes, if the last event has others: then they are to be stored again. */
+  /** Returns the merged pauses if they differ from the last message and need to be republished. */
   undone(): readonly StanPause[] | undefined {
     const now = Date.now();
     const wanted = activePauses(this.all ?? [], now);

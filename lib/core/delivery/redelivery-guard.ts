@@ -10,8 +10,8 @@ import { HandledMemory, SequenceMap } from './settled-memory.js';
 import { ResumePosition } from './resume-position.js';
 
 /**
- * Decides which arrivals need a run. STAN sends a message again if its ack does not come in time, even while its
- * handler still runs, so the guard knows which messages are here, were handled here or failed here.
+ * Deduplicates arrivals. The server redelivers a message whose ack is late, even while its handler is running, so the
+ * guard tracks which messages are in progress, handled or failed in this process.
  */
 export class RedeliveryGuard {
   private readonly open = new SequenceMap<Delivery>();
@@ -27,7 +27,7 @@ export class RedeliveryGuard {
     private readonly options: ResolvedSubscriptionOptions,
     private readonly failures: FailureMemory,
     private readonly clock: Clock,
-    /** When a message that is taken now arrived. */
+    /** The arrival time of the message being accepted. */
     private readonly arrivedAtMs: () => number,
     /** Called after each ack. */
     private readonly onAcked?: (delivery: Delivery) => void,
@@ -51,7 +51,7 @@ export class RedeliveryGuard {
   judge(message: DriverMessage): GuardVerdict {
     const known = this.open.get(message.sequence);
     if (known?.isSameMessage(message)) {
-      // Forgotten at the server's restart: record it again.
+      // The position was reset by a server restart, so record the message again.
       if (known.isSettled()) this.position?.skipped(message);
       else this.position?.received(message);
       known.renew(message, this.arrivedAtMs());
@@ -66,7 +66,7 @@ export class RedeliveryGuard {
     return this.judgeByFailure(message);
   }
 
-  /** Makes the delivery of a message that will be started here. */
+  /** Creates the delivery for a message that will run here. */
   admit(message: DriverMessage): Delivery {
     const delivery = new Delivery(message, this.arrivedAtMs(), this.rememberHandled);
     const other = this.open.get(message.sequence);
@@ -75,7 +75,7 @@ export class RedeliveryGuard {
     return delivery;
   }
 
-  /** Makes the delivery of an event that the server has not delivered to this handler. */
+  /** Creates the delivery for a parked or replayed event. */
   admitFrom(message: DriverMessage, origin: Origin): Delivery {
     const delivery = new Delivery(message, this.arrivedAtMs(), this.forgetFailures, origin);
     this.others.add(delivery);
@@ -83,8 +83,8 @@ export class RedeliveryGuard {
   }
 
   /**
-   * Makes the delivery of a message that the client has acked on arrival. Returns undefined if it came before: its ack
-   * was lost, or another server process sends everything again to a subscription without a durable.
+   * Creates the delivery for a message that was acked on arrival. Returns undefined for a duplicate: its ack was lost,
+   * or a new server process is resending everything to a non-durable subscription.
    */
   admitSettled(message: DriverMessage): Delivery | undefined {
     if (this.isHandled(message)) {
@@ -145,7 +145,7 @@ export class RedeliveryGuard {
 /** How many of the newest sequences are remembered as handled. */
 const handledCapacity = 65_536;
 
-/** What to do with an arrival: start it when there is a free place, start it later, or skip it. */
+/** What to do with an arrival: start it when a slot is free, start it after a delay, or skip it. */
 type GuardVerdict =
   | { readonly action: 'start' }
   | { readonly action: 'hold'; readonly forMs: number }

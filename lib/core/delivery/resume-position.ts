@@ -61,7 +61,7 @@ export class ResumePosition {
     const { sequence, timestampNs } = message;
     this.track(message);
     this.unsettled.delete(sequence);
-    // The server keeps no more of them open for us; twice the limit, since redeliveries may exceed it.
+    // The server allows `maxInFlight` unacked messages; keep twice that, since redeliveries may exceed it.
     if (this.unsettled.size >= this.setup.maxInFlight * 2) {
       const oldest = this.unsettled.firstSequence();
       if (oldest !== undefined) this.unsettled.delete(oldest);
@@ -172,7 +172,7 @@ export class ResumePosition {
   }
 }
 
-/** The server sends again after each ack wait: a message that has not come after so many does not exist. */
+/** The server redelivers after each ack wait, so a message that has not arrived after this many does not exist. */
 const ackWaitsUntilGone = 4;
 
 /** Usually a subscription has at most as many gaps as open deliveries; more only if its channel loses events. */

@@ -20,7 +20,7 @@ export class Scheduler {
 
   constructor(
     private readonly setup: SchedulerSetup,
-    /** Knows all deliveries that are here. */
+    /** Tracks all current deliveries. */
     private readonly guard: RedeliveryGuard,
     failures: FailureMemory,
   ) {
@@ -41,45 +41,44 @@ export class Scheduler {
           });
   }
 
-  /** Whether handlers are started: not during a pause, nor after a stop. */
+  /** False while paused or stopped. */
   isOpen(): boolean {
     return this.state === 'open';
   }
 
-  /** How many handlers run. */
   runningCount(): number {
     return this.running;
   }
 
-  /** Deliveries that wait for a free place, for their turn in a lane, or for the end of a pause. */
+  /** Deliveries waiting for a slot, for their lane, or for a pause to end. */
   waitingCount(): number {
     const untilResume = this.isOpen() ? 0 : this.guard.deliveries().filter(({ state }) => state === 'waiting').length;
     return this.waiting.count() + (this.lanes?.waitingCount() ?? 0) + untilResume;
   }
 
-  /** Lanes that an event is in. */
+  /** The number of non-empty lanes. */
   laneCount(): number {
     return this.lanes?.laneCount() ?? 0;
   }
 
-  /** Has a delivery run as soon as it may, but not before `afterMs` have passed. */
+  /** Schedules a delivery to run as soon as possible, but no earlier than `afterMs` from now. */
   enter(delivery: Delivery, afterMs: number): void {
     if (this.state !== 'open' && !this.ackedOnArrival) this.enterClosed(delivery);
     else if (this.lanes === undefined) this.begin(delivery, afterMs);
     else this.lanes.arrive(delivery, afterMs);
   }
 
-  /** What `decode` returns for a delivery; with lanes it has been called on arrival. */
+  /** The decoded payload. With lanes it was already decoded on arrival. */
   getData(delivery: Delivery): unknown {
     return this.lanes === undefined ? this.setup.decode(delivery.message) : this.lanes.getData(delivery);
   }
 
-  /** Whether the end of a run starts the next one at once, so that runs must not end before their start has returned. */
+  /** Whether ending a run synchronously starts the next one. If so, the caller must end runs asynchronously. */
   startsNextAtEnd(): boolean {
     return this.lanes !== undefined;
   }
 
-  /** Starts it later; it takes no place among the running ones meanwhile. */
+  /** Starts a delivery after a delay, during which it does not occupy a concurrency slot. */
   hold(delivery: Delivery, forMs: number): void {
     delivery.state = 'held';
     delivery.cancelHold = this.setup.clock.after(forMs, () => {
@@ -90,7 +89,7 @@ export class Scheduler {
     });
   }
 
-  /** A run has ended: its place is free, and its lane too, unless the delivery is held for another run. */
+  /** Frees the slot of a finished run, and its lane unless the delivery is held for a retry. */
   ended(delivery: Delivery): void {
     this.running -= 1;
     if (delivery.state === 'running') this.leave(delivery);
@@ -106,23 +105,24 @@ export class Scheduler {
     this.lanes?.settled(delivery);
   }
 
-  /** How long a delivery may still wait here; after that another process may have the event. */
+  /** How long a delivery may still wait here before another process may receive the event. */
   ackWaitLeftMs(delivery: Delivery): number {
     if (this.ackedOnArrival) return Infinity;
     if (delivery.origin !== undefined) return delivery.origin.ackWaitLeftMs();
     return delivery.arrivedAtMs + this.setup.options.ackWaitMs - this.setup.clock.nowMs();
   }
 
-  /** Whether a delivery may begin: it would run beside another process that has the event by then. */
+  /** Whether enough ack wait is left to start. Otherwise another process may run the event concurrently. */
   private isInTime(delivery: Delivery): boolean {
-    // The member whose turn is next begins when ack wait is over. What has not been extended for so long may lose its turn.
+    // The next pinned member starts when the ack wait ends. If extensions have failed for this long, the pin may be
+    // lost soon.
     const isPinned = delivery.message.release !== undefined;
     return this.ackWaitLeftMs(delivery) > (isPinned ? this.setup.options.ackWaitMs * pinnedReserveRatio : 0);
   }
 
   /**
-   * Starts nothing new until `goOn()`. The server sends waiting events again; parked and replayed ones wait here. Events that
-   * were acked on arrival would be lost, so they are still handled.
+   * Starts no new handlers until `resume()`. The server redelivers waiting events; parked and replayed ones wait here.
+   * Events acked on arrival would be lost, so they are still handled.
    */
   pause(): void {
     if (this.state === 'open') this.close('paused');
@@ -138,18 +138,15 @@ export class Scheduler {
     }
   }
 
-  /** Starts nothing new for good. Only events that were acked on arrival are still handled. */
+  /** Permanently stops starting handlers, except for events that were acked on arrival. */
   stop(): void {
     this.close('stopped');
   }
 
-  /**
-   * Gives back what the server has delivered and no handler runs. An event that has failed keeps its lane: it may come again
-   * here.
-   */
+  /** Naks delivered events that are not running. A failed event keeps its lane, since it may be redelivered here. */
   releaseWaiting(): void {
     const isReleased = ({ state, origin }: Delivery): boolean => state !== 'running' && origin === undefined;
-    // The newest first, so that none gets its turn.
+    // Newest first, so that removing one does not start its successor.
     const released = this.guard.deliveries().filter(isReleased).sort(byTime).reverse();
     const others: Delivery[] = [];
     for (let next = this.waiting.take(); next !== undefined; next = this.waiting.take())
@@ -160,7 +157,7 @@ export class Scheduler {
       this.lanes?.forget(delivery);
     }
     const failed = this.lanes?.awaitedDeliveries() ?? [];
-    // The server sends them again in the order in which it gets them back.
+    // The server redelivers in the order of the naks.
     for (const { message } of [...failed, ...released].sort(byTime)) message.release?.();
   }
 
@@ -181,7 +178,7 @@ export class Scheduler {
     for (const delivery of this.guard.deliveries()) if (delivery.state !== 'running') this.enterClosed(delivery);
   }
 
-  /** During a pause a parked or replayed event stays until `goOn()`, unless it is to wait for longer anyway. */
+  /** During a pause, a parked or replayed event waits for `resume()`, unless it is held by a timer. */
   private enterClosed(delivery: Delivery): void {
     const stays = this.state === 'paused' && delivery.origin !== undefined && delivery.state === 'waiting';
     if (!stays) this.leave(delivery);
@@ -194,7 +191,7 @@ export class Scheduler {
   }
 
   private startWaiting(): void {
-    // A handler that has finished when it returns calls this from within the loop below, which goes on anyway.
+    // A synchronous handler re-enters from the loop below, which continues anyway.
     if (this.isStarting) return;
     this.isStarting = true;
     for (let next = this.nextToStart(); next !== undefined; next = this.nextToStart()) {
@@ -216,13 +213,13 @@ export class Scheduler {
     this.setup.run(delivery);
   }
 
-  /** It has waited past its ack wait, so the server sends it again, here or to another member. */
+  /** The ack wait has expired, so the server redelivers the event, here or to another member. */
   private expire(delivery: Delivery): void {
     this.setup.onExpired(delivery);
     this.leave(delivery);
   }
 
-  /** Removes a delivery that is settled, or that comes again. */
+  /** Removes a delivery that is settled or left for redelivery. */
   private leave(delivery: Delivery): void {
     delivery.state = 'gone';
     delivery.cancelHold?.();
@@ -232,19 +229,20 @@ export class Scheduler {
   }
 }
 
-/** The share of its ack wait in which an event begins no more if members take turns, so that its handler has time to end. */
+/**
+ * With `singleActive`, no event starts in this last fraction of its ack wait, so that its handler has time to finish.
+ */
 const pinnedReserveRatio = 1 / 3;
 
 interface SchedulerSetup extends Pick<DeliveryPipelineSetup, 'options' | 'clock' | 'decode'> {
   /** Runs the handler. `ended()` is called when it has ended, which may be before this returns. */
   readonly run: (delivery: Delivery) => void;
-  /** A delivery leaves because it has waited past its ack wait. */
+  /** Called when a delivery is dropped because its ack wait has expired. */
   readonly onExpired: (delivery: Delivery) => void;
 }
 
 /**
- * Deliveries that wait for a free place, first in, first out, as a linked list: `take()` costs the same for any length.
- * A delivery is in it at most once.
+ * A FIFO of deliveries waiting for a slot. It is a linked list, so `take()` is O(1). A delivery is in it at most once.
  */
 export class DeliveryQueue {
   private first: Delivery | undefined;

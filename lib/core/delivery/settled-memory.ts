@@ -10,7 +10,7 @@ const chunkLength = 32;
  * sequences to other messages.
  */
 export class HandledMemory {
-  /** Time stamps by place in the chunk; NaN, which equals nothing, if none is remembered. */
+  /** Timestamps by index in the chunk. NaN, which equals nothing, marks an empty slot. */
   private readonly chunks = new Map<number, number[]>();
   private readonly maxChunks: number;
   // The chunk used last, which saves a lookup: sequences come in order.

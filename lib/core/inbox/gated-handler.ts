@@ -14,10 +14,10 @@ import type { InboxOptions, ResolvedVersionOptions } from '../options/exactly-on
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
 import { mergeHeaders } from '../payload/codec.js';
 
-/** A handler whose events count once. */
+/** A handler with the option `version` or `inbox`, whose events take effect exactly once. */
 export interface GatedHandler {
   readonly name: string;
-  /** The consumer under which versions and ids are counted. */
+  /** The consumer name under which versions and ids are recorded. */
   readonly service: string;
   readonly subject: string;
   readonly options: ResolvedSubscriptionOptions;
@@ -27,10 +27,13 @@ export interface GatedHandler {
   readonly run: (data: unknown, delivery: HandlerDelivery, transaction: unknown) => Promise<void>;
 }
 
-/** Lets an event through or not. Resolves with `skipped` if its handler did not run; rejects if it failed. */
+/**
+ * Runs the handler unless the event is a duplicate or early. Resolves with `skipped` if it did not run; rejects if it
+ * failed.
+ */
 export type Gate = (data: unknown, delivery: HandlerDelivery) => Promise<'skipped' | undefined>;
 
-/** What all gates of a server share. */
+/** The dependencies shared by all gates of a server. */
 export interface GateSetup {
   readonly store: StanEventStore;
   readonly clientId: string;
@@ -40,10 +43,10 @@ export interface GateSetup {
   readonly storeDeadLetter: (subject: string, deadLetter: DeadLetter) => Promise<void>;
 }
 
-/** The event, the handler and the version that it is about. */
+/** Identifies the event, the handler and the entity version. */
 interface VersionAttributes {
   readonly subject: string;
-  /** The subject of the handler, if it is a pattern: it stays the same for all events, as labels of metrics must. */
+  /** The handler's subject, if it is a pattern. Unlike `subject`, it is safe to use as a metric label. */
   readonly pattern?: string;
   readonly sequence: number;
   /** The handler's method. */
@@ -62,7 +65,7 @@ export interface EventParkedEvent extends VersionAttributes {
 }
 
 /**
- * A parked event left the event store: it was `counted` after its predecessor, or was `stale` by then.
+ * A parked event left the event store: it was applied after its predecessor (`counted`), or was `stale` by then.
  * @publicApi
  */
 export interface EventUnparkedEvent extends VersionAttributes {
@@ -90,20 +93,20 @@ export interface GapOpenEvent {
 }
 
 /**
- * What happens to events that come early.
+ * Events about parking and version gaps.
  * @publicApi
  */
 export type CountingEvent = EventParkedEvent | EventUnparkedEvent | GapOpenEvent;
 
-/** After so many conflicts with other transactions, one counts as a failure of the store. */
+/** After this many attempts, a transaction conflict counts as a failure of the store. */
 const maxConflictAttempts = 6;
 
-/** Of a random length, so that conflicting transactions do not start together again. */
+/** Full jitter, so that conflicting transactions do not restart together. */
 const conflictBackoff = { delayMs: 50, maxDelayMs: 1_600, jitter: 1 };
 
 /**
- * The work of a transaction. It calls the handler through `run`, which tells a failure of the handler from one of the
- * store.
+ * The body of a transaction. It calls the handler through `run`, so that handler errors can be distinguished from store
+ * errors.
  */
 type TransactionWork<T> = (tx: unknown, run: (handler: () => Promise<void>) => Promise<void>) => Promise<T>;
 
@@ -122,7 +125,7 @@ export async function inTransaction<T>(
     let hasBegun = false as boolean;
     try {
       return await store.transaction((tx) => {
-        // A store may also repeat the work by itself: then what an earlier run has failed with means nothing.
+        // The store may retry the callback itself, so reset the state of the previous attempt.
         failure = undefined;
         hasBegun = false;
         return work(tx, async (handler) => {
@@ -142,7 +145,7 @@ export async function inTransaction<T>(
         continue;
       }
       if (hasBegun && isTransactionError(error)) throw error;
-      // The original: a store's adapter may have wrapped it.
+      // Throw the original error, which the store's adapter may have wrapped.
       if (failure !== undefined) throw failure.error;
       throw new EventStoreError(action, { cause: error }, hasBegun);
     }
@@ -157,7 +160,7 @@ function conflictPause(runs: number, clock: Pick<Clock, 'after'>): Promise<void>
 type Message = HandlerDelivery['message'];
 
 /**
- * The entity and version that an event is about.
+ * Extracts the entity key and version from an event.
  * @throws UnusableKeyError (STAN_UNUSABLE_KEY)
  */
 export function getEntity(
@@ -194,7 +197,7 @@ export function getMessageId({ id }: InboxOptions, data: unknown, { message, hea
   return header;
 }
 
-/** The id of what was stored once. The time is part of it, since a server that lost its store starts its sequences again. */
+/** Identifies a stored message. It includes the timestamp, because a server that lost its store reuses sequences. */
 export function getDeliveryId({
   subject,
   sequence,
@@ -209,7 +212,10 @@ export class EarlyEvents {
 
   constructor(private readonly clock: Pick<Clock, 'after'>) {}
 
-  /** Resolves when a version of the entity was counted here, or after `ms` (another process may have counted it). */
+  /**
+   * Resolves when this process applies a version of the entity, or after `ms`, since another process may have applied
+   * it.
+   */
   async untilApplied(entity: EntityVersion, ms: number): Promise<void> {
     const key = toEntityKey(entity);
     let wake: () => void = () => undefined;
@@ -228,7 +234,7 @@ export class EarlyEvents {
     for (const wake of this.waiting.get(toEntityKey(entity)) ?? []) wake();
   }
 
-  /** Ends all waits, for a stop. */
+  /** Ends all waits on shutdown. */
   wakeAll(): void {
     for (const waiters of this.waiting.values()) for (const wake of waiters) wake();
   }

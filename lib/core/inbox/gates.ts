@@ -15,7 +15,7 @@ export class Gates {
   private readonly parked: ParkedEvents;
   private readonly sweeper: ParkedSweeper;
   private readonly gates = new Map<GatedHandler, VersionGate>();
-  /** Since when events from the server wait for their handler to begin, in the order in which they came. */
+  /** When each delivered event began to wait for its handler, in arrival order. */
   private readonly waiting = new Map<HandlerDelivery, number>();
   private outage: { readonly reason: string; readonly overAtMs: number } | undefined;
 
@@ -39,7 +39,7 @@ export class Gates {
     return this.sweeper.openGapCount;
   }
 
-  /** Why events are not handled, if the store fails. */
+  /** The health problem to report while the store is failing. */
   get problem(): string | undefined {
     const { outage } = this;
     const isOver = outage === undefined || this.setup.clock.nowMs() >= outage.overAtMs;
@@ -48,7 +48,7 @@ export class Gates {
     return `events are delivered again and again until the event store works: ${reason}`;
   }
 
-  /** An instance that hangs keeps its transactions open, and with them the events that it was at. */
+  /** A hung instance keeps its transactions open, which locks the events that it was handling. */
   private lockedOut(): string | undefined {
     const [oldestMs = Infinity] = this.waiting.values();
     if (this.setup.clock.nowMs() - oldestMs < lockedOutAfterMs) return undefined;
@@ -86,7 +86,7 @@ export class Gates {
       } catch (error) {
         if (!isStoreUnavailable(error)) {
           if (isFirst && origin === undefined) {
-            // Whatever the server has counted since, it has sent the event again only because this run took long.
+            // Any redeliveries so far were caused by this slow first run.
             delivery.setRunCount?.(0);
             void runs?.firstFailed(message);
           }
@@ -94,7 +94,7 @@ export class Gates {
         }
         this.recordOutage(error.message, handler);
         if (!(delivery.origin instanceof ParkedOrigin)) throw error;
-        // It stays parked, and the sweeper comes back to it every second.
+        // The event stays parked, and the sweeper retries it every second.
         this.parked.storeFailed(error);
         return 'skipped';
       } finally {
@@ -116,7 +116,7 @@ export class Gates {
   }
 
   private recordOutage(reason: string, { options }: GatedHandler): void {
-    // Another member may get the event next, and then this one does not hear that the store works again.
+    // Expire the problem: another member may get the redelivery, and this one would never see the store recover.
     const overAtMs = this.setup.clock.nowMs() + options.ackWaitMs * 2;
     this.outage = { reason, overAtMs };
   }
@@ -139,7 +139,7 @@ export class Gates {
   }
 }
 
-/** How long an event waits for its handler to begin before health says so. Unit: milliseconds. */
+/** How long an event may wait for its handler to start before health reports it. Unit: milliseconds. */
 const lockedOutAfterMs = 120_000;
 
 function collectGapWarnMs(handlers: readonly GatedHandler[]): Map<string, number> {

@@ -4,8 +4,7 @@ import type { GatedHandler, GateSetup } from './gated-handler.js';
 import { getMessageId, inTransaction } from './gated-handler.js';
 
 /**
- * Lets each event id count once, in any order. The record of the id and everything that the handler writes are one
- * transaction.
+ * Applies each event id exactly once, in any order. The id is recorded in the same transaction as the handler's writes.
  */
 export class InboxGate {
   private readonly consumer: string;
@@ -18,7 +17,7 @@ export class InboxGate {
     this.consumer = getInboxConsumer(handler, options);
   }
 
-  /** Resolves when the event may be acked: it has counted, now or before. */
+  /** Resolves when the event may be acked: it was applied, now or earlier. */
   async handle(data: unknown, delivery: HandlerDelivery): Promise<'skipped' | undefined> {
     const { store } = this.setup;
     const id = getMessageId(this.options, data, delivery);

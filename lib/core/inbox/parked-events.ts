@@ -16,15 +16,15 @@ import { inTransaction } from './gated-handler.js';
 import type { GatedHandler, GateSetup } from './gated-handler.js';
 
 /**
- * Gives parked events to their handlers once their predecessor has counted: right after its commit, or by the sweeper if that
- * process has died. One that fails stays parked, and so do its successors.
+ * Dispatches parked events once their predecessor has been applied: right after its commit, or from the sweeper if that
+ * process died. A failed event stays parked, and so do its successors.
  */
 export class ParkedEvents {
   private stopped = false;
   private isStoreFailing = false;
-  /** Entities with an event at its handler, or on the way there, and the newest of their versions that is known to be due. */
+  /** Entities with an event in progress, each with the newest version known to be due. */
   private readonly here = new Map<string, number>();
-  /** How many events of each subject are at their handler. */
+  /** The number of dispatched events per subject. */
   private readonly atHandler = new Map<string, { count: number; readonly enough: number }>();
 
   constructor(
@@ -33,31 +33,31 @@ export class ParkedEvents {
     private readonly onStoreFailure: (error: unknown) => void,
   ) {}
 
-  /** How many wait for their handler or run in it. */
+  /** The number of dispatched events, waiting or running. */
   get count(): number {
     return this.here.size;
   }
 
-  /** Whether an event of the entity is here. */
+  /** Whether an event of the entity is in progress. */
   has(entity: EntityVersion): boolean {
     return this.here.has(toEntityKey(entity));
   }
 
-  /** Subjects whose handlers have enough to do, as during a pause: more of their events would only take memory. */
+  /** Subjects whose queues are full, as during a pause. Loading more of their events would only use memory. */
   fullSubjects(): string[] {
     return [...this.atHandler].filter(([, { count, enough }]) => count >= enough).map(([subject]) => subject);
   }
 
-  /** Gives the first parked event of an entity to its handler if it is not newer than `due`. Never rejects. */
+  /** Dispatches the first parked event of an entity, unless it is newer than `due`. Never rejects. */
   async resume(due: EntityVersion): Promise<void> {
     const name = toEntityKey(due);
     const known = this.here.get(name);
     this.here.set(name, Math.max(known ?? due.version, due.version));
-    // If one is here, the next one follows it.
+    // If an event is in progress, its successor is dispatched when it ends.
     if (known === undefined) await this.dispatchNext(due);
   }
 
-  /** As `resume()`, with one read of the store for all of them. */
+  /** Like `resume()`, with a single read for all entities. */
   async resumeAll(due: readonly EntityVersion[]): Promise<void> {
     const { store } = this.setup;
     if (store.listParkedVersions === undefined) {
@@ -86,7 +86,7 @@ export class ParkedEvents {
     this.stopped = true;
   }
 
-  /** The transaction in which a parked event has counted is committed. */
+  /** Called after the transaction that applied a parked event has committed. */
   applied(parked: ParkedEvent, mayHaveNext: boolean): void {
     this.isStoreFailing = false;
     if (mayHaveNext) void this.resume({ ...parked, version: parked.version + 1 });
@@ -99,7 +99,7 @@ export class ParkedEvents {
     this.advance(parked, isStillParked);
   }
 
-  /** Changes a parked event. If that fails, it is unchanged in the store, and the sweeper comes back to it. */
+  /** Updates a parked event. If that fails, the event is unchanged and the sweeper retries it. */
   async change(action: string, work: (store: StanEventStore, tx: unknown) => Promise<unknown>): Promise<void> {
     const { store } = this.setup;
     try {
@@ -109,7 +109,7 @@ export class ParkedEvents {
     }
   }
 
-  /** Reports only the first failure until an event counts: the sweeper tries every second. */
+  /** Reports only the first failure until an event is applied, since the sweeper retries every second. */
   storeFailed(error: unknown): void {
     if (!this.isStoreFailing) this.onStoreFailure(error);
     this.isStoreFailing = true;
@@ -121,11 +121,11 @@ export class ParkedEvents {
     else this.here.delete(toEntityKey(entity));
   }
 
-  /** Gives the first parked event of an entity to its handler if it is due. Never rejects. */
+  /** Dispatches the first parked event of an entity if it is due. Never rejects. */
   private async dispatchNext(entity: EntityVersion): Promise<void> {
     const name = toEntityKey(entity);
     let due: number | undefined;
-    // While the store is read, a version may count whose successor is parked: then it is read again.
+    // Read again if another version was applied during the read.
     while (due !== this.here.get(name) && !this.stopped) {
       due = this.here.get(name) ?? 0;
       const parked = await this.readFirst(entity);
@@ -159,10 +159,10 @@ export class ParkedEvents {
     else void this.giveUp(new Delivery(message, 0, () => undefined, origin), parked, sibling);
   }
 
-  /** The handler is gone: the options of another one of the service say what becomes of its events. */
+  /** The event's handler has been removed, so apply the failure options of another handler of the service. */
   private async giveUp(delivery: Delivery, parked: ParkedEvent, { options }: GatedHandler): Promise<void> {
     const { consumer: service, handler: handlerName } = parked;
-    // The subscription of its dead letter is not known: that of the other handler would take the event at a replay.
+    // Leave the subscription out of the dead letter, or a replay would go to that other handler.
     const own = { ...options, queueGroup: undefined, durableName: undefined };
     const setup = { ...this.setup, options: own, service, handlerName, getTraceId: () => undefined };
     const error = new Error(`service "${service}" has no handler "${handlerName}" any more`);
@@ -172,7 +172,7 @@ export class ParkedEvents {
     delivery.origin?.left(delivery.isSettled());
   }
 
-  /** By what is counted, which belongs to one handler; by its name if the subject has no handler. */
+  /** Matches by consumer, stream and subject; falls back to the handler's name if no subject matches. */
   private findHandler({ consumer, stream, handler, subject }: ParkedEvent): GatedHandler | undefined {
     const own = this.handlers.filter(
       ({ service, options }) => service === consumer && options.version?.stream === stream,
@@ -183,7 +183,7 @@ export class ParkedEvents {
   }
 }
 
-/** Where a parked event stands until it has counted: in the event store. */
+/** The event store as the source of a parked event. */
 export class ParkedOrigin implements Origin {
   private isStillParked = true;
 
@@ -193,12 +193,12 @@ export class ParkedOrigin implements Origin {
     private readonly retry: ResolvedRetryOptions | undefined,
   ) {}
 
-  /** No other process takes it until it has counted or failed. */
+  /** A parked event has no ack wait. */
   ackWaitLeftMs(): number {
     return Infinity;
   }
 
-  /** The transaction in which it has left the store is committed. */
+  /** Called after the transaction that removed the event from the store has committed. */
   applied(mayHaveNext: boolean): void {
     this.isStillParked = false;
     this.events.applied(this.parked, mayHaveNext);
@@ -213,10 +213,14 @@ export class ParkedOrigin implements Origin {
     await this.events.change('count a failure', (store, tx) => store.failParked(tx, this.parked, failure));
   }
 
-  /** If it fails after the event became a dead letter, there will be a second one, whose replay finds that the version has counted. */
+  /**
+   * If this fails after the event was dead-lettered, it is dead-lettered again. The version gate skips the duplicate on
+   * replay.
+   */
   async remove(): Promise<void> {
     await this.events.change('remove an event that is given up', async (store, tx) => {
-      // A look for due events locks them for a moment, and takeParked() skips locked events. This one waits.
+      // The sweeper's query locks due events briefly, and takeParked() skips locked rows. retryParked() waits for the
+      // lock.
       await store.retryParked(tx, this.parked);
       await store.takeParked(tx, this.parked);
     });
@@ -227,10 +231,10 @@ export class ParkedOrigin implements Origin {
   }
 }
 
-/** Events that are read at the same time, each over a connection of the pool that handlers use too. */
+/** Each read takes a connection from the pool that handlers use too. */
 const maxConcurrentReads = 4;
 
-/** So many that none of its places stays free before the next look for due events. */
+/** Enough events to keep all of the handler's slots busy until the next sweep. */
 function getQueueLimit(handler: GatedHandler | undefined): number {
   return Math.max(100, (handler?.options.concurrency ?? 0) * 2);
 }
@@ -245,7 +249,7 @@ function toMessage({ subject, sequence, timestampNs, headerText, payload, attemp
     redelivered: true,
     redeliveryCount: attempts,
     native: undefined,
-    // The server has had its ack when the event was parked.
+    // The event was acked when it was parked.
     ack: () => true,
   };
 }

@@ -3,13 +3,13 @@ import type { ParkedGap } from '../event-store.js';
 import type { GateSetup } from './gated-handler.js';
 import type { ParkedEvents } from './parked-events.js';
 
-/** Every `store.sweepMs` it has parked events run that are due, reports gaps that stay open, and removes old ids. */
+/** Every `store.sweepMs`, dispatches parked events that are due, reports gaps that stay open, and prunes old ids. */
 export class ParkedSweeper {
   private cancel: (() => void) | undefined;
   private sweeping: Promise<void> | undefined;
   private stopped = false;
   private failing = false;
-  /** Whether a sweep waits for the store for longer than it should. */
+  /** Whether the current sweep has exceeded its timeout. */
   private isUnresponsive = false;
   private reason: string | undefined;
   private writtenAtMs = -Infinity;
@@ -44,7 +44,7 @@ export class ParkedSweeper {
     return this.reason;
   }
 
-  /** An event has counted, so the store takes writes. */
+  /** A successful write proves that the store is writable. */
   hasWritten(): void {
     this.writtenAtMs = this.setup.clock.nowMs();
   }
@@ -56,7 +56,7 @@ export class ParkedSweeper {
     });
   }
 
-  /** Resolves when the current sweep has ended, unless the store does not answer. */
+  /** Resolves when the current sweep has ended, or at once if the store is unresponsive. */
   async stop(): Promise<void> {
     this.stopped = true;
     this.cancel?.();
@@ -113,20 +113,20 @@ export class ParkedSweeper {
     if (consumers.length === 0 || parked.count >= maxWaiting) return;
     const full = parked.fullSubjects();
     const isMoving = full.length > 0 && parked.count !== this.countAfterSweep;
-    // Those that wait for their handler are due as well, and must not hide the others.
+    // Events that are already dispatched are still due, and must not crowd out the others.
     const limit = sweepLimit * 5 + parked.count;
     const begunAtMs = clock.nowMs();
     const due = await store.dueParked(consumers, Date.now(), limit, full);
     const pauseMs = this.duePace.pauseAfter(clock.nowMs() - begunAtMs);
     this.pauseMs = Math.max(store.sweepMs, Math.min(pauseMs, maxPauseMs));
     const found = due.filter((entity) => !parked.has(entity));
-    // More than are taken now, or handlers that soon have a free place.
+    // Sweep again soon if more events are due, or a full queue is draining.
     if (isMoving || found.length > sweepLimit) this.pauseMs = Math.min(store.sweepMs, soonMs);
     if (!this.stopped) await parked.resumeAll(randomSlice(found, sweepLimit));
     this.countAfterSweep = parked.count;
   }
 
-  /** It takes the store longer the more events are parked, and nothing waits for it. */
+  /** Throttled: the query slows down with the number of parked events, and is not urgent. */
   private async checkGaps(): Promise<void> {
     const { clock } = this.setup;
     const begunAtMs = clock.nowMs();
@@ -161,7 +161,7 @@ export class ParkedSweeper {
     return this.gapWarnMs.get(consumer) ?? Infinity;
   }
 
-  /** Beside the sweeps, since millions of ids take minutes. */
+  /** Runs alongside the sweeps, since pruning millions of ids takes minutes. */
   private startPruning(): void {
     const { clock } = this.setup;
     if (this.failing || this.pruning !== undefined || clock.nowMs() - this.prunedAtMs < pruneEveryMs) return;
@@ -179,22 +179,22 @@ export class ParkedSweeper {
   }
 }
 
-/** How long after a write the store is not asked whether it takes some. Unit: milliseconds. */
+/** How long after a successful write the writability check is skipped. Unit: milliseconds. */
 const writableCheckIntervalMs = 5_000;
 
-/** How long the store may take to answer before health names it; longer for gaps among very many events. Unit: milliseconds. */
+/** How long a query may take before health reports it. The gaps query gets longer. Unit: milliseconds. */
 const storeTimeoutMs = 10_000;
 const gapsTimeoutMs = 60_000;
 
 const unresponsiveReason =
   'the database does not answer, or handlers hold all connections of its pool and wait for another one';
 
-/** Lets looks that take the store long have a twentieth of the time. */
+/** Limits a slow query to about a twentieth of the time. */
 class Pace {
   private lastMs = 0;
 
   pauseAfter(tookMs: number): number {
-    // If there is much to read, the look before took long as well; one that waited for a store that was away says nothing.
+    // Use the faster of the last two runs, so that a single stall during an outage does not cause a long pause.
     const usualMs = Math.min(tookMs, this.lastMs);
     this.lastMs = tookMs;
     return usualMs * pauseFactor;
@@ -203,22 +203,22 @@ class Pace {
 
 const pauseFactor = 20;
 
-/** How long a due event may lie in the store if the process that had to run it has died. Unit: milliseconds. */
+/** The longest that a due event waits if the process that should have run it died. Unit: milliseconds. */
 const maxPauseMs = 10_000;
 
-/** Due events that a sweep gives to their handlers; the next one finds the rest. */
+/** The maximum number of events dispatched per sweep. */
 const sweepLimit = 100;
 
 /** The pause before the next sweep if there may be more. Unit: milliseconds. */
 const soonMs = 50;
 
-/** Parked events that wait for their handlers in this process at most, since each is in memory. */
+/** The maximum number of parked events held in memory. */
 const maxWaiting = 10_000;
 
-/** How often ids are removed whose retention has ended. Unit: milliseconds. */
+/** How often expired ids are pruned. Unit: milliseconds. */
 const pruneEveryMs = 60_000;
 
-/** Every process finds the same events: each begins with others, so that they do not all try the same ones. */
+/** Every process finds the same events, so a random offset reduces contention. */
 function randomSlice<Item>(items: readonly Item[], count: number): readonly Item[] {
   if (items.length <= count) return items;
   const from = Math.floor(Math.random() * (items.length - count));

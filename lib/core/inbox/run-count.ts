@@ -3,9 +3,9 @@ import type { GatedHandler, GateSetup } from './gated-handler.js';
 import { getDeliveryId, inTransaction } from './gated-handler.js';
 
 /**
- * Counts in the event store how often the handler of an event has begun. The server's count has deliveries too that no handler
- * has seen, since the store was away. To spare a write for each event, its first run is recorded only once it has failed: one that
- * ends its process is not counted, and each further one is, before it begins.
+ * Counts a handler's runs per event in the event store, because the server's count includes deliveries that failed
+ * while the store was down. To avoid a write per event, the first run is recorded only after it fails, so a first run
+ * that crashes the process is not counted. Later runs are recorded before they start.
  */
 export class RunCount {
   private readonly consumer: string;
@@ -18,18 +18,18 @@ export class RunCount {
     this.consumer = `${service}/${subject}#runs`;
   }
 
-  /** Records that the handler begins with an event that was sent again. Resolves with how often it has begun before. */
+  /** Records the start of a run for a redelivered event. Resolves with the number of earlier runs. */
   begin(message: Sent): Promise<number> {
     const { store } = this.setup;
     return inTransaction(store, 'count a run', async (tx) => {
-      // Ids are all that a store records, so each run has one. More runs than the limit make no difference.
+      // A store only records ids, so each run gets its own. Runs beyond the limit need no record.
       for (let runs = 0; runs < this.maxDeliveries; runs += 1)
         if (await store.recordInbox(tx, this.consumer, getRunId(message, runs + 1), Date.now())) return runs;
       return this.maxDeliveries;
     });
   }
 
-  /** Records the first run of an event. Never rejects: if the store is away, the run is not counted. */
+  /** Records the first run of an event. Never rejects: if the store is down, the run is not counted. */
   async firstFailed(message: Sent): Promise<void> {
     const { store } = this.setup;
     const record = (tx: unknown): Promise<boolean> =>

@@ -2,8 +2,8 @@ import type { StanEventStore } from '../event-store.js';
 import type { GatedHandler } from './gated-handler.js';
 
 /**
- * What to warn of at the start, if a handler may run for longer than the database lets its transaction live. Never rejects: a
- * database that does not answer is reported once events come.
+ * Returns a startup warning if a handler's ack wait exceeds the database's transaction limit. Never rejects: an
+ * unreachable database is reported once events arrive.
  */
 export async function checkTransactionLimit(
   store: StanEventStore,

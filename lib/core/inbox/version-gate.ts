@@ -7,8 +7,8 @@ import { ParkedOrigin } from './parked-events.js';
 import type { ParkedEvents } from './parked-events.js';
 
 /**
- * Lets each version of an entity count once, in order. The new position and everything that the handler writes are one
- * transaction.
+ * Applies each version of an entity exactly once, in order. The new version is stored in the same transaction as the
+ * handler's writes.
  */
 export class VersionGate {
   private stopped = false;
@@ -21,7 +21,7 @@ export class VersionGate {
     private readonly parked: ParkedEvents,
   ) {}
 
-  /** Resolves when the event may be acked: it has counted, now or before, or it is parked. */
+  /** Resolves when the event may be acked: it was applied, now or earlier, or it is parked. */
   async handle(data: unknown, delivery: HandlerDelivery): Promise<'skipped' | undefined> {
     const { origin } = delivery;
     if (origin instanceof ParkedOrigin) return this.handleParked(origin, data, delivery);
@@ -39,7 +39,7 @@ export class VersionGate {
     return undefined;
   }
 
-  /** A parked event leaves the event store in the transaction in which it counts. */
+  /** A parked event is removed from the event store in the transaction that applies it. */
   private async handleParked(
     origin: ParkedOrigin,
     data: unknown,
@@ -170,14 +170,14 @@ function isNext(outcome: Advance): outcome is 'next' | 'nextAndParked' {
 /** Thrown to roll back the transaction of a parked event that is still early. */
 class StillEarly extends Error {}
 
-/** A parked event as its handler sees it: the server has had its ack when it was parked. */
+/** The handler's view of a parked event, which was acked when it was parked. */
 function ackedBefore(delivery: HandlerDelivery): HandlerDelivery {
   const { message, headers } = delivery;
   const failedWith = (error: unknown): void => delivery.failedWith(error);
   return { message, headers, ack: () => undefined, isSettled: () => true, failedWith };
 }
 
-/** How often an early event checks whether another process has counted its predecessor. Unit: milliseconds. */
+/** How often an early event checks whether another process has applied its predecessor. Unit: milliseconds. */
 const pollMs = 30;
 
 /**
