@@ -34,6 +34,13 @@ export abstract class StanEventStore<Tx = unknown> {
   /** Records the id of an event; false if this consumer has recorded it before. Waits for another transaction that does. */
   abstract recordInbox(tx: Tx, consumer: string, messageId: string, now: number): Promise<boolean>;
 
+  /**
+   * `recordInbox()` for the events of a `StanBatch`, in as few round trips as possible. Resolves with the ids that were new,
+   * in any order. Without this method, `recordInbox()` is called for each id.
+   * @param messageIds - 1 to 1,000 distinct ids, sorted. Insert them in this order, or two instances can deadlock
+   */
+  recordInboxMany?(tx: Tx, consumer: string, messageIds: readonly string[], now: number): Promise<string[]>;
+
   /** Takes an event's turn, by one conditional write. Of several transactions with one version exactly one gets `next`. */
   abstract advance(tx: Tx, entity: VersionedEntity): Promise<Advance>;
 

@@ -3,6 +3,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Advance, ParkedEvent, StanEventStore, VersionedEntity } from '../core/event-store.js';
+import { recordInboxIds } from '../core/inbox/record-inbox-ids.js';
 
 /**
  * What every event store must do, as cases for any test runner:
@@ -52,6 +53,31 @@ const cases: Readonly<Record<string, CheckStore>> = {
       (error) => error === failure,
     );
     equal(await store.transaction((tx) => store.recordInbox(tx, consumer, 'e1', Date.now())), true);
+  },
+  'records many event ids at once, and returns the new ones': async (store, consumer) => {
+    const unusual = ['"', '\\', '$1', ':v1', '?', 'NULL', '{a,b}', "it's", 'ü\u{1F3AB}'].sort();
+    equal(await store.transaction((tx) => store.recordInbox(tx, consumer, 'e2', Date.now())), true);
+    deepEqual(await recordMany(store, consumer, ['e1', 'e2', 'e3']), ['e1', 'e3']);
+    deepEqual(await recordMany(store, consumer, ['e1', 'e3']), []);
+    deepEqual(await recordMany(store, `${consumer}-other`, ['e1']), ['e1']);
+    deepEqual(await recordMany(store, consumer, unusual), unusual);
+    for (const id of unusual)
+      equal(await store.transaction((tx) => store.recordInbox(tx, consumer, id, Date.now())), false);
+  },
+  'gives each event id to exactly one of four overlapping batches': async (store, consumer) => {
+    const ids = Array.from({ length: 50 }, (_, index) => `e${index}`).sort();
+    const four = [0, 10, 20, 30].map((from) => recordMany(store, consumer, ids.slice(from, from + 20)));
+    deepEqual((await Promise.all(four)).flat().sort(), ids);
+  },
+  'rolls back the event ids of a batch whose transaction fails': async (store, consumer) => {
+    await rejects(
+      store.transaction(async (tx) => {
+        await recordInboxIds(store, tx, consumer, ['e1', 'e2']);
+        throw new Error('the write fails');
+      }),
+      /the write fails/,
+    );
+    deepEqual(await recordMany(store, consumer, ['e1', 'e2']), ['e1', 'e2']);
   },
   'forgets event ids that are older than asked for': async (store, consumer) => {
     await store.transaction((tx) => store.recordInbox(tx, consumer, 'old', 1_000));
@@ -265,6 +291,10 @@ function createParked(consumer: string, version: number): ParkedEvent {
     notBeforeMs: 0,
     lastError: undefined,
   };
+}
+
+async function recordMany(store: StanEventStore, consumer: string, ids: readonly string[]): Promise<string[]> {
+  return (await store.transaction((tx) => recordInboxIds(store, tx, consumer, ids))).sort();
 }
 
 function park(store: StanEventStore, event: ParkedEvent): Promise<boolean> {

@@ -46,6 +46,12 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
     return true;
   }
 
+  override async recordInboxMany(tx: Tx, consumer: string, ids: readonly string[], now: number): Promise<string[]> {
+    const newIds: string[] = [];
+    for (const id of ids) if (await this.recordInbox(tx, consumer, id, now)) newIds.push(id);
+    return newIds;
+  }
+
   override async advance(_tx: Tx, entity: VersionedEntity): Promise<Advance> {
     const { version, first, mode, unknownKey } = entity;
     const stored = this.versions.get(entityName(entity));

@@ -27,6 +27,7 @@ export interface MongoCollection {
   findOneAndDelete(filter: object, options?: object): Promise<MongoDocument | null>;
   aggregate(pipeline: readonly object[]): MongoCursor;
   insertOne(document: object, options?: object): Promise<unknown>;
+  insertMany(documents: readonly object[], options?: object): Promise<unknown>;
   updateOne(filter: object, update: object, options?: object): Promise<MongoCounts>;
   updateMany(filter: object, update: object, options?: object): Promise<MongoCounts>;
   deleteOne(filter: object, options?: object): Promise<MongoCounts>;

@@ -86,6 +86,29 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     return true;
   }
 
+  override async recordInboxMany(
+    session: Session,
+    consumer: string,
+    messageIds: readonly string[],
+    now: number,
+  ): Promise<string[]> {
+    const inbox = await this.collection('inbox');
+    const toFilter = (ids: readonly string[]) => ({ _id: { $in: ids.map((id) => ({ consumer, id })) } });
+    // Read first, since inserting a duplicate key would abort the transaction.
+    const found = await inbox.find(toFilter(messageIds), { session, projection: { _id: 1 } }).toArray();
+    const known = new Set(found.map(({ _id }) => (_id as { readonly id: string }).id));
+    const newIds = messageIds.filter((id) => !known.has(id));
+    if (newIds.length === 0) return [];
+    const by = this.transactions.getMark(session);
+    const documents = newIds.map((id) => ({ _id: { consumer, id }, handledAt: Math.round(now), by }));
+    await inbox.insertMany(documents, { session }).catch(loseRace);
+    this.transactions.track(session, {
+      isStored: async () => (await inbox.findOne({ ...toFilter(newIds), by })) !== null,
+      undo: () => inbox.deleteMany({ ...toFilter(newIds), by }),
+    });
+    return [...newIds];
+  }
+
   override async advance(session: Session, entity: VersionedEntity): Promise<Advance> {
     const versions = await this.collection('versions');
     const { version, first, mode, unknownKey } = entity;

@@ -133,6 +133,31 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     return true;
   }
 
+  override async recordInboxMany(
+    tx: Tx,
+    consumer: string,
+    messageIds: readonly string[],
+    now: number,
+  ): Promise<string[]> {
+    const { schema } = this;
+    // The ids travel as JSON text, because the adapters' libraries disagree on how to bind an array.
+    const ids = 'json_array_elements_text(CAST(CAST($2 AS text) AS json))';
+    const [recorded] = await this.sql.query(
+      tx,
+      `WITH recorded AS (
+         INSERT INTO ${schema}.inbox (consumer, message_id, handled_at)
+           SELECT CAST($1 AS text), id, CAST($3 AS bigint) FROM ${ids} AS id
+           ON CONFLICT DO NOTHING RETURNING message_id)
+       SELECT CAST(json_agg(message_id) AS text) AS ids, ${transactionId} FROM recorded HAVING count(*) > 0`,
+      [consumer, JSON.stringify(messageIds), Math.round(now)],
+    );
+    if (recorded === undefined) return [];
+    const newIds = String(getCells(recorded)[0]);
+    const undo = `DELETE FROM ${schema}.inbox WHERE consumer = $1 AND message_id IN (SELECT ${ids})`;
+    this.undoLog.add(tx, recorded, [undo, [consumer, newIds]]);
+    return JSON.parse(newIds) as string[];
+  }
+
   override async advance(tx: Tx, entity: VersionedEntity): Promise<Advance> {
     const { version, first, mode, unknownKey } = entity;
     // Its RETURNING reads the row as it is once its lock is ours, so a park that was committed meanwhile is seen.
