@@ -1,5 +1,5 @@
 // Refuses a public API that has lost something that a release had, and types of packages that are not on the list below.
-// `test/released/VERSION/api.txt` is the API of a release; `--write VERSION` writes that of today. Reads dist/, so build
+// `test/released/VERSION/api.txt` is the API of the newest release, which contains those before it; `--write VERSION` writes that of today. Reads dist/, so build
 // first.
 import { existsSync, mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
@@ -18,14 +18,6 @@ const entryPointImports = [
   { folder: '/telemetry/opentelemetry/', allowed: /^@opentelemetry\/api$/ },
   { folder: '/telemetry/prometheus/', allowed: /^prom-client$/ },
   { folder: '/drivers/jetstream/', allowed: /^@nats-io\/transport-node$/ },
-];
-
-/** Changes that were judged: what is lost, from which release, and why no program needs it. */
-const accepted = [
-  // It had the type of a class that is not exported; 55c582f had Nest's Logger, as today.
-  { release: 'f1729df', lost: 'nestjs-stan: ServerStan.logger ' },
-  // Its 3 s became the 5 s that releases before it had: no program depends on the shorter wait.
-  { release: '93f69fa', lost: 'nestjs-stan/testing: harnessDefaults ' },
 ];
 
 const entryPoints = Object.entries(pkg.exports)
@@ -65,13 +57,8 @@ const fileOf = (wanted) => entryPoints.find(({ name }) => name === wanted).file;
 const released = readdirSync(releases).filter((name) => existsSync(join(releases, name, 'api.txt')));
 for (const name of released) {
   const before = readFileSync(join(releases, name, 'api.txt'), 'utf8');
-  const judged = accepted.filter(({ release }) => release === name);
   const lost = findLostApi(before, api, { fileOf, options });
-  problems.push(
-    ...lost
-      .filter((line) => !judged.some((one) => line.startsWith(one.lost)))
-      .map((line) => `${line} (${name} had it)`),
-  );
+  problems.push(...lost.map((line) => `${line} (${name} had it)`));
 }
 for (const problem of problems) console.error(problem);
 process.exitCode = problems.length === 0 ? 0 : 1;
