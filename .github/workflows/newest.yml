@@ -1,5 +1,6 @@
 name: Newest versions
-# Once a week: what the package allows and was released since. A failure here is no fault of the last commit.
+# Weekly: the newest versions that the package allows, and runs too long for every commit. A failure here is not
+# necessarily caused by the last commit.
 on:
   schedule: [{ cron: '17 4 * * 1' }]
   workflow_dispatch:
@@ -24,17 +25,17 @@ jobs:
         nats-server: [v2.10, latest]
     steps:
       - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
-        with: { node-version: '${{ matrix.node }}', cache: npm }
-      - uses: actions/setup-go@v5
-        with: { go-version: stable }
+      - uses: ./.github/actions/setup
+        with: { node-version: '${{ matrix.node }}' }
       - run: npm ci
       - run: npm run server:install -- --nats-server ${{ matrix.nats-server }}
       - run: >-
           npm install --no-save @nestjs/common@latest @nestjs/core@latest @nestjs/microservices@latest
           @nestjs/platform-express@latest @nestjs/testing@latest
       - run: npm run build
-      - run: npx vitest run --project contract --project contract-real --project traces --project contract-jetstream
+      - run: >-
+          npx vitest run --project unit --project contract --project stores --project contract-real --project traces
+          --project contract-jetstream
   # Longer than each commit has time for.
   nemesis:
     runs-on: ubuntu-latest
@@ -45,10 +46,7 @@ jobs:
         options: ['--topology single', '--topology cluster', '--topology ft', '--broker jetstream --topology cluster']
     steps:
       - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
-        with: { node-version: 20.20.2, cache: npm }
-      - uses: actions/setup-go@v5
-        with: { go-version: stable }
+      - uses: ./.github/actions/setup
       - run: npm ci
       - run: npm run server:install
       - run: npm run test:nemesis -- --minutes 20 ${{ matrix.options }}
@@ -68,20 +66,7 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
-        with: { node-version: 20.20.2, cache: npm }
-      - uses: actions/setup-go@v5
-        with: { go-version: stable }
+      - uses: ./.github/actions/setup
       - run: npm ci
       - run: npm run server:install
-      - run: npm run build
       - run: npm run bench -- --quick
-      - run: npm run bench -- --quick --driver jetstream
-      - run: npm run bench:broker -- --quick
-      - run: node bench/migrate.mjs --events 100000
-      - run: node bench/profile.mjs
-      - run: node bench/counting.mjs
-      - run: node bench/contracts.mjs
-      - run: node bench/hot-keys.mjs --runs 1 --embedded
-      - run: node bench/observe.mjs --processes 1 --rounds 20
-      - run: node bench/lanes.mjs --processes 1 --rounds 20
