@@ -35,6 +35,7 @@ const NODES = ['22.23.3', '24.21.0'];
 /** What would break them would nearly always break another one too: only `--all` has them. */
 const ALIKE_TO_OTHERS = new Set(['nest11-jest29', 'nest11-monorepo']);
 const RUNS_THE_EXAMPLE = new Set(['nest11-cjs', 'nest12-esm']);
+const RUNS_THE_SPEC = new Set(['nest11-jest29', 'nest11-jest30', 'nest12-esm']);
 
 const tarball = pack();
 const example = readmeExample();
@@ -81,6 +82,7 @@ async function checkExample(name, folder) {
 async function install(name) {
   const folder = join(work, name);
   cpSync(join(consumers, name), folder, { recursive: true });
+  if (RUNS_THE_SPEC.has(name)) cpSync(join(consumers, 'shared', 'orders.spec.ts'), join(folder, 'spec', 'orders.spec.ts'));
   if (RUNS_THE_EXAMPLE.has(name)) {
     cpSync(join(root, 'test', 'types', 'contracts.test-d.ts'), join(folder, 'src', 'typed-events.ts'));
     cpSync(join(consumers, 'shared', 'health.ts'), join(folder, 'src', 'health.ts'));
