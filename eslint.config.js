@@ -1,8 +1,8 @@
 import js from '@eslint/js';
 import tseslint from 'typescript-eslint';
 
-/** One handwriting: see CONTRIBUTING.md. */
-const handwriting = [
+/** Conventions that no preset enforces. */
+const conventions = [
   {
     selector: ':matches(ExpressionStatement > UpdateExpression, ForStatement > UpdateExpression.update)',
     message: "Write 'x += 1'; '++' is for the index of a byte alone.",
@@ -26,7 +26,6 @@ export default tseslint.config(
       'bench/contestants/**',
       'test/consumers/**',
       'test/released/*/programs/**',
-      'lib/broker/protocol/gen/**',
     ],
   },
   js.configs.recommended,
@@ -64,7 +63,7 @@ export default tseslint.config(
     },
   },
   {
-    // One clock, so that a test can move it; core/clock.ts alone asks the process.
+    // One clock, so that a test can move it; only core/clock.ts uses the real timers.
     files: ['lib/{core,nest,monitoring,drivers}/**/*.ts'],
     ignores: ['lib/core/clock.ts'],
     rules: {
@@ -72,7 +71,7 @@ export default tseslint.config(
         'error',
         ...['performance', 'setTimeout', 'clearTimeout', 'setInterval', 'clearInterval'].map((name) => ({
           name,
-          message: 'Ask the clock of core/clock.ts.',
+          message: 'Use the clock of core/clock.ts.',
         })),
         ...['queueMicrotask', 'setImmediate'].map((name) => ({ name, message: 'Import the one of core/clock.ts.' })),
       ],
@@ -81,16 +80,16 @@ export default tseslint.config(
         {
           paths: ['node:timers', 'node:timers/promises', 'timers', 'timers/promises'].map((name) => ({
             name,
-            message: 'Ask the clock of core/clock.ts.',
+            message: 'Use the clock of core/clock.ts.',
           })),
         },
       ],
     },
   },
   {
-    files: ['lib/**/*.ts', 'sample-app/**/*.ts', 'bench/**/*.ts', 'examples/**/*.ts'],
+    files: ['lib/**/*.ts', 'sample-app/**/*.ts', 'examples/**/*.ts'],
     rules: {
-      'no-restricted-syntax': ['error', ...handwriting],
+      'no-restricted-syntax': ['error', ...conventions],
     },
   },
   {
@@ -104,25 +103,25 @@ export default tseslint.config(
     },
   },
   {
-    // The state of the broker keeps its own rules: nobody else can write its fields (see CONTRIBUTING.md).
+    // The broker's state classes guard their own invariants, so other code must not write their fields.
     files: ['lib/broker/streaming/state/**/*.ts'],
     rules: {
       'no-restricted-syntax': [
         'error',
-        ...handwriting,
+        ...conventions,
         {
           selector: "PropertyDefinition[readonly!=true][accessibility!='private']",
-          message: 'Fields of the state are private or readonly: offer a verb instead.',
+          message: 'Fields of the state are private or readonly: add a method instead.',
         },
         {
           selector:
             "PropertyDefinition[accessibility!='private']:matches([value.type='ArrayExpression'], [value.callee.name=/^(Map|Set)$/])",
-          message: 'Collections of the state are private: offer a verb, or a readonly view.',
+          message: 'Collections of the state are private: add a method, or a readonly view.',
         },
-        { selector: "MethodDefinition[kind='set']", message: 'Offer a verb instead of a setter.' },
+        { selector: "MethodDefinition[kind='set']", message: 'Add a method instead of a setter.' },
         {
           selector: "TSParameterProperty[readonly!=true][accessibility!='private']",
-          message: 'Fields of the state are private or readonly: offer a verb instead.',
+          message: 'Fields of the state are private or readonly: add a method instead.',
         },
       ],
     },
@@ -154,7 +153,7 @@ export default tseslint.config(
       ],
       'no-restricted-syntax': [
         'error',
-        ...handwriting,
+        ...conventions,
         {
           selector:
             "NewExpression[callee.name='Promise'] CallExpression[callee.name='setTimeout'][arguments.0.name=/^(resolve|r|done)$/]",
@@ -166,10 +165,10 @@ export default tseslint.config(
   },
   {
     files: ['test/support/wait.ts'],
-    rules: { 'no-restricted-syntax': ['error', ...handwriting], 'no-restricted-imports': 'off' },
+    rules: { 'no-restricted-syntax': ['error', ...conventions], 'no-restricted-imports': 'off' },
   },
   {
-    files: ['sample-app/**/*.ts', 'bench/**/*.ts', 'examples/**/*.ts', 'lib/cli/**/*.ts', 'scripts/**/*'],
+    files: ['sample-app/**/*.ts', 'examples/**/*.ts', 'lib/cli/**/*.ts'],
     rules: { 'no-console': 'off' },
   },
   {

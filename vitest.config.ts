@@ -46,10 +46,6 @@ const fromPackage = (app: string) => {
   };
 };
 
-/**
- * CI runs real servers, killed processes and a browser side by side on two cores. A case of theirs that fails is run once
- * more there, and shown with its retries, so that a machine's hiccup stops nobody; a fault of ours fails twice.
- */
 const isCi = process.env['CI'] === 'true';
 
 interface SuiteOptions {
@@ -60,6 +56,7 @@ interface SuiteOptions {
   readonly include?: string[];
   readonly exclude?: string[];
   readonly env?: Record<string, string>;
+  readonly setupFiles?: string[];
   readonly globalSetup?: string[];
   /** Projects with a higher number begin when those with a lower one have ended. */
   readonly sequence?: { readonly groupOrder: number };
@@ -72,7 +69,6 @@ const suite = (name: string, options: SuiteOptions) => ({
     include: [`test/${name}/**/*.spec.ts`],
     setupFiles: ['reflect-metadata'],
     hookTimeout: 60_000,
-    retry: isCi && name !== 'unit' ? 1 : 0,
     ...options,
   },
 });
@@ -80,14 +76,17 @@ const suite = (name: string, options: SuiteOptions) => ({
 /** Files that need a real server; `npm test` leaves them out, `npm run test:real` and CI run them. */
 const realServer = 'test/**/*.real.spec.ts';
 
-/** Take a minute or two each: `npm test` leaves them out, `npm run test:e2e` runs them; CI the crashes once a week. */
+/** The one end-to-end run of `npm test`: both services of the sample as processes, with Postgres. */
+const sample = 'test/e2e/sample-app/counting.spec.ts';
+
+/** A minute or two each. CI runs the crashes on a real server for every commit, and on the embedded broker weekly. */
 const course = 'test/e2e/course/course.spec.ts';
 const crashes = 'test/e2e/sample-app/crashes.spec.ts';
 
 /** Cases of JetStream alone. */
 const jetStreamOnly = 'test/contract/jetstream/**';
 
-/** What `npm test` runs on the embedded JetStream, in a few seconds; all of the suite runs in `test:jetstream`. */
+/** What `npm test` runs on the embedded JetStream, in a few seconds; `contract-embedded-jetstream` has the rest. */
 const quickOnJetStream = [
   'acknowledging',
   'retrying',
@@ -99,7 +98,7 @@ const quickOnJetStream = [
 /** No rows of brokers: they start what they need themselves, so they run once, in `faults`. */
 const withoutBrokerRows = ['test/faults/migrate/**', 'test/faults/nemesis-*.spec.ts'];
 
-/** Runs once, in `contract`: it needs no broker. */
+/** The matrix of database adapters. It needs no broker, so it runs once, in `stores`. */
 const storesAlone = 'test/contract/event-store/stores.spec.ts';
 
 /** Two servers whose histories depend on timers: beside other tests they come late, and the histories differ. */
@@ -130,11 +129,20 @@ export default defineConfig({
     sequence: { sequencer: LongestFilesFirst },
     coverage: { provider: 'v8', include: ['lib/**/*.ts'], reporter: ['text-summary', 'json-summary', 'html'] },
     projects: [
-      suite('unit', { testTimeout: 30_000, isolate: false }),
+      suite('unit', {
+        testTimeout: 30_000,
+        isolate: false,
+        setupFiles: ['reflect-metadata', 'test/support/property-seed.setup.ts'],
+      }),
       suite('contract', {
         testTimeout: 60_000,
         isolate: false,
-        exclude: [realServer, jetStreamOnly],
+        exclude: [realServer, jetStreamOnly, storesAlone],
+        env: { TEST_BROKERS: 'embedded' },
+      }),
+      suite('stores', {
+        testTimeout: 60_000,
+        include: ['test/stores/**/*.spec.ts', storesAlone],
         env: { TEST_BROKERS: 'embedded' },
       }),
       suite('contract-real', {
@@ -147,9 +155,10 @@ export default defineConfig({
         globalSetup,
       }),
       suite('traces', { testTimeout: 60_000, include: [traces], sequence: { groupOrder: 1 } }),
+      suite('sample', { testTimeout: 120_000, include: [sample], env: { TEST_BROKERS: 'embedded' } }),
       suite('e2e', {
         testTimeout: 120_000,
-        exclude: [realServer, course, crashes],
+        exclude: [realServer, sample, course, crashes],
         env: { TEST_BROKERS: 'embedded' },
       }),
       suite('course', { testTimeout: 120_000, include: [course], env: { TEST_BROKERS: 'embedded' } }),
@@ -175,7 +184,7 @@ export default defineConfig({
         testTimeout: 60_000,
         isolate: false,
         include: ['test/contract/**/*.spec.ts'],
-        exclude: [realServer, storesAlone],
+        exclude: [realServer, storesAlone, ...quickOnJetStream],
         env: { TEST_BROKERS: 'embedded-jetstream' },
       }),
       suite('quick-embedded-jetstream', {

@@ -82,7 +82,8 @@ async function checkExample(name, folder) {
 async function install(name) {
   const folder = join(work, name);
   cpSync(join(consumers, name), folder, { recursive: true });
-  if (RUNS_THE_SPEC.has(name)) cpSync(join(consumers, 'shared', 'orders.spec.ts'), join(folder, 'spec', 'orders.spec.ts'));
+  if (RUNS_THE_SPEC.has(name))
+    cpSync(join(consumers, 'shared', 'orders.spec.ts'), join(folder, 'spec', 'orders.spec.ts'));
   if (RUNS_THE_EXAMPLE.has(name)) {
     cpSync(join(root, 'test', 'types', 'contracts.test-d.ts'), join(folder, 'src', 'typed-events.ts'));
     cpSync(join(consumers, 'shared', 'health.ts'), join(folder, 'src', 'health.ts'));

@@ -66,7 +66,8 @@ describe('an app in one file, without node_modules', () => {
 
   async function bundleWithRolldown(entry: string, file: string) {
     const build = await rolldown({ input: entry, platform: 'node', external: unused, logLevel: 'silent' });
-    await build.write({ file, format: 'cjs', codeSplitting: false });
+    // Not `file`: rolldown puts a module of Nest's REPL into a second chunk even without code splitting.
+    await build.write({ dir: dirname(file), entryFileNames: basename(file), format: 'cjs', codeSplitting: false });
     await build.close();
   }
 

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 
-/** How long each model runs, where `npm run test:models -- --minutes N` says so. */
+/** `MODEL_MINUTES=5` runs each model for five minutes. */
 const minutes = Number(process.env['MODEL_MINUTES'] ?? 0);
 
 /** A few runs in the unit tests, as many as the time allows by command. fast-check prints the seed of a failure. */

@@ -3,10 +3,12 @@ import { execFileSync, spawn } from 'node:child_process';
 import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
+import { TestRunner } from 'vitest';
 import { cleanUpAfterTest, showWhenTestFails } from './cleanup.js';
 import { freePort } from './free-port.js';
 import { fresh } from './fresh.js';
 import { ServerDatabase, sqlStoreUrl } from './postgres/server-database.js';
+import { reportStartRetry } from './start-retries.js';
 import { eventually } from './wait.js';
 
 /** Which server: NATS Streaming, or nats-server with JetStream. */
@@ -81,6 +83,8 @@ export function findRealServer(kind: ServerKind = 'stan'): string | undefined {
  */
 export async function startRealServer(options: RealServerOptions = {}): Promise<RealServer> {
   const { kind = 'stan' } = options;
+  if (process.env['TEST_BROKERS'] === 'embedded-jetstream')
+    TestRunner.getCurrentTest()?.context.skip('starts a real server of its own, so it runs in contract-jetstream');
   const binary = findRealServer(kind);
   if (!binary) throw new Error(`no ${binaries[kind].name}: run \`npm run server:install\` (needs Go)`);
   const server = new RealServer(binary, options, options.port ?? (await freePort()), await freePort());
@@ -165,6 +169,7 @@ export class RealServer {
       await this.kill();
       if (outcome !== 'port in use' || attempt === 20)
         throw new Error(`the server did not start\n${this.describeLog()}`);
+      reportStartRetry(binaries[this.kind].name, outcome);
       if (isFirstStart) this.clientPort = await freePort();
       this.monitoringPort = await freePort();
     }

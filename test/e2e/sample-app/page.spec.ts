@@ -3,6 +3,7 @@ import type { Browser, Locator, Page } from 'playwright-core';
 import { chromium } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
+import { retryStart } from '../../support/start-retries.js';
 import { eventually } from '../../support/wait.js';
 import type { RunningShop } from './npm-start.js';
 import { startShopProcess } from './npm-start.js';
@@ -30,7 +31,7 @@ describe.skipIf(missing)(title, () => {
 
   beforeAll(async () => {
     [browser, shop] = await Promise.all([
-      chromium.launch({ executablePath, args: flags, headless: true }),
+      retryStart('Chromium', () => chromium.launch({ executablePath, args: flags, headless: true })),
       startShopProcess(),
     ]);
   }, 120_000);

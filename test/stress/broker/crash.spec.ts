@@ -12,7 +12,7 @@ import { CrashLedger, DurableLedger } from './crash-ledger.js';
 import { CrashServer } from './crash-server.js';
 
 /**
- * CRASH_KILLS  how often the server is killed (`npm run test:crash` says 100)
+ * CRASH_KILLS  how often the server is killed
  * CRASH_SEED   of the moments of the kills; printed
  */
 const kills = Number(process.env['CRASH_KILLS'] ?? 5);

@@ -9,6 +9,7 @@ import type { Db } from 'mongodb';
 import { afterAll, beforeAll, describe } from 'vitest';
 import { freePort } from '../free-port.js';
 import { fresh } from '../fresh.js';
+import { retryStart } from '../start-retries.js';
 import { eventually } from '../wait.js';
 
 /** Declares a suite that needs a `mongod`. Without one it is shown as skipped; with `CI=true` that is an error. */
@@ -88,7 +89,7 @@ export class MongoServer {
   ) {}
 
   static async start(options: MongoServerOptions = {}): Promise<MongoServer> {
-    for (let attempt = 1; ; attempt += 1) {
+    return retryStart('mongod', async () => {
       const server = new MongoServer(options, await freePort());
       try {
         await server.start();
@@ -96,10 +97,9 @@ export class MongoServer {
         return server;
       } catch (error) {
         await server.close();
-        // Somebody else may have taken the port meanwhile.
-        if (attempt === 3) throw error;
+        throw error;
       }
-    }
+    });
   }
 
   get url(): string {

@@ -7,6 +7,7 @@ import { promisify } from 'node:util';
 import { EmbeddedPostgres } from '../../../sample-app/database/embedded-postgres.js';
 import { findPostgresBinaries } from '../../../sample-app/database/postgres-binaries.js';
 import { freePort } from '../free-port.js';
+import { retryStart } from '../start-retries.js';
 
 const run = promisify(execFile);
 
@@ -27,7 +28,9 @@ async function make(wanted: string): Promise<void> {
   const folder = await mkdtemp(join(tmpdir(), 'nestjs-stan-postgres-'));
   // For root, whose Postgres runs as another user.
   await chmod(folder, 0o755);
-  const postgres = await EmbeddedPostgres.start({ folder: join(folder, 'data'), port: await freePort() });
+  const postgres = await retryStart('Postgres', async () =>
+    EmbeddedPostgres.start({ folder: join(folder, 'data'), port: await freePort() }),
+  );
   await postgres.stop();
   await mkdir(dirname(wanted), { recursive: true });
   const draft = `${wanted}.${process.pid}`;

@@ -2,7 +2,7 @@ import pg from 'pg';
 import { fresh } from '../fresh.js';
 import { sqlStoreTables } from './sql-store-tables.js';
 
-/** Where the servers of a run keep what they store, given by `npm run test:faults -- --store sql`: in Postgres. */
+/** Where the servers of a run keep what they store, given by `TEST_STORE=sql`: in Postgres. */
 export const sqlStoreUrl = (): string | undefined => process.env['SQL_STORE_URL'];
 
 /** The database of a `nats-streaming-server`, with the tables of its SQL store. */

@@ -6,6 +6,7 @@ import { afterAll, beforeAll } from 'vitest';
 import { EmbeddedPostgres } from '../../../sample-app/database/embedded-postgres.js';
 import { freePort } from '../free-port.js';
 import { fresh } from '../fresh.js';
+import { retryStart } from '../start-retries.js';
 import { putNewPostgres } from './new-postgres.js';
 
 /** A database of its own for each test that asks for one. */
@@ -49,7 +50,9 @@ export async function startPostgres(): Promise<{ url: string; stop: () => Promis
   // For root, whose Postgres runs as another user.
   await chmod(folder, 0o755);
   await putNewPostgres(join(folder, 'data'));
-  const postgres = await EmbeddedPostgres.start({ folder: join(folder, 'data'), port: await freePort() });
+  const postgres = await retryStart('Postgres', async () =>
+    EmbeddedPostgres.start({ folder: join(folder, 'data'), port: await freePort() }),
+  );
   const stop = async () => {
     await postgres.stop();
     await rm(folder, { recursive: true, force: true });

@@ -25,7 +25,10 @@ describe('a broker that keeps the time of a later try', () => {
     await settled();
     expect(runs).toHaveLength(1);
     await clock.advance(5_000);
-    expect(runs.length).toBeLessThanOrEqual(2);
+    expect(runs).toHaveLength(1);
+    pipeline.accept(makeMessage(1, { redeliveryCount: 2 }));
+    await settled();
+    expect(runs).toHaveLength(2);
   });
 });
 
