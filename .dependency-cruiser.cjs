@@ -3,7 +3,7 @@ const folder = (name) => `^lib/${name}/`;
 /** Which everything in core may use; it imports nothing. */
 const clock = '^lib/core/(backoff|clock|in-parallel|kept-shapes)\\.ts$';
 const encodedData = '^lib/core/encoded-data\\.ts$';
-const eventStore = '^lib/core/event-store\\.ts$';
+const eventStore = '^lib/core/(event|outbox)-store\\.ts$';
 /** The port by which a broker's channels are looked at. */
 const channelFacts = '^lib/core/channel-info\\.ts$';
 /** How groups of options are declared: also used by the broker and the command. */
@@ -69,8 +69,8 @@ module.exports = {
     only(
       'clock-and-event-store-port',
       { path: [clock, encodedData, eventStore, channelFacts] },
-      ['^$'],
-      'These import nothing',
+      ['^lib/core/outbox-store\\.ts$'],
+      'These import nothing, except that the event store names its outbox',
     ),
     only('publishing', { path: folder('core/publishing') }, [
       clock,
@@ -87,6 +87,7 @@ module.exports = {
       eventStore,
       folder('core/(inbox|delivery|driver|options|errors|payload)'),
     ]),
+    only('outbox', { path: folder('core/outbox') }, [clock, eventStore, folder('core/(outbox|driver|options|errors)')]),
     only('stores-import-core', { path: '^lib/stores/([^/]+)/' }, ['^lib/stores/$1/', folder('core')]),
     {
       name: 'stores-load-no-package-of-a-database',

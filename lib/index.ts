@@ -137,6 +137,19 @@ export type {
   TransactionLimit,
   VersionedEntity,
 } from './core/event-store.js';
+
+// The outbox, and its part of the store port
+export type {
+  NewOutboxEvent,
+  OutboxEvent,
+  OutboxQuery,
+  OutboxRefusal,
+  OutboxRound,
+  OutboxState,
+  OutboxStats,
+  OutboxStore,
+  StoredOutboxEvent,
+} from './core/outbox-store.js';
 export type { CountingEvent, EventParkedEvent, EventUnparkedEvent, GapOpenEvent } from './core/inbox/gated-handler.js';
 
 // The server's monitoring endpoints

@@ -1,3 +1,5 @@
+import type { OutboxStore } from './outbox-store.js';
+
 /**
  * Records which events have counted, in the transaction that their handlers write in. The class is also the injection
  * token. `PostgresEventStore` is in `nestjs-stan/postgres`; `eventStoreContract()` of `nestjs-stan/testing`
@@ -91,6 +93,12 @@ export abstract class StanEventStore<Tx = unknown> {
    * left.
    */
   abstract prune(handledBefore: number): Promise<number>;
+
+  /**
+   * Returns the outbox of a service. Only needed for the option `outbox`.
+   * @param onCommit - call it after `transaction()` has committed an event of this outbox, to wake the relay
+   */
+  openOutbox?(service: string, onCommit: () => void): OutboxStore<Tx>;
 
   /** True for a failure that only means "run the transaction again": a serialization failure or a deadlock. */
   isConflict(_error: unknown): boolean {

@@ -17,3 +17,4 @@ export { MemoryEventStore } from './memory-event-store.js';
 export type { MemoryEventStoreOptions, MemoryTransaction } from './memory-event-store.js';
 export { eventStoreContract } from './event-store-contract.js';
 export type { EventStoreCase } from './event-store-contract.js';
+export { outboxContract } from './outbox-contract.js';

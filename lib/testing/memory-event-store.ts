@@ -9,6 +9,8 @@ import type {
   ParkedQuery,
   VersionedEntity,
 } from '../core/event-store.js';
+import type { OutboxStore } from '../core/outbox-store.js';
+import { MemoryOutbox } from './memory-outbox.js';
 
 /**
  * An event store for tests: transactions run one after the other, and nothing is kept when the process ends. Handlers get the
@@ -25,6 +27,9 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
   private last: Promise<unknown> = Promise.resolve();
   /** Undoes what the transaction that runs has changed, the last change first. */
   private undo: (() => void)[] = [];
+  /** The running transaction, and the changes to the outbox that its commit applies. */
+  private running: { readonly tx: Tx; readonly onCommit: (() => void)[] } | undefined;
+  private readonly outboxes = new Map<string, MemoryOutbox<Tx>>();
 
   constructor({ sweepMs = 1_000, transaction }: MemoryEventStoreOptions<Tx> = {}) {
     super();
@@ -167,13 +172,37 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
     return old.length;
   }
 
+  /** An event that is added outside of this store's `transaction()` is published at once, even if the app then rolls back. */
+  override openOutbox(service: string, onCommit: () => void): OutboxStore<Tx> {
+    const outbox =
+      this.outboxes.get(service) ??
+      new MemoryOutbox<Tx>((tx, commit, rollBack) => {
+        if (this.running === undefined || this.running.tx !== tx) commit();
+        else {
+          this.running.onCommit.push(commit);
+          this.undo.push(rollBack);
+        }
+      });
+    this.outboxes.set(service, outbox);
+    outbox.commitListeners.add(onCommit);
+    return outbox;
+  }
+
   private async runAlone<T>(work: (tx: Tx) => Promise<T>): Promise<T> {
     this.undo = [];
+    const onCommit: (() => void)[] = [];
     try {
-      return await this.begin(work);
+      const result = await this.begin((tx) => {
+        this.running = { tx, onCommit };
+        return work(tx);
+      });
+      for (const commit of onCommit) commit();
+      return result;
     } catch (error) {
       for (const undo of this.undo.reverse()) undo();
       throw error;
+    } finally {
+      this.running = undefined;
     }
   }
 

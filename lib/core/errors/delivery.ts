@@ -1,5 +1,5 @@
 import { StanError } from './base.js';
-import { errorText, isError } from './describe.js';
+import { describeValue, errorText, isError } from './describe.js';
 
 /**
  * The bytes of an event are not what the deserializer reads. The reason is the `cause`.
@@ -123,9 +123,16 @@ export class NoTransactionError extends StanError {
 
   constructor(
     readonly subject: string,
-    options?: ErrorOptions,
+    /** `outboxTx`: the argument that `StanOutbox` got instead of a transaction. */
+    { outboxTx, ...options }: ErrorOptions & { readonly outboxTx?: { readonly received: unknown } } = {},
   ) {
-    super(`the handler of "${subject}" runs in no transaction; give it the option version or inbox`, options);
+    super(
+      outboxTx === undefined
+        ? `the handler of "${subject}" runs in no transaction; give it the option version or inbox`
+        : `the outbox needs an open transaction for the event on "${subject}", got ${describeValue(outboxTx.received)}; ` +
+            'pass the transaction itself, not a pool or data source, and await the call before the commit',
+      options,
+    );
   }
 }
 

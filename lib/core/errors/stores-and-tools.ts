@@ -92,9 +92,10 @@ export class StoreSchemaError extends StanError {
     readonly missing: number,
     /** The newest migration that the database has; 0 for none. */
     readonly found: number,
-    options?: ErrorOptions,
+    /** `problem` replaces the text about migrations, for tables that have no migration number. */
+    { problem: given, ...options }: ErrorOptions & { readonly problem?: string } = {},
   ) {
-    const { cause } = options ?? {};
+    const { cause } = options;
     const remedy = isError(cause)
       ? `that this role may use (${describeError(cause).message}); run PostgresEventStore.migrationSql() as a role that may make ` +
         'tables, and grant this one USAGE on the schema and SELECT, INSERT, UPDATE and DELETE on its tables'
@@ -103,7 +104,7 @@ export class StoreSchemaError extends StanError {
       missing === 0
         ? `has migration ${found} of the event store, which a newer release made; start that release, or give this one a schema of its own (on MongoDB a prefix)`
         : `lacks migration ${missing} of the event store ${remedy}`;
-    super(`schema "${schema}" ${problem}`, options);
+    super(`schema "${schema}" ${given ?? problem}`, options);
   }
 }
 

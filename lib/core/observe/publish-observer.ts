@@ -13,6 +13,11 @@ export class PublishObserver {
     return this.setup.telemetry !== undefined || publishChannel.hasSubscribers || this.setup.hasListeners();
   }
 
+  /** Adds the current trace to the headers of an event that is published later. */
+  inject(headers: Map<string, string>): void {
+    this.setup.telemetry?.inject(headers);
+  }
+
   /**
    * Calls `send` once, immediately, after telemetry may have added headers. `send` calls back once with the outcome,
    * which is passed to `done`.

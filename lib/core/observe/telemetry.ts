@@ -36,6 +36,14 @@ export class GuardedTelemetry {
     }
   }
 
+  inject(headers: Map<string, string>): void {
+    try {
+      this.telemetry.inject?.(headers);
+    } catch (error) {
+      this.onError(error);
+    }
+  }
+
   /** Ignores what `wrap` returns: only `run` decides the outcome. */
   private around<T>(run: () => Promise<T>, wrap: (once: () => Promise<T>) => unknown): Promise<T> {
     let outcome: Promise<T> | undefined;

@@ -294,6 +294,8 @@ export type HandleOutcome =
 export interface StanTelemetry {
   /** Around a publish, from `emit()` until its outcome. May add headers, which go out as far as there is room for them. */
   publish<T>(about: PublishAbout, headers: Map<string, string>, run: () => T): T;
+  /** Adds the current trace to the headers of an event in `StanOutbox.add()`. `publish` later finds it there. */
+  inject?(headers: Map<string, string>): void;
   /** Around one run of a handler. */
   handle<T>(about: HandleAbout, headers: ReadonlyMap<string, string>, run: () => T): T;
   /** Called once after each run with the outcome for the event; `about` is the object that `handle` got. */

@@ -11,18 +11,22 @@ const maxDueTimeMs = Date.UTC(2262, 0);
 const minTtlMs = 1_000;
 /** The server counts nanoseconds in 64 bits. */
 const maxTtlMs = 9_000_000_000_000;
-const owner = 'emitAsync()';
 
 /**
- * The terms among an event's options; `undefined` if there are none. `isStan`: NATS Streaming can keep none of them.
+ * Reads the delay and the TTL from the options of `emitAsync()`; `undefined` if there are none. NATS Streaming supports neither.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function parseTiming({ id, delayMs, at, ttlMs }: StanEmitOptions, isStan: boolean): PublishSchedule | undefined {
   if (delayMs === undefined && at === undefined && ttlMs === undefined) return undefined;
-  if (isStan) rejectOnStan({ delayMs, at, ttlMs });
-  if (ttlMs !== undefined && !isTtl(ttlMs))
-    throw new InvalidOptionError('ttlMs', `milliseconds from ${minTtlMs} to ${maxTtlMs}`, ttlMs, { owner });
-  const atMs = resolveDueTime(delayMs, at);
+  const owner = 'emitAsync()';
+  if (isStan && (delayMs !== undefined || at !== undefined)) {
+    const expected =
+      `nothing on NATS Streaming, which keeps no event for later: use ${jetStreamChoice}, with nats-server 2.12 or later, or ` +
+      'add the event to StanOutbox, which can delay it on both brokers';
+    throw new InvalidOptionError(at === undefined ? 'delayMs' : 'at', expected, at ?? delayMs, { owner });
+  }
+  assertTtl(ttlMs, isStan, owner);
+  const atMs = resolveDueTime(delayMs, at, owner);
   return {
     ...(atMs !== undefined && { atMs, ...(id !== undefined && { id }) }),
     ...(ttlMs !== undefined && { ttlMs }),
@@ -30,7 +34,20 @@ export function parseTiming({ id, delayMs, at, ttlMs }: StanEmitOptions, isStan:
 }
 
 /**
- * Refuses to cancel where no event can wait, or without its id. A pattern would take back events of other subjects.
+ * Reads the delay and the TTL from the options of `StanOutbox.add()`. The outbox itself delays events, on both brokers.
+ * @throws InvalidOptionError (STAN_INVALID_OPTION)
+ */
+export function parseOutboxTiming(
+  { delayMs, at, ttlMs }: StanEmitOptions,
+  isStan: boolean,
+): { readonly atMs: number | undefined; readonly ttlMs: number | undefined } {
+  const owner = 'StanOutbox.add()';
+  assertTtl(ttlMs, isStan, owner);
+  return { atMs: resolveDueTime(delayMs, at, owner), ttlMs };
+}
+
+/**
+ * Validates the arguments of `cancel()`. A wildcard is rejected because it would cancel events of other subjects.
  * @throws InvalidOptionError (STAN_INVALID_OPTION), InvalidSubjectError (STAN_INVALID_SUBJECT)
  */
 export function assertCancelable(subject: string, id: unknown, isStan: boolean): void {
@@ -42,11 +59,17 @@ export function assertCancelable(subject: string, id: unknown, isStan: boolean):
     throw new InvalidOptionError('id', 'the id of an event, as text', id, details);
 }
 
-function isTtl(value: unknown): boolean {
-  return typeof value === 'number' && value >= minTtlMs && value <= maxTtlMs;
+function assertTtl(ttlMs: unknown, isStan: boolean, owner: string): void {
+  if (ttlMs === undefined) return;
+  if (isStan) {
+    const expected = `nothing on NATS Streaming, whose channels have limits of their own; it needs ${jetStreamChoice}`;
+    throw new InvalidOptionError('ttlMs', expected, ttlMs, { owner });
+  }
+  if (!(typeof ttlMs === 'number' && ttlMs >= minTtlMs && ttlMs <= maxTtlMs))
+    throw new InvalidOptionError('ttlMs', `milliseconds from ${minTtlMs} to ${maxTtlMs}`, ttlMs, { owner });
 }
 
-function resolveDueTime(delayMs: unknown, at: unknown): number | undefined {
+function resolveDueTime(delayMs: unknown, at: unknown, owner: string): number | undefined {
   if (delayMs !== undefined && at !== undefined)
     throw new InvalidOptionError('delayMs', 'to be left out beside at', delayMs, { owner });
   if (at !== undefined) {
@@ -57,15 +80,4 @@ function resolveDueTime(delayMs: unknown, at: unknown): number | undefined {
   const atMs = typeof delayMs === 'number' && delayMs >= 0 ? Date.now() + delayMs : NaN;
   if (atMs < maxDueTimeMs) return Math.ceil(atMs);
   throw new InvalidOptionError('delayMs', 'milliseconds from 0, to a time before the year 2262', delayMs, { owner });
-}
-
-function rejectOnStan({ delayMs, at, ttlMs }: StanEmitOptions): never {
-  if (delayMs === undefined && at === undefined) {
-    const expected = `nothing on NATS Streaming, whose channels have limits of their own; it needs ${jetStreamChoice}`;
-    throw new InvalidOptionError('ttlMs', expected, ttlMs, { owner });
-  }
-  const expected =
-    `nothing on NATS Streaming, which keeps no event for later: use ${jetStreamChoice}, with nats-server 2.12 or later, or ` +
-    'have the handler throw RetryLaterException until its time has come';
-  throw new InvalidOptionError(at === undefined ? 'delayMs' : 'at', expected, at ?? delayMs, { owner });
 }

@@ -1,3 +1,5 @@
+import { randomUUID } from 'node:crypto';
+
 import { queueMicrotask, systemClock } from '../clock.js';
 import type { PublishSchedule } from '../driver/driver.js';
 import type { EncodedData } from '../encoded-data.js';
@@ -6,14 +8,15 @@ import { PublishBufferFullError, PublishTimeoutError } from '../errors/publish.j
 import { StanClosedError } from '../errors/connection.js';
 import type { PublishAbout, ResolvedClientOptions } from '../options/server-and-client.js';
 import { assertEmittable, emptiedIn } from '../payload/json-limits.js';
-import { encodeHeaders, encodeWithAdded } from '../payload/headers.js';
+import { assertSubject } from '../options/subscription.js';
+import { decodeHeaders, encodeHeaders, encodeWithAdded } from '../payload/headers.js';
 import type { StanEmitOptions } from '../payload/headers.js';
 import { isPromise } from '../payload/codec.js';
 import type { Encoder } from '../payload/codec.js';
 import type { PublishReceipt } from '../options/publish.js';
 import { isStanRecord, toGivenEvent, toOutgoingHeaders } from './outgoing-event.js';
 import { PendingEncodings } from './pending-encodings.js';
-import { parseTiming } from './publish-timing.js';
+import { parseOutboxTiming, parseTiming } from './publish-timing.js';
 import { publishOverheadBytes } from './publish-ledger.js';
 import type { PublishLedger } from './publish-ledger.js';
 import { createUnknownOptionCheck } from './unknown-emit-options.js';
@@ -44,6 +47,48 @@ export class Publisher {
     } catch (error) {
       queueMicrotask(() => outcome.settle(asError(error), undefined));
       if (isObserved) this.observeRejected(pattern, error);
+    }
+  }
+
+  /** Validates and encodes an event for the outbox, without sending it. Adds an id if it has none, and the current trace. */
+  async encodeForOutbox(pattern: unknown, given: unknown, givenOptions?: StanEmitOptions): Promise<EncodedEvent> {
+    const { toSubject, dispatchHook, observer, isStan } = this.setup;
+    const { data, options = {} } = toGivenEvent(given, givenOptions);
+    const subject = toSubject(pattern);
+    assertSubject(subject);
+    assertEmittable(data);
+    this.checkNames(options);
+    const metadata = dispatchHook.isSet() ? dispatchHook.getMetadata(pattern, data) : undefined;
+    const headers = toOutgoingHeaders(subject, options, metadata) ?? new Map<string, string>();
+    const [id, key] = [headers.get('id') ?? randomUUID(), headers.get('key')];
+    const ownNames = new Set(headers.set('id', id).keys());
+    observer.inject(headers);
+    const headerText = encodeWithAdded(subject, headers, ownNames);
+    const { atMs, ttlMs } = parseOutboxTiming(options, isStan);
+    const encoded = this.encode(subject, data, metadata);
+    return {
+      subject,
+      id,
+      key,
+      headerText,
+      atMs,
+      ttlMs,
+      payload: Buffer.from(isPromise(encoded) ? await encoded : encoded),
+    };
+  }
+
+  /** Publishes an event that `encodeForOutbox()` has encoded, perhaps in another process. Never throws. */
+  publishEncoded({ subject, payload, headerText, ttlMs }: StoredEvent, outcome: EmitOutcome): void {
+    const timing = ttlMs === undefined ? undefined : { ttlMs };
+    try {
+      if (this.setup.isClosed()) throw new StanClosedError(`publish to "${subject}"`);
+      if (!this.setup.observer.isOn()) this.dispatch(subject, payload, headerText, outcome, timing);
+      else {
+        const headers = new Map(decodeHeaders(headerText));
+        this.dispatchObserved({ subject, bytes: payload, headerText, headers, timing }, outcome);
+      }
+    } catch (error) {
+      queueMicrotask(() => outcome.settle(asError(error), undefined));
     }
   }
 
@@ -192,6 +237,7 @@ interface PublisherSetup {
   /** A `PublishObserver`; see there. */
   readonly observer: {
     isOn(): boolean;
+    inject(headers: Map<string, string>): void;
     observe(attributes: PublishAbout, send: (done: EmitOutcome['settle']) => void, done: EmitOutcome['settle']): void;
   };
   /** What telemetry learns about the connection of a publish. */
@@ -220,6 +266,20 @@ interface PreparedEvent {
   readonly headerText: string;
   readonly headers: Map<string, string> | undefined;
   readonly timing: PublishSchedule | undefined;
+}
+
+interface StoredEvent {
+  readonly subject: string;
+  readonly headerText: string;
+  readonly payload: Buffer;
+  readonly ttlMs: number | undefined;
+}
+
+interface EncodedEvent extends StoredEvent {
+  readonly id: string;
+  readonly key: string | undefined;
+  /** When a delayed event is due. Unit: milliseconds since 1970. */
+  readonly atMs: number | undefined;
 }
 
 /** A pattern as log lines and telemetry name it. */

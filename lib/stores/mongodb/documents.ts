@@ -51,7 +51,7 @@ interface StoredParkedEvent extends Omit<ParkedEvent, 'payload' | 'lastError'> {
 }
 
 /** Drivers before 4 return a `Binary`, whatever they are asked for. */
-function toBuffer(payload: StoredParkedEvent['payload']): Buffer {
+export function toBuffer(payload: StoredParkedEvent['payload']): Buffer {
   return Buffer.isBuffer(payload) ? payload : Buffer.from(payload.buffer);
 }
 

@@ -21,6 +21,8 @@ export interface MongoDatabase {
 export interface MongoCollection {
   readonly collectionName: string;
   createIndex(keys: object, options?: object): Promise<unknown>;
+  indexExists(name: string): Promise<boolean>;
+  bulkWrite(operations: readonly object[], options?: object): Promise<unknown>;
   find(filter: object, options?: object): MongoCursor;
   findOne(filter: object, options?: object): Promise<MongoDocument | null>;
   findOneAndUpdate(filter: object, update: object, options?: object): Promise<MongoDocument | null>;
@@ -69,6 +71,23 @@ function* walkCauses(error: unknown): Generator<object> {
 
 export function hasCode(error: unknown, ...codes: readonly number[]): boolean {
   return [...walkCauses(error)].some((link) => codes.includes((link as { code?: number }).code ?? NaN));
+}
+
+export const namespaceExists = 48;
+export const duplicateKey = 11_000;
+
+/** Returns a rejection handler that rethrows every error with another code. */
+export function ignoreCode(...codes: readonly number[]): (error: unknown) => void {
+  return (error) => {
+    if (!hasCode(error, ...codes)) throw error;
+  };
+}
+
+/** A duplicate key among the store's own records means that another transaction was faster, so this one is retried. */
+export function loseRace(error: unknown): never {
+  const { addErrorLabel } = error as { addErrorLabel?: (label: string) => void };
+  if (hasCode(error, duplicateKey)) addErrorLabel?.call(error, 'TransientTransactionError');
+  throw error;
 }
 
 /** `TransientTransactionError`: all of it may be run again. `UnknownTransactionCommitResult`: the commit may. */

@@ -12,11 +12,14 @@ import type {
   VersionedEntity,
 } from '../../core/event-store.js';
 import { getDefaults, readOptionGroup } from '../../core/options/rules.js';
+import type { OutboxStore } from '../../core/outbox-store.js';
+import { CommitListeners } from '../../core/outbox/commit-listeners.js';
 import type { StanMongo } from './adapters.js';
 import { entityId, foundDocument, toDocument, toParkedEvent, toVersionFilter } from './documents.js';
-import { hasCode, readAs } from './driver.js';
+import { duplicateKey, ignoreCode, loseRace, namespaceExists, readAs } from './driver.js';
 import type { MongoCollection, MongoDatabase, MongoDocument } from './driver.js';
 import { MongoEventStoreOptions } from './mongo-event-store.options.js';
+import { MongoOutbox } from './outbox.js';
 import { Transactions } from './transactions.js';
 
 /**
@@ -29,6 +32,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
   override readonly sweepMs: number;
   private readonly options: Required<MongoEventStoreOptions>;
   private readonly transactions: Transactions<Session>;
+  private readonly commitListeners = new CommitListeners();
   private preparing: Promise<void> | undefined;
 
   /**
@@ -70,8 +74,17 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     return this.transactions.readLimit();
   }
 
-  override transaction<T>(work: (session: Session) => Promise<T>): Promise<T> {
-    return this.transactions.run(work);
+  override async transaction<T>(work: (session: Session) => Promise<T>): Promise<T> {
+    let used: Session | undefined;
+    const result = await this.transactions.run((session) => work((used = session)));
+    this.commitListeners.notify(used);
+    return result;
+  }
+
+  override openOutbox(service: string, onCommit: () => void): OutboxStore<Session> {
+    const { mongo, transactions, options } = this;
+    const onAdded = (session: Session): void => this.commitListeners.add(session, onCommit);
+    return new MongoOutbox({ mongo, transactions, prefix: options.prefix, service, onAdded });
   }
 
   override async recordInbox(session: Session, consumer: string, messageId: string, now: number): Promise<boolean> {
@@ -327,11 +340,11 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     for (const name of Object.keys(indexes) as (keyof typeof indexes)[]) {
       const collection = await this.collection(name);
       // Two transactions that make one collection would conflict.
-      await database.createCollection(collection.collectionName).catch(unless(namespaceExists));
+      await database.createCollection(collection.collectionName).catch(ignoreCode(namespaceExists));
     }
     await this.createIndexes();
     const migrations = await this.collection('migrations');
-    await migrations.insertOne({ _id: newestMigration, appliedAt: new Date() }).catch(unless(duplicateKey));
+    await migrations.insertOne({ _id: newestMigration, appliedAt: new Date() }).catch(ignoreCode(duplicateKey));
   }
 
   private async createIndexes(): Promise<void> {
@@ -364,16 +377,6 @@ const entityFields = { _id: 0, consumer: 1, stream: 1, key: 1, version: 1 };
 /** Ids that one call removes. */
 const pruneLimit = 5_000;
 
-const namespaceExists = 48;
-const duplicateKey = 11_000;
-
-/** Passes an error on unless it has this code. */
-function unless(code: number): (error: unknown) => void {
-  return (error) => {
-    if (!hasCode(error, code)) throw error;
-  };
-}
-
 async function insert(collection: MongoCollection, document: object, session: unknown): Promise<void> {
   await collection.insertOne(document, { session }).catch(loseRace);
 }
@@ -387,13 +390,6 @@ async function insertIfMissing(
 ): Promise<boolean> {
   const options = { session, upsert: true };
   return (await collection.updateOne(key, { $setOnInsert: rest }, options).catch(loseRace)).upsertedCount === 1;
-}
-
-/** A duplicate key among the store's own records only says that another transaction was faster: this one is run again. */
-function loseRace(error: unknown): never {
-  const { addErrorLabel } = error as { addErrorLabel?: (label: string) => void };
-  if (hasCode(error, duplicateKey)) addErrorLabel?.call(error, 'TransientTransactionError');
-  throw error;
 }
 
 /** @throws NoReplicaSetError (STAN_NO_REPLICA_SET), StoreReadOnlyError (STAN_STORE_READ_ONLY) */

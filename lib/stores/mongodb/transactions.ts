@@ -3,7 +3,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { EarlyCommitError, TransactionTimeoutError } from '../../core/errors/stores-and-tools.js';
 import type { TransactionLimit } from '../../core/event-store.js';
 import type { StanMongo } from './adapters.js';
-import { hasCode, hasLabel, isUnreachable, readAs } from './driver.js';
+import { duplicateKey, hasCode, hasLabel, isUnreachable, readAs } from './driver.js';
 import type { MongoDatabase, MongoSession } from './driver.js';
 
 /**
@@ -253,7 +253,6 @@ const endedByServer =
 const lifetimeLimit = 'transactionLifetimeLimitSeconds';
 
 const writeConflict = 112;
-const duplicateKey = 11_000;
 const noSuchTransaction = 251;
 
 /** How often this process looks for abandoned transactions at most. Unit: milliseconds. */

@@ -97,7 +97,7 @@ export function migrationStatements(schema: string): string[] {
   ];
 }
 
-function locked(statement: string): string {
+export function locked(statement: string): string {
   return `DO $$ BEGIN PERFORM pg_advisory_xact_lock(${migrationLock}); ${statement}; END $$`;
 }
 

@@ -45,6 +45,11 @@ export class PostgresEventStoreOptions {
   readonly sweepMs?: number = 1_000;
 }
 
+export class MigrationSqlOptions extends PostgresEventStoreOptions {
+  @Expect('true or false', (value) => typeof value === 'boolean')
+  readonly outbox?: boolean;
+}
+
 /** Goes into statements between quotes, so it must be a plain name. */
 export function isSchemaName(value: unknown): value is string {
   return typeof value === 'string' && /^(?!pg_)[a-z_][\w-]{0,62}$/i.test(value);

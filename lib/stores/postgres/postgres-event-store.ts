@@ -12,9 +12,13 @@ import type {
   VersionedEntity,
 } from '../../core/event-store.js';
 import { getDefaults, readOptionGroup } from '../../core/options/rules.js';
+import type { OutboxStore } from '../../core/outbox-store.js';
+import { CommitListeners } from '../../core/outbox/commit-listeners.js';
 import { DatabaseError, toDatabaseError, isConflict } from './database-error.js';
 import { migrationLock, migrationStatements, quoted } from './migrations.js';
-import { PostgresEventStoreOptions } from './postgres-event-store.options.js';
+import { PostgresOutbox } from './outbox.js';
+import { outboxStatements } from './outbox-tables.js';
+import { MigrationSqlOptions, PostgresEventStoreOptions } from './postgres-event-store.options.js';
 import { UndoLog } from './undo-log.js';
 import type { Statement } from './undo-log.js';
 import { getCells, parkedColumns, toEntity, toGap, toParkedEvent, toStream } from './rows.js';
@@ -37,6 +41,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
   private isMarked = false;
   private readonly undoLog: UndoLog<Tx>;
   private readonly tables: Tables<Tx>;
+  private readonly commitListeners = new CommitListeners();
 
   /**
    * @param sql - an adapter: `fromPg(pool)`, `fromTypeOrm(dataSource)`, …
@@ -60,12 +65,12 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     this.sweepMs = this.options.sweepMs;
   }
 
-  /** The statements that make the tables, for a migration tool; they can be run again. */
-  static migrationSql(options: Pick<PostgresEventStoreOptions, 'schema'> = {}): string {
+  /** Idempotent statements that create the tables, for a migration tool. `outbox: true` adds the tables of the outbox. */
+  static migrationSql(options: Pick<PostgresEventStoreOptions, 'schema'> & { readonly outbox?: boolean } = {}): string {
     const owner = 'PostgresEventStore.migrationSql()';
-    const given = readOptionGroup(PostgresEventStoreOptions, options, { owner });
+    const given = readOptionGroup(MigrationSqlOptions, options, { owner });
     const { schema } = { ...getDefaults(PostgresEventStoreOptions), ...given };
-    return migrationStatements(schema)
+    return [...migrationStatements(schema), ...(given.outbox === true ? outboxStatements(schema) : [])]
       .map((statement) => `${statement};\n`)
       .join('');
   }
@@ -98,13 +103,17 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
 
   override async transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T> {
     const run = { begunAtMs: Infinity, isDone: false, isGone: false };
+    let used: Tx | undefined;
     try {
-      return await this.sql.transaction(async (tx) => {
+      const committed = await this.sql.transaction(async (tx) => {
+        used = tx;
         run.begunAtMs = performance.now();
         const result = await this.undoLog.during(tx, work, () => (run.isGone = true));
         run.isDone = true;
         return result;
       });
+      this.commitListeners.notify(used);
+      return committed;
     } catch (error) {
       const tookMs = performance.now() - run.begunAtMs;
       if (error instanceof DatabaseError && error.code === readOnlyTransaction) await this.assertWritable();
@@ -367,6 +376,10 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
       [Math.round(handledBefore)],
     );
     return rows.length;
+  }
+
+  override openOutbox(service: string, onCommit: () => void): OutboxStore<Tx> {
+    return new PostgresOutbox(this.sql, this.options, service, (tx) => this.commitListeners.add(tx, onCommit));
   }
 
   override isConflict(error: unknown): boolean {

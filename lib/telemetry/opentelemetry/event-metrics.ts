@@ -52,6 +52,10 @@ export class EventMetrics implements StanTelemetry {
     return this.tracing.publish(info, headers, counted);
   }
 
+  inject(headers: Map<string, string>): void {
+    this.tracing.inject?.(headers);
+  }
+
   handle<T>(info: HandleAbout, headers: ReadonlyMap<string, string>, run: () => T): T {
     const startedAt = systemClock.nowMs();
     const counted = (): T =>

@@ -62,6 +62,12 @@ export class EventTracing implements StanTelemetry {
     );
   }
 
+  inject(headers: Map<string, string>): void {
+    const given = trace.getSpanContext(this.propagator.extract(ROOT_CONTEXT, headers, headerGetter));
+    // A trace that the app has put into the headers takes precedence.
+    if (given === undefined) this.propagator.inject(context.active(), headers, headerAdder);
+  }
+
   handle<T>(info: HandleAbout, headers: ReadonlyMap<string, string>, run: () => T): T {
     // Not the active context, which is that of the code that reads from the network.
     const remote = this.propagator.extract(ROOT_CONTEXT, headers, headerGetter);

@@ -8,7 +8,7 @@ import type { StanEventStore } from 'nestjs-stan';
 import { StanEventPattern, StanParked, durableQueue } from 'nestjs-stan';
 import { MongoEventStore, fromMongo, fromMongoose } from 'nestjs-stan/mongodb';
 import type { MongoEventStoreOptions, StanMongo } from 'nestjs-stan/mongodb';
-import { eventStoreContract } from 'nestjs-stan/testing';
+import { eventStoreContract, outboxContract } from 'nestjs-stan/testing';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { runInNewContext } from 'node:vm';
@@ -71,6 +71,7 @@ describeWithMongo('MongoEventStore', () => {
     describe(`over ${name}`, () => {
       let made: Promise<StanEventStore> | undefined;
       for (const { title, run } of eventStoreContract(() => (made ??= storeOn(adapter())))) it(title, run);
+      for (const { title, run } of outboxContract(() => (made ??= storeOn(adapter())))) it(`outbox: ${title}`, run);
     });
   }
 

@@ -22,7 +22,7 @@ import {
   fromTypeOrm,
 } from 'nestjs-stan/postgres';
 import type { StanSql } from 'nestjs-stan/postgres';
-import { MemoryEventStore, eventStoreContract } from 'nestjs-stan/testing';
+import { MemoryEventStore, eventStoreContract, outboxContract } from 'nestjs-stan/testing';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { inspect } from 'node:util';
@@ -98,6 +98,7 @@ const parkedFacts = {
 
 describe('MemoryEventStore', () => {
   for (const { title, run } of eventStoreContract(() => new MemoryEventStore())) it(title, run);
+  for (const { title, run } of outboxContract(() => new MemoryEventStore())) it(`outbox: ${title}`, run);
 
   it("gives handlers the transaction of the test's own database: with TypeORM, and with Prisma", async () => {
     const table = postgres.schema();
@@ -143,6 +144,7 @@ for (const [name, adapter] of Object.entries(adapters)) {
     const store = () => (made ??= make());
 
     for (const { title, run } of eventStoreContract(store)) it(title, run);
+    for (const { title, run } of outboxContract(store)) it(`outbox: ${title}`, run);
 
     it('rejects where a statement failed and the work has swallowed its error: nothing was committed', async () => {
       const sql = await adapter();

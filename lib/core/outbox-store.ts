@@ -1,0 +1,138 @@
+/**
+ * The outbox of one service in an event store, as returned by `StanEventStore.openOutbox()`. Apps use `StanOutbox`; implement
+ * this interface for a custom store, and test it with `outboxContract()` from `nestjs-stan/testing`.
+ * @publicApi
+ */
+export interface OutboxStore<Tx = unknown> {
+  /** Creates or checks the tables. Called after the store's own `prepare()`. Idempotent. */
+  prepare(): Promise<void>;
+
+  /**
+   * Stores an event in the transaction. Events of one key must be read in the order of their commits, then of the calls. A
+   * delayed event replaces the delayed event with the same subject and id.
+   * @returns a handle of the transaction for {@link OutboxRound.inspect}, or `undefined` if the store itself reports the commit
+   * @throws NoTransactionError (STAN_NO_TRANSACTION) if `tx` is not an open transaction
+   */
+  add(tx: Tx, event: NewOutboxEvent): Promise<unknown>;
+
+  /** Deletes a delayed event in the transaction. Resolves with false if there is none, or the relay has taken it. */
+  cancel(tx: Tx, subject: string, id: string): Promise<boolean>;
+
+  /** Runs one round of the relay. If it rejects, the relay repeats all writes of the round. */
+  round<T>(work: (round: OutboxRound) => Promise<T>): Promise<T>;
+
+  /** @param now - milliseconds since 1970 */
+  stats(now: number): Promise<OutboxStats>;
+}
+
+/**
+ * The operations of one relay round. None of them may wait for a transaction of the app.
+ * @publicApi
+ */
+export interface OutboxRound {
+  /** The first call of every round. `transactions` are handles returned by {@link OutboxStore.add}. */
+  inspect(owner: string, transactions: readonly unknown[]): Promise<OutboxState>;
+  /** Deletes events that the broker has acked. */
+  remove(refs: readonly string[]): Promise<void>;
+  /** Marks events as refused. They are not ready until `sweep()` reaches their retry time. */
+  refuse(refusals: readonly OutboxRefusal[]): Promise<void>;
+  /** Makes up to `limit` delayed and refused events ready whose time has come, and returns their number. */
+  sweep(now: number, limit: number): Promise<number>;
+  /** Takes or renews the lease, by the database's clock. False if another owner holds it. */
+  acquireLease(owner: string, durationMs: number): Promise<boolean>;
+  /** Does nothing if another owner holds the lease. */
+  releaseLease(owner: string): Promise<void>;
+  /** Reads ready events in order from one snapshot, leaving out those behind a refused event of their key. */
+  read(query: OutboxQuery): Promise<StoredOutboxEvent[]>;
+}
+
+/**
+ * What a relay finds at the start of a round.
+ * @publicApi
+ */
+export interface OutboxState {
+  /** The given transactions that had committed or rolled back before `hasReadyEvents` was read. */
+  readonly ended: readonly unknown[];
+  /** May be true without a check while the caller holds the lease. */
+  readonly hasReadyEvents: boolean;
+  readonly lease: 'free' | 'mine' | 'other';
+  /** Time until the lease expires, unless it is free. Unit: milliseconds. */
+  readonly leaseLeftMs: number;
+}
+
+/**
+ * An encoded event in the outbox.
+ * @publicApi
+ */
+export interface OutboxEvent {
+  readonly subject: string;
+  /** The ordering key. A delayed event has none here, only in its headers. */
+  readonly key: string | undefined;
+  /** The headers in text form, including id and key. */
+  readonly headerText: string;
+  readonly payload: Buffer;
+  readonly ttlMs: number | undefined;
+}
+
+/**
+ * The argument of {@link OutboxStore.add}.
+ * @publicApi
+ */
+export interface NewOutboxEvent extends OutboxEvent {
+  readonly id: string;
+  /** The time from which its age counts: for a delayed event, when it is due. Unit: milliseconds since 1970. */
+  readonly addedAtMs: number;
+  /** Set for a delayed event. Unit: milliseconds since 1970. */
+  readonly dueAtMs: number | undefined;
+}
+
+/**
+ * An event as the relay reads it.
+ * @publicApi
+ */
+export interface StoredOutboxEvent extends OutboxEvent {
+  /** Identifies it in the store. Ids do not: an app may use one id twice. */
+  readonly ref: string;
+  /** How often the broker has refused it. */
+  readonly refusals: number;
+}
+
+/**
+ * An event that the broker has refused permanently.
+ * @publicApi
+ */
+export interface OutboxRefusal {
+  readonly ref: string;
+  readonly error: string;
+  /** Unit: milliseconds since 1970. */
+  readonly retryAtMs: number;
+}
+
+/**
+ * The argument of {@link OutboxRound.read}.
+ * @publicApi
+ */
+export interface OutboxQuery {
+  readonly limit: number;
+  /** Reading stops after the event with which the payloads reach this size. */
+  readonly maxBytes: number;
+  /** Events that the relay has in memory. */
+  readonly exceptRefs: readonly string[];
+  /** Events of these subjects are left out, and so are all later events of their keys. */
+  readonly exceptSubjects: readonly string[];
+}
+
+/**
+ * The committed events in the outbox of a service. Each event is in exactly one of the three counts.
+ * @publicApi
+ */
+export interface OutboxStats {
+  /** Events that are due and not yet acked by the broker. */
+  readonly waiting: number;
+  /** Events that the broker has refused permanently. They are retried, and block later events of their keys. */
+  readonly refused: number;
+  /** Delayed events that are not due yet. */
+  readonly later: number;
+  /** Age of the oldest waiting or refused event, or 0 if there is none. Unit: milliseconds. */
+  readonly oldestMs: number;
+}

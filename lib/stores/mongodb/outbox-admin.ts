@@ -1,0 +1,75 @@
+import type { OutboxAdmin, OutboxEntry, OutboxFilter } from '../../core/outbox/outbox-admin.js';
+import type { OutboxStats } from '../../core/outbox-store.js';
+import { toBuffer } from './documents.js';
+import { hasCode } from './driver.js';
+import type { MongoCollection } from './driver.js';
+import { getOutboxCollections, readOutboxStats } from './outbox-collections.js';
+import type { OutboxDocument } from './outbox-collections.js';
+
+export class MongoOutboxAdmin implements OutboxAdmin {
+  private readonly events: MongoCollection;
+
+  constructor(database: unknown, prefix: string) {
+    this.events = getOutboxCollections(database, prefix).events;
+  }
+
+  exists(): Promise<boolean> {
+    return this.events.indexExists('delayed').catch((error: unknown) => {
+      if (hasCode(error, namespaceNotFound)) return false;
+      throw error;
+    });
+  }
+
+  stats(now: number): Promise<Map<string, OutboxStats>> {
+    return readOutboxStats(this.events, {}, now);
+  }
+
+  async list(filter: OutboxFilter, now: number, limit: number): Promise<OutboxEntry[]> {
+    const found = await this.events
+      .aggregate([
+        { $match: toMatch(filter) },
+        { $project: { payload: 0 } },
+        { $set: { isRefused: { $gt: ['$refusals', 0] } } },
+        { $sort: { isRefused: -1, addedAtMs: 1, position: 1 } },
+        { $limit: limit },
+      ])
+      .toArray();
+    return (found as unknown as OutboxDocument[]).map((document) => {
+      const { _id, service, subject, id, headerText, bytes, addedAtMs, dueAtMs, refusals, error } = document;
+      const state = refusals > 0 ? 'refused' : (dueAtMs ?? now) > now ? 'later' : 'waiting';
+      const times = { addedAtMs, dueAtMs: dueAtMs ?? undefined };
+      return {
+        ref: _id,
+        service,
+        subject,
+        id,
+        state,
+        headerText,
+        bytes,
+        ...times,
+        refusals,
+        error: error ?? undefined,
+      };
+    });
+  }
+
+  async retry(filter: OutboxFilter): Promise<number> {
+    const refused = { ...toMatch(filter), refusals: { $gt: 0 } };
+    return (await this.events.updateMany(refused, { $set: { dueAtMs: null } })).matchedCount;
+  }
+
+  async discard({ ref }: OutboxEntry): Promise<boolean> {
+    return (await this.events.deleteOne({ _id: ref })).deletedCount > 0;
+  }
+
+  async readPayload({ ref }: OutboxEntry): Promise<Buffer | undefined> {
+    const found = (await this.events.findOne({ _id: ref })) as unknown as OutboxDocument | null;
+    return found === null ? undefined : toBuffer(found.payload);
+  }
+}
+
+const namespaceNotFound = 26;
+
+function toMatch({ service, subject, id }: OutboxFilter): object {
+  return Object.fromEntries(Object.entries({ service, subject, id }).filter(([, value]) => value !== undefined));
+}

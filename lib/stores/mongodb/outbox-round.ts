@@ -1,0 +1,159 @@
+import { selectEvents } from '../../core/outbox/select-events.js';
+import type { OutboxCandidate } from '../../core/outbox/select-events.js';
+import type {
+  OutboxQuery,
+  OutboxRefusal,
+  OutboxRound,
+  OutboxState,
+  StoredOutboxEvent,
+} from '../../core/outbox-store.js';
+import { toBuffer } from './documents.js';
+import { duplicateKey, hasCode, ignoreCode } from './driver.js';
+import type { MongoSession } from './driver.js';
+import type { OutboxCollections, OutboxDocument } from './outbox-collections.js';
+import type { Transactions } from './transactions.js';
+
+/**
+ * One round of the relay. It writes outside of transactions: a relay that is killed or frozen inside one would keep its
+ * documents locked for a minute.
+ */
+export class MongoOutboxRound<Session> implements OutboxRound {
+  constructor(
+    private readonly collections: OutboxCollections,
+    private readonly service: string,
+    private readonly transactions: Transactions<Session>,
+  ) {}
+
+  async inspect(owner: string, transactions: readonly unknown[]): Promise<OutboxState> {
+    const { service } = this;
+    const { events, leases } = this.collections;
+    const ended = (transactions as readonly TransactionHandle[]).filter(
+      ({ session, transaction }) => !session.inTransaction() || session.transaction !== transaction,
+    );
+    const ready = await events.findOne({ service, dueAtMs: null }, { projection: { _id: 1 } });
+    const [lease] = await leases
+      .aggregate([{ $match: { _id: service } }, { $project: { owner: 1, leftMs: { $subtract: ['$until', '$$NOW'] } } }])
+      .toArray();
+    const leaseLeftMs = Number(lease?.['leftMs'] ?? 0);
+    const holder = lease?.['owner'] === owner ? 'mine' : 'other';
+    return { ended, hasReadyEvents: ready !== null, lease: leaseLeftMs > 0 ? holder : 'free', leaseLeftMs };
+  }
+
+  async remove(refs: readonly string[]): Promise<void> {
+    await this.collections.events.deleteMany({ _id: { $in: refs } }, majority);
+  }
+
+  async refuse(refusals: readonly OutboxRefusal[]): Promise<void> {
+    const updates = refusals.map(({ ref, error, retryAtMs }) => ({
+      updateOne: {
+        filter: { _id: ref, dueAtMs: null },
+        update: { $set: { error, dueAtMs: retryAtMs }, $inc: { refusals: 1 } },
+      },
+    }));
+    await this.collections.events.bulkWrite(updates, majority);
+  }
+
+  async sweep(now: number, limit: number): Promise<number> {
+    const { events } = this.collections;
+    const isDue = { dueAtMs: { $lte: now } };
+    const due = await events
+      .find({ service: this.service, ...isDue }, { projection: { _id: 1 } })
+      .sort({ dueAtMs: 1 })
+      .limit(limit)
+      .toArray();
+    return due.length === 0
+      ? 0
+      : this.makeReady(
+          due.map(({ _id }) => _id),
+          isDue,
+          performance.now() + maxSweepMs,
+        );
+  }
+
+  async acquireLease(owner: string, durationMs: number): Promise<boolean> {
+    const { leases } = this.collections;
+    const _id = this.service;
+    const take = async (): Promise<boolean> => {
+      const isAvailable = { $or: [{ owner }, { $expr: { $lte: ['$until', '$$NOW'] } }] };
+      const change = [{ $set: { owner: { $literal: owner }, until: { $add: ['$$NOW', durationMs] } } }];
+      return (await leases.updateOne({ _id, ...isAvailable }, change, unreplicated)).matchedCount > 0;
+    };
+    if (await take()) return true;
+    // An upsert cannot use $expr, so the first lease is created as an expired one.
+    const expired = { $setOnInsert: { until: new Date(0) } };
+    await leases.updateOne({ _id }, expired, { upsert: true, ...unreplicated }).catch(ignoreCode(duplicateKey));
+    return take();
+  }
+
+  async releaseLease(owner: string): Promise<void> {
+    await this.collections.leases.updateOne(
+      { _id: this.service, owner },
+      { $set: { until: new Date(0) } },
+      unreplicated,
+    );
+  }
+
+  /** A transaction gives it one snapshot. A plain cursor could miss an event and still return the next one of its key. */
+  read(query: OutboxQuery): Promise<StoredOutboxEvent[]> {
+    const { events } = this.collections;
+    return this.transactions.run(async (session) => {
+      const projection = { _id: 0, ref: '$_id', subject: 1, key: 1, dueAtMs: 1, refusals: 1, bytes: 1 };
+      const batchSize = Math.max(minBatchSize, query.limit + query.exceptRefs.length);
+      const cursor = events
+        .find({ service: this.service, isDelayed: false }, { session, projection, batchSize })
+        .sort({ position: 1 });
+      const selected = await selectEvents(cursor as unknown as AsyncIterable<OutboxCandidate>, query);
+      if (selected.length === 0) return [];
+      const filter = { _id: { $in: selected.map(({ ref }) => ref) } };
+      const found = (await events.find(filter, { session, batchSize }).toArray()) as unknown as OutboxDocument[];
+      return found.sort((one, other) => one.position - other.position).map(toStoredEvent);
+    });
+  }
+
+  /**
+   * MongoDB has no SKIP LOCKED: a write waits for the transaction that is cancelling or replacing a document. So the write has
+   * a time limit, and a batch that runs into it is halved until the locked document is alone.
+   */
+  private async makeReady(ids: readonly unknown[], isDue: object, deadlineMs: number): Promise<number> {
+    try {
+      const change = { $set: { dueAtMs: null, isDelayed: false } };
+      const options = { maxTimeMS: maxLockWaitMs, ...unreplicated };
+      await this.collections.events.updateMany({ _id: { $in: ids }, ...isDue }, change, options);
+      return ids.length;
+    } catch (error) {
+      if (!hasCode(error, maxTimeExpired)) throw error;
+      if (ids.length === 1 || performance.now() > deadlineMs) return 0;
+      const halves = [ids.slice(0, ids.length >> 1), ids.slice(ids.length >> 1)];
+      const counts = await Promise.all(halves.map((half) => this.makeReady(half, isDue, deadlineMs)));
+      return counts.reduce((sum, count) => sum + count);
+    }
+  }
+}
+
+/** A session, and the driver's object for the transaction in which it added an event. */
+export interface TransactionHandle {
+  readonly session: MongoSession;
+  readonly transaction: unknown;
+}
+
+/** The snapshot of the following read must include these writes. */
+const majority = { writeConcern: { w: 'majority' } };
+/** Losing these writes in a failover only causes duplicates. */
+const unreplicated = { writeConcern: { w: 1 } };
+
+const minBatchSize = 500;
+const maxLockWaitMs = 100;
+const maxSweepMs = 1_000;
+const maxTimeExpired = 50;
+
+function toStoredEvent({ _id, subject, key, headerText, payload, ttlMs, refusals }: OutboxDocument): StoredOutboxEvent {
+  return {
+    ref: _id,
+    subject,
+    key: key ?? undefined,
+    headerText,
+    payload: toBuffer(payload),
+    ttlMs: ttlMs ?? undefined,
+    refusals,
+  };
+}

@@ -1,0 +1,75 @@
+import type { OutboxAdmin, OutboxEntry, OutboxFilter } from '../../core/outbox/outbox-admin.js';
+import type { OutboxStats } from '../../core/outbox-store.js';
+import type { ReadRows } from './event-records.js';
+import { quoted } from './migrations.js';
+import { stateColumn, statsColumns, toStats } from './outbox.js';
+import { getCells } from './rows.js';
+
+/** Runs on a plain client of pg, so unlike the store it can read cells by name. */
+export class PostgresOutboxAdmin implements OutboxAdmin {
+  private readonly table: string;
+
+  constructor(
+    private readonly query: ReadRows,
+    schema: string,
+  ) {
+    this.table = `${quoted(schema)}.outbox`;
+  }
+
+  async exists(): Promise<boolean> {
+    return (await this.query('SELECT 1 WHERE to_regclass($1) IS NOT NULL', [`${this.table}_relays`])).length > 0;
+  }
+
+  async stats(now: number): Promise<Map<string, OutboxStats>> {
+    const rows = await this.query(
+      `SELECT ${statsColumns}, service FROM ${this.table} GROUP BY service ORDER BY service`,
+      [now],
+    );
+    return new Map(rows.map((row) => [String(row['service']), toStats(getCells(row), now)]));
+  }
+
+  async list({ service, subject, id }: OutboxFilter, now: number, limit: number): Promise<OutboxEntry[]> {
+    const rows = await this.query(
+      `SELECT position, service, subject, id, ${stateColumn} AS state, headers, octet_length(payload) AS bytes, added_at,
+              due_at, refusals, error
+         FROM ${this.table} WHERE ${matchFilter(3)} ORDER BY error IS NULL, added_at, position LIMIT $2`,
+      [now, limit, service, subject, id],
+    );
+    return rows.map((row) => ({
+      ref: String(row['position']),
+      service: String(row['service']),
+      subject: String(row['subject']),
+      id: String(row['id']),
+      state: row['state'] as OutboxEntry['state'],
+      headerText: String(row['headers']),
+      bytes: Number(row['bytes']),
+      addedAtMs: Number(row['added_at']),
+      dueAtMs: row['due_at'] === null ? undefined : Number(row['due_at']),
+      refusals: Number(row['refusals']),
+      error: (row['error'] as string | null) ?? undefined,
+    }));
+  }
+
+  async retry({ service, subject, id }: OutboxFilter): Promise<number> {
+    const text = `UPDATE ${this.table} SET due_at = NULL WHERE error IS NOT NULL AND ${matchFilter(1)} RETURNING 1`;
+    return (await this.query(text, [service, subject, id])).length;
+  }
+
+  async discard({ id, ref }: OutboxEntry): Promise<boolean> {
+    return (
+      (await this.query(`DELETE FROM ${this.table} WHERE id = $1 AND position = $2 RETURNING 1`, [id, ref])).length > 0
+    );
+  }
+
+  async readPayload({ id, ref }: OutboxEntry): Promise<Buffer | undefined> {
+    const [row] = await this.query(`SELECT payload FROM ${this.table} WHERE id = $1 AND position = $2`, [id, ref]);
+    return row?.['payload'] as Buffer | undefined;
+  }
+}
+
+/** A condition on three parameters, from number `first` on. A null matches everything. */
+function matchFilter(first: number): string {
+  return ['service', 'subject', 'id']
+    .map((column, index) => `(CAST($${first + index} AS text) IS NULL OR ${column} = $${first + index})`)
+    .join(' AND ');
+}

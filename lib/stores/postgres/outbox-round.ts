@@ -1,0 +1,169 @@
+import type {
+  OutboxQuery,
+  OutboxRefusal,
+  OutboxRound,
+  OutboxState,
+  StoredOutboxEvent,
+} from '../../core/outbox-store.js';
+import type { SqlRow } from './adapters.js';
+import { getCells, toBuffer } from './rows.js';
+
+/** One round of the relay, in one short transaction. It keeps no session state, so it works through PgBouncer. */
+export class PostgresOutboxRound implements OutboxRound {
+  private readonly events: string;
+  private readonly leases: string;
+
+  /** @param schema - quoted */
+  constructor(
+    private readonly query: (text: string, values: readonly unknown[]) => Promise<readonly SqlRow[]>,
+    schema: string,
+    private readonly service: string,
+  ) {
+    this.events = `${schema}.outbox`;
+    this.leases = `${schema}.outbox_relays`;
+  }
+
+  async inspect(owner: string, transactions: readonly unknown[]): Promise<OutboxState> {
+    const [row = {}] = await this.query(
+      `SELECT array_to_string(ARRAY(SELECT id FROM unnest(${arrayParameter(3, 'bigint')}) AS id
+                                     WHERE txid_visible_in_snapshot(id, txid_current_snapshot())), ' ') AS ended,
+              CASE WHEN lease.owner = $2 THEN 1 ELSE (${this.findReady()}) END AS ready,
+              CASE WHEN lease.owner IS NULL THEN 'free' WHEN lease.owner = $2 THEN 'mine' ELSE 'other' END AS lease,
+              CAST(extract(epoch FROM lease.until - clock_timestamp()) * 1000 AS int) AS left_ms, ${localSettings}
+         FROM (SELECT 1) AS one LEFT JOIN ${this.leases} AS lease ON lease.service = $1 AND lease.until > clock_timestamp()`,
+      [this.service, owner, toArrayLiteral(transactions)],
+    );
+    const [ended, ready, lease, leftMs] = getCells(row);
+    return {
+      ended: ended === '' ? [] : String(ended).split(' '),
+      hasReadyEvents: ready !== null,
+      lease: lease as OutboxState['lease'],
+      leaseLeftMs: Number(leftMs),
+    };
+  }
+
+  async remove(refs: readonly string[]): Promise<void> {
+    await this.query(
+      `DELETE FROM ${this.events} WHERE service = $1 AND due_at IS NULL AND position = ANY (${arrayParameter(2, 'bigint')})`,
+      [this.service, toArrayLiteral(refs)],
+    );
+  }
+
+  async refuse(refusals: readonly OutboxRefusal[]): Promise<void> {
+    const index = `array_position(${arrayParameter(2, 'bigint')}, position)`;
+    const column = (name: keyof OutboxRefusal): string => toArrayLiteral(refusals.map((refusal) => refusal[name]));
+    await this.query(
+      `UPDATE ${this.events} SET refusals = refusals + 1,
+              error = (${arrayParameter(3, 'text')})[${index}], due_at = (${arrayParameter(4, 'bigint')})[${index}]
+        WHERE service = $1 AND due_at IS NULL AND position = ANY (${arrayParameter(2, 'bigint')})`,
+      [this.service, column('ref'), column('error'), column('retryAtMs')],
+    );
+  }
+
+  async sweep(now: number, limit: number): Promise<number> {
+    // A locked row is being cancelled or replaced.
+    const rows = await this.query(
+      `UPDATE ${this.events} SET due_at = NULL WHERE ctid = ANY (ARRAY(
+         SELECT ctid FROM ${this.events} WHERE service = $1 AND due_at <= $2 ORDER BY due_at LIMIT $3 FOR UPDATE SKIP LOCKED))
+       RETURNING 1 AS swept`,
+      [this.service, now, limit],
+    );
+    return rows.length;
+  }
+
+  async acquireLease(owner: string, durationMs: number): Promise<boolean> {
+    const until = `clock_timestamp() + CAST($3 AS int) * interval '1 millisecond'`;
+    const rows = await this.query(
+      `WITH updated AS (
+         UPDATE ${this.leases} SET owner = $2, until = ${until} WHERE service = (
+           SELECT service FROM ${this.leases} WHERE service = $1 AND (owner = $2 OR until <= clock_timestamp())
+              FOR UPDATE SKIP LOCKED) RETURNING 1 AS acquired),
+       inserted AS (
+         INSERT INTO ${this.leases} (service, owner, until) SELECT CAST($1 AS text), CAST($2 AS text), ${until}
+          WHERE NOT EXISTS (SELECT 1 FROM ${this.leases} WHERE service = $1) ON CONFLICT DO NOTHING RETURNING 1 AS acquired)
+       SELECT acquired FROM updated UNION ALL SELECT acquired FROM inserted`,
+      [this.service, owner, durationMs],
+    );
+    return rows.length > 0;
+  }
+
+  async releaseLease(owner: string): Promise<void> {
+    await this.query(
+      `UPDATE ${this.leases} SET until = '-infinity' WHERE service = (
+         SELECT service FROM ${this.leases} WHERE service = $1 AND owner = $2 FOR UPDATE SKIP LOCKED)`,
+      [this.service, owner],
+    );
+  }
+
+  async read({ limit, maxBytes, exceptRefs, exceptSubjects }: OutboxQuery): Promise<StoredOutboxEvent[]> {
+    const hasStalled = exceptSubjects.length > 0;
+    // The ":" before names keeps Kysely's ParseJSONResultsPlugin from parsing a key such as [1.0].
+    const rows = await this.query(
+      `SELECT position, ':' || subject AS subject, ':' || key AS key, headers, payload, ttl_ms, refusals FROM (
+         SELECT *, sum(octet_length(payload)) OVER (ORDER BY position) - octet_length(payload) AS bytes_before FROM (
+           SELECT * FROM ${this.events} AS event
+            WHERE service = $1 AND due_at IS NULL AND position NOT IN (SELECT unnest(${arrayParameter(2, 'bigint')}))
+              AND NOT EXISTS (SELECT 1 FROM ${this.events} AS refused
+                               WHERE refused.service = $1 AND refused.key = event.key AND refused.error IS NOT NULL
+                                 AND refused.position < event.position)
+              ${hasStalled ? this.skipStalled() : ''}
+            ORDER BY position LIMIT $3) AS batch) AS sized
+        WHERE bytes_before < CAST($4 AS bigint) ORDER BY position`,
+      [
+        this.service,
+        toArrayLiteral(exceptRefs),
+        limit,
+        maxBytes,
+        ...(hasStalled ? [toArrayLiteral(exceptSubjects)] : []),
+      ],
+    );
+    return rows.map((row) => {
+      const [position, subject, key, headerText, payload, ttlMs, refusals] = getCells(row);
+      return {
+        ref: String(position),
+        subject: String(subject).slice(1),
+        key: typeof key === 'string' ? key.slice(1) : undefined,
+        headerText: String(headerText),
+        payload: toBuffer(payload as Uint8Array),
+        ttlMs: ttlMs === null ? undefined : Number(ttlMs),
+        refusals: Number(refusals),
+      };
+    });
+  }
+
+  private findReady(): string {
+    return `SELECT 1 FROM ${this.events} WHERE service = $1 AND due_at IS NULL ORDER BY position LIMIT 1`;
+  }
+
+  /** Looks keys up in a JSON object that is built once. No index serves a join here, so its plan could be quadratic. */
+  private skipStalled(): string {
+    const subjects = arrayParameter(5, 'text');
+    return `AND subject <> ALL (${subjects}) AND position <= COALESCE(CAST((
+      SELECT jsonb_object_agg(key, first) FROM (
+        SELECT key, min(position) AS first FROM ${this.events}
+         WHERE service = $1 AND due_at IS NULL AND key IS NOT NULL AND subject = ANY (${subjects}) GROUP BY key) AS stalled
+      ) ->> event.key AS bigint), position)`;
+  }
+}
+
+const localSettings = Object.entries({
+  // Frees the locks of a process that freezes during a round.
+  idle_in_transaction_session_timeout: '3s',
+  // Losing a round in a crash only causes duplicates.
+  synchronous_commit: 'off',
+  // The table's statistics are nearly always wrong, since it goes from empty to a large backlog and back.
+  enable_seqscan: 'off',
+  enable_bitmapscan: 'off',
+  jit: 'off',
+})
+  .map(([name, value]) => `set_config('${name}', '${value}', true) AS ${name}`)
+  .join(', ');
+
+/** Arrays are passed as text, because the adapters' libraries disagree on how to send one. */
+function arrayParameter(number: number, type: 'bigint' | 'text'): string {
+  return `CAST(CAST($${number} AS text) AS ${type}[])`;
+}
+
+function toArrayLiteral(values: readonly unknown[]): string {
+  return `{${values.map((value) => `"${String(value).replace(/["\\]/g, '\\$&')}"`).join(',')}}`;
+}

@@ -1,0 +1,92 @@
+import { StoreSchemaError } from '../../core/errors/stores-and-tools.js';
+import type { StanSql } from './adapters.js';
+import { DatabaseError } from './database-error.js';
+import { locked, migrationLock, quoted } from './migrations.js';
+import { getCells } from './rows.js';
+
+/**
+ * Creates or checks the tables of the outbox. They are found by name and have no migration number, because earlier releases
+ * refuse to start on a schema with a migration that they do not know.
+ * @throws StoreSchemaError (STAN_STORE_SCHEMA)
+ */
+export async function prepareOutboxTables<Tx>(sql: StanSql<Tx>, schema: string, mayCreate: boolean): Promise<void> {
+  const fail = (problem: string, cause?: unknown): StoreSchemaError =>
+    new StoreSchemaError(schema, 1, 1, { problem, ...(cause !== undefined && { cause }) });
+  const runMigration = 'run PostgresEventStore.migrationSql({ outbox: true })';
+  try {
+    await sql.transaction(async (tx) => {
+      // Cast to text, because Prisma cannot read a column of type void.
+      if (mayCreate) await sql.query(tx, `SELECT CAST(pg_advisory_xact_lock(${migrationLock}) AS text) AS locked`, []);
+      const [row = {}] = await sql.query(tx, findTables, [schema]);
+      const [outbox, ours, relays] = getCells(row).map((count) => Number(count) > 0);
+      if (outbox === true && ours !== true)
+        throw fail('has a table "outbox" that nestjs-stan did not create; rename it, or give the store its own schema');
+      if (outbox === true && relays === true) return;
+      if (!mayCreate) throw fail(`lacks the tables of the outbox; ${runMigration} or set migrate: 'auto'`);
+      for (const statement of outboxStatements(schema)) await sql.query(tx, statement, []);
+    });
+  } catch (error) {
+    if (!(error instanceof DatabaseError) || error.code !== insufficientPrivilege) throw error;
+    const grant = 'grant this role SELECT, INSERT, UPDATE and DELETE on them';
+    throw fail(`lacks the tables of the outbox (${error.message}); ${runMigration} as its owner, and ${grant}`, error);
+  }
+}
+
+const insufficientPrivilege = '42501';
+
+const findTables = `
+  SELECT count(*) FILTER (WHERE t.relname = 'outbox') AS outbox,
+         count(*) FILTER (WHERE t.relname = 'outbox' AND a.attname = 'refusals') AS ours,
+         count(*) FILTER (WHERE t.relname = 'outbox_relays') AS relays
+    FROM pg_catalog.pg_class AS t JOIN pg_catalog.pg_namespace AS n ON n.oid = t.relnamespace
+    JOIN pg_catalog.pg_attribute AS a ON a.attrelid = t.oid
+   WHERE n.nspname = $1 AND t.relname IN ('outbox', 'outbox_relays')`;
+
+/** A setting, local to the transaction, with one bit for each of the 64 buckets that its keys hash to. */
+export const keyBucketsSetting = 'nestjs_stan.keys';
+
+export const keyBuckets = `CAST(COALESCE(NULLIF(current_setting('${keyBucketsSetting}', true), ''), '0') AS bigint)`;
+
+/** The first half of the advisory lock keys for the buckets. */
+const bucketLockClass = 726_673_617;
+
+/**
+ * Idempotent statements that create the outbox.
+ *
+ * Events with a key get their final position in a deferred trigger, under locks that are held until the commit is visible. So
+ * positions follow the order of commits. All locks are taken at once and in ascending order, which rules out deadlocks.
+ */
+export function outboxStatements(schema: string): string[] {
+  const name = quoted(schema);
+  // CREATE INDEX IF NOT EXISTS would lock the table even if the index exists.
+  const createIndex = (index: string, definition: string, kind = 'INDEX'): string =>
+    `IF to_regclass('${name}.${index}') IS NULL THEN CREATE ${kind} ${index} ON ${name}.outbox ${definition}; END IF`;
+  return [
+    // Rows are deleted once acked. The default scale factor would delay vacuuming while many delayed events wait.
+    `CREATE TABLE IF NOT EXISTS ${name}.outbox (
+       position bigint GENERATED ALWAYS AS IDENTITY, service text NOT NULL, subject text NOT NULL, id text NOT NULL, key text,
+       headers text NOT NULL, payload bytea NOT NULL, ttl_ms bigint, added_at bigint NOT NULL, due_at bigint,
+       refusals int NOT NULL DEFAULT 0, error text, PRIMARY KEY (id, position))
+       WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 10000)`,
+    createIndex('outbox_ready', '(service, position) WHERE due_at IS NULL'),
+    createIndex('outbox_due', '(service, due_at) WHERE due_at IS NOT NULL'),
+    createIndex('outbox_refused', '(service, key) WHERE error IS NOT NULL'),
+    createIndex('outbox_delayed', `(service, subject, id) WHERE ${isDelayed}`, 'UNIQUE INDEX'),
+    // Without enable_seqscan = off, a plan cached while the table was empty scans all of a backlog at every commit.
+    `CREATE OR REPLACE FUNCTION ${name}.outbox_number() RETURNS trigger LANGUAGE plpgsql SET enable_seqscan = off AS $number$
+       DECLARE buckets bigint := ${keyBuckets}; BEGIN
+       IF buckets <> 0 THEN
+         PERFORM pg_advisory_xact_lock(${bucketLockClass}, b) FROM generate_series(0, 63) AS b
+           WHERE (buckets >> b) & 1 = 1; PERFORM set_config('${keyBucketsSetting}', '0', true); END IF; UPDATE ${name}.outbox
+       SET position = DEFAULT WHERE ctid = NEW.ctid; RETURN NULL; END $number$`,
+    `IF NOT EXISTS (SELECT 1 FROM pg_catalog.pg_trigger
+                     WHERE tgrelid = CAST('${name}.outbox' AS regclass) AND tgname = 'outbox_number') THEN
+       CREATE CONSTRAINT TRIGGER outbox_number AFTER INSERT ON ${name}.outbox DEFERRABLE INITIALLY DEFERRED
+         FOR EACH ROW WHEN (NEW.key IS NOT NULL) EXECUTE FUNCTION ${name}.outbox_number(); END IF`,
+    // Created last: if it exists, everything else does.
+    `CREATE TABLE IF NOT EXISTS ${name}.outbox_relays (service text PRIMARY KEY, owner text NOT NULL, until timestamptz NOT NULL)`,
+  ].map(locked);
+}
+
+/** A refused event has a `due_at` too: the time of its next attempt. */
+export const isDelayed = 'due_at IS NOT NULL AND error IS NULL';

@@ -1,0 +1,261 @@
+import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
+import { AsyncResource } from 'node:async_hooks';
+import { randomUUID } from 'node:crypto';
+import { setTimeout as pause } from 'node:timers/promises';
+
+import type { StanEventStore } from '../core/event-store.js';
+import type { NewOutboxEvent, OutboxQuery, OutboxStore, StoredOutboxEvent } from '../core/outbox-store.js';
+import type { EventStoreCase } from './event-store-contract.js';
+
+/**
+ * What the outbox of every event store must do, as cases for any test runner:
+ * `for (const { title, run } of outboxContract(makeStore)) it(title, run)`.
+ * Each case uses its own service name, so all of them can share one database.
+ * @param make - returns the prepared store under test; called once per case
+ * @publicApi
+ */
+export function outboxContract(make: () => StanEventStore | Promise<StanEventStore>): EventStoreCase[] {
+  return Object.entries(cases).map(([title, check]) => ({
+    title,
+    run: async () => check(await openFixture(await make())),
+  }));
+}
+
+const now = 1_764_115_200_000;
+
+const cases: Readonly<Record<string, (fixture: Fixture) => Promise<void>>> = {
+  'returns an event as it was added, until it is removed': async ({ outbox, add, read }) => {
+    for (const key of [undefined, '[1.0]', '{"$ne": null}', '$a.b', 'it\'s "a\\b" ?', 'ü\u{1F3AB}']) {
+      const event = {
+        subject: 'a"b\\c',
+        key,
+        headerText: 'stan-headers/1?id=1',
+        ttlMs: key === undefined ? undefined : 9e12,
+      };
+      const payload = Buffer.from(key === undefined ? [] : [0, 255, 39, 92, 10, 128]);
+      await add({ ...event, payload });
+      const [stored] = await read();
+      deepEqual(stored, { ...event, payload, ref: stored?.ref, refusals: 0 });
+      deepEqual(await read({ exceptSubjects: [event.subject] }), []);
+      await outbox.round((round) => round.remove([stored.ref]));
+      deepEqual(await read(), []);
+    }
+  },
+  'shows an event only after the commit, and never after a rollback': async ({ store, outbox, outside, ids }) => {
+    const failure = new Error('the transaction fails');
+    const failing = store.transaction(async (tx) => {
+      await outbox.add(tx, createEvent({ id: 'rolled-back', key: 'k' }));
+      throw failure;
+    });
+    await rejects(failing, (error) => error === failure);
+    await store.transaction(async (tx) => {
+      await outbox.add(tx, createEvent({ id: 'committed', key: 'k' }));
+      deepEqual(await outside(ids), []);
+    });
+    deepEqual(await ids(), ['committed']);
+  },
+  'reports the end of a transaction that has added an event': async ({ store, outbox, outside, commits }) => {
+    const getEnded = async (handle: unknown) => (await outbox.round((round) => round.inspect('a', [handle]))).ended;
+    const handle = await store.transaction(async (tx) => {
+      const added = await outbox.add(tx, createEvent({}));
+      if (added !== undefined) deepEqual(await outside(() => getEnded(added)), []);
+      equal(commits(), 0);
+      return added;
+    });
+    if (handle === undefined) ok(commits() > 0, 'add() returned no handle, so the store has to call onCommit');
+    else deepEqual(await getEnded(handle), [handle]);
+  },
+  'keeps the events of one transaction in the order of the calls, even with the same id': async ({ add, read }) => {
+    const payloads = ['c', 'a', 'd', 'b'];
+    await add(...payloads.map((text) => ({ id: 'same', key: 'k', payload: Buffer.from(text) })));
+    deepEqual(
+      (await read()).map(({ payload }) => String(payload)),
+      payloads,
+    );
+  },
+  'orders the events of a key by commit, not by add()': async ({ store, outbox, outside, add, ids }) => {
+    let other: Promise<void> | undefined;
+    let committed: string[] = [];
+    await store.transaction(async (tx) => {
+      await outbox.add(tx, createEvent({ id: 'added-first', key: 'k' }));
+      other ??= outside(() => add({ id: 'added-second', key: 'k' }));
+      // A store may make the second transaction wait for this one.
+      await Promise.race([other, pause(300)]);
+      committed = await outside(ids);
+    });
+    await other;
+    const all = await ids();
+    deepEqual(all.slice(0, committed.length), committed);
+    deepEqual(all.sort(), ['added-first', 'added-second']);
+  },
+  'reads up to the limits, and skips the events that the relay has in memory': async ({ add, read, ids }) => {
+    await add(...['1', '2', '3', '4'].map((id) => ({ id, key: 'k', payload: Buffer.alloc(100) })));
+    deepEqual(await ids({ limit: 2 }), ['1', '2']);
+    deepEqual(await ids({ maxBytes: 1 }), ['1']);
+    deepEqual(await ids({ maxBytes: 201 }), ['1', '2', '3']);
+    deepEqual(await ids({ limit: 1, exceptRefs: (await read({ limit: 2 })).map(({ ref }) => ref) }), ['3']);
+  },
+  'skips a stalled subject and the later events of its keys, but no others': async ({ add, ids }) => {
+    await add({ id: 'before', key: 'k' }, { id: 'stalled', key: 'k', subject: 'slow' }, { id: 'behind', key: 'k' });
+    await add({ id: 'stalled-without-key', subject: 'slow' }, { id: 'other-key', key: 'j' }, { id: 'without-key' });
+    deepEqual((await ids({ exceptSubjects: ['slow'] })).sort(), ['before', 'other-key', 'without-key']);
+  },
+  'blocks the key of a refused event until that event is removed': async ({ outbox, add, read, ids, sweep }) => {
+    await add({ id: 'refused', key: 'k' }, { id: 'behind', key: 'k' });
+    const refs = (await read({ limit: 1 })).map(({ ref }) => ref);
+    await add({ id: 'other', key: 'j' });
+    const error = 'too "large", {a\\b}';
+    await outbox.round((round) => round.refuse(refs.map((ref) => ({ ref, error, retryAtMs: now + 1_000 }))));
+    equal(await sweep(now + 999), 0);
+    deepEqual(await ids(), ['other']);
+    equal(await sweep(now + 1_000), 1);
+    deepEqual((await ids()).sort(), ['other', 'refused']);
+    equal((await read()).find(({ ref }) => refs.includes(ref))?.refusals, 1);
+    await outbox.round((round) => round.remove(refs));
+    deepEqual((await ids()).sort(), ['behind', 'other']);
+  },
+  'holds delayed events back until they are due, and sweeps the earliest first': async ({ add, ids, sweep }) => {
+    await add(...[3, 1, 2].map((seconds) => ({ id: `in-${seconds}`, dueAtMs: now + seconds * 1_000 })));
+    equal(await sweep(now), 0);
+    deepEqual(await ids(), []);
+    equal(await sweep(now + 2_000, 1), 1);
+    deepEqual(await ids(), ['in-1']);
+    equal(await sweep(now + 2_000), 1);
+    deepEqual((await ids()).sort(), ['in-1', 'in-2']);
+  },
+  'replaces the delayed event with the same subject and id': async ({ add, read, sweep }) => {
+    const event = (text: string, dueAtMs: number) => ({ id: 'same', payload: Buffer.from(text), dueAtMs });
+    await add(event('first', now), { ...event('other subject', now), subject: 'other' });
+    await add(event('second', now), event('third', now + 1_000));
+    equal(await sweep(now), 1);
+    equal(await sweep(now + 1_000), 1);
+    await add(event('after it was due', now));
+    equal(await sweep(now), 1);
+    deepEqual((await read()).map(({ payload }) => String(payload)).sort(), [
+      'after it was due',
+      'other subject',
+      'third',
+    ]);
+  },
+  'cancels a delayed event with the commit, and no other event': async ({ store, outbox, add, ids, sweep }) => {
+    const cancel = (id: string, subject = 'orders') => store.transaction((tx) => outbox.cancel(tx, subject, id));
+    await add({ id: 'cancelled', dueAtMs: now }, { id: 'kept', dueAtMs: now }, { id: 'immediate' });
+    await rejects(
+      store.transaction(async (tx) => {
+        equal(await outbox.cancel(tx, 'orders', 'kept'), true);
+        throw new RangeError('rolls back');
+      }),
+      RangeError,
+    );
+    deepEqual(
+      [await cancel('cancelled', 'other'), await cancel('cancelled'), await cancel('cancelled')],
+      [false, true, false],
+    );
+    await sweep(now);
+    deepEqual([await cancel('kept'), await cancel('immediate')], [false, false]);
+    deepEqual((await ids()).sort(), ['immediate', 'kept']);
+  },
+  'sweeps past an event that an open transaction has cancelled': async ({
+    store,
+    outbox,
+    outside,
+    add,
+    ids,
+    sweep,
+  }) => {
+    await add({ id: 'cancelled', dueAtMs: now - 1 }, { id: 'due', dueAtMs: now });
+    await store.transaction(async (tx) => {
+      await outbox.cancel(tx, 'orders', 'cancelled');
+      // A store may limit the time of one sweep.
+      for (let attempt = 0; attempt < 20 && (await outside(ids)).length === 0; attempt += 1)
+        await outside(() => sweep(now));
+      deepEqual(await outside(ids), ['due']);
+    });
+    await sweep(now);
+    deepEqual(await ids(), ['due']);
+  },
+  'gives the lease to one owner at a time, until it is released or expires': async ({ outbox }) => {
+    const acquire = (owner: string, ms = 600_000) => outbox.round((round) => round.acquireLease(owner, ms));
+    const getLease = async (owner: string) => (await outbox.round((round) => round.inspect(owner, []))).lease;
+    equal(await getLease('a'), 'free');
+    const owners = ['a', 'b', 'c', 'd'];
+    const outcomes = await Promise.all(owners.map((owner) => acquire(owner)));
+    deepEqual([...outcomes].sort(), [false, false, false, true]);
+    const holder = owners[outcomes.indexOf(true)] ?? '';
+    await outbox.round((round) => round.releaseLease('e'));
+    deepEqual([await getLease(holder), await getLease('e'), await acquire('e')], ['mine', 'other', false]);
+    ok((await outbox.round((round) => round.inspect(holder, []))).leaseLeftMs > 300_000);
+    equal(await acquire(holder), true);
+    await outbox.round((round) => round.releaseLease(holder));
+    deepEqual([await getLease(holder), await acquire('e', 1)], ['free', true]);
+    await pause(20);
+    deepEqual([await getLease('e'), await acquire('f')], ['free', true]);
+  },
+  'counts each event as waiting, refused or later': async ({ outbox, add, read }) => {
+    const hasReadyEvents = async () => (await outbox.round((round) => round.inspect('a', []))).hasReadyEvents;
+    await add({ id: 'later', addedAtMs: now + 1, dueAtMs: now + 1 });
+    deepEqual(await outbox.stats(now), { waiting: 0, refused: 0, later: 1, oldestMs: 0 });
+    equal(await hasReadyEvents(), false);
+    await add({ id: 'refused', addedAtMs: now - 7_000 });
+    const refusals = (await read()).map(({ ref }) => ({ ref, error: 'too large', retryAtMs: now + 1_000 }));
+    await outbox.round((round) => round.refuse(refusals));
+    await add({ id: 'waiting' }, { id: 'due', dueAtMs: now });
+    deepEqual(await outbox.stats(now), { waiting: 2, refused: 1, later: 1, oldestMs: 7_000 });
+    equal(await hasReadyEvents(), true);
+  },
+  'keeps the events and the leases of services apart': async ({ store, outbox, add }) => {
+    const other = await openFixture(store);
+    await add({ id: 'ready' }, { id: 'delayed', dueAtMs: now });
+    await outbox.round((round) => round.acquireLease('a', 600_000));
+    equal(await other.sweep(now), 0);
+    deepEqual(await other.ids(), []);
+    equal(await store.transaction((tx) => other.outbox.cancel(tx, 'orders', 'delayed')), false);
+    deepEqual(await other.outbox.stats(now), { waiting: 0, refused: 0, later: 0, oldestMs: 0 });
+    equal(await other.outbox.round((round) => round.acquireLease('b', 1)), true);
+  },
+};
+
+interface Fixture {
+  readonly store: StanEventStore;
+  readonly outbox: OutboxStore;
+  /** Adds the events in one transaction. */
+  readonly add: (...events: readonly Partial<NewOutboxEvent>[]) => Promise<void>;
+  readonly read: (query?: Partial<OutboxQuery>) => Promise<StoredOutboxEvent[]>;
+  /** The ids of the events that `read` returns. */
+  readonly ids: (query?: Partial<OutboxQuery>) => Promise<string[]>;
+  readonly sweep: (atMs: number, limit?: number) => Promise<number>;
+  /** Leaves the async context of an open transaction, which some libraries would join. */
+  readonly outside: <T>(work: () => Promise<T>) => Promise<T>;
+  /** How often the store has called `onCommit`. */
+  readonly commits: () => number;
+}
+
+async function openFixture(store: StanEventStore): Promise<Fixture> {
+  let commits = 0;
+  const outbox = store.openOutbox?.(`contract-${randomUUID()}`, () => (commits += 1));
+  ok(outbox !== undefined, 'the store has no method openOutbox()');
+  await outbox.prepare();
+  const context = new AsyncResource('OutboxContract');
+  const read: Fixture['read'] = (query) =>
+    outbox.round((round) => round.read({ limit: 100, maxBytes: 1e6, exceptRefs: [], exceptSubjects: [], ...query }));
+  return {
+    store,
+    outbox,
+    read,
+    add: (...events) =>
+      store.transaction(async (tx) => {
+        for (const event of events) await outbox.add(tx, createEvent(event));
+      }),
+    ids: async (query) => (await read(query)).map(({ headerText }) => headerText.slice(idPrefix.length)),
+    sweep: (atMs, limit = 100) => outbox.round((round) => round.sweep(atMs, limit)),
+    outside: (work) => context.runInAsyncScope(work),
+    commits: () => commits,
+  };
+}
+
+const idPrefix = 'stan-headers/1?id=';
+
+function createEvent({ id = '1', ...given }: Partial<NewOutboxEvent>): NewOutboxEvent {
+  const event = { id, subject: 'orders', headerText: idPrefix + id, payload: Buffer.from('{}'), addedAtMs: now };
+  return { ...event, key: undefined, ttlMs: undefined, dueAtMs: undefined, ...given };
+}
