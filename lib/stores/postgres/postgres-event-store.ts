@@ -153,11 +153,12 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     const ids = 'json_array_elements_text(CAST(CAST($2 AS text) AS json))';
     const [recorded] = await this.sql.query(
       tx,
+      // The leading space keeps plugins that parse JSON-like results, such as Kysely's, from changing the text.
       `WITH recorded AS (
          INSERT INTO ${schema}.inbox (consumer, message_id, handled_at)
            SELECT CAST($1 AS text), id, CAST($3 AS bigint) FROM ${ids} AS id
            ON CONFLICT DO NOTHING RETURNING message_id)
-       SELECT CAST(json_agg(message_id) AS text) AS ids, ${transactionId} FROM recorded HAVING count(*) > 0`,
+       SELECT concat(' ', json_agg(message_id)) AS ids, ${transactionId} FROM recorded HAVING count(*) > 0`,
       [consumer, JSON.stringify(messageIds), Math.round(now)],
     );
     if (recorded === undefined) return [];
