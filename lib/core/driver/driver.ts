@@ -22,6 +22,9 @@ export interface Driver {
    */
   readonly ordersAcksBySubject?: boolean;
 
+  /** Maps subjects to streams, if one stream can store several subjects. Without it, each subject is ordered on its own. */
+  readonly streamRouter?: StreamRouter;
+
   /** True while a session is up and its transport is connected: a publish now is sent at once. */
   isReady(): boolean;
 
@@ -72,10 +75,10 @@ export interface Driver {
   cancel?(subject: string, id: string, limitMs: number): Promise<boolean>;
 
   /**
-   * Asks the server now, rather than at the next ping, whether it answers: publishing has reason to doubt it. What comes
-   * of it are events. A driver without pings may leave it out.
+   * Checks the server now instead of at the next ping, because publishes to `subject` get no acks. The result is reported
+   * through events. A driver without pings may omit it.
    */
-  checkServer?(): void;
+  checkServer?(subject: string): void;
 
   /**
    * Subscribes; resolves once the server has confirmed. While the session is being rebuilt it waits for the next one.
@@ -138,6 +141,22 @@ export interface Driver {
 
   /** The broker client's own connection object of the current session, for `unwrap()`; `undefined` without a session. */
   native(): unknown;
+}
+
+/** Finds the stream that stores a subject. Publishes to one stream are sent in call order. */
+export interface StreamRouter {
+  /** Increases whenever a stream is found that is not partial. */
+  readonly version: number;
+  /** The cached stream of a subject; `undefined` if it has to be looked up. */
+  getStream(subject: string): StreamRoute | undefined;
+  /** Finds or creates the stream of a subject and caches it. Resolves with the error if that fails; never rejects. */
+  lookUp(subject: string, schedule: PublishSchedule | undefined): Promise<StanError | undefined>;
+}
+
+export interface StreamRoute {
+  readonly name: string;
+  /** True if the stream may have subjects that the router does not know. */
+  readonly isPartial: boolean;
 }
 
 /** What a broker is called. */

@@ -1,18 +1,19 @@
 import { queueMicrotask } from '../clock.js';
 import type { Clock } from '../clock.js';
 import type { Driver, PublishAttemptDone, PublishAttemptError } from '../driver/driver.js';
-import { PublishRefusedError, PublishTimeoutError } from '../errors/publish.js';
+import { PublishRefusedError } from '../errors/publish.js';
 import { StanClosedError } from '../errors/connection.js';
 import type { StanError } from '../errors/base.js';
 import type { ResolvedPublishOptions } from '../options/publish.js';
 import { AckMonitor } from './ack-monitor.js';
-import { PublishDeadlines, causedBy, closedError, tooLarge, PublishQueue } from './publish-queue.js';
+import { toScheduleKey } from './cancel-order.js';
+import { closedError, PublishDeadlines, PublishQueue, timedOut, tooLarge } from './publish-queue.js';
 import type { PublishEntry } from './publish-queue.js';
 
 /** The part of the driver that a ledger needs. */
 export type PublishDriver = Pick<
   Driver,
-  'publish' | 'isReady' | 'on' | 'maxDataBytes' | 'checkServer' | 'ordersAcksBySubject'
+  'publish' | 'isReady' | 'on' | 'maxDataBytes' | 'checkServer' | 'ordersAcksBySubject' | 'streamRouter'
 >;
 
 /** What the publishes to one subject need from their ledger. */
@@ -47,8 +48,13 @@ export class OrderedPublishes {
   private epoch = 0;
   /** Numbers the attempts of all publishes, in order of sending. */
   private attemptCount = 0;
+  /** The delayed events with an id that are in flight, by subject and id. */
+  private schedules: Set<string> | undefined;
 
-  constructor(private readonly host: OrderedPublishesHost) {
+  constructor(
+    readonly key: string,
+    private readonly host: OrderedPublishesHost,
+  ) {
     const { clock, options } = host;
     this.deadlines = new PublishDeadlines(clock, this.queue, (entry) => this.expire(entry));
     this.ackMonitor = new AckMonitor({
@@ -104,7 +110,7 @@ export class OrderedPublishes {
     const resend = queue.nextToResend(this.epoch);
     if (resend === undefined && !windowHasRoom) return false;
     const entry = resend ?? queue.nextToSend();
-    if (entry === undefined) return false;
+    if (entry === undefined || (resend === undefined && this.replacesUnacked(entry))) return false;
     if (this.checkSizeLimit(entry)) this.send(entry);
     return true;
   }
@@ -123,6 +129,8 @@ export class OrderedPublishes {
   /** Removes an entry; the caller settles it. */
   remove(entry: PublishEntry): void {
     this.queue.remove(entry);
+    if (entry.timing?.id !== undefined && entry.attempts > 0)
+      this.schedules?.delete(toScheduleKey(entry.subject, entry.timing.id));
     // Without attempts in flight no answer to a probe will come, so the others must not wait for one.
     if (this.queue.sentCount === 0) this.ackMonitor.reset();
     if (this.queue.count === 0) this.deadlines.idle();
@@ -133,6 +141,11 @@ export class OrderedPublishes {
   stop(): void {
     this.deadlines.stop();
     this.ackMonitor.stop();
+  }
+
+  /** A replacement waits for the ack of the delayed event that it replaces, which could otherwise be resent after it. */
+  private replacesUnacked({ subject, timing }: PublishEntry): boolean {
+    return timing?.id !== undefined && this.schedules?.has(toScheduleKey(subject, timing.id)) === true;
   }
 
   /** Checked again before each attempt: the limit is unknown before the first session, and servers may differ. */
@@ -157,16 +170,18 @@ export class OrderedPublishes {
       if (error === undefined) this.onAck(entry, attemptNumber, guid, isDuplicate);
       else this.onAttemptFailed(entry, attempt, error);
     };
-    const { subject, data, headerText, id, terms: timing } = entry;
+    const { subject, data, headerText, id, timing } = entry;
+    if (timing?.id !== undefined) (this.schedules ??= new Set()).add(toScheduleKey(subject, timing.id));
     this.host.driver.publish(subject, data, done, headerText, id, this.host.isRepeated, timing);
     this.ackMonitor.watch();
   }
 
   /** Sends the oldest publish again, even if the window is full, to find out whether earlier attempts were lost. */
   private sendProbe(): number | undefined {
-    this.host.driver.checkServer?.();
     const { oldest } = this.queue;
-    if (oldest === undefined || !this.host.driver.isReady() || !this.checkSizeLimit(oldest)) return undefined;
+    if (oldest === undefined) return undefined;
+    this.host.driver.checkServer?.(oldest.subject);
+    if (!this.host.driver.isReady() || !this.checkSizeLimit(oldest)) return undefined;
     this.send(oldest);
     return this.attemptCount;
   }
@@ -212,11 +227,8 @@ export class OrderedPublishes {
   }
 
   private expire(entry: PublishEntry): void {
-    const { subject, sentCount, mayBeStored, lastFailure } = entry;
-    const { publishTimeoutMs } = this.host.options;
     this.remove(entry);
-    const details = { subject, timeoutMs: publishTimeoutMs, attempts: sentCount, mayBeStored };
-    entry.settle(new PublishTimeoutError(details, causedBy(lastFailure ?? this.host.getDisconnectCause())), undefined);
+    entry.settle(timedOut(entry, this.host.options.publishTimeoutMs, this.host.getDisconnectCause()), undefined);
     this.host.pump(this);
   }
 }

@@ -11,6 +11,7 @@ import { OrderedPublishes } from './ordered-publishes.js';
 import type { OrderedPublishesHost, PublishDriver } from './ordered-publishes.js';
 import { PublishEntry, closedError, notConnected, tooLarge } from './publish-queue.js';
 import type { PublishOutcome } from './publish-queue.js';
+import { UnroutedPublishes } from './unrouted-publishes.js';
 
 /** What a ledger needs. */
 export interface PublishLedgerSetup {
@@ -28,8 +29,13 @@ export interface PublishLedgerSetup {
  */
 export const publishOverheadBytes = 256;
 
-/** How many subjects without pending publishes are remembered: an app may use a new subject for each event. */
-const maxIdleSubjects = 1_000;
+/** The overhead includes a subject of up to this length. */
+const freeSubjectLength = 64;
+
+/** This many queues are kept when they are empty. Each further one counts against `maxPendingPublishBytes`. */
+const maxIdleQueues = 1_000;
+/** The memory of a queue with its two timers. */
+const queueOverheadBytes = 2_048;
 
 /**
  * Tracks every publish until it is settled: exactly once, and successfully only after the server's ack.
@@ -46,7 +52,9 @@ export class PublishLedger {
   private readonly clock: Clock;
   private readonly stopListening: () => void;
   private readonly host: OrderedPublishesHost;
-  private readonly bySubject = new Map<string, OrderedPublishes>();
+  /** One per stream on JetStream, one per subject on STAN. */
+  private readonly queues = new Map<string, OrderedPublishes>();
+  private readonly unrouted: UnroutedPublishes | undefined;
   /** The newest publish that was acked. */
   private newestAckedId = 0;
   /** Subjects with publishes that wait to be sent for the first time; the next in turn comes first. */
@@ -83,6 +91,13 @@ export class PublishLedger {
       pump: (publishes) => this.pump(publishes),
       getDisconnectCause: () => this.disconnectCause,
     };
+    if (driver.streamRouter !== undefined) {
+      this.unrouted = new UnroutedPublishes(driver.streamRouter, {
+        ...this.host,
+        onRouted: (entry, stream) => this.enqueue(entry, stream),
+        onDropped: (entry) => this.subtract(entry),
+      });
+    }
     this.stopListening = driver.on((event) => this.onDriverEvent(event));
   }
 
@@ -98,7 +113,7 @@ export class PublishLedger {
 
   /** What counts against `maxPendingPublishBytes` now. */
   get pendingBytes(): number {
-    return this.bytes;
+    return this.bytes + Math.max(0, this.queues.size - maxIdleQueues) * queueOverheadBytes;
   }
 
   /**
@@ -123,11 +138,10 @@ export class PublishLedger {
       return;
     }
     entry.checkedLimitBytes = limitBytes;
-    this.bytes += getBufferedBytes(data, headerText);
+    this.bytes += getBufferedBytes(subject, data, headerText);
     this.count += 1;
-    const publishes = this.getQueue(entry);
-    publishes.append(entry);
-    this.pump(publishes);
+    const stream = this.unrouted === undefined ? subject : this.unrouted.route(entry);
+    if (stream !== undefined) this.enqueue(entry, stream);
   }
 
   /** Resolves once nothing is pending: at most `publishTimeoutMs` after the last publish. */
@@ -142,7 +156,7 @@ export class PublishLedger {
     this.closed = true;
     this.stopListening();
     this.failAll((entry) => closedError(entry.subject, entry.mayBeStored, entry.lastFailure));
-    for (const publishes of this.bySubject.values()) publishes.stop();
+    for (const publishes of this.queues.values()) publishes.stop();
   }
 
   private validate(
@@ -157,19 +171,23 @@ export class PublishLedger {
     if (problem !== undefined) return new InvalidSubjectError(subject, problem);
     if (limitBytes !== undefined && data.length > limitBytes) return tooLarge(subject, data, limitBytes);
     const { maxPendingPublishBytes } = this.options;
-    if (this.bytes + getBufferedBytes(data, headerText) > maxPendingPublishBytes) {
-      return new PublishBufferFullError(this.bytes, maxPendingPublishBytes);
+    const { pendingBytes } = this;
+    if (pendingBytes + getBufferedBytes(subject, data, headerText) > maxPendingPublishBytes) {
+      return new PublishBufferFullError(pendingBytes, maxPendingPublishBytes);
     }
     return undefined;
   }
 
-  private getQueue(entry: PublishEntry): OrderedPublishes {
-    const order = getQueueKey(entry);
-    const known = this.bySubject.get(order);
-    if (known !== undefined) return known;
-    const created = new OrderedPublishes(this.host);
-    this.bySubject.set(order, created);
-    return created;
+  private enqueue(entry: PublishEntry, stream: string): void {
+    // Delayed events are acked by the stream that holds the schedules, not by their target.
+    const key = entry.timing?.atMs === undefined ? stream : `${stream} later`;
+    let publishes = this.queues.get(key);
+    if (publishes === undefined) {
+      publishes = new OrderedPublishes(key, this.host);
+      this.queues.set(key, publishes);
+    }
+    publishes.append(entry);
+    this.pump(publishes);
   }
 
   /** Sends as much as the window and the connection allow, these publishes first. */
@@ -214,7 +232,7 @@ export class PublishLedger {
   private isSuspicious(publishes: OrderedPublishes): boolean {
     const id = publishes.oldest?.id ?? 0;
     if (this.driver.ordersAcksBySubject === true || this.newestAckedId > id) return true;
-    for (const { oldest, sentCount } of this.bySubject.values())
+    for (const { oldest, sentCount } of this.queues.values())
       if (sentCount > 0 && oldest !== undefined && oldest.id < id) return false;
     return true;
   }
@@ -222,27 +240,31 @@ export class PublishLedger {
   /** If the server has lost publishes to one subject, it may have lost others too. */
   private onLossProven(publishes: OrderedPublishes): void {
     if (this.driver.ordersAcksBySubject === true) return;
-    for (const others of this.bySubject.values()) if (others !== publishes && others.isQuiet) others.probeNow();
+    for (const others of this.queues.values()) if (others !== publishes && others.isQuiet) others.probeNow();
   }
 
   private onRemoved(publishes: OrderedPublishes, entry: PublishEntry): void {
-    this.bytes -= getBufferedBytes(entry.data, entry.headerText);
+    if (publishes.count === 0 && this.queues.size > maxIdleQueues) this.forget(publishes);
+    this.subtract(entry);
+  }
+
+  private subtract({ subject, data, headerText, attempts }: PublishEntry): void {
+    this.bytes -= getBufferedBytes(subject, data, headerText);
     this.count -= 1;
-    if (entry.attempts > 0) this.sentCount -= 1;
-    if (publishes.count === 0 && this.bySubject.size > maxIdleSubjects) this.forget(publishes, getQueueKey(entry));
+    if (attempts > 0) this.sentCount -= 1;
     if (this.count > 0) return;
     for (const resolve of this.whenEmpty.splice(0)) resolve();
   }
 
-  private forget(publishes: OrderedPublishes, order: string): void {
+  private forget(publishes: OrderedPublishes): void {
     publishes.stop();
-    this.bySubject.delete(order);
+    this.queues.delete(publishes.key);
     this.unsent.delete(publishes);
     this.probing.delete(publishes);
   }
 
   private failAll(createError: (entry: PublishEntry) => StanError): void {
-    for (const publishes of [...this.bySubject.values()]) {
+    for (const publishes of [...this.queues.values()]) {
       // If a callback publishes again, that publish is refused and settled later.
       for (let entry = publishes.oldest; entry !== undefined; entry = publishes.oldest) {
         const error = createError(entry);
@@ -250,30 +272,28 @@ export class PublishLedger {
         entry.settle(error, undefined);
       }
     }
+    this.unrouted?.failAll(createError);
   }
 
   private onDriverEvent(event: DriverEvent): void {
     if (event.type === 'connectAttemptFailed') this.disconnectCause = event.error;
     else if (this.driver.isReady()) this.disconnectCause = undefined;
     if (event.type === 'transportRestored' || event.type === 'sessionRestored') {
-      for (const publishes of this.bySubject.values()) publishes.resendAfterReconnect();
+      for (const publishes of this.queues.values()) publishes.resendAfterReconnect();
+      this.unrouted?.retry();
     } else if (event.type === 'serverAnswered') {
-      for (const publishes of this.bySubject.values()) if (this.isSuspicious(publishes)) publishes.probeNow();
+      for (const publishes of this.queues.values()) if (this.isSuspicious(publishes)) publishes.probeNow();
     } else if (event.type === 'gaveUp') {
       this.fatalError = event.error;
       this.failAll((entry) => notConnected(entry.subject, event.error, entry.mayBeStored));
     } else if (event.type === 'status' && event.status === 'closed') {
       this.close();
     }
-    for (const publishes of this.bySubject.values()) this.pump(publishes);
+    for (const publishes of this.queues.values()) this.pump(publishes);
+    this.unrouted?.advance();
   }
 }
 
-/** Whose acks come in one order: those of events that go out later come from another stream than those of their subject. */
-function getQueueKey({ subject, terms: timing }: PublishEntry): string {
-  return timing?.atMs === undefined ? subject : `${subject} later`;
-}
-
-function getBufferedBytes(data: EncodedData, headerText: string): number {
-  return data.length + headerText.length + publishOverheadBytes;
+function getBufferedBytes(subject: string, data: EncodedData, headerText: string): number {
+  return data.length + headerText.length + publishOverheadBytes + Math.max(0, subject.length - freeSubjectLength);
 }

@@ -2,7 +2,7 @@ import { retainShape } from '../kept-shapes.js';
 import type { Clock, ClockTimer } from '../clock.js';
 import type { PublishSchedule } from '../driver/driver.js';
 import { NotConnectedError, StanClosedError } from '../errors/connection.js';
-import { PayloadTooLargeError } from '../errors/publish.js';
+import { PayloadTooLargeError, PublishTimeoutError } from '../errors/publish.js';
 import type { StanError } from '../errors/base.js';
 import type { PublishReceipt } from '../options/publish.js';
 import type { EncodedData } from '../encoded-data.js';
@@ -102,6 +102,8 @@ export class PublishEntry {
   previous: PublishEntry | undefined = undefined;
   next: PublishEntry | undefined = undefined;
   isSettled = false;
+  /** True once it has left `UnroutedPublishes` for the queue of its stream. */
+  isRouted = false;
   /** Unique in this process, and the same for every attempt. */
   readonly id = nextId();
   /** How often it was handed to the driver. */
@@ -124,7 +126,7 @@ export class PublishEntry {
     private readonly outcome: PublishOutcome,
     /** Its headers as text; empty for none. */
     public headerText: string,
-    readonly terms?: PublishSchedule,
+    readonly timing?: PublishSchedule,
   ) {}
 
   /** True if an attempt left the process, and the server has not said that it was not stored. */
@@ -218,6 +220,16 @@ export function notConnected(subject: string, cause: StanError, mayBeStored: boo
   return new NotConnectedError(`publish to "${subject}"${describeUncertainty(mayBeStored)}`, { mayBeStored, cause });
 }
 
+/** For a publish that has reached its deadline. */
+export function timedOut(
+  { subject, sentCount, mayBeStored, lastFailure }: PublishEntry,
+  timeoutMs: number,
+  disconnectCause: StanError | undefined,
+): PublishTimeoutError {
+  const details = { subject, timeoutMs, attempts: sentCount, mayBeStored };
+  return new PublishTimeoutError(details, causedBy(lastFailure ?? disconnectCause));
+}
+
 /** For a payload that exceeds the server's limit. */
 export function tooLarge(subject: string, { length }: EncodedData, limitBytes: number): PayloadTooLargeError {
   return new PayloadTooLargeError(subject, length, Math.max(0, limitBytes));
@@ -227,6 +239,6 @@ function describeUncertainty(mayBeStored: boolean): string {
   return mayBeStored ? ' (it was sent, and may be stored)' : '';
 }
 
-export function causedBy(cause: StanError | undefined): ErrorOptions {
+function causedBy(cause: StanError | undefined): ErrorOptions {
   return cause === undefined ? {} : { cause };
 }

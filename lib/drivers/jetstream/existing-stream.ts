@@ -1,10 +1,9 @@
 import { nsPerMs } from '../../core/clock.js';
 import { UnusedStreamOptionsError } from '../../core/errors/options.js';
 import { covers } from '../../core/options/subject-patterns.js';
-import { holds } from './jetstream-api.js';
 import type { StreamConfig } from './jetstream-api.js';
-import { createStreamConfig } from './jetstream-options.js';
 import type { JetStreamStreamOptions, ResolvedJetStreamOptions } from './jetstream-options.js';
+import { createStreamConfig, findDeclared } from './stream-config.js';
 
 /** A limit of a stream: its setting, the unit of the option in that of the setting, and the flag of `nats stream edit`. */
 interface Limit {
@@ -39,7 +38,7 @@ export function findDifferences(
   subject: string,
   existing: StreamConfig,
 ): StreamDifference[] {
-  const declared = options.declare.find((one) => holds(one, subject));
+  const declared = findDeclared(options, subject);
   const wanted = createStreamConfig(options, subject);
   const { given } = declared?.settings ?? options.stream;
   const differences = given.flatMap((option) => compareLimit(option, wanted, existing) ?? []);

@@ -231,7 +231,7 @@ export interface StoredEvent {
 }
 
 export function decodeHeaders({ message }: StoredEvent): string {
-  return Buffer.from(message.hdrs ?? '', 'base64').toString('latin1');
+  return Buffer.from(message.hdrs ?? '', 'base64').toString('utf8');
 }
 
 /** Whether a consumer has events to send, or to hear of. */

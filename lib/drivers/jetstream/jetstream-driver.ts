@@ -11,6 +11,7 @@ import type {
   DriverSubscriptionRequest,
   PublishAttemptDone,
   PublishSchedule,
+  StreamRouter,
 } from '../../core/driver/driver.js';
 import { errorText } from '../../core/errors/describe.js';
 import type { StanError } from '../../core/errors/base.js';
@@ -67,6 +68,7 @@ export class JetStreamDriver implements Driver {
   /** Each stream has a leader of its own [JS-PUB-3]. */
   readonly ordersAcksBySubject = true;
   readonly channels: JetStreamChannels;
+  readonly streamRouter: StreamRouter;
   private readonly reconnector: Reconnector;
   private readonly id = randomUUID().replaceAll('-', '');
   private readonly inboxPrefix: string;
@@ -118,19 +120,20 @@ export class JetStreamDriver implements Driver {
       isUp: () => this.isUp,
       onAttached: () => this.subscribeToAdvisories(),
     });
-    const inbox = `${this.inboxPrefix}.${this.id}.acks.`;
-    this.publisher = new JetStreamPublisher(
-      this.streams,
-      this.later,
-      () => this.connection,
-      inbox,
-      this.id,
-      (subject, error) => {
+    this.publisher = new JetStreamPublisher({
+      streams: this.streams,
+      later: this.later,
+      clock: this.reconnector.clock,
+      inbox: `${this.inboxPrefix}.${this.id}.acks.`,
+      idPrefix: this.id,
+      connection: () => this.connection,
+      onLookup: (subject, problem) => {
         const key = `events for ${subject}`;
-        if (error === undefined) this.reconnector.solve(key);
-        else this.reconnector.report(key, error, transientProblemMs);
+        if (problem === undefined) this.reconnector.solve(key);
+        else this.reconnector.report(key, problem, transientProblemMs);
       },
-    );
+    });
+    this.streamRouter = this.publisher;
     this.serverErrors = new ServerErrors(this.reconnector, this.publisher, {
       servers: options.servers,
       apiPrefix: this.api.prefix,
@@ -185,10 +188,11 @@ export class JetStreamDriver implements Driver {
   }
 
   /** Acks fail to come: looks whether the streams send any. */
-  checkServer(): void {
+  checkServer(subject: string): void {
     // The client closes what permissions forbid, and they may have been wrong for a moment only.
     if (this.connection !== undefined && this.ackInbox?.isClosed() === true) this.openAckInbox(this.connection);
-    for (const subject of this.publisher.unackedSubjects()) void this.checkAcks(subject);
+    this.publisher.discardAbandoned();
+    if (this.isUp) void this.checkAcks(subject);
   }
 
   subscribe(

@@ -1,12 +1,19 @@
-import { nsPerMs } from '../../core/clock.js';
 import { handledSubjectProblem } from '../../core/options/subscription.js';
-import { holds } from './jetstream-api.js';
-import type { StreamConfig } from './jetstream-api.js';
-import type { ConsumerIdentity } from './reading/service-consumer.js';
 import { Expect, ExpectDurationMs, ExpectObject, ExpectWholeNumber } from '../../core/options/rules.js';
 
-/** The server's own default, which it lowers to the limits of its operator; a window that is asked for it refuses then. */
-const defaultWindowMs = 120_000;
+/** The server's own default. */
+export const defaultDuplicateWindowMs = 120_000;
+
+/**
+ * Identifies the consumer of a subscription: which service reads which subject.
+ * @publicApi
+ */
+export interface ConsumerIdentity {
+  readonly clientId: string;
+  readonly subject: string;
+  readonly queueGroup: string | undefined;
+  readonly durableName: string | undefined;
+}
 
 /**
  * What the streams are like that the driver makes. For those that are there already see `JetStreamOptions.existing`.
@@ -53,7 +60,7 @@ export class JetStreamStreamOptions {
    * @defaultValue 120000
    */
   @ExpectDurationMs({ min: 100 })
-  readonly duplicateWindowMs?: number = defaultWindowMs;
+  readonly duplicateWindowMs?: number = defaultDuplicateWindowMs;
 }
 
 /**
@@ -177,36 +184,4 @@ export interface DeclaredStream {
   readonly name: string;
   readonly subjects: readonly string[];
   readonly settings: StreamSettings;
-}
-
-/** The configuration of a new stream for a subject: the declared one, or a stream for this subject alone. */
-export function createStreamConfig(options: ResolvedJetStreamOptions, subject: string): StreamConfig {
-  const declared = options.declare.find((one) => holds(one, subject));
-  if (declared !== undefined) return toConfig(declared.name, declared.subjects, declared.settings);
-  return createSingleSubjectConfig(options, subject);
-}
-
-/** The configuration of a stream for one subject. */
-export function createSingleSubjectConfig(
-  { stream, streamName }: ResolvedJetStreamOptions,
-  subject: string,
-): StreamConfig {
-  return toConfig(streamName(subject), [subject], stream);
-}
-
-function toConfig(name: string, subjects: readonly string[], stream: StreamSettings): StreamConfig {
-  const { replicas = 1, maxAgeMs, maxMessages, maxBytes, duplicateWindowMs = defaultWindowMs } = stream;
-  const windowMs = Math.min(duplicateWindowMs, maxAgeMs ?? Infinity);
-  return {
-    name,
-    subjects,
-    storage: 'file',
-    retention: 'limits',
-    discard: 'old',
-    num_replicas: replicas,
-    max_age: (maxAgeMs ?? 0) * nsPerMs,
-    max_msgs: maxMessages ?? -1,
-    max_bytes: maxBytes ?? -1,
-    ...(duplicateWindowMs !== defaultWindowMs && { duplicate_window: windowMs * nsPerMs }),
-  };
 }

@@ -1,63 +1,58 @@
-import { errorText } from '../../core/errors/describe.js';
 import type { StanError } from '../../core/errors/base.js';
+import { errorText } from '../../core/errors/describe.js';
 import { isPattern } from '../../core/options/subject-patterns.js';
-import { AckSource } from './publishing/ack-source.js';
 import { escapeName } from './escape-name.js';
 import { findDifferences, toWarning } from './existing-stream.js';
 import {
+  configurationError,
   holds,
+  isAlreadyExists,
   isForbidden,
   isOverlap,
-  isAlreadyExists,
   isTooWide,
   JetStreamApiError,
-  configurationError,
   unlessMissing,
 } from './jetstream-api.js';
 import type { JetStreamApi, StreamConfig } from './jetstream-api.js';
-import { createSingleSubjectConfig, createStreamConfig } from './jetstream-options.js';
 import type { ResolvedJetStreamOptions } from './jetstream-options.js';
+import { AckSource } from './publishing/ack-source.js';
+import { StreamCache } from './stream-cache.js';
+import type { KnownStream } from './stream-cache.js';
+import { createSingleSubjectConfig, createStreamConfig, findDeclared } from './stream-config.js';
 
-/** No later attempt can mend it: there is no stream for the subject, and none is to be made. */
+export type { KnownStream } from './stream-cache.js';
+
+/** A permanent error: the subject has no stream, and none may be created. */
 const noStreamStatus = 404;
 
 /** Source: nats-server 2.15.2 server/errors.json (JSStreamInvalidConfigF). */
 const invalidConfig = 10_052;
 
-/** Where a migration from STAN stands, in the metadata of streams and consumers (`lib/migrate/endpoints/copied-stream.ts`). */
+/** The metadata key, on streams and consumers, for the stage of a migration from STAN. */
 export const stageKey = 'nestjs-stan.stage';
-/** The channel that a stream is a copy of, in its metadata. */
+/** The metadata key for the STAN channel that a stream was copied from. */
 export const copiedChannelKey = 'nestjs-stan.channel';
 
-/** The stream of a subject. */
-export interface KnownStream {
+/** The result of a lookup; a `StreamConfig` is one. */
+interface FoundStream extends Partial<Pick<KnownStream, 'subjects' | 'isPartial' | 'isClosed' | 'isMirror'>> {
   readonly name: string;
-  /** Of its JetStream; empty for none, `undefined` if it is not known. */
-  readonly domain: string | undefined;
-  /** Whose answers to a publish count. */
-  readonly acks: AckSource;
-  /** The subject is then the only one with events of their own ids there. */
-  readonly isNamedAfterSubject: boolean;
-  /** A migration is copying the channel from STAN: other programs cannot write to the stream yet. */
-  readonly isClosed: boolean;
-  /** It has the events of another stream, and takes none itself. */
-  readonly isMirror?: boolean;
+  readonly allow_msg_ttl?: boolean | undefined;
 }
 
-/** A stream that was just found, or made. */
-type FoundStream = Pick<KnownStream, 'name' | 'isClosed' | 'isMirror'>;
-
-/** Which stream holds the events of a subject: looked up once per connection, and made if there is none. */
+/**
+ * Finds the stream of a subject, creates it if there is none, and caches it for the lifetime of the connection. Unless
+ * stated otherwise, methods reject with a `JetStreamApiError`.
+ */
 export class JetStreamStreams {
-  private readonly found = new Map<string, KnownStream>();
-  private readonly pendingLookups = new Map<string, Promise<KnownStream>>();
-  /** What a second look at the subject of a stream has found. */
+  /** Increases whenever a stream is cached that is not partial. */
+  version = 0;
+  private readonly cache = new StreamCache();
+  /** By subject, or by name for a declared stream. */
+  private readonly lookups = new Map<string, { readonly subject: string; readonly result: Promise<KnownStream> }>();
   private readonly rechecks = new WeakMap<KnownStream, Promise<KnownStream | undefined>>();
-  /** The domain that acks name, once the server was asked for it. */
+  /** The domain in the acks of this JetStream, once it was requested from the server. */
   private domain: { readonly name: string | undefined } | undefined;
-  /** Streams that let events expire one by one. */
-  private readonly expiring = new Set<string>();
-  /** Whose settings were compared with the options. */
+  /** The streams whose settings were compared with the options. */
   private readonly compared = new Set<string>();
 
   constructor(
@@ -66,74 +61,85 @@ export class JetStreamStreams {
     private readonly onWarning: (error: StanError) => void,
   ) {}
 
-  /** The subject's stream as far as it is known; `undefined` asks for {@link find}. */
-  known(subject: string): KnownStream | undefined {
-    return this.found.get(subject);
+  /** The cached stream of a subject, even if it is stale. */
+  lastKnown(subject: string): KnownStream | undefined {
+    return this.cache.get(subject);
   }
 
-  /** A new connection may lead to a server without it. */
+  /** The cached stream of a subject; on `undefined`, call {@link find}. */
+  known(subject: string): KnownStream | undefined {
+    const stream = this.cache.get(subject);
+    return stream?.isStale === false ? stream : undefined;
+  }
+
+  /** The subject's stream. `settings` apply if it has to be created. */
+  async find(subject: string, settings?: Partial<StreamConfig>): Promise<KnownStream> {
+    return this.known(subject) ?? this.lookUpOnce(subject, settings);
+  }
+
+  /** The name of the subject's stream, bypassing the cache: unlike a publish, a new consumer would not notice a stale entry. */
+  async ensure(subject: string): Promise<string> {
+    return (await this.lookUp(subject)).name;
+  }
+
+  /** The subject's stream, with per-message TTLs enabled. A stream without them would ignore the TTL. */
+  async findExpiring(subject: string): Promise<KnownStream> {
+    const stream = await this.find(subject, { allow_msg_ttl: true });
+    if (stream.allowsTtl) return stream;
+    const { config } = await this.api.streamInfo(stream.name);
+    if (config.allow_msg_ttl !== true) await this.allowTtl(config);
+    stream.allowsTtl = true;
+    return stream;
+  }
+
+  /** Call it after a reconnect: the new server may have other streams. */
   forgetAll(): void {
-    this.found.clear();
-    this.expiring.clear();
+    this.cache.markAllStale();
     this.domain = undefined;
   }
 
   forget(subject: string): void {
-    this.found.delete(subject);
+    const stream = this.cache.get(subject);
+    if (stream !== undefined) stream.isStale = true;
   }
 
   /**
-   * Looks whether the subject still goes into the known stream, and forgets the stream if not. A publish does not show it if
-   * another program listens to the subject. Resolves with the stream of the subject, if it has one.
+   * Resolves with the subject's current stream, and invalidates the cache if it has another one. A publish does not reveal
+   * a deleted stream while any other client subscribes to the subject.
    */
   async check(subject: string): Promise<StreamConfig | undefined> {
     const stream = await this.api.findStream(subject);
-    if (stream?.config.name !== this.found.get(subject)?.name) this.forget(subject);
+    if (stream?.config.name !== this.cache.get(subject)?.name) this.forget(subject);
     return stream?.config;
   }
 
   /**
-   * Somebody else has acked an event. Either the subject was moved to another stream: resolves with what is known by then.
-   * Or that one has the subject, too, so the server is asked once. Never rejects.
+   * Call it when a stream other than the expected one has acked an event. Resolves with the new stream if the subject was
+   * moved, and with `undefined` if a stream in another domain has the subject too. Queries the server once per stream.
+   * Never rejects.
    */
   recheck(stream: KnownStream, subject: string): Promise<KnownStream | undefined> {
-    let looked = this.rechecks.get(stream);
-    if (looked === undefined) {
-      looked = this.lookUpAgain(stream, subject).catch(() => {
+    let result = this.rechecks.get(stream);
+    if (result === undefined) {
+      result = this.findIfMoved(stream, subject).catch(() => {
         this.rechecks.delete(stream);
         return undefined;
       });
-      this.rechecks.set(stream, looked);
+      this.rechecks.set(stream, result);
     }
-    return looked;
+    return result;
   }
 
-  /** Whether streams of other JetStreams may have the subject, too: refusals name no domain. */
+  /** Whether a stream in another domain may have the subject too. Error replies do not name their domain. */
   mayExistInOtherDomain(stream: KnownStream): boolean {
     return stream.domain !== '' || this.rechecks.has(stream);
   }
 
-  /** The name of the subject's stream. Rejects with a `JetStreamApiError`. */
-  async ensure(subject: string): Promise<string> {
-    return (await this.find(subject)).name;
+  isNamedAfter(stream: KnownStream, subject: string): boolean {
+    return stream.name === this.options.streamName(subject);
   }
 
-  /** The subject's stream, which is made if there is none. Rejects with a `JetStreamApiError`. */
-  find(subject: string): Promise<KnownStream> {
-    const known = this.found.get(subject);
-    if (known !== undefined) return Promise.resolve(known);
-    let asked = this.pendingLookups.get(subject);
-    if (asked === undefined) {
-      asked = this.lookUp(subject).finally(() => this.pendingLookups.delete(subject));
-      this.pendingLookups.set(subject, asked);
-    }
-    return asked;
-  }
-
-  /**
-   * Why events published to a subject may be deleted before anybody has asked for it, as a sentence with the remedy. Makes
-   * no stream. Rejects with a `JetStreamApiError`.
-   */
+  /** Explains why events of a subject may be deleted unread, and how to fix that. Creates no stream. */
   async whyNotKept(subject: string): Promise<string | undefined> {
     const stream = await this.api.findStream(subject);
     if (stream === undefined) {
@@ -141,76 +147,58 @@ export class JetStreamStreams {
       return `no stream holds "${subject}", where dead letters are to be kept: add it to one`;
     }
     const { name, retention = 'limits', max_msgs_per_subject: maxPerSubject = -1 } = stream.config;
+    if (retention === 'limits' && maxPerSubject <= 0) return undefined;
     const reason =
       retention === 'limits'
         ? `keeps ${maxPerSubject} events of a subject`
         : `deletes events by its retention "${retention}"`;
-    if (retention === 'limits' && maxPerSubject <= 0) return undefined;
     return (
       `the stream "${name}" ${reason}, so dead letters on "${subject}" would be lost: ` +
       'give them a stream of their own with retention "limits"'
     );
   }
 
-  /** The stream that acks each message to a subject, or will once it is made. Rejects with a `JetStreamApiError`. */
+  /** The stream that acks every message to a subject, or will once it is created. */
   async findRespondingStream(subject: string): Promise<string | undefined> {
     const stream = await this.api.findStream(subject);
-    if (stream === undefined) return this.options.declare.find((one) => holds(one, subject))?.name;
+    if (stream === undefined) return findDeclared(this.options, subject)?.name;
     return stream.config.no_ack === true ? undefined : stream.config.name;
   }
 
-  /**
-   * The same, once the stream lets events expire one by one. One that does not would ignore the limit. Rejects with a
-   * `JetStreamApiError`.
-   */
-  async findExpiring(subject: string): Promise<KnownStream> {
-    const stream = this.found.get(subject) ?? (await this.lookUp(subject, { allow_msg_ttl: true }));
-    if (this.expiring.has(stream.name)) return stream;
-    const { config } = await this.api.streamInfo(stream.name);
-    if (config.allow_msg_ttl !== true) await this.allowTtl(config);
-    this.expiring.add(stream.name);
+  /** Creates a `KnownStream` without caching it. */
+  describe(found: FoundStream): KnownStream {
+    const { name, subjects, isPartial = false, isClosed = false, isMirror = false } = found;
+    const domain = this.domain === undefined ? this.api.likelyDomain : this.domain.name;
+    const acks = new AckSource(name, domain);
+    const allowsTtl = found.allow_msg_ttl === true;
+    return { name, subjects, domain, acks, isPartial, isClosed, isMirror, allowsTtl, isStale: false };
+  }
+
+  private remember(subject: string, found: FoundStream): KnownStream {
+    const stream = this.cache.add(subject, this.describe(found));
+    if (!stream.isPartial) this.version += 1;
     return stream;
   }
 
-  /** The same as far as it is known. */
-  knownExpiring(subject: string): KnownStream | undefined {
-    const stream = this.found.get(subject);
-    return stream !== undefined && this.expiring.has(stream.name) ? stream : undefined;
-  }
-
-  /** Remembers which stream has a subject. */
-  remember(subject: string, { name, isClosed, isMirror = false }: FoundStream): KnownStream {
-    const domain = this.domain === undefined ? this.api.likelyDomain : this.domain.name;
-    const isNamedAfterSubject = name === this.options.streamName(subject);
-    const known = { name, domain, isClosed, isMirror, isNamedAfterSubject, acks: new AckSource(name, domain) };
-    this.found.set(subject, known);
-    return known;
-  }
-
-  private async allowTtl(config: StreamConfig): Promise<void> {
-    const { name } = config;
-    if (this.options.streams === 'require') {
-      throw configurationError(
-        `the stream "${name}" ignores ttlMs, and streams: 'require' changes none`,
-        'set its allow_msg_ttl',
-      );
+  /** Shares a running lookup of the same subject, or of another subject of the same declared stream. */
+  private async lookUpOnce(subject: string, settings: Partial<StreamConfig> | undefined): Promise<KnownStream> {
+    const declared = findDeclared(this.options, subject);
+    // Subjects contain no spaces.
+    const key = declared === undefined ? subject : `stream ${declared.name}`;
+    const running = this.lookups.get(key);
+    if (running === undefined) {
+      const result = this.lookUp(subject, settings).finally(() => this.lookups.delete(key));
+      this.lookups.set(key, { subject, result });
+      return result;
     }
-    try {
-      const { config: changed } = await this.api.updateStream({ ...config, allow_msg_ttl: true });
-      if (changed.allow_msg_ttl === true) return;
-    } catch (error) {
-      // nats-server 2.11 takes it for new streams alone.
-      if (!(error instanceof JetStreamApiError) || error.errorCode !== invalidConfig) throw error;
-      const advice = 'upgrade the server to 2.12 or later, or make the stream again with allow_msg_ttl';
-      throw configurationError(`the stream "${name}" ignores ttlMs, and cannot be changed: ${error.message}`, advice);
-    }
-    throw configurationError(
-      'the server ignores ttlMs',
-      'upgrade it to nats-server 2.11 or later, or leave the option out',
-    );
+    if (running.subject === subject) return running.result;
+    await running.result.catch((error: unknown) => {
+      // A permanent error may concern only the other subject.
+      if (!(error instanceof JetStreamApiError) || error.isTransient) throw error;
+    });
+    return this.find(subject, settings);
   }
 
-  /** `settings` are for a stream that has to be made. */
   private async lookUp(subject: string, settings?: Partial<StreamConfig>): Promise<KnownStream> {
     const found = await this.findOwner(subject);
     return this.remember(
@@ -219,74 +207,64 @@ export class JetStreamStreams {
     );
   }
 
-  private async lookUpAgain(before: KnownStream, subject: string): Promise<KnownStream | undefined> {
+  private async findIfMoved(before: KnownStream, subject: string): Promise<KnownStream | undefined> {
     const domain = (this.domain ??= { name: await this.api.requestDomain() });
     const owner = await this.findOwner(subject);
-    const isOwner = (one: KnownStream): boolean => one.name === owner?.name && one.domain === domain.name;
+    const isOwner = (stream: KnownStream): boolean => stream.name === owner?.name && stream.domain === domain.name;
     if (owner === undefined || isOwner(before)) return undefined;
-    const known = this.found.get(subject);
+    const known = this.known(subject);
     return known !== undefined && isOwner(known) ? known : this.remember(subject, owner);
   }
 
-  /** The stream that takes the events of the subject now. */
+  /** The stream that currently stores the subject. */
   private async findOwner(subject: string): Promise<FoundStream | undefined> {
     try {
       const stream = await this.api.findStream(subject);
       if (stream === undefined) return undefined;
-      await this.compare(subject, stream.config);
-      return { name: stream.config.name, isClosed: false };
+      return await this.reconcile(subject, stream.config);
     } catch (error) {
       if (!isForbidden(error)) throw error;
-      // For a publisher the name is enough.
-      const [name] = await this.api.streamNames(subject);
-      return name === undefined ? undefined : { name, isClosed: false };
     }
+    // A publisher needs only STREAM.NAMES. The options may say which other subjects the stream has.
+    const [name] = await this.api.streamNames(subject);
+    if (name === undefined) return undefined;
+    const declared = findDeclared(this.options, subject);
+    if (declared?.name === name) return declared;
+    return { name, isPartial: name !== this.options.streamName(subject) };
   }
 
-  /** Changes an existing stream as far as the options allow it, and tells what it does not have then. */
-  private async compare(subject: string, config: StreamConfig): Promise<StreamConfig> {
+  /** Updates an existing stream as far as the options allow, and warns of the remaining differences. Once per stream. */
+  private async reconcile(subject: string, config: StreamConfig): Promise<StreamConfig> {
     const { name } = config;
     if (this.compared.has(name)) return config;
     this.compared.add(name);
     const raises = findDifferences(this.options, subject, config).filter(({ isRaise }) => isRaise);
-    let changed = config;
+    let updated = config;
     let reason: string | undefined;
     if (this.options.existing === 'update' && raises.length > 0) {
       const changes = Object.assign({}, ...raises.map(({ change }) => change)) as Partial<StreamConfig>;
       try {
-        changed = (await this.api.updateStream({ ...config, ...changes })).config;
+        updated = (await this.api.updateStream({ ...config, ...changes })).config;
       } catch (error) {
         reason = errorText(error);
       }
     }
-    const left = findDifferences(this.options, subject, changed);
-    if (left.length > 0) this.onWarning(toWarning(name, left, this.options, reason));
-    return changed;
+    const remaining = findDifferences(this.options, subject, updated);
+    if (remaining.length > 0) this.onWarning(toWarning(name, remaining, this.options, reason));
+    return updated;
   }
 
-  private async create(subject: string, config = createStreamConfig(this.options, subject)): Promise<FoundStream> {
+  private async create(subject: string, config: StreamConfig): Promise<FoundStream> {
     const { name } = config;
     if (isPattern(subject)) {
-      const parts = await this.api.streamNames(subject);
-      // Another handler, or another process, may just have made it.
-      const made = parts.length === 0 ? undefined : await this.findOwner(subject);
-      if (made !== undefined) return made;
-      this.assertDeclared(subject, name, parts);
+      const overlapping = await this.api.streamNames(subject);
+      // Another handler or process may just have created it.
+      const created = overlapping.length === 0 ? undefined : await this.findOwner(subject);
+      if (created !== undefined) return created;
+      this.assertDeclared(subject, name, overlapping);
     }
-    const named = await unlessMissing(this.api.streamInfo(name));
-    if (named !== undefined) {
-      if (holds(named.config, subject)) return { name, isClosed: false };
-      // During a migration the stream has the name, but not the subject yet.
-      if (named.config.metadata?.[stageKey] !== undefined) return { name, isClosed: true };
-      if (named.config.mirror !== undefined) return { name, isClosed: true, isMirror: true };
-      if (holds(await this.compare(subject, named.config), subject)) return { name, isClosed: false };
-      const other =
-        name === this.options.streamName(subject) ? 'name another stream by streamName' : 'declare another one';
-      const advice = `add it there, or ${other} in jetstream()`;
-      throw new JetStreamApiError(`the stream "${name}" does not have the subject "${subject}"`, noStreamStatus, 0, {
-        advice,
-      });
-    }
+    const existing = await unlessMissing(this.api.streamInfo(name));
+    if (existing !== undefined) return this.adopt(subject, existing.config);
     if (this.options.streams === 'require') {
       throw new JetStreamApiError(
         `no stream holds "${subject}", and streams: 'require' does not create one`,
@@ -298,23 +276,40 @@ export class JetStreamStreams {
       this.compared.add(name);
     } catch (error) {
       const own = createSingleSubjectConfig(this.options, subject);
-      // Some subjects of a declared stream have streams of their own already, and so has this one then.
+      // Some subjects of the declared stream already have their own streams, so this subject gets one too.
       if (isOverlap(error) && name !== own.name && !isPattern(subject)) return this.create(subject, own);
       if (isTooWide(error))
         throw configurationError(errorText(error), 'declare patterns that begin with a name, such as "orders.>"');
-      // Another process has just made it.
+      // Another process has just created it.
       if (!isAlreadyExists(error)) throw error;
     }
-    return { name, isClosed: false };
+    // Not `allow_msg_ttl`: older servers ignore it.
+    return { name, subjects: config.subjects };
   }
 
-  /** No stream has all that fits a pattern, and none can be made. `parts` have some of it. */
-  private assertDeclared(pattern: string, name: string, parts: readonly string[]): void {
-    // The declared stream itself may lack some of them.
-    if (parts.some((part) => part !== name)) {
+  /** Uses a stream that has the expected name, although the lookup by subject did not return it. */
+  private async adopt(subject: string, config: StreamConfig): Promise<FoundStream> {
+    const { name } = config;
+    if (holds(config, subject)) return config;
+    // During a migration the stream has the name, but not the subject yet.
+    if (config.metadata?.[stageKey] !== undefined) return { name, isClosed: true };
+    if (config.mirror !== undefined) return { name, isClosed: true, isMirror: true };
+    const updated = await this.reconcile(subject, config);
+    if (holds(updated, subject)) return updated;
+    const other =
+      name === this.options.streamName(subject) ? 'name another stream by streamName' : 'declare another one';
+    throw new JetStreamApiError(`the stream "${name}" does not have the subject "${subject}"`, noStreamStatus, 0, {
+      advice: `add it there, or ${other} in jetstream()`,
+    });
+  }
+
+  /** Throws unless a declared stream can cover the whole pattern. `overlapping` streams have some of its subjects. */
+  private assertDeclared(pattern: string, name: string, overlapping: readonly string[]): void {
+    // The declared stream itself may lack some of the subjects.
+    if (overlapping.some((other) => other !== name)) {
       throw new JetStreamApiError(
-        `"${pattern}" needs one stream that has all its subjects, and they are in "${parts.join('", "')}": handle each ` +
-          'subject by its name, or move them into one stream',
+        `"${pattern}" needs one stream that has all its subjects, and they are in "${overlapping.join('", "')}": ` +
+          'handle each subject by its name, or move them into one stream',
         noStreamStatus,
       );
     }
@@ -325,11 +320,34 @@ export class JetStreamStreams {
       noStreamStatus,
     );
   }
+
+  private async allowTtl(config: StreamConfig): Promise<void> {
+    const { name } = config;
+    if (this.options.streams === 'require') {
+      throw configurationError(
+        `the stream "${name}" ignores ttlMs, and streams: 'require' changes none`,
+        'set its allow_msg_ttl',
+      );
+    }
+    try {
+      const { config: updated } = await this.api.updateStream({ ...config, allow_msg_ttl: true });
+      if (updated.allow_msg_ttl === true) return;
+    } catch (error) {
+      // nats-server 2.11 accepts the setting only for new streams.
+      if (!(error instanceof JetStreamApiError) || error.errorCode !== invalidConfig) throw error;
+      const advice = 'upgrade the server to 2.12 or later, or recreate the stream with allow_msg_ttl';
+      throw configurationError(`the stream "${name}" ignores ttlMs, and cannot be changed: ${error.message}`, advice);
+    }
+    throw configurationError(
+      'the server ignores ttlMs',
+      'upgrade it to nats-server 2.11 or later, or leave the option out',
+    );
+  }
 }
 
 /**
- * The name of the stream that holds the events of a subject. Whatever a stream name must not have, and the escape
- * character itself, becomes `_<hex>_`, so two subjects never share a name.
+ * The default name of a subject's stream. Characters that are illegal in stream names, and the escape character itself,
+ * become `_<hex>_`, so two subjects never share a name.
  */
 export function toStreamName(subject: string): string {
   return escapeName(subject);

@@ -5,7 +5,8 @@ import { putWithinLimits } from '../../drivers/jetstream/reading/jetstream-consu
 import type { ConsumerConfig, ConsumerInfo } from '../../drivers/jetstream/jetstream-api.js';
 import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
 import { toConsumerName, consumerMetadata, serviceConsumer } from '../../drivers/jetstream/reading/service-consumer.js';
-import type { ConsumerIdentity, ConsumerLimits } from '../../drivers/jetstream/reading/service-consumer.js';
+import type { ConsumerIdentity } from '../../drivers/jetstream/jetstream-options.js';
+import type { ConsumerLimits } from '../../drivers/jetstream/reading/service-consumer.js';
 import { metadataNames } from '../endpoints/copied-stream.js';
 import type { ConsumerStage } from '../endpoints/copied-stream.js';
 import { MigrationError } from '../endpoints/migration.error.js';

@@ -105,6 +105,11 @@ export class DelayedEvents {
     return stream;
   }
 
+  /** Extra header lines for an event with an id, which may replace another. */
+  prepareSend(_subject: string, _id: string): Promise<{ readonly headers: string }> {
+    return Promise.resolve({ headers: '' });
+  }
+
   forget(subject: string): void {
     this.prepared.delete(subject);
   }
@@ -132,7 +137,7 @@ export class DelayedEvents {
       throw configurationError(`the stream "${name}" is a mirror`, 'publish where the stream is that it copies');
     if (isClosed) throw new JetStreamApiError(`the stream "${name}" is still being copied from STAN`, 503);
     await this.connect(name, later, subject);
-    return this.streams.remember(schedulePrefix, { name: later, isClosed: false });
+    return this.streams.describe({ name: later });
   }
 
   private refuseOldServer(): void {

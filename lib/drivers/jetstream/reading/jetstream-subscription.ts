@@ -21,7 +21,7 @@ import { AckSubject, ExtendableMessage, JetStreamMessage, nakText, PinnedMessage
 import type { MessageOrigin } from './jetstream-message.js';
 import type { JetStreamStreams } from '../jetstream-streams.js';
 import { toConsumerName } from './service-consumer.js';
-import type { ConsumerIdentity } from './service-consumer.js';
+import type { ConsumerIdentity } from '../jetstream-options.js';
 import type { StreamIndex } from './stream-index.js';
 import type { NatsMessage, NatsSubscription } from '../connection/vendor-internals.js';
 

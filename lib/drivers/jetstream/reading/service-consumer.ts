@@ -1,17 +1,7 @@
 import { nsPerMs } from '../../../core/clock.js';
 import type { ConsumerConfig, ConsumerInfo } from '../jetstream-api.js';
+import type { ConsumerIdentity } from '../jetstream-options.js';
 import { escapeName } from '../escape-name.js';
-
-/**
- * Which service reads which subject.
- * @publicApi
- */
-export interface ConsumerIdentity {
-  readonly clientId: string;
-  readonly subject: string;
-  readonly queueGroup: string | undefined;
-  readonly durableName: string | undefined;
-}
 
 /** How long the server waits for an ack, and how many it waits for. */
 export type ConsumerLimits = Pick<ConsumerConfig, 'ack_wait' | 'max_ack_pending'>;

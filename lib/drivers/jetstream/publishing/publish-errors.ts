@@ -1,0 +1,41 @@
+import type { PublishAttemptError } from '../../../core/driver/driver.js';
+import { errorText } from '../../../core/errors/describe.js';
+import { PublishRefusedError } from '../../../core/errors/publish.js';
+import { classifyApiError } from '../connection/api-errors.js';
+import { JetStreamApiError } from '../jetstream-api.js';
+import type { KnownStream } from '../stream-cache.js';
+import type { PubAck } from './ack-source.js';
+
+/** The status while an earlier attempt to publish the same event is being stored. */
+const inProgress = 409;
+
+/** The failure of a publish that the stream did not store. */
+export function toPublishError(subject: string, { error }: PubAck): PublishAttemptError {
+  const {
+    code = inProgress,
+    err_code: errorCode = 0,
+    description = 'it is not stored by a majority yet',
+  } = error ?? {};
+  const { kind, advice } = classifyApiError(errorCode, code, description);
+  const isInProgress = code === inProgress;
+  const retryable = isInProgress || kind === 'passes' || kind === 'missing';
+  const cause = new PublishRefusedError(subject, description, { retryable, mayBeStored: isInProgress, advice });
+  return { outcome: isInProgress ? 'unknown' : 'refused', cause };
+}
+
+/** The failure of a publish that was not sent, because its stream could not be found or prepared. */
+export function toLookupError(subject: string, error: unknown): PublishRefusedError {
+  const isApiError = error instanceof JetStreamApiError;
+  const retryable = !isApiError || error.isTransient;
+  const advice = isApiError ? error.classification.advice : undefined;
+  return new PublishRefusedError(subject, errorText(error), { retryable, advice });
+}
+
+/** The failure of a publish to a subject without any subscriber. */
+export function toNoRespondersError(subject: string, { name, isClosed, isMirror }: KnownStream): PublishRefusedError {
+  let reason = 'no stream accepts it at the moment';
+  if (isMirror) reason = `the stream "${name}" is a mirror: publish to the stream that it mirrors`;
+  else if (isClosed)
+    reason = 'it is still being copied from STAN, and publishers can write to it after "nestjs-stan migrate open"';
+  return new PublishRefusedError(subject, reason, { retryable: !isMirror });
+}
