@@ -1,8 +1,5 @@
 import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-info.js';
 import type { Driver } from '../core/driver/driver.js';
-import { JetStreamApi } from '../drivers/jetstream/jetstream-api.js';
-import { findDueTime } from '../drivers/jetstream/delayed/delayed-events.js';
-import type { NatsConnection } from '../drivers/jetstream/connection/vendor-internals.js';
 import { inParallel } from '../core/in-parallel.js';
 import { getServiceName } from '../core/channel-info.js';
 import { isFromSubscription, parseDeadLetter, parseDoneMarker } from '../core/delivery/dead-letter.js';
@@ -15,18 +12,13 @@ import { readEventStore } from './shared/event-store.js';
 import type { DeadLetterEntry } from './dead-letters/dead-letter-entry.js';
 import { toEntries } from './dead-letters/dead-letter-entry.js';
 import { findDeadLetterChannels } from './dead-letters/find-dead-letter-channels.js';
+import { printDelayedEvent } from './find-delayed.js';
 import type { StoredMessage } from './shared/channel-reader.js';
 import { readChannel, readMessages, readConcurrency } from './shared/channel-reader.js';
 import type { CliIo } from './shared/cli-io.js';
 import { CommandError, printLine, printMessage, UsageError } from './shared/cli-io.js';
-import type { Connect, ConnectionFlags } from './shared/connection.js';
-import {
-  addConnectionFlags,
-  isJetStream,
-  readChannels,
-  createUnavailableReporter,
-  withChannels,
-} from './shared/connection.js';
+import type { ConnectionFlags } from './shared/connection.js';
+import { addConnectionFlags, readChannels, createUnavailableReporter, withChannels } from './shared/connection.js';
 import type { EventJson } from './shared/events.js';
 import { requireChannel, payloadText, toEventJson } from './shared/events.js';
 import { stringifyExactly } from './shared/exact-json.js';
@@ -65,7 +57,8 @@ export function runFind(argv: readonly string[], io: CliIo): Promise<number> {
       const existing = await channels.channel(subject, onUnavailable);
       const hasEvents = existing !== undefined && existing.events > 0;
       const events = hasEvents ? await search((await connect()).driver, existing, options, matches) : [];
-      if (events.length === 0) await assertNotDelayed(connect, subject, options);
+      // Scripts rely on exit code 0 meaning that the event is in its stream.
+      if (events.length === 0 && (await printDelayedEvent(connect, subject, options, io))) return exitCodes.failed;
       const channel = existing ?? (await requireChannel(channels, subject));
       if (events.length === 0)
         throw new CommandError(`"${subject}" has no such event: it was never stored, or is gone`);
@@ -133,18 +126,6 @@ function search(
     return readChannel(driver, subject, { isWanted, startAt: since === undefined ? 'first' : { agoMs: since } });
   if (sequence < firstSequence || sequence > lastSequence) return Promise.resolve([]);
   return readMessages(driver, subject, { startAt: { sequence }, isLast: () => true, isWanted });
-}
-
-/**
- * On JetStream an event may wait until it is due, before its subject has any other.
- * @throws CommandError if the one of this id does
- */
-async function assertNotDelayed(connect: Connect, subject: string, { id, ...flags }: FindOptions): Promise<void> {
-  if (id === undefined || !isJetStream(flags)) return;
-  const connection = (await connect()).driver.native() as NatsConnection;
-  const dueAt = await findDueTime(new JetStreamApi(() => connection, flags.timeout, undefined), subject, id);
-  if (dueAt !== undefined)
-    throw new CommandError(`"${subject}" has no such event yet: it waits, and goes out at ${dueAt}`);
 }
 
 interface FoundDeadLetter {

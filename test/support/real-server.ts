@@ -49,9 +49,20 @@ const binaries = {
 
 /** The part of nats-server's version that a feature came with: 11 of 2.11.3. */
 export function natsServerMinor(): number {
+  return Number(natsServerVersion().split('.')[1] ?? 0);
+}
+
+/** How the nats-server of this run delivers delayed events. */
+export function natsServerDelaySupport(): 'none' | 'plain' | 'broken' | 'durable' {
+  const [, minor = 0, patch = 0] = natsServerVersion().split('.').map(Number);
+  if (minor === 12) return patch < 8 ? 'plain' : 'broken';
+  return minor < 12 ? 'none' : 'durable';
+}
+
+function natsServerVersion(): string {
   const server = findRealServer('jetstream');
-  const said = server && execFileSync(server, ['--version'], { encoding: 'utf8' });
-  return Number(/v2\.(\d+)/.exec(said ?? '')?.[1] ?? 0);
+  const output = server && execFileSync(server, ['--version'], { encoding: 'utf8' });
+  return /v(2\.\d+\.\d+)/.exec(output ?? '')?.[1] ?? '';
 }
 
 /**

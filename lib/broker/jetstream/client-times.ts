@@ -1,9 +1,10 @@
 import type { Clock } from '../clock/clock.js';
+import { VirtualClock } from '../clock/virtual-clock.js';
 
 /**
- * When the broker's clock shows a time that a client has named. Clients go by the clock of the machine, and a virtual one may
- * be far from it: an event for in 15 minutes comes after 15 minutes on either.
+ * Converts a client's time to the broker's clock. Clients use the system clock, and a virtual clock may be far from it: an
+ * event that is delayed by 15 minutes has to be due after 15 virtual minutes.
  */
 export function toBrokerTime(timeMs: number, clock: Clock): number {
-  return timeMs - Date.now() + clock.nowMs();
+  return clock instanceof VirtualClock ? timeMs - Date.now() + clock.nowMs() : timeMs;
 }

@@ -12,7 +12,9 @@ export interface ConsumerConfig {
   readonly deliver_policy: 'all' | 'last' | 'last_per_subject' | 'new' | 'by_start_sequence' | 'by_start_time';
   readonly opt_start_seq?: number;
   readonly opt_start_time?: string;
-  readonly ack_policy: 'none' | 'all' | 'explicit';
+  readonly ack_policy: 'none' | 'all' | 'explicit' | 'flow_control';
+  /** Only for the consumer of a durable source. */
+  readonly deliver_subject?: string;
   readonly ack_wait?: number;
   /** Overrides the ack wait, per delivery attempt. */
   readonly backoff?: readonly number[];
@@ -79,7 +81,8 @@ function complete(given: Partial<ConsumerConfig>, name: string, stream: StreamCo
   const { ack_policy: policy = 'none', backoff, max_deliver: maxDeliver = 0 } = given;
   const { consumer_limits: limits } = stream;
   const isAcked = policy !== 'none';
-  const ackWait = backoff?.[0] ?? given.ack_wait ?? (isAcked ? defaultAckWaitNs : undefined);
+  const ackWait =
+    backoff?.[0] ?? given.ack_wait ?? (isAcked && policy !== 'flow_control' ? defaultAckWaitNs : undefined);
   const ackPending = given.max_ack_pending ?? limits.max_ack_pending ?? (isAcked ? defaultAckPending : undefined);
   const threshold = given.inactive_threshold ?? limits.inactive_threshold;
   const isPinned = given.priority_policy === 'pinned_client';
@@ -100,14 +103,19 @@ function complete(given: Partial<ConsumerConfig>, name: string, stream: StreamCo
 }
 
 function assertSupported(config: Record<string, unknown>): void {
-  if (config['deliver_subject'] !== undefined) throw unsupported('push consumers');
+  const isPush = config['deliver_subject'] !== undefined;
+  const isForSource = config['ack_policy'] === 'flow_control';
+  if (isPush && !isForSource) throw unsupported('push consumers');
+  if (isForSource && !isPush)
+    throw new RequestError(400, 10_218, 'flow control ack policy requires a push based consumer');
   if (config['replay_policy'] !== 'instant') throw unsupported('the replay policy "original"');
   if (config['priority_policy'] === 'prioritized') throw unsupported('the priority policy "prioritized"');
 }
 
 function checkLimits(config: ConsumerConfig, { consumer_limits: limits, retention }: StreamConfig): void {
   const { ack_policy: policy, backoff = [], max_deliver: maxDeliver, max_ack_pending: pending = 0 } = config;
-  if (!['none', 'all', 'explicit'].includes(policy)) throw new RequestError(400, 10_181, 'consumer ack policy invalid');
+  if (!['none', 'all', 'explicit', 'flow_control'].includes(policy))
+    throw new RequestError(400, 10_181, 'consumer ack policy invalid');
   if ((config.ack_wait ?? 0) < 0) throw new RequestError(400, 10_183, 'consumer ack wait needs to be positive');
   if (maxDeliver !== -1 && backoff.length > maxDeliver)
     throw new RequestError(400, 10_116, 'max deliver is required to be > length of backoff values');
@@ -121,7 +129,8 @@ function checkLimits(config: ConsumerConfig, { consumer_limits: limits, retentio
       `consumer inactive threshold exceeds system limit of ${maxThreshold / nsPerMs}ms`,
     );
   if (retention !== 'workqueue') return;
-  if (policy !== 'explicit') throw new RequestError(400, 10_098, 'workqueue stream requires explicit ack');
+  if (policy !== 'explicit' && policy !== 'flow_control')
+    throw new RequestError(400, 10_098, 'workqueue stream requires explicit ack');
   if (config.deliver_policy !== 'all')
     throw new RequestError(400, 10_101, 'consumer must be deliver all on workqueue stream');
 }

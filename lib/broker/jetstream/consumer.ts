@@ -257,6 +257,24 @@ export class Consumer implements PullRequestHost {
     }
   }
 
+  /**
+   * For a durable source: offers each new message to the sourcing stream and acks it, until that stream rejects one. A real
+   * server does this over the deliver subject, and acks about a second later.
+   */
+  feed(store: (message: StoredMessage) => boolean): void {
+    if (this.config.ack_policy !== 'flow_control' || this.isEnded || this.isPaused()) return;
+    for (let found = this.takeNew(); typeof found === 'object'; found = this.takeNew()) {
+      const { message } = found;
+      if (!store(message)) {
+        this.nextSequence = message.sequence;
+        this.unread += 1;
+        return;
+      }
+      this.unacked.recordSent(message.sequence, 1);
+      this.host.onAcked(this, message);
+    }
+  }
+
   // PullRequestHost
 
   nowMs(): number {

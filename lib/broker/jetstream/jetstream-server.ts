@@ -229,7 +229,7 @@ export class JetStreamServer {
 
   private emitAcked(consumer: Consumer, { subject, sequence }: StoredMessage): void {
     const { events } = this.parts;
-    if (!events.hasListeners) return;
+    if (!events.hasListeners || consumer.config.ack_policy === 'flow_control') return;
     const clientId = consumer.config.metadata?.[metadataKeys.client] ?? '';
     events.emit({ type: 'acked', sequence, ...describeSubscription(consumer, subject, clientId) });
   }

@@ -72,7 +72,10 @@ function checkSchedule(subject: string, headers: HeaderBlock, config: StreamConf
  * Checks the `Nats-Expected-*` headers.
  * @throws RequestError
  */
-export function checkExpected(headers: HeaderBlock, { name, lastSequence, lastId }: StreamPosition): void {
+export function checkExpected(
+  headers: HeaderBlock,
+  { name, lastSequence, lastId, getLastOnSubject }: StreamPosition,
+): void {
   if (headers.length === 0) return;
   const stream = getHeader(headers, headerNames.expectedStream);
   if (stream !== undefined && stream !== name) throw new RequestError(400, 10_060, 'expected stream does not match');
@@ -81,8 +84,10 @@ export function checkExpected(headers: HeaderBlock, { name, lastSequence, lastId
     throw new RequestError(400, 10_071, `wrong last sequence: ${lastSequence}`);
   const id = getHeader(headers, headerNames.expectedId);
   if (id !== undefined && id !== lastId) throw new RequestError(400, 10_070, `wrong last msg ID: ${lastId}`);
-  if (getHeader(headers, headerNames.expectedOnSubject) !== undefined)
-    throw unsupported(`the header ${headerNames.expectedOnSubject}`);
+  const onSubject = getHeader(headers, headerNames.expectedOnSubject);
+  if (onSubject === undefined) return;
+  const last = getLastOnSubject(getHeader(headers, `${headerNames.expectedOnSubject}-Subject`));
+  if (Number(onSubject) !== last) throw new RequestError(400, 10_071, `wrong last sequence: ${last}`);
 }
 
 /** The state that optimistic concurrency control compares with. */
@@ -91,6 +96,8 @@ interface StreamPosition {
   readonly lastSequence: number;
   /** Of the last message that had an id. */
   readonly lastId: string;
+  /** The last sequence of a subject, by default that of the message; 0 if it has none. */
+  readonly getLastOnSubject: (subject: string | undefined) => number;
 }
 
 /**

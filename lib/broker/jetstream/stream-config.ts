@@ -47,7 +47,7 @@ export interface SourceConfig {
   readonly opt_start_seq?: number;
   readonly opt_start_time?: string;
   readonly external?: unknown;
-  readonly consumer?: unknown;
+  readonly consumer?: { readonly name: string };
 }
 
 const defaultDuplicateWindowNs = 120_000 * nsPerMs;
@@ -142,8 +142,7 @@ function assertSupported(given: object, config: StreamConfig): void {
   if (config.num_replicas > 1) throw new RequestError(500, 10_074, 'replicas > 1 not supported in non-clustered mode');
   const { mirror, sources = [] } = config;
   for (const source of [...(mirror === undefined ? [] : [mirror]), ...sources])
-    if (source.external !== undefined || source.consumer !== undefined)
-      throw unsupported('streams that copy from another account, domain or consumer');
+    if (source.external !== undefined) throw unsupported('sources in another account or domain');
 }
 
 function checkSubjects({ subjects = [], mirror, sources = [], ...config }: StreamConfig): void {

@@ -1,4 +1,5 @@
 import { covers } from '../../core/options/subject-patterns.js';
+import type { Consumer } from './consumer.js';
 import type { StoredMessage } from './message-log.js';
 import { RequestError } from './request-error.js';
 import type { SourceConfig, StreamConfig } from './stream-config.js';
@@ -7,6 +8,8 @@ import { SubjectTransform } from './subject-transform.js';
 /** A stream's sources or mirror, and its position in each. */
 export class StreamSources {
   private sources: readonly Source[] = [];
+  /** The stream rejected a message at the last copy. As on a real server, its source stays at that message. */
+  isBlocked = false;
 
   constructor(
     private readonly findStream: (name: string) => CopiedStream | undefined,
@@ -28,6 +31,7 @@ export class StreamSources {
 
   /** Copies new messages. Returns whether there were any. */
   copy(): boolean {
+    this.isBlocked = false;
     let isNew = false;
     for (const source of this.sources) isNew = this.copyFrom(source) || isNew;
     return isNew;
@@ -37,23 +41,38 @@ export class StreamSources {
     const { config, map } = source;
     const origin = this.findStream(config.name);
     if (origin === undefined) return false;
+    let isNew = false;
+    const offer = (message: StoredMessage): boolean => {
+      const subject = map(message.subject);
+      if (subject === undefined) return true;
+      try {
+        this.store(message, subject, config);
+      } catch (error) {
+        if (!(error instanceof RequestError)) throw error;
+        this.isBlocked = true;
+        return false;
+      }
+      isNew = true;
+      return true;
+    };
+    if (config.consumer !== undefined) {
+      origin.consumers.get(config.consumer.name)?.feed(offer);
+      return isNew;
+    }
     if (source.from !== origin) {
       source.from = origin;
       source.nextSequence = getStartSequence(config, origin);
     }
-    let isNew = false;
     for (const message of origin.messagesFrom(source.nextSequence)) {
+      if (!offer(message)) break;
       source.nextSequence = message.sequence + 1;
-      const subject = map(message.subject);
-      if (subject === undefined) continue;
-      this.store(message, subject, config);
-      isNew = true;
     }
     return isNew;
   }
 }
 
 interface CopiedStream {
+  readonly consumers: ReadonlyMap<string, Pick<Consumer, 'feed'>>;
   messagesFrom(sequence: number): Iterable<StoredMessage>;
   firstSince(ms: number): number;
 }

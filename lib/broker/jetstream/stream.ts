@@ -8,6 +8,7 @@ import type { ConsumerHost } from './consumer.js';
 import { resolveConsumerConfig, getFilters } from './consumer-config.js';
 import type { ConsumerConfig } from './consumer-config.js';
 import { changeHeaders, getHeader, noHeaders } from './headers.js';
+import type { HeaderBlock } from './headers.js';
 import { MessageLog } from './message-log.js';
 import type { StoredMessage } from './message-log.js';
 import { checkExpected, checkHeaders, checkCapacity, parseDueMs, headerNames, parseTtlMs } from './publish-checks.js';
@@ -151,9 +152,17 @@ export class Stream {
     checkHeaders(incoming, this.config);
     const known = id === undefined ? undefined : this.knownId(id);
     if (known !== undefined) return { sequence: known, isDuplicate: true };
-    checkExpected(headers, { name: this.name, lastSequence: this.log.lastSequence, lastId: this.lastId });
     const subject = this.transform?.apply(incoming.subject) ?? incoming.subject;
-    return { sequence: this.store({ ...incoming, subject }, id), isDuplicate: false };
+    checkExpected(headers, {
+      name: this.name,
+      lastSequence: this.log.lastSequence,
+      lastId: this.lastId,
+      getLastOnSubject: (other = subject) => this.last(other)?.sequence ?? 0,
+    });
+    const sequence = this.store({ ...incoming, subject, headers: this.convertSchedule(headers) }, id);
+    // A schedule that is already due must not wait for a virtual clock to advance.
+    if ((this.schedules.get(subject)?.dueMs ?? Infinity) <= this.nowMs()) this.removeOld();
+    return { sequence, isDuplicate: false };
   }
 
   /** Notifies consumers and sourcing streams of new messages. */
@@ -241,6 +250,7 @@ export class Stream {
       },
     });
     this.consumers.set(name, consumer);
+    if (config.ack_policy === 'flow_control') this.host.copyAll();
     return consumer;
   }
 
@@ -262,6 +272,16 @@ export class Stream {
 
   private nowMs(): number {
     return this.host.clock.nowMs();
+  }
+
+  /** Stores the due time on the broker's clock, since clients compare it with the `ts` of API responses. */
+  private convertSchedule(headers: HeaderBlock): HeaderBlock {
+    if (getHeader(headers, headerNames.schedule) === undefined) return headers;
+    const dueMs = parseDueMs(headers);
+    const brokerMs = toBrokerTime(dueMs, this.host.clock);
+    if (brokerMs === dueMs) return headers;
+    const schedule = `@at ${new Date(brokerMs).toISOString()}`;
+    return changeHeaders(headers, (name) => name === headerNames.schedule, { [headerNames.schedule]: schedule });
   }
 
   private configure(): void {
@@ -308,8 +328,7 @@ export class Stream {
       this.config.allow_msg_schedules === true && getHeader(headers, headerNames.schedule) !== undefined;
     const rollup = isSchedule ? 'sub' : getHeader(headers, headerNames.rollup);
     if (rollup !== undefined) this.purge({ keep: 1, ...(rollup === 'sub' && { filter: subject }) });
-    if (isSchedule)
-      this.schedules.set(subject, { sequence, dueMs: toBrokerTime(parseDueMs(headers), this.host.clock) });
+    if (isSchedule) this.schedules.set(subject, { sequence, dueMs: parseDueMs(headers) });
     this.enforceLimits(subject);
     this.schedule();
     this.host.onStored(message, publisher);
@@ -335,6 +354,7 @@ export class Stream {
   private acked(consumer: Consumer, message: StoredMessage): void {
     this.host.onAcked(consumer, message);
     if (this.config.retention !== 'limits' && !this.isNeeded(message)) this.remove(message.sequence);
+    if (this.sources.isBlocked) this.host.copyAll();
   }
 
   private checkWorkQueue(config: ConsumerConfig): void {

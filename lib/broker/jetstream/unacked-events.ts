@@ -88,7 +88,9 @@ export class UnackedEvents {
   recordSent(sequence: number, deliveries: number): void {
     if (deliveries > 1) this.deliveryCounts.set(sequence, deliveries);
     this.last = { consumer_seq: this.deliveryNumber, stream_seq: Math.max(sequence, this.last.stream_seq) };
-    if (this.host.config().ack_policy === 'none') this.floor = this.last;
+    const { ack_policy: policy } = this.host.config();
+    // A durable source has stored the message by now.
+    if (policy === 'none' || policy === 'flow_control') this.floor = this.last;
     else this.await(sequence);
     this.deliveryNumber += 1;
   }

@@ -7,6 +7,7 @@ import type { StanPause } from '../../core/delivery/pauses.js';
 import { diffHandlers, haveCommonSubject, listHandlers } from '../../core/group-members.js';
 import type { GroupHandlers, HandlerBySubject } from '../../core/group-members.js';
 import { formatBytes, formatTime } from '../shared/output.js';
+import { toDelayedFinding } from './delayed-events.js';
 import { isWaiting } from './snapshot.js';
 import type { Snapshot, LimitedChannel } from './snapshot.js';
 
@@ -64,6 +65,8 @@ const rules: Readonly<Record<string, Rule>> = {
       finding: `no server that has ${what} is there`,
       remedy: 'until that server is started again, its events are not handled; keep more replicas',
     })),
+
+  delayedEvents: ({ delayed = [] }) => delayed.map(toDelayedFinding),
 
   standby: ({ server }) =>
     server?.state === 'FT_STANDBY'

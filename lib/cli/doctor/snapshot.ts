@@ -17,6 +17,8 @@ import type { CliIo } from '../shared/cli-io.js';
 import type { Connect, ConnectionFlags } from '../shared/connection.js';
 import { isJetStream, createMonitoring, readChannels, withChannels } from '../shared/connection.js';
 import { readConcurrency } from '../shared/channel-reader.js';
+import { readDelayedProblems } from './delayed-events.js';
+import type { DelayedEventsProblem } from './delayed-events.js';
 
 /** The input of the doctor's rules. */
 export interface Snapshot {
@@ -33,6 +35,7 @@ export interface Snapshot {
   readonly typedFlags?: readonly string[];
   /** The handlers that each running instance announces. */
   readonly members?: readonly GroupHandlers[];
+  readonly delayed?: readonly DelayedEventsProblem[];
 }
 
 export interface ServerSnapshot extends Pick<Serverz, 'state' | 'role' | 'open_fds' | 'max_fds' | 'channels'> {
@@ -54,7 +57,8 @@ export function takeSnapshot(flags: ConnectionFlags, io: CliIo): Promise<Snapsho
     const channels = await readChannels(source, (what) => unavailable.push(what));
     if (isJetStream(flags)) {
       const limited = channels.map((channel) => ({ ...channel, limits: channel.limits ?? noLimits }));
-      return { channels: limited, unavailable, ...(await readSessionState(channels, connect, cluster)) };
+      const delayed = await readDelayedProblems(connect, flags);
+      return { channels: limited, unavailable, delayed, ...(await readSessionState(channels, connect, cluster)) };
     }
     const monitoring = createMonitoring(flags);
     const [serverz, storez] = await Promise.all([monitoring.serverz(), monitoring.storez()]);

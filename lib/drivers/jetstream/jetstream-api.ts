@@ -111,6 +111,8 @@ export function parseJsonObject<Content extends object>(message: NatsMessage): C
 export interface StreamInfo {
   readonly config: StreamConfig;
   readonly created: string;
+  /** The server's clock. */
+  readonly ts?: string;
   readonly state: {
     readonly messages: number;
     readonly bytes: number;
@@ -123,7 +125,10 @@ export interface StreamInfo {
     readonly num_subjects?: number;
   };
   /** How it stands with each of its sources; `active`: nanoseconds since it was heard from, -1 for never. */
-  readonly sources?: readonly (Pick<StreamSource, 'name' | 'subject_transforms'> & { readonly active: number })[];
+  readonly sources?: readonly (Pick<StreamSource, 'name' | 'subject_transforms'> & {
+    readonly active: number;
+    readonly lag: number;
+  })[];
 }
 
 /** What this driver reads of a stream's configuration. Durations in nanoseconds. */
@@ -147,6 +152,7 @@ export interface StreamConfig {
   readonly max_msgs?: number;
   readonly max_bytes?: number;
   readonly max_age?: number;
+  readonly max_msg_size?: number;
   readonly num_replicas?: number;
   readonly duplicate_window?: number;
   readonly max_msgs_per_subject?: number;
@@ -159,6 +165,8 @@ export interface StreamSource {
   readonly name: string;
   readonly subject_transforms?: readonly { readonly src: string; readonly dest: string }[] | null;
   readonly opt_start_time?: string;
+  /** A durable consumer on the source stream, which the server acks once it has stored an event. */
+  readonly consumer?: { readonly name: string; readonly deliver_subject: string };
 }
 
 /** Whether one of the subjects, which may have wildcards, is or covers the other. */
@@ -170,7 +178,7 @@ export function holds({ subjects = [] }: Pick<StreamConfig, 'subjects'>, subject
 export interface ConsumerConfig {
   readonly durable_name: string;
   readonly name?: string;
-  readonly ack_policy: 'explicit' | 'all' | 'none';
+  readonly ack_policy: 'explicit' | 'all' | 'none' | 'flow_control';
   readonly ack_wait: number;
   readonly max_ack_pending: number;
   readonly max_deliver: number;
@@ -227,7 +235,7 @@ export function getLastDelivered({ delivered, ack_floor: ackFloor, num_ack_pendi
 
 /** An event as a stream keeps it. */
 export interface StoredEvent {
-  readonly message: { readonly seq: number; readonly time: string; readonly hdrs?: string };
+  readonly message: { readonly subject: string; readonly seq: number; readonly time: string; readonly hdrs?: string };
 }
 
 export function decodeHeaders({ message }: StoredEvent): string {

@@ -7,6 +7,8 @@ import { replayedSubject } from '../../core/delivery/dead-letter.js';
 import { inParallel } from '../../core/in-parallel.js';
 import { MonitoringError } from '../../core/errors/stores-and-tools.js';
 import { covers } from '../../core/options/subject-patterns.js';
+import { isGapFromTtl } from './delayed/expired-events.js';
+import { isScheduleStream } from './delayed/schedule.js';
 import { holds, isMissing, JetStreamApiError, getLastDelivered, unlessMissing } from './jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, StreamInfo } from './jetstream-api.js';
 import { copiedChannelKey, toStreamName } from './jetstream-streams.js';
@@ -118,6 +120,8 @@ export class JetStreamChannels implements ChannelSource {
   }
 
   private async listChannels(stream: StreamInfo, onUnavailable: (what: string) => void): Promise<ChannelInfo[]> {
+    // Its consumers feed other streams, and are not services.
+    if (isScheduleStream(stream.config)) return [];
     const consumers = await this.listConsumers(stream, onUnavailable);
     const subjects = getSubjects(stream);
     const literal = subjects.filter((subject) => !/[*>]/.test(subject));
@@ -210,7 +214,8 @@ function toChannelInfo(subject: string, stream: StreamInfo, consumers: readonly 
     subscriptions: consumers.map((consumer) => {
       const read = getFilterSubjects(consumer, stream);
       const pattern = read.includes(subject) ? undefined : read.find((one) => covers(one, subject));
-      const info = toSubscription(name, consumer, isOnlyOne ? state.first_seq - 1 : 0);
+      const dropped = isOnlyOne && !isGapFromTtl(stream, consumer) ? state.first_seq - 1 : 0;
+      const info = toSubscription(name, consumer, dropped);
       return pattern === undefined ? info : { ...info, pattern };
     }),
     limits: {

@@ -108,9 +108,10 @@ export class JetStreamDriver implements Driver {
       this.reconnector.emit({ type: 'warning', error }),
     );
     this.later = new DelayedEvents(this.api, this.streams, jetstream, {
-      clock: this.reconnector.clock,
+      reconnector: this.reconnector,
       timeoutMs: options.connectTimeoutMs,
       version: () => this.connection?.info?.version ?? '',
+      subscribedSubjects: () => [...this.subscriptions.all].map(({ subject }) => subject),
     });
     this.consumersByStream = new StreamIndex(this.api, this.reconnector.clock, (name) => this.api.consumerNames(name));
     this.formerSubjects = new StreamIndex(this.api, this.reconnector.clock, (name) => this.api.formerSubjects(name));
@@ -302,6 +303,7 @@ export class JetStreamDriver implements Driver {
     this.openWire(connection);
     this.openAckInbox(connection);
     this.isUp = true;
+    this.later.onConnected();
     void this.watch(connection);
     this.reconnector.wakeWaiters();
   }
@@ -373,7 +375,7 @@ export class JetStreamDriver implements Driver {
     this.reconnector.solve('login');
     this.wire?.transportRestored();
     this.streams.forgetAll();
-    this.later.forgetAll();
+    this.later.onConnected();
     // Refused by permissions, which may be others by now.
     for (const [subject, advisory] of this.advisorySubscriptions)
       if (advisory.isClosed()) this.advisorySubscriptions.delete(subject);

@@ -1,270 +1,270 @@
-import { pauseFor } from '../../../core/clock.js';
-import type { Clock } from '../../../core/clock.js';
-import { covers } from '../../../core/options/subject-patterns.js';
-import {
-  decodeHeaders,
-  holds,
-  isForbidden,
-  isMissing,
-  isAlreadyExists,
-  JetStreamApiError,
-  configurationError,
-  unlessMissing,
-} from '../jetstream-api.js';
-import type { JetStreamApi, StoredEvent, StreamConfig, StreamInfo, StreamSource } from '../jetstream-api.js';
+import { errorText } from '../../../core/errors/describe.js';
+import { covers, isPattern } from '../../../core/options/subject-patterns.js';
+import type { Reconnector } from '../../shared/reconnector.js';
+import { configurationError, holds, JetStreamApiError, unlessMissing } from '../jetstream-api.js';
+import type { JetStreamApi, StreamConfig, StreamInfo } from '../jetstream-api.js';
 import type { ResolvedJetStreamOptions } from '../jetstream-options.js';
-import { escapeName } from '../escape-name.js';
 import type { JetStreamStreams, KnownStream } from '../jetstream-streams.js';
-import { isOlder } from '../connection/server-version.js';
+import { auditIntervalMs, DeliveryAudit, toDelayedWarning } from './delivery-audit.js';
+import { DueSources } from './due-sources.js';
+import type { DueSource } from './due-sources.js';
+import { PendingSchedules } from './pending-schedules.js';
+import type { Replacement } from './pending-schedules.js';
+import { toDueSubject, toScheduleSubject } from './schedule.js';
+import {
+  assertCapacity,
+  ensureScheduleStream,
+  findMissingSettings,
+  maxFillRatio,
+  toFullError,
+} from './schedule-stream.js';
+import { assertDeliversDelayed, getDelaySupport, toUnsupportedError } from './server-support.js';
 
-/** The stream of the events that go out later, unless an operator has given its subjects to another one. */
-export const laterStream = 'later';
-/** Where an event waits: `_later.<subject>.<id>`. */
-const schedulePrefix = '_later';
-/** Where the server puts it when it is due; the stream of its subject takes it from there. */
-const duePrefix = '_due';
+export { createScheduleHeaders, formatTtl, toScheduleSubject } from './schedule.js';
 
-/** For so long a stream can be without a server and still get what was due meanwhile. */
-const dueIsKeptMs = 86_400_000;
-/** How long a look at the streams counts: somebody may delete one, or move a subject. */
-const lookCountsMs = 30_000;
-const nsPerMs = 1_000_000;
-const sourcePollMs = 20;
-
-const oldestServer = [2, 12] as const;
-
-/** Where an event waits for its time. An id is one token, so that no two events share a place. */
-export function toScheduleSubject(subject: string, id: string): string {
-  return `${schedulePrefix}.${subject}.${escapeName(id)}`;
+export interface DelayedEventsHost {
+  readonly reconnector: Reconnector;
+  readonly timeoutMs: number;
+  /** Of the connected server. */
+  version(): string;
+  subscribedSubjects(): Iterable<string>;
 }
 
-/** The headers that make a stored event wait; each ends its line. */
-export function createScheduleHeaders(subject: string, atMs: number, ttl: string | undefined): string {
-  const life = ttl === undefined ? '' : `Nats-Schedule-TTL: ${ttl}\r\n`;
-  const time = new Date(atMs).toISOString();
-  // Without a limit of its own it would be gone after the time for which events are kept that were due.
-  return `Nats-Schedule: @at ${time}\r\nNats-Schedule-Target: ${duePrefix}.${subject}\r\nNats-TTL: never\r\n${life}`;
-}
-
-/** When the event of this id goes out; `undefined` if none waits, or if this user must not see it. */
-export async function findDueTime(api: JetStreamApi, subject: string, id: string): Promise<string | undefined> {
-  const waiting = toScheduleSubject(subject, id);
-  try {
-    const stream = await api.findStreamName(waiting);
-    if (stream === undefined) return undefined;
-    const event = await api.request<StoredEvent>(`STREAM.MSG.GET.${stream}`, { last_by_subj: waiting });
-    return /^Nats-Schedule: @at (\S+)/m.exec(decodeHeaders(event))?.[1];
-  } catch (error) {
-    if (isMissing(error) || isForbidden(error)) return undefined;
-    throw error;
-  }
-}
-
-/** Whether a stream is the one of the events that go out later: no service reads from it. */
-export function isScheduleStream(config: Pick<StreamConfig, 'subjects'>): boolean {
-  return holds(config, `${schedulePrefix}.any.id`) && holds(config, `${duePrefix}.any`);
-}
-
-/** Whether a stream copies events of others, beside those of its own that were due. */
-export function hasForeignSources({ sources = [] }: Pick<StreamConfig, 'sources'>): boolean {
-  const isDue = ({ src }: { readonly src: string }): boolean => src.startsWith(`${duePrefix}.`);
-  return sources.some(({ subject_transforms: taken }) => taken?.every(isDue) !== true);
-}
-
-interface Prepared {
+/** A pattern whose due events were found to reach their target. */
+interface Route {
+  /** The schedule stream. */
   readonly stream: KnownStream;
-  readonly untilMs: number;
+  readonly target: StreamConfig;
+  readonly transformBytes: number;
+  validUntilMs: number;
 }
+
+/** Upper bound of the header names, numbers and ids that the server adds on the way to the target. */
+const addedHeaderBytes = 220;
+/** Upper bound of the schedule's headers, without its subjects, and of the store's record around it. */
+const scheduleOverheadBytes = 300;
 
 /**
- * Events that go out later. They wait in a stream of their own, and the server itself writes them out when they are due:
- * no process has to run for that. The stream of their subject has that one as a source.
- *
- * They cannot wait in the stream of their subject: its limits, and its retention, would delete them there.
+ * Delayed events are stored as schedules in a stream of their own, because the limits and the retention of the target stream
+ * would delete them. The server moves them to their target when they are due, so delivery needs no running process.
  */
 export class DelayedEvents {
-  private readonly prepared = new Map<string, Prepared>();
+  private readonly sources: DueSources;
+  private readonly schedules: PendingSchedules;
+  private readonly audit: DeliveryAudit;
+  /** By source pattern, so that memory does not grow with the number of subjects. */
+  private readonly routes = new Map<string, Route>();
+  private readonly wildcardPatterns = new Set<string>();
+  /** The last setup of each target: concurrent updates of a stream overwrite each other. */
+  private readonly setups = new Map<string, Promise<unknown>>();
+  private readonly warned = new Set<string>();
+  /** Of the schedule stream at the last check, plus the events admitted since. */
+  private usage = { bytes: 0, maxBytes: Infinity };
 
   constructor(
     private readonly api: JetStreamApi,
     private readonly streams: JetStreamStreams,
     private readonly options: ResolvedJetStreamOptions,
-    private readonly server: DelayedEventsHost,
-  ) {}
+    private readonly host: DelayedEventsHost,
+  ) {
+    const { reconnector, timeoutMs } = host;
+    const { clock } = reconnector;
+    const version = (): string => host.version();
+    const [mayUpdateStreams, mayCreateConsumers] = [options.streams === 'create', options.consumers === 'create'];
+    this.sources = new DueSources(api, { mayUpdateStreams, mayCreateConsumers, clock, timeoutMs, version });
+    this.schedules = new PendingSchedules(api, clock, timeoutMs, (error) => this.warnOnce('>', error));
+    this.audit = new DeliveryAudit(api, {
+      reconnector,
+      version,
+      subjects: () => [...host.subscribedSubjects(), ...this.routes.keys()],
+      hasEmitted: (pattern) => this.routes.has(pattern),
+      repair: (later, target, subject) => this.repair(later, target, subject),
+    });
+  }
 
-  /** The stream where events for a subject wait, as far as it is known; `undefined` asks for {@link find}. */
+  /** Call it for each new connection, which may lead to another server. */
+  onConnected(): void {
+    this.expireRoutes();
+    this.schedules.reset();
+    this.audit.start();
+  }
+
+  /** The schedule stream, if the subject was set up recently; otherwise call {@link find}. */
   known(subject: string): KnownStream | undefined {
-    const prepared = this.prepared.get(subject);
-    return prepared !== undefined && prepared.untilMs > this.server.clock.nowMs() ? prepared.stream : undefined;
+    const route = this.findRoute(subject);
+    return route !== undefined && route.validUntilMs > this.host.reconnector.clock.nowMs() ? route.stream : undefined;
   }
 
-  /** Makes sure that events for a subject can wait and will go out. Rejects with a `JetStreamApiError`. */
+  /** Sets up the delivery of the subject's delayed events, and returns their stream. Rejects with a `JetStreamApiError`. */
   async find(subject: string): Promise<KnownStream> {
-    const stream = await this.prepare(subject);
-    this.prepared.set(subject, { stream, untilMs: this.server.clock.nowMs() + lookCountsMs });
-    return stream;
-  }
-
-  /** Extra header lines for an event with an id, which may replace another. */
-  prepareSend(_subject: string, _id: string): Promise<{ readonly headers: string }> {
-    return Promise.resolve({ headers: '' });
+    assertDeliversDelayed(this.host.version());
+    const { name, isClosed, isMirror } = await this.streams.find(subject);
+    if (isMirror === true) throw configurationError(`the stream "${name}" is a mirror`, 'publish to its origin stream');
+    if (isClosed) throw new JetStreamApiError(`the stream "${name}" is still being copied from STAN`, 503);
+    return this.serialize(name, async () => this.known(subject) ?? (await this.addRoute(name, subject)));
   }
 
   forget(subject: string): void {
-    this.prepared.delete(subject);
+    const route = this.findRoute(subject);
+    if (route !== undefined) route.validUntilMs = -Infinity;
   }
 
-  forgetAll(): void {
-    this.prepared.clear();
+  /**
+   * Call it right before a schedule is sent. `bytes`: its data and the event's own headers.
+   * @throws JetStreamApiError if the target would reject the event, or the schedule stream would drop others for it
+   */
+  assertAdmitted(subject: string, scheduleSubject: string, bytes: number): void {
+    const route = this.findRoute(subject);
+    if (route === undefined) return;
+    const { name, max_msg_size: maxMessageBytes = -1 } = route.target;
+    const ownBytes = bytes + Buffer.byteLength(scheduleSubject) + Buffer.byteLength(subject);
+    const deliveredBytes = ownBytes + addedHeaderBytes + route.stream.name.length + route.transformBytes;
+    if (maxMessageBytes > 0 && deliveredBytes > maxMessageBytes) {
+      throw configurationError(
+        `with its headers it takes up to ${deliveredBytes} bytes, and the stream "${name}" accepts ${maxMessageBytes}`,
+        'raise max_msg_size of the stream, or send less',
+      );
+    }
+    const { usage } = this;
+    if (usage.bytes > usage.maxBytes * maxFillRatio) {
+      // The estimate does not know what was delivered or cancelled. The next attempt asks the server.
+      this.expireRoutes();
+      throw new JetStreamApiError(`the stream "${route.stream.name}" may be nearly full`, 503);
+    }
+    const storedBytes = ownBytes + scheduleOverheadBytes;
+    if (usage.bytes + storedBytes > usage.maxBytes) throw toFullError(route.stream.name, 'max_bytes');
+    usage.bytes += storedBytes;
   }
 
-  /** Removes an event that waits; resolves with false if there is none. Rejects with a `JetStreamApiError`. */
+  /** Call it after {@link find} for an event with an id, which may replace another. Rejects with a `JetStreamApiError`. */
+  async prepareSend(subject: string, id: string): Promise<Replacement> {
+    const { name } = this.findRoute(subject)?.stream ?? (await this.find(subject));
+    return this.schedules.prepareReplacement(name, toScheduleSubject(subject, id));
+  }
+
+  /** Resolves with false if no such event is waiting. Rejects with a `JetStreamApiError`. */
   async cancel(subject: string, id: string): Promise<boolean> {
-    this.refuseOldServer();
-    const waiting = toScheduleSubject(subject, id);
-    const name = this.known(subject)?.name ?? (await this.api.findStreamName(waiting));
-    if (name === undefined) return false;
-    const purge = this.api.request<{ readonly purged?: number }>(`STREAM.PURGE.${name}`, { filter: waiting });
-    const { purged = 0 } = (await unlessMissing(purge)) ?? {};
-    return purged > 0;
+    const version = this.host.version();
+    if (getDelaySupport(version) === 'none') throw toUnsupportedError(`nats-server ${version}`);
+    const scheduleSubject = toScheduleSubject(subject, id);
+    const stream = this.known(subject)?.name ?? (await this.api.findStreamName(scheduleSubject));
+    return stream !== undefined && this.schedules.cancel(stream, scheduleSubject);
   }
 
-  private async prepare(subject: string): Promise<KnownStream> {
-    this.refuseOldServer();
-    const later = await this.findLater(subject);
-    const { name, isClosed, isMirror } = await this.streams.find(subject);
-    if (isMirror === true)
-      throw configurationError(`the stream "${name}" is a mirror`, 'publish where the stream is that it copies');
-    if (isClosed) throw new JetStreamApiError(`the stream "${name}" is still being copied from STAN`, 503);
-    await this.connect(name, later, subject);
-    return this.streams.describe({ name: later });
+  private findRoute(subject: string): Route | undefined {
+    const literal = this.routes.get(subject);
+    if (literal !== undefined) return literal;
+    for (const pattern of this.wildcardPatterns) if (covers(pattern, subject)) return this.routes.get(pattern);
+    return undefined;
   }
 
-  private refuseOldServer(): void {
-    const version = this.server.version();
-    if (isOlder(version, oldestServer)) throw tooOld(`nats-server ${version}`);
+  private expireRoutes(): void {
+    for (const route of this.routes.values()) route.validUntilMs = -Infinity;
   }
 
-  /** The name of the stream where events wait, which is made if there is none. */
-  private async findLater(subject: string): Promise<string> {
-    const found = await this.api.findStream(toScheduleSubject(subject, 'id'));
-    if (found === undefined) return this.makeLater();
-    const { name, allow_msg_schedules: canWait, allow_msg_ttl: canExpire } = found.config;
-    if (canWait === true && canExpire === true && isScheduleStream(found.config)) return name;
-    throw configurationError(
-      `the stream "${name}" takes "${schedulePrefix}.${subject}", and keeps no event for later`,
-      `take the subject out of it, or make it like ${JSON.stringify(this.laterConfig())}`,
-    );
-  }
-
-  private async makeLater(): Promise<string> {
-    const config = this.laterConfig();
-    if (this.options.streams === 'require') {
-      throw configurationError(
-        "no stream keeps events for later, and streams: 'require' does not create one",
-        `add ${JSON.stringify(config)}`,
-      );
+  private async addRoute(targetName: string, subject: string): Promise<KnownStream> {
+    const target = await unlessMissing(this.api.streamInfo(targetName));
+    if (target === undefined || !holds(target.config, subject)) {
+      this.streams.forget(subject);
+      throw new JetStreamApiError(`the stream "${targetName}" was deleted, or has lost the subject`, 503);
     }
+    let later = await ensureScheduleStream(this.api, this.options, subject, target.config);
+    const { pattern, transformBytes } = await this.connect(later, target, subject);
+    const { name, max_bytes: maxBytes = -1, max_msgs: maxMessages = -1 } = later.config;
+    // `connect` has purged what was delivered.
+    if (maxBytes > 0 || maxMessages > 0) later = await this.api.streamInfo(name);
+    assertCapacity(later);
+    this.usage = { bytes: later.state.bytes, maxBytes: maxBytes > 0 ? maxBytes : Infinity };
+    if ((target.config.duplicate_window ?? 0) === 0) {
+      const reason = `the stream "${targetName}" has no duplicate window, so it stores events with the same id twice`;
+      this.warnOnce(pattern, configurationError(reason, 'set its duplicate_window'));
+    }
+    const stream = this.streams.describe({ name });
+    const validUntilMs = this.host.reconnector.clock.nowMs() + auditIntervalMs;
+    this.removeRoutes(subject);
+    this.routes.set(pattern, { stream, target: target.config, transformBytes, validUntilMs });
+    if (isPattern(pattern)) this.wildcardPatterns.add(pattern);
+    return stream;
+  }
+
+  /** An outdated route of another pattern would hide the new one. */
+  private removeRoutes(subject: string): void {
+    this.routes.delete(subject);
+    for (const pattern of this.wildcardPatterns) {
+      if (!covers(pattern, subject)) continue;
+      this.routes.delete(pattern);
+      this.wildcardPatterns.delete(pattern);
+    }
+  }
+
+  private async repair(later: StreamInfo, target: StreamInfo, subject: string): Promise<DueSource> {
+    const { name } = target.config;
+    const source = await this.serialize(name, () => this.connect(later, target, subject));
+    if (source.wasMissing) {
+      const reason = `the stream "${name}" had no working source for them in "${later.config.name}", which was restored`;
+      const error = configurationError(reason, 'keep its sources when you update or recreate the stream');
+      this.host.reconnector.emit({ type: 'warning', error: toDelayedWarning(source.pattern, error) });
+    }
+    return source;
+  }
+
+  /** Makes sure of the source, brings the schedule stream up to the target's settings, and purges delivered events. */
+  private async connect(later: StreamInfo, target: StreamInfo, subject: string): Promise<DueSource> {
+    const source = await this.sources.ensure(later, target, subject);
+    const { pattern, consumer, warning } = source;
+    const { name } = later.config;
+    if (warning !== undefined) this.warnOnce(pattern, warning);
+    const settings = findMissingSettings(later.config, target.config, consumer !== undefined);
+    if (settings !== undefined) {
+      const reason = `the stream "${name}" protects them less than "${target.config.name}" would`;
+      const advice = `update "${name}" with ${JSON.stringify(settings)}`;
+      if (this.options.streams === 'require') this.warnOnce(pattern, configurationError(reason, advice));
+      else await this.tryOrWarn(pattern, reason, advice, () => this.updateScheduleStream(name, target.config, source));
+    }
+    const ackFloor = consumer?.ack_floor?.stream_seq ?? 0;
+    if (ackFloor > 0) {
+      const filter = toDueSubject(pattern);
+      const purge = (): Promise<unknown> => this.api.request(`STREAM.PURGE.${name}`, { filter, seq: ackFloor + 1 });
+      await this.tryOrWarn(pattern, `delivered ones pile up in "${name}"`, `allow purging "${name}"`, purge);
+    }
+    return source;
+  }
+
+  /** Reads the stream again, since the audit's copy may be older than another change. */
+  private async updateScheduleStream(name: string, target: StreamConfig, { consumer }: DueSource): Promise<void> {
+    const { config } = await this.api.streamInfo(name);
+    const settings = findMissingSettings(config, target, consumer !== undefined);
+    if (settings !== undefined) await this.api.updateStream({ ...config, ...settings });
+  }
+
+  /** For maintenance that must not fail a publish. It is tried again at the next check. */
+  private async tryOrWarn(
+    pattern: string,
+    reason: string,
+    advice: string,
+    task: () => Promise<unknown>,
+  ): Promise<void> {
     try {
-      const { config: made } = await this.api.createStream(config);
-      if (made.allow_msg_schedules === true) return laterStream;
+      await task();
     } catch (error) {
-      if (!isAlreadyExists(error)) throw error;
-      const { config: other } = await this.api.streamInfo(laterStream);
-      // Another process has just made it.
-      if (isScheduleStream(other)) return laterStream;
-      throw configurationError(
-        `the stream "${laterStream}" has other events than those that go out later`,
-        `make a stream of another name for these: ${JSON.stringify({ ...config, name: 'for-later' })}`,
-      );
+      if (error instanceof JetStreamApiError && error.isTimeout) return;
+      this.warnOnce(pattern, configurationError(`${reason}: ${errorText(error)}`, advice));
     }
-    // An older server, behind this one, ignores what it does not know.
-    await this.api.request(`STREAM.DELETE.${laterStream}`);
-    throw tooOld('the server that would have the stream');
   }
 
-  private laterConfig(): StreamConfig {
-    return {
-      name: laterStream,
-      subjects: [`${schedulePrefix}.>`, `${duePrefix}.>`],
-      storage: 'file',
-      num_replicas: this.options.stream.replicas ?? 1,
-      max_age: dueIsKeptMs * nsPerMs,
-      allow_msg_ttl: true,
-      allow_msg_schedules: true,
+  private warnOnce(pattern: string, error: JetStreamApiError): void {
+    if (this.warned.has(error.message)) return;
+    this.warned.add(error.message);
+    this.host.reconnector.emit({ type: 'warning', error: toDelayedWarning(pattern, error) });
+  }
+
+  private serialize<Result>(target: string, task: () => Promise<Result>): Promise<Result> {
+    const result = (this.setups.get(target) ?? Promise.resolve()).then(task);
+    const release = (): void => {
+      if (this.setups.get(target) === settled) this.setups.delete(target);
     };
+    const settled: Promise<void> = result.then(release, release);
+    this.setups.set(target, settled);
+    return result;
   }
-
-  /** Has the stream of a subject take from the other one what is due. Another process may change the stream meanwhile. */
-  private async connect(stream: string, later: string, subject: string): Promise<void> {
-    const due = `${duePrefix}.${subject}`;
-    const deadline = this.server.clock.nowMs() + this.server.timeoutMs;
-    for (;;) {
-      const info = await this.api.streamInfo(stream);
-      const source = info.sources?.find((one) => takes(one, later, due));
-      // An event that was due before the stream listens could be skipped.
-      if (source !== undefined && source.active >= 0) return;
-      if (this.server.clock.nowMs() > deadline)
-        throw new JetStreamApiError(`the stream "${stream}" gets no answer from its source "${later}"`, 503);
-      if (!(info.config.sources ?? []).some((one) => takes(one, later, due)))
-        await this.addSource(info, later, subject);
-      await pauseFor(this.server.clock, sourcePollMs);
-    }
-  }
-
-  private async addSource({ config, created }: StreamInfo, later: string, subject: string): Promise<void> {
-    const { sources = [], subjects = [] } = config;
-    const pattern = subjects.find((one) => covers(one, subject)) ?? subject;
-    const isPartlyTaken = sources.some(
-      ({ name, subject_transforms: taken }) =>
-        name === later && taken?.some(({ src }) => covers(`${duePrefix}.${pattern}`, src)) === true,
-    );
-    const source = createSource(later, isPartlyTaken ? subject : pattern, created);
-    if (this.options.streams === 'require') {
-      throw configurationError(
-        `the stream "${config.name}" does not take events from "${later}" when they are due, and streams: 'require' changes none`,
-        `add to its sources ${JSON.stringify(source)}`,
-      );
-    }
-    await this.api.updateStream({ ...config, sources: [...sources, source] });
-  }
-}
-
-/** What it has to know of its server. */
-export interface DelayedEventsHost {
-  readonly clock: Clock;
-  readonly timeoutMs: number;
-  /** The version of the server that it is connected to. */
-  version(): string;
-}
-
-function takes(
-  { name, subject_transforms: taken }: Pick<StreamSource, 'name' | 'subject_transforms'>,
-  later: string,
-  due: string,
-): boolean {
-  return name === later && taken?.some(({ src }) => covers(src, due)) === true;
-}
-
-/** What was due before the stream was made belongs to one of the same name that is gone. */
-function createSource(later: string, pattern: string, created: string): StreamSource {
-  let wildcards = 0;
-  const dest = pattern.replace(/(?<=^|\.)\*(?=\.|$)/g, () => `{{wildcard(${(wildcards += 1)})}}`);
-  return {
-    name: later,
-    opt_start_time: created,
-    subject_transforms: [{ src: `${duePrefix}.${pattern}`, dest }],
-  };
-}
-
-function tooOld(server: string): JetStreamApiError {
-  return configurationError(
-    `${server} keeps no event for later`,
-    `upgrade it to ${oldestServer.join('.')} or later, or have the handler throw RetryLaterException until the time has come`,
-  );
-}
-
-/** What the server takes for a time to live; it counts whole seconds. */
-export function formatTtl(ttlMs: number): string {
-  return `${Math.ceil(ttlMs / 1_000)}s`;
 }

@@ -4,6 +4,7 @@ import type { StanError } from '../../../core/errors/base.js';
 import { resumeCommand } from '../../../core/errors/shell-command.js';
 import type { Reconnector } from '../../shared/reconnector.js';
 import type { NewStart } from './followed-stream.js';
+import { isGapFromTtl } from '../delayed/expired-events.js';
 import { getLastDelivered } from '../jetstream-api.js';
 import type { ConsumerConfig, ConsumerInfo, StreamInfo } from '../jetstream-api.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
@@ -46,13 +47,14 @@ export class ConsumerNotices {
     if (why !== undefined && advice !== undefined) this.warn(why, advice);
   }
 
-  reportLost(consumer: ConsumerInfo, { config, state }: StreamInfo): void {
+  reportLost(consumer: ConsumerInfo, stream: StreamInfo): void {
+    const { config, state } = stream;
     // In a stream with several subjects the missing events may belong to any of them.
     const [subject, another] = config.subjects ?? [];
     if (subject !== this.request.subject || another !== undefined) return;
     const lastSent = getLastDelivered(consumer);
     const lost = state.first_seq - 1 - lastSent;
-    if (lost > 0) this.request.onLost?.({ lastSent, lost });
+    if (lost > 0 && !isGapFromTtl(stream, consumer)) this.request.onLost?.({ lastSent, lost });
   }
 
   /** Somebody's decision, and no failure: health shows it, and nothing warns. */

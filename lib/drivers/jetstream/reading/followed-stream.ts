@@ -11,7 +11,7 @@ import type { MovedSubject, MovedSubjectReader } from './moved-subject.js';
 import { hasEvents, holds, isForbidden, unlessMissing } from '../jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, StreamConfig, StreamInfo } from '../jetstream-api.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
-import { hasForeignSources } from '../delayed/delayed-events.js';
+import { hasForeignSources } from '../delayed/schedule.js';
 import type { JetStreamMessage } from './jetstream-message.js';
 import type { JetStreamStreams } from '../jetstream-streams.js';
 import { StreamPosition } from './stream-position.js';

@@ -1,4 +1,4 @@
-// Events that go out later: the server keeps them, and writes them out when they are due.
+// Delayed events: the server stores them, and moves them to their stream when they are due.
 import type { StreamConfig } from '@nats-io/jetstream';
 import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
@@ -8,16 +8,27 @@ import { describe, expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract, listenerFor, Recorder } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
-import { natsServerMinor } from '../../support/real-server.js';
+import { natsServerDelaySupport, natsServerMinor } from '../../support/real-server.js';
 import { runCommand } from '../../support/run-command.js';
 import { eventually, quietFor } from '../../support/wait.js';
 
 const secondNs = 1e9;
-const keepsForLater = natsServerMinor() >= 12;
+const support = natsServerDelaySupport();
+const deliversDelayed = support === 'plain' || support === 'durable';
 
 contract(
-  'events for later',
+  'delayed events',
   (t) => {
+    /** Acks follow about a second after the target has stored an event; until then a restart may repeat it. */
+    const untilAcked = (subject: string) =>
+      eventually(
+        async () => {
+          const consumers = await (await operator()).consumers.list('later').next();
+          const own = consumers.filter(({ config }) => config.filter_subject === `_due.${subject}`);
+          return own.every(({ num_pending: pending, num_ack_pending: unacked }) => pending + unacked === 0);
+        },
+        { intervalMs: 250 },
+      );
     const operator = async () => {
       const connection = await connect({ servers: t.broker.url });
       cleanUpAfterTest(() => connection.close());
@@ -26,7 +37,7 @@ contract(
     const makeStream = async (config: Partial<StreamConfig> & { readonly name: string }) =>
       (await operator()).streams.add(config);
 
-    describe.skipIf(!keepsForLater)('on nats-server 2.12 and later', () => {
+    describe.skipIf(!deliversDelayed)('on nats-server 2.12.0 to 2.12.7, and from 2.14', () => {
       it('come when they are due, with their id and headers; the same id replaces, and cancel() takes back', async () => {
         const [subject, seen] = [fresh('order.expired'), [] as unknown[]];
         await t.app({
@@ -82,6 +93,7 @@ contract(
         await client.emitAsync(subject, 2);
         await eventually(() => expect(seen.data).toEqual([0, 2, 1]));
         await eventually(async () => expect(await t.broker.facts.pendingCount(subject)).toBe(0));
+        await untilAcked(subject);
         await t.broker.restart({ state: 'kept' });
         await client.emitAsync(subject, 3);
         await client.emitAsync(subject, 4, { delayMs: 1_000 });
@@ -98,7 +110,7 @@ contract(
         await client.emitAsync(subject, 1, { delayMs: 0 });
         const { streams } = await operator();
         await streams.update('later', { max_age: secondNs, duplicate_window: secondNs });
-        cleanUpAfterTest(() => streams.update('later', { max_age: 86_400 * secondNs }));
+        cleanUpAfterTest(() => streams.update('later', { max_age: 0 }));
         await client.emitAsync(subject, 2, { delayMs: 2_500 });
         await eventually(() => expect(seen.data).toEqual([1, 2]));
         await eventually(async () => {
@@ -148,6 +160,7 @@ contract(
         const client = await t.client();
         await client.emitAsync(subject, 1, { delayMs: 0 });
         await eventually(async () => (await streams.info(subject)).state.messages === 1);
+        await untilAcked(subject);
         await streams.delete(subject);
         const other = await t.client();
         await other.emitAsync(subject, 2, { delayMs: 1_000 });
@@ -179,30 +192,38 @@ contract(
       });
     });
 
-    it.skipIf(!keepsForLater)('are found while they wait, with the time when they go out', async () => {
+    it.skipIf(!deliversDelayed)('are found while they wait, with the time when they go out', async () => {
       const [own, shop] = [fresh('order'), fresh('shop')];
       const driver = jetstream({ declare: [{ name: shop, subjects: [`${shop}.>`] }] });
       const client = await t.client({ driver });
       const at = new Date(Date.now() + 3_600_000);
-      const find = (subject: string, id: string) => runCommand(t.broker, 'find', subject, '--id', id);
+      const find = (subject: string, ...args: string[]) => runCommand(t.broker, 'find', subject, '--id', ...args);
       for (const subject of [own, `${shop}.expired`]) {
         await client.emitAsync(subject, 1, { id: 'a b.c', at });
-        const err = expect.stringContaining(at.toISOString());
-        expect(await find(subject, 'a b.c')).toMatchObject({ exitCode: 2, err });
+        const dueAt = at.toISOString();
+        expect(await find(subject, 'a b.c')).toEqual({ exitCode: 2, out: expect.stringContaining(dueAt), err: '' });
+        expect(JSON.parse((await find(subject, 'a b.c', '--json')).out)).toMatchObject([
+          { subject, id: 'a b.c', dueAt },
+        ]);
       }
       expect(await find(own, 'other')).toMatchObject({ exitCode: 2, err: expect.stringContaining('never stored') });
     });
 
-    it.skipIf(keepsForLater)('are refused by an older server, with its version and the remedy', async () => {
-      const client = await t.client();
-      const message = expect.stringMatching(
-        /nats-server 2\.\d+\.\d+ keeps no event for later; upgrade it to 2\.12.*RetryLater/,
-      );
-      await expect(client.emitAsync(fresh('order'), 1, { delayMs: 5 })).rejects.toMatchObject({
-        ...{ code: 'STAN_PUBLISH_REFUSED', retryable: false, message },
-      });
-      await expect(client.cancel(fresh('order'), 'any')).rejects.toMatchObject({ code: 'STAN_CANCEL_FAILED', message });
-    });
+    it.skipIf(deliversDelayed || t.name !== 'jetstream')(
+      'are rejected by a server that would not deliver them, with its version and the remedy',
+      async () => {
+        const client = await t.client();
+        const message = expect.stringMatching(
+          /nats-server 2\.\d+\.\d+ .*delayed events.*; upgrade it to 2\.14.*outbox/,
+        );
+        await expect(client.emitAsync(fresh('order'), 1, { delayMs: 5 })).rejects.toMatchObject({
+          ...{ code: 'STAN_PUBLISH_REFUSED', retryable: false, message },
+        });
+        const cancelled = client.cancel(fresh('order'), 'any');
+        if (support === 'broken') expect(await cancelled).toBe(false);
+        else await expect(cancelled).rejects.toMatchObject({ code: 'STAN_CANCEL_FAILED', message });
+      },
+    );
 
     it.skipIf(natsServerMinor() < 11)('expire after ttlMs, unless somebody has got them', async () => {
       const subject = fresh('order');
@@ -216,7 +237,7 @@ contract(
       const old = fresh('order');
       await client.emitAsync(old, 1);
       const emitted = client.emitAsync(old, 2, { ttlMs: 1_000 });
-      if (keepsForLater) await emitted;
+      if (natsServerMinor() >= 12) await emitted;
       else await expect(emitted).rejects.toThrow(/ignores ttlMs, and cannot be changed.*upgrade the server to 2\.12/);
     });
 

@@ -1,0 +1,67 @@
+import { configurationError, unlessMissing } from '../jetstream-api.js';
+import type { JetStreamApi, JetStreamApiError, StoredEvent, StreamInfo } from '../jetstream-api.js';
+import type { DueSource } from './due-sources.js';
+import { schedulePrefix, toDueSubject, toEventSubject } from './schedule.js';
+import { assertDeliversDelayed } from './server-support.js';
+
+/** Longer than a failover usually takes. */
+const stalledAfterMs = 30_000;
+
+export interface DeliveryCheck {
+  readonly api: JetStreamApi;
+  readonly later: StreamInfo;
+  readonly version: string;
+  /** Returns the source of a subject, after repairing it if the caller may. Rejects if there is none. */
+  getSource(target: StreamInfo, subject: string): Promise<DueSource>;
+}
+
+/**
+ * Checks that the delayed events of a subject or pattern will reach a stream, and that no due event has been waiting for its
+ * ack for 30 s. Resolves with false if there are no such events. Rejects with a `JetStreamApiError` that names the problem.
+ */
+export async function checkDelivery(check: DeliveryCheck, pattern: string): Promise<boolean> {
+  const { api, later } = check;
+  const getNext = async (filter: string, seq: number): Promise<StoredEvent['message'] | undefined> => {
+    const request = api.request<StoredEvent>(`STREAM.MSG.GET.${later.config.name}`, { seq, next_by_subj: filter });
+    return (await unlessMissing(request))?.message;
+  };
+  let due = await getNext(toDueSubject(pattern), 1);
+  if (due === undefined) {
+    const schedule = await getNext(`${schedulePrefix}.${pattern}${pattern.endsWith('>') ? '' : '.*'}`, 1);
+    if (schedule !== undefined) await findSource(check, toEventSubject(schedule.subject));
+    return schedule !== undefined;
+  }
+  while (due !== undefined) {
+    const { target, consumer } = await findSource(check, toEventSubject(due.subject));
+    if (consumer === undefined) break;
+    const ackFloor = consumer.ack_floor?.stream_seq ?? 0;
+    if (due.seq > ackFloor) {
+      if (Date.parse(later.ts ?? '') - Date.parse(due.time) >= stalledAfterMs) throw toStalledError(check, target, due);
+      break;
+    }
+    due = await getNext(toDueSubject(pattern), ackFloor + 1);
+  }
+  return true;
+}
+
+async function findSource(check: DeliveryCheck, subject: string): Promise<DueSource & { readonly target: string }> {
+  assertDeliversDelayed(check.version);
+  const target = await check.api.findStream(subject);
+  if (target === undefined) throw toNoStreamError(check.later, subject);
+  return { ...(await check.getSource(target, subject)), target: target.config.name };
+}
+
+export function toNoStreamError({ config: { name } }: StreamInfo, subject: string): JetStreamApiError {
+  return configurationError(
+    `they are kept in "${name}", but no stream has the subject "${subject}"`,
+    `add the subject to a stream, or purge its events from "${name}"`,
+  );
+}
+
+function toStalledError({ later }: DeliveryCheck, target: string, due: StoredEvent['message']): JetStreamApiError {
+  const { name } = later.config;
+  return configurationError(
+    `the stream "${target}" has not stored event ${due.seq} of "${name}", due since ${due.time}, and later ones are queued behind it`,
+    `check the max_msg_size and the limits of "${target}" and the server's log; the events are kept in "${name}"`,
+  );
+}

@@ -1,0 +1,73 @@
+import { escapeName } from '../escape-name.js';
+import { decodeHeaders, holds, isForbidden, isMissing, unlessMissing } from '../jetstream-api.js';
+import type { JetStreamApi, StoredEvent, StreamConfig } from '../jetstream-api.js';
+
+/** A delayed event is stored as a schedule on `_later.<subject>.<id>`. */
+export const schedulePrefix = '_later';
+/** When the schedule fires, the server moves the event to `_due.<subject>`, from where the target stream sources it. */
+export const duePrefix = '_due';
+
+/** The id is escaped into one token, so that no two events share a schedule subject. */
+export function toScheduleSubject(subject: string, id: string): string {
+  return `${schedulePrefix}.${subject}.${escapeName(id)}`;
+}
+
+export function toDueSubject(subject: string): string {
+  return `${duePrefix}.${subject}`;
+}
+
+/** The subject that an event in the schedule stream was emitted to. */
+export function toEventSubject(stored: string): string {
+  const tokens = stored.split('.');
+  return tokens.slice(1, tokens[0] === schedulePrefix ? -1 : undefined).join('.');
+}
+
+/** The header lines that turn a message into a schedule. */
+export function createScheduleHeaders(subject: string, atMs: number, ttl: string | undefined): string {
+  const ttlLine = ttl === undefined ? '' : `Nats-Schedule-TTL: ${ttl}\r\n`;
+  const time = new Date(atMs).toISOString();
+  // `never` exempts the schedule from the stream's max_age.
+  return `Nats-Schedule: @at ${time}\r\nNats-Schedule-Target: ${toDueSubject(subject)}\r\nNats-TTL: never\r\n${ttlLine}`;
+}
+
+/** The server counts a TTL in whole seconds. */
+export function formatTtl(ttlMs: number): string {
+  return `${Math.ceil(ttlMs / 1_000)}s`;
+}
+
+/** A schedule that has not fired yet. */
+export interface Schedule {
+  readonly sequence: number;
+  /** RFC 3339. */
+  readonly dueAt: string;
+}
+
+export async function getSchedule(api: JetStreamApi, stream: string, subject: string): Promise<Schedule | undefined> {
+  const event = await unlessMissing(api.request<StoredEvent>(`STREAM.MSG.GET.${stream}`, { last_by_subj: subject }));
+  if (event === undefined) return undefined;
+  const { seq: sequence, time } = event.message;
+  return { sequence, dueAt: /^Nats-Schedule: @at (\S+)/m.exec(decodeHeaders(event))?.[1] ?? time };
+}
+
+/** When the delayed event with this id is due; `undefined` if there is none, or if the user may not read it. */
+export async function findDueTime(api: JetStreamApi, subject: string, id: string): Promise<string | undefined> {
+  const scheduleSubject = toScheduleSubject(subject, id);
+  try {
+    const stream = await api.findStreamName(scheduleSubject);
+    return stream === undefined ? undefined : (await getSchedule(api, stream, scheduleSubject))?.dueAt;
+  } catch (error) {
+    if (isMissing(error) || isForbidden(error)) return undefined;
+    throw error;
+  }
+}
+
+/** Whether this is the stream that stores delayed events. No service reads from it. */
+export function isScheduleStream(config: Pick<StreamConfig, 'subjects'>): boolean {
+  return holds(config, toScheduleSubject('any', 'id')) && holds(config, toDueSubject('any'));
+}
+
+/** Whether a stream sources anything besides its own due events. */
+export function hasForeignSources({ sources = [] }: Pick<StreamConfig, 'sources'>): boolean {
+  const isDue = ({ src }: { readonly src: string }): boolean => src.startsWith(`${duePrefix}.`);
+  return sources.some(({ subject_transforms: transforms }) => transforms?.every(isDue) !== true);
+}
