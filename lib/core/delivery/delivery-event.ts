@@ -197,4 +197,6 @@ export interface DeliveryPipelineSetup {
   /** The trace id of a message, if known. */
   readonly getTraceId: (message: DriverMessage) => string | undefined;
   readonly clock: Clock;
+  /** Called with a message whose ack could not be sent, since its session or subscription has ended. Never throws. */
+  readonly onAckDropped?: (message: DriverMessage) => void;
 }

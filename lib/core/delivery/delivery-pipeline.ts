@@ -45,7 +45,10 @@ export class DeliveryPipeline {
     this.setup = setup;
     this.arrival = new ArrivalTime(clock, () => this.tickEnded());
     const arrivedAtMs = (): number => this.arrival.nowMs();
-    const onAcked = options.lane === undefined ? undefined : (delivery: Delivery) => this.scheduler.settled(delivery);
+    const onAcked = (delivery: Delivery, isSent: boolean): void => {
+      if (!isSent) setup.onAckDropped?.(delivery.message);
+      if (options.lane !== undefined) this.scheduler.settled(delivery);
+    };
     this.guard = new RedeliveryGuard(options, this.failures, clock, arrivedAtMs, onAcked);
     const schedulerSetup = {
       options,

@@ -28,7 +28,7 @@ export class Delivery {
   constructor(
     private latest: DriverMessage,
     private latestArrivedAtMs: number,
-    private readonly onAck: (delivery: Delivery) => void,
+    private readonly onAck: (delivery: Delivery, isSent: boolean) => void,
     /** Undefined for an event that the server has delivered. */
     readonly origin?: Origin,
   ) {}
@@ -106,8 +106,7 @@ export class Delivery {
   ack(): void {
     if (this.settled) return;
     this.settled = true;
-    this.latest.ack();
-    this.onAck(this);
+    this.onAck(this, this.latest.ack());
   }
 
   /** See {@link HandlerDelivery}. */

@@ -30,7 +30,7 @@ export class RedeliveryGuard {
     /** The arrival time of the message being accepted. */
     private readonly arrivedAtMs: () => number,
     /** Called after each ack. */
-    private readonly onAcked?: (delivery: Delivery) => void,
+    private readonly onAcked?: (delivery: Delivery, isSent: boolean) => void,
   ) {
     if (options.durableName !== undefined) return;
     const { startAt, queueGroup, maxInFlight, ackWaitMs } = options;
@@ -120,14 +120,14 @@ export class RedeliveryGuard {
     else this.position.settled(message);
   }
 
-  private readonly rememberHandled = (delivery: Delivery): void => {
+  private readonly rememberHandled = (delivery: Delivery, isSent: boolean): void => {
     this.markHandled(delivery.message);
-    this.forgetFailures(delivery);
+    this.forgetFailures(delivery, isSent);
   };
 
-  private readonly forgetFailures = (delivery: Delivery): void => {
+  private readonly forgetFailures = (delivery: Delivery, isSent: boolean): void => {
     this.failures.delete(delivery.message.sequence);
-    this.onAcked?.(delivery);
+    this.onAcked?.(delivery, isSent);
   };
 
   private judgeByFailure({ sequence, timestampNs }: DriverMessage): GuardVerdict {
