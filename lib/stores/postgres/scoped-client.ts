@@ -12,8 +12,20 @@ export async function withScopedClient<Client extends object, T>(
     const run = later === undefined || isEnding(args[0]) ? (client as Queryable).query.bind(client) : later;
     return run(...args);
   };
+  // A handler may wrap `query`. The wrapper stays on the proxy: on the client it would call itself, and outlive the transaction.
+  let exposed: unknown = query;
   const scoped = new Proxy(client, {
-    get: (target, name) => (name === 'query' ? query : (Reflect.get(target, name) as unknown)),
+    get: (target, name) => (name === 'query' ? exposed : (Reflect.get(target, name) as unknown)),
+    set: (target, name, value) => {
+      if (name !== 'query') return Reflect.set(target, name, value);
+      exposed = value;
+      return true;
+    },
+    deleteProperty: (target, name) => {
+      if (name !== 'query') return Reflect.deleteProperty(target, name);
+      exposed = query;
+      return true;
+    },
   });
   try {
     const result = await work(scoped);
