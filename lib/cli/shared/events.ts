@@ -8,7 +8,7 @@ import type { CliIo } from './cli-io.js';
 import { CommandError } from './cli-io.js';
 import type { ConnectionFlags } from './connection.js';
 import { addConnectionFlags, withChannels } from './connection.js';
-import { parseExactly } from './exact-json.js';
+import { isTooDeepToPrint, parseExactly } from './exact-json.js';
 import { toHandledSubject } from './program.js';
 
 /** Adds the name of a channel, and the flags by which its server is found. */
@@ -66,7 +66,8 @@ export function toEventJson({ sequence, storedAt, data, headerText }: StoredMess
   const event = { sequence, storedAt: storedAt.toISOString(), headers };
   if (!Buffer.from(text).equals(data)) return { ...event, base64: data.toString('base64') };
   try {
-    return { ...event, data: parseExactly(text) };
+    const value = parseExactly(text);
+    return { ...event, data: isTooDeepToPrint(value) ? text : value };
   } catch {
     return { ...event, data: text };
   }

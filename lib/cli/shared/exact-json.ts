@@ -30,3 +30,13 @@ export function stringifyExactly(value: unknown, indent?: number): string {
   );
   return text.replace(marked, '$1');
 }
+
+/** Whether a value is nested so deeply that `JSON.stringify` may overflow the stack. `JSON.parse` has no such limit. */
+export function isTooDeepToPrint(value: unknown): boolean {
+  let level = [value];
+  for (let depth = 0; depth <= maxPrintedDepth && level.length > 0; depth += 1)
+    level = level.flatMap((one): unknown[] => (typeof one === 'object' && one !== null ? Object.values(one) : []));
+  return level.length > 0;
+}
+
+const maxPrintedDepth = 500;

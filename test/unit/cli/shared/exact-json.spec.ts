@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
+import { toEventJson } from '../../../../lib/cli/shared/events.js';
 import { parseExactly, stringifyExactly } from '../../../../lib/cli/shared/exact-json.js';
 
 describe('JSON with numbers of 64 bits', () => {
@@ -23,4 +24,13 @@ describe('JSON with numbers of 64 bits', () => {
   it('refuses what is no JSON', () => {
     expect(() => parseExactly('{"id":9007199254740993')).toThrow(SyntaxError);
   });
+});
+
+it.each([
+  [500, 'object'],
+  [20_000, 'string'],
+])('a payload that is nested %i levels deep is printed as %s', (depth, type) => {
+  const data = Buffer.from(`${'['.repeat(depth)}1${']'.repeat(depth)}`);
+  const event = toEventJson({ subject: 'a', sequence: 1, storedAt: new Date(0), data, headerText: '' });
+  expect(typeof JSON.parse(stringifyExactly(event, 2)).data).toBe(type);
 });
