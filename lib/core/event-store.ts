@@ -43,6 +43,13 @@ export abstract class StanEventStore<Tx = unknown> {
    */
   recordInboxMany?(tx: Tx, consumer: string, messageIds: readonly string[], now: number): Promise<string[]>;
 
+  /**
+   * Like `recordInbox()`, for the runs of a handler that has `maxDeliveries`: `runId` is a string of any length, and `prune()`
+   * removes it too. Without this method the broker's delivery count is used, which includes deliveries that another process
+   * received while the store was down.
+   */
+  recordRun?(tx: Tx, consumer: string, runId: string, now: number): Promise<boolean>;
+
   /** Takes an event's turn, by one conditional write. Of several transactions with one version exactly one gets `next`. */
   abstract advance(tx: Tx, entity: VersionedEntity): Promise<Advance>;
 

@@ -44,7 +44,16 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
     return outcome;
   }
 
-  override async recordInbox(_tx: Tx, consumer: string, id: string, now: number): Promise<boolean> {
+  override recordInbox(_tx: Tx, consumer: string, id: string, now: number): Promise<boolean> {
+    return this.insertInboxId(consumer, id, now);
+  }
+
+  override recordRun(_tx: Tx, consumer: string, runId: string, now: number): Promise<boolean> {
+    // Not through `recordInbox()`: a subclass may override that for event ids only.
+    return this.insertInboxId(consumer, runId, now);
+  }
+
+  private async insertInboxId(consumer: string, id: string, now: number): Promise<boolean> {
     const name = toMapKey(consumer, id);
     if (this.inbox.has(name)) return false;
     this.change(this.inbox, name, now);

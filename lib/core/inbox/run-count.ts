@@ -24,7 +24,7 @@ export class RunCount {
     return inTransaction(store, 'count a run', async (tx) => {
       // A store only records ids, so each run gets its own. Runs beyond the limit need no record.
       for (let runs = 0; runs < this.maxDeliveries; runs += 1)
-        if (await store.recordInbox(tx, this.consumer, getRunId(message, runs + 1), Date.now())) return runs;
+        if (await store.recordRun?.(tx, this.consumer, getRunId(message, runs + 1), Date.now())) return runs;
       return this.maxDeliveries;
     });
   }
@@ -32,8 +32,8 @@ export class RunCount {
   /** Records the first run of an event. Never rejects: if the store is down, the run is not counted. */
   async firstFailed(message: Sent): Promise<void> {
     const { store } = this.setup;
-    const record = (tx: unknown): Promise<boolean> =>
-      store.recordInbox(tx, this.consumer, getRunId(message, 1), Date.now());
+    const record = async (tx: unknown): Promise<unknown> =>
+      store.recordRun?.(tx, this.consumer, getRunId(message, 1), Date.now());
     await inTransaction(store, 'count a run', record).catch(() => undefined);
   }
 }

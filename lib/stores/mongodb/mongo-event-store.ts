@@ -87,7 +87,16 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     return new MongoOutbox({ mongo, transactions, prefix: options.prefix, service, onAdded });
   }
 
-  override async recordInbox(session: Session, consumer: string, messageId: string, now: number): Promise<boolean> {
+  override recordInbox(session: Session, consumer: string, messageId: string, now: number): Promise<boolean> {
+    return this.insertInboxId(session, consumer, messageId, now);
+  }
+
+  override recordRun(session: Session, consumer: string, runId: string, now: number): Promise<boolean> {
+    // Not through `recordInbox()`: a subclass may override that for event ids only.
+    return this.insertInboxId(session, consumer, runId, now);
+  }
+
+  private async insertInboxId(session: Session, consumer: string, messageId: string, now: number): Promise<boolean> {
     const inbox = await this.collection('inbox');
     const _id = { consumer, id: messageId };
     const by = this.transactions.getMark(session);

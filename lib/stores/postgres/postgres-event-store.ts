@@ -128,7 +128,16 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     return shortest;
   }
 
-  override async recordInbox(tx: Tx, consumer: string, messageId: string, now: number): Promise<boolean> {
+  override recordInbox(tx: Tx, consumer: string, messageId: string, now: number): Promise<boolean> {
+    return this.insertInboxId(tx, consumer, messageId, now);
+  }
+
+  override recordRun(tx: Tx, consumer: string, runId: string, now: number): Promise<boolean> {
+    // Not through `recordInbox()`: a subclass may override that for event ids only.
+    return this.insertInboxId(tx, consumer, runId, now);
+  }
+
+  private async insertInboxId(tx: Tx, consumer: string, messageId: string, now: number): Promise<boolean> {
     const { schema } = this;
     const [recorded] = await this.sql.query(
       tx,

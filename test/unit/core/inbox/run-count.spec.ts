@@ -25,6 +25,17 @@ describe('the runs of an event that was sent again', () => {
     expect(await runs.begin(sent(5))).toBe(1);
   });
 
+  it('never reach recordInbox(), which a custom store may have written for its own event ids', async () => {
+    class OwnStore extends MemoryEventStore {
+      override recordInbox(): Promise<boolean> {
+        return Promise.reject(new Error('not a UUID'));
+      }
+    }
+    const runs = new RunCount({ store: new OwnStore() }, handler, 5);
+    await runs.firstFailed(sent(0));
+    expect(await runs.begin(sent(1))).toBe(1);
+  });
+
   it('are counted no further than the limit', async () => {
     const runs = new RunCount({ store: new MemoryEventStore() }, handler, 2);
     for (const count of [1, 2, 3, 4, 5]) await runs.begin(sent(count));
