@@ -1,6 +1,7 @@
 import { nsPerMs } from '../clock.js';
 import type { Driver, DriverMessage } from '../driver/driver.js';
 import type { StanError } from '../errors/base.js';
+import { describeCauses } from '../errors/cause-chain.js';
 import { describeError } from '../errors/describe.js';
 import type { ResolvedPublishOptions } from '../options/publish.js';
 import { PublishLedger } from '../publishing/publish-ledger.js';
@@ -66,7 +67,7 @@ export function createDeadLetter(message: Omit<DriverMessage, 'ack'>, info: Dead
     timestamp: new Date(message.timestampNs / nsPerMs).toISOString(),
     deliveries,
     failedAt: new Date().toISOString(),
-    error: describeError(error),
+    error: describeWithCauses(error),
     handler,
     service,
     clientId,
@@ -74,6 +75,13 @@ export function createDeadLetter(message: Omit<DriverMessage, 'ack'>, info: Dead
     ...toHeadersField(message.headerText),
     payload: encodePayload(message.data),
   };
+}
+
+function describeWithCauses(error: unknown): DeadLetter['error'] {
+  const description = describeError(error);
+  if (description.stack === undefined) return description;
+  const causes = describeCauses(error).map((cause) => `    Caused by: ${cause}`);
+  return { ...description, stack: [description.stack, ...causes].join('\n') };
 }
 
 function toSubscriptionField({ queueGroup, durableName, pattern }: DeadLetterSubscription = {}): Pick<

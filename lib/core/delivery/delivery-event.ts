@@ -3,6 +3,7 @@ import type { DriverMessage } from '../driver/driver.js';
 import type { DeadLetterFailedError } from '../errors/delivery.js';
 import type { ResolvedSubscriptionOptions, UndecodablePolicy } from '../options/subscription.js';
 import type { DeadLetter } from './dead-letter.js';
+import type { DeadLetterRequests } from './dead-letter-requests.js';
 import type { Delivery } from './delivery.js';
 import type { FailureClassifier } from './classify-failure.js';
 
@@ -190,6 +191,8 @@ export interface DeliveryPipelineSetup {
   readonly classifier: FailureClassifier;
   /** Stores a dead letter; resolves once the server has it. */
   readonly storeDeadLetter: (subject: string, deadLetter: DeadLetter) => Promise<void>;
+  /** Events that an operator wants dead-lettered instead of handled. */
+  readonly deadLetterRequests?: DeadLetterRequests | undefined;
   /** Must not throw. */
   readonly emit: (event: DeliveryEvent) => void;
   /** `handled` events are created only if this returns true. */

@@ -2,15 +2,17 @@ import { AsyncResource } from 'node:async_hooks';
 
 import type { DriverMessage } from '../driver/driver.js';
 import { ignoreRejection } from '../errors/describe.js';
+import type { FailingEvent } from '../failing-events.js';
 import type { StartAt } from '../options/subscription.js';
 import { DecodedEvent } from '../payload/codec.js';
 import { ArrivalTime } from './arrival-time.js';
+import type { DeadLetterRequest } from './dead-letter-requests.js';
 import { getMessageAttributes } from './delivery-event.js';
 import type { DeliveryPipelineSetup, DeliverySkippedEvent } from './delivery-event.js';
 import type { Delivery, Origin } from './delivery.js';
 import { Scheduler } from './scheduler.js';
 import { FailureHandler } from './failure-handler.js';
-import { FailureMemory } from './failure-policy.js';
+import { FailureMemory } from './failure-memory.js';
 import { OutageDetector } from './outage-detector.js';
 import { RedeliveryGuard } from './redelivery-guard.js';
 
@@ -82,10 +84,7 @@ export class DeliveryPipeline {
     return this.scheduler.laneCount();
   }
 
-  /**
-   * Whether events that have failed take all places, so that the server sends no new ones.
-   * @param slots - how many there are
-   */
+  /** Whether failed events occupy every in-flight slot, so that the server sends no new ones. */
   isStalled(slots: number = this.setup.options.maxInFlight): boolean {
     return this.failures.hasOpen(slots, this.setup.clock.nowMs());
   }
@@ -93,6 +92,26 @@ export class DeliveryPipeline {
   /** Whether an outage is in progress. Always false without `sparesOutages`. */
   isFailingAll(): boolean {
     return this.outages?.isOutage() === true;
+  }
+
+  /** The events that have failed here and are awaiting redelivery. */
+  failingEvents(): FailingEvent[] {
+    const { service, pattern, options, clock } = this.setup;
+    const handler = {
+      service,
+      pattern,
+      maxDeliveries: options.maxDeliveries,
+      canDeadLetter: options.deadLetter !== undefined,
+    };
+    return this.failures
+      .listOpen(clock.nowMs())
+      .map(([sequence, { subject, deliveries, lastError }]) => ({
+        ...handler,
+        subject,
+        sequence,
+        deliveries,
+        error: lastError,
+      }));
   }
 
   /** Sets the listener for failures that leave an event for redelivery. Only with `sparesOutages`. */
@@ -114,7 +133,7 @@ export class DeliveryPipeline {
       return;
     }
     // This also runs while stopping: a running handler must ack the newest arrival, and a handled event is acked again.
-    const verdict = this.guard.judge(message);
+    const verdict = this.guard.judge(message, this.findRequest(message) !== undefined);
     if (verdict.action === 'skip') this.skip(message, verdict.reason, verdict.error);
     else if (this.scheduler.isOpen()) {
       const delivery = this.guard.admit(message);
@@ -185,6 +204,11 @@ export class DeliveryPipeline {
 
   /** Never throws. Hot path: not an async function, and creates no promise for a synchronous handler. */
   private readonly run = (delivery: Delivery): void => {
+    const request = delivery.origin === undefined ? this.findRequest(delivery.message) : undefined;
+    if (request !== undefined) {
+      void this.failureHandler.deadLetterOnRequest(delivery, request).then(() => this.scheduler.ended(delivery));
+      return;
+    }
     let data: unknown;
     try {
       data = this.scheduler.getData(delivery);
@@ -195,6 +219,11 @@ export class DeliveryPipeline {
     if (data instanceof Promise) void this.handleDecoded(delivery, data);
     else this.handle(delivery, data);
   };
+
+  private findRequest(message: DriverMessage): DeadLetterRequest | undefined {
+    const { deadLetterRequests, service, options } = this.setup;
+    return options.deadLetter === undefined ? undefined : deadLetterRequests?.find(service, message);
+  }
 
   private async handleDecoded(delivery: Delivery, decoding: Promise<unknown>): Promise<void> {
     let data: unknown;

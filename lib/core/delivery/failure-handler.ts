@@ -1,15 +1,20 @@
 import { UndecodablePayloadError } from '../errors/delivery.js';
 import { InvalidPayloadError } from '../errors/publish.js';
-import { isError } from '../errors/describe.js';
+import { describeCauses } from '../errors/cause-chain.js';
+import { describeError, isError } from '../errors/describe.js';
 import { isStoreUnavailable } from '../errors/stores-and-tools.js';
+import { isSingleSlotMember } from '../options/single-slot.js';
 import type { AfterFailure, DeliveryPipelineSetup } from './delivery-event.js';
 import { getMessageAttributes } from './delivery-event.js';
 import type { Delivery } from './delivery.js';
-import type { FailureMemory, FailureDecision } from './failure-policy.js';
-import { redeliveryTimeoutMs, FailurePolicy } from './failure-policy.js';
+import { redeliveryTimeoutMs } from './failure-memory.js';
+import type { FailureMemory } from './failure-memory.js';
+import { FailurePolicy } from './failure-policy.js';
+import type { FailureDecision } from './failure-policy.js';
 import { classifyFailure } from './classify-failure.js';
+import type { DeadLetterRequest } from './dead-letter-requests.js';
 import { moveToDeadLetters } from './move-to-dead-letters.js';
-import type { OutageDetector, Suspicion } from './outage-detector.js';
+import type { FailureTally, OutageDetector } from './outage-detector.js';
 
 /**
  * Acts on a failure: counts and reports it, then dead-letters the event, leaves it for redelivery or gives it up. Never
@@ -34,16 +39,17 @@ export class FailureHandler {
       return undefined;
     }
     const deliveries = this.countDeliveries(delivery);
-    const suspicion = this.assessFailure(delivery);
+    const replaced = delivery.takeThrown();
+    const tally = this.assessFailure(delivery, error, replaced);
     const decision = this.policy.decide({
       error,
-      replaced: delivery.takeThrown(),
+      replaced,
       deliveries,
       tries: delivery.tries,
       ...failureContext,
       // During an outage, in-process retries would only delay other events.
       mayRetryHere: failureContext.mayRetryHere && this.outages?.isOutage() !== true,
-      isAtFault: suspicion === undefined || this.outages?.isAtFault(suspicion) === true,
+      isAtFault: tally === undefined || this.outages?.isAtFault(tally) === true,
       isReplayed: delivery.origin !== undefined && delivery.origin.postpone === undefined,
     });
     const isCounted = !isStoreUnavailable(error);
@@ -52,7 +58,7 @@ export class FailureHandler {
     if (decision.action === 'retry') return decision.afterMs;
     // An outage of the event store must not use up the deliveries of an event whose handler has not run.
     if (!isCounted) delivery.discount();
-    this.remember(delivery, isCounted ? deliveries : this.failedBefore(delivery), error, decision, suspicion);
+    this.remember(delivery, isCounted ? deliveries : this.failedBefore(delivery), error, decision, tally);
     if (decision.action === 'leave') this.outages?.failed();
     if (decision.action === 'deadLetter') await this.deadLetter(delivery, error, deliveries);
     else await delivery.origin?.postpone?.(error, deliveries, this.notBeforeMs(decision));
@@ -80,8 +86,29 @@ export class FailureHandler {
     if (policy === 'deadLetter') await this.deadLetter(delivery, error, deliveries);
   }
 
-  private assessFailure({ message: { sequence, timestampNs } }: Delivery): Suspicion | undefined {
-    return this.outages?.suspect(this.failures.get(sequence, timestampNs)?.suspicion);
+  /** Dead-letters an event at an operator's request, without running its handler. */
+  async deadLetterOnRequest(delivery: Delivery, { by }: DeadLetterRequest): Promise<void> {
+    const { sequence, timestampNs } = delivery.message;
+    const lastError = this.failures.get(sequence, timestampNs)?.lastError;
+    const error = new Error(`requested by ${by}${lastError === undefined ? '' : `; last failure: ${lastError}`}`);
+    // The stack would point here, not to the handler.
+    Object.assign(error, { name: 'DeadLetterRequest', stack: undefined });
+    await this.deadLetter(delivery, error, this.countDeliveries(delivery) - 1);
+  }
+
+  private assessFailure(
+    { message: { sequence, timestampNs } }: Delivery,
+    error: unknown,
+    replaced: readonly unknown[] = [],
+  ): FailureTally | undefined {
+    if (this.outages === undefined) return undefined;
+    const { kind } = classifyFailure({ error, replaced }, this.setup.classifier);
+    const run = {
+      sequence,
+      errors: [error, ...replaced],
+      isExempt: kind === 'deferred' || kind === 'storeUnavailable',
+    };
+    return this.outages.assess(run, this.failures.get(sequence, timestampNs)?.tally);
   }
 
   private remember(
@@ -89,28 +116,32 @@ export class FailureHandler {
     deliveries: number,
     error: unknown,
     decision: FailureDecision,
-    suspicion?: Suspicion,
+    tally?: FailureTally,
   ): void {
     const { message } = delivery;
-    const { sequence, timestampNs } = message;
+    const { subject, sequence, timestampNs } = message;
     const laterMs = decision.action === 'leave' ? decision.notBeforeMs : undefined;
-    // If the server applies the delay, any redelivery is already due.
-    const isKeptHere = laterMs !== undefined && message.retryAfter?.(laterMs) !== true;
+    // If the server applies the delay, any redelivery is already due. But a nak frees the slot for the next event.
+    const isKeptHere =
+      laterMs !== undefined && (isSingleSlotMember(this.setup.options) || message.retryAfter?.(laterMs) !== true);
     const notBeforeMs = isKeptHere ? this.setup.clock.nowMs() + laterMs : undefined;
     const givenUp = decision.action === 'giveUp';
     // Only events delivered by the server occupy a `maxInFlight` slot. An event store outage is reported separately.
     const isOpen = delivery.origin === undefined && !isStoreUnavailable(error);
-    const comesWithinMs = redeliveryTimeoutMs(this.setup.options.ackWaitMs, laterMs);
-    const openUntilMs = isOpen ? this.setup.clock.nowMs() + comesWithinMs : -Infinity;
-    const attributes = {
+    const timeoutMs = redeliveryTimeoutMs(this.setup.options.ackWaitMs, laterMs);
+    this.failures.set(sequence, {
+      subject,
       timestampNs,
       deliveries,
       renewals: this.countRenewals(delivery),
       notBeforeMs,
       laterMs,
-      openUntilMs,
-    };
-    this.failures.set(sequence, { ...attributes, givenUp, error: givenUp ? error : undefined, suspicion });
+      openUntilMs: isOpen ? this.setup.clock.nowMs() + timeoutMs : -Infinity,
+      givenUp,
+      error: givenUp ? error : undefined,
+      lastError: summarize(error),
+      tally,
+    });
   }
 
   private async deadLetter(delivery: Delivery, error: unknown, deliveries: number): Promise<void> {
@@ -178,6 +209,14 @@ interface FailureContext {
   readonly ackWaitLeftMs: number;
   /** False while stopping: nothing new is started. */
   readonly mayRetryHere: boolean;
+}
+
+/** The error and its root cause, in a few hundred characters. */
+function summarize(error: unknown): string {
+  const { name, message } = describeError(error);
+  const parts = [isError(error) ? `${name}: ${message}` : message, ...describeCauses(error).slice(-1)];
+  // Copied, because a slice would keep the whole message in memory.
+  return Buffer.from(parts.map((part) => part.slice(0, 160)).join('; caused by ')).toString();
 }
 
 /** A parked event is retried from the event store, not redelivered. */

@@ -2,7 +2,7 @@ import type { Clock } from '../clock.js';
 import type { DriverMessage } from '../driver/driver.js';
 import { maxTimerMs } from '../options/rules.js';
 import type { Delivery } from './delivery.js';
-import type { Failure } from './failure-policy.js';
+import type { Failure } from './failure-memory.js';
 import { LaneReader } from './lane-reader.js';
 import type { Arrival, LaneReaderSetup, ReadDelivery } from './lane-reader.js';
 

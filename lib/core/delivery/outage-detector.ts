@@ -1,92 +1,116 @@
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
+import { isOutageError } from './outage-errors.js';
 
 /**
- * Tells an event that always fails from an outage of something that its handler needs, in which every event fails. Only
- * failures of an event between which others pass speak against the event itself.
+ * Distinguishes a poison event from an outage of something that its handler depends on.
+ *
+ * An event past `maxDeliveries` is given up once three of its failures were its own. A failure is not its own if the
+ * handler deferred the event, or if no other event has succeeded since its previous failure and it looks like an outage:
+ * see `isOutageError()`, or three different events have failed since the last success.
  */
 export class OutageDetector {
-  private passedCount = 0;
+  /** Called after each failure that leaves an event for redelivery. */
+  onFailed: () => void = () => undefined;
+
+  private successes = 0;
   private recoveries = 0;
-  private failedInARow = 0;
-  private failedAtMs = -Infinity;
-  private toldInARow = 0;
-  private toldAtMs = -Infinity;
-  private readonly failuresWanted: number;
-  private readonly enoughInARow: number;
-  private readonly failuresOfOutage: number;
+  /** The events that have failed since the last success, including those given up. Holds at most three. */
+  private readonly failedSequences = new Set<number>();
+  private wasLastFailureOutage = false;
+  private consecutiveFailures = 0;
+  private lastFailureAtMs = -Infinity;
+  private consecutiveReports = 0;
+  private lastReportAtMs = -Infinity;
+  private readonly requiredOwnFailures: number;
+  private readonly outageThreshold: number;
+  private readonly recoveryThreshold: number;
 
   constructor(
     private readonly options: Pick<ResolvedSubscriptionOptions, 'maxDeliveries' | 'ackWaitMs'>,
     private readonly now: () => number,
   ) {
     const { maxDeliveries = Infinity } = options;
-    this.failuresWanted = Math.max(1, Math.min(mostFailuresWanted, maxDeliveries - 1));
-    this.enoughInARow = Math.max(mostFailuresWanted, Math.min(manyInARow, maxDeliveries));
-    this.failuresOfOutage = Math.max(2, maxDeliveries / 2);
+    this.requiredOwnFailures = Math.min(poisonOwnFailures, maxDeliveries);
+    this.outageThreshold = Math.max(outageEvents, Math.min(manyFailures, maxDeliveries));
+    this.recoveryThreshold = Math.max(2, maxDeliveries / 2);
   }
 
   /**
-   * The handler has handled an event.
-   * @param failedBefore - how often it had failed before. If that is often, the event was not the reason, and what failed
-   *   beside it may have been in the same outage: nothing speaks against those events yet.
+   * Records a success. An event that succeeds after many failures shows that failing often does not mean poison, as
+   * behind a rate limit, so every event's count starts over.
    */
   succeeded(failedBefore = 0): void {
-    this.passedCount += 1;
-    if (failedBefore >= this.failuresOfOutage) this.recoveries += 1;
-    this.failedInARow = 0;
-    this.toldInARow = 0;
+    this.successes += 1;
+    if (failedBefore >= this.recoveryThreshold) this.recoveries += 1;
+    if (this.failedSequences.size > 0) this.failedSequences.clear();
+    this.consecutiveFailures = 0;
+    this.consecutiveReports = 0;
   }
 
-  /** Called after each failure that leaves a delivery to the server. */
-  onFailed: () => void = () => undefined;
+  /** Records a failed run, and returns the event's updated tally. */
+  assess({ sequence, errors, isExempt }: FailedRun, tally: FailureTally | undefined): FailureTally {
+    const { successes, recoveries, failedSequences } = this;
+    if (failedSequences.size < outageEvents) failedSequences.add(sequence);
+    const previous = tally?.recoveries === recoveries ? tally : undefined;
+    const hasOtherSucceeded = previous !== undefined && successes > previous.successes;
+    this.wasLastFailureOutage =
+      !hasOtherSucceeded && (failedSequences.size >= outageEvents || errors.some(isOutageError));
+    const isOwn = !isExempt && !this.wasLastFailureOutage;
+    return { successes, recoveries, ownFailures: (previous?.ownFailures ?? 0) + (isOwn ? 1 : 0) };
+  }
 
-  /** A delivery is left to the server after a failure. */
+  /** Records that a failed event was left for redelivery. */
   failed(): void {
-    this.failedInARow += 1;
-    this.failedAtMs = this.now();
+    this.consecutiveFailures += 1;
+    this.lastFailureAtMs = this.now();
     this.onFailed();
   }
 
-  /** What a failure says about its event, after what its last one has said; `undefined` if this process knows of none. */
-  suspect(before: Suspicion | undefined): Suspicion {
-    const { passedCount, recoveries } = this;
-    if (before?.recoveries !== recoveries) return { passedCount, recoveries, failures: 0 };
-    return { passedCount, recoveries, failures: before.failures + (passedCount > before.passedCount ? 1 : 0) };
+  /** Whether `maxDeliveries` applies to the event. */
+  isAtFault({ ownFailures }: FailureTally): boolean {
+    return ownFailures >= this.requiredOwnFailures;
   }
 
-  /** Whether an event may be given up. */
-  isAtFault({ failures }: Suspicion): boolean {
-    return failures >= this.failuresWanted;
-  }
-
-  /** Whether everything fails now. */
+  /** Whether events keep failing and the last failure was treated as an outage. */
   isOutage(): boolean {
-    return this.failedInARow >= this.enoughInARow && this.now() - this.failedAtMs < this.options.ackWaitMs * 2;
+    return (
+      this.wasLastFailureOutage &&
+      this.consecutiveFailures >= this.outageThreshold &&
+      this.now() - this.lastFailureAtMs < this.options.ackWaitMs * 2
+    );
   }
 
-  /** Called for each failure: whether it says nothing new. If none passes meanwhile, one in each ack wait is enough. */
+  /** Throttles logging: after ten failures without a success, returns false only once per ack wait. */
   isRepeated(): boolean {
-    this.toldInARow += 1;
-    if (this.toldInARow <= manyInARow) return false;
+    this.consecutiveReports += 1;
+    if (this.consecutiveReports <= manyFailures) return false;
     const now = this.now();
-    if (now - this.toldAtMs < this.options.ackWaitMs) return true;
-    this.toldAtMs = now;
+    if (now - this.lastReportAtMs < this.options.ackWaitMs) return true;
+    this.lastReportAtMs = now;
     return false;
   }
 }
 
-/** What speaks against an event that has failed. */
-export interface Suspicion {
-  /** How many others had passed when it failed last. */
-  readonly passedCount: number;
-  /** How many events had passed by then after they had failed often. */
-  readonly recoveries: number;
-  /** Failures before which others have passed since the one before. */
-  readonly failures: number;
+interface FailedRun {
+  readonly sequence: number;
+  /** The error, and any that an exception filter or interceptor replaced. */
+  readonly errors: readonly unknown[];
+  /** True if the handler deferred the event, or never started because the event store is down. */
+  readonly isExempt: boolean;
 }
 
-/** More than one, since what the handler needs may come back for a moment only. */
-const mostFailuresWanted = 3;
+/** Evidence that a failed event is poison. */
+export interface FailureTally {
+  readonly ownFailures: number;
+  /** The detector's counters at the event's last failure. */
+  readonly successes: number;
+  readonly recoveries: number;
+}
 
-/** So many failures without an event that passes are taken for an outage. */
-const manyInARow = 10;
+/** More than one, since a dependency may come back for only a moment. */
+const poisonOwnFailures = 3;
+
+/** This many different events failing since the last success indicate an outage, whatever their errors are. */
+const outageEvents = 3;
+
+const manyFailures = 10;

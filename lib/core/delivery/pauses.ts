@@ -1,3 +1,4 @@
+import type { DeadLetterRequest } from './dead-letter-requests.js';
 import { decodeHeaders, encodeHeaders } from '../payload/headers.js';
 
 /**
@@ -24,8 +25,9 @@ const maxPauses = 1_000;
  * Encodes a control channel message. Each message has the full state, so readers only need the last one: `{ "version":
  * 1, "paused": [{ "subject": "ticket:created", "by": "ann@laptop", "at": "2026-01-01T12:00:00.000Z" }] }`.
  */
-export function encodePauses(paused: readonly StanPause[]): Buffer {
-  return Buffer.from(JSON.stringify({ version: pausesVersion, paused }));
+export function encodePauses(paused: readonly StanPause[], requests: readonly DeadLetterRequest[] = []): Buffer {
+  const deadLetter = requests.length === 0 ? undefined : requests;
+  return Buffer.from(JSON.stringify({ version: pausesVersion, paused, deadLetter }));
 }
 
 /** Parses a control channel message; `undefined` for any other bytes. */

@@ -4,8 +4,9 @@ import type { Clock } from '../clock.js';
 import type { DeliverySkippedEvent } from './delivery-event.js';
 import { Delivery } from './delivery.js';
 import type { Origin } from './delivery.js';
-import { redeliveryTimeoutMs, leavesTimeToRun } from './failure-policy.js';
-import type { FailureMemory } from './failure-policy.js';
+import { redeliveryTimeoutMs } from './failure-memory.js';
+import type { FailureMemory } from './failure-memory.js';
+import { leavesTimeToRun } from './failure-policy.js';
 import { HandledMemory, SequenceMap } from './settled-memory.js';
 import { ResumePosition } from './resume-position.js';
 
@@ -47,8 +48,9 @@ export class RedeliveryGuard {
   /**
    * Decides what to do with an arrival. Acks it again if it was handled before, and renews its delivery if it is still
    * here.
+   * @param isForced - starts an event even if it was given up or deferred
    */
-  judge(message: DriverMessage): GuardVerdict {
+  judge(message: DriverMessage, isForced = false): GuardVerdict {
     const known = this.open.get(message.sequence);
     if (known?.isSameMessage(message)) {
       // The position was reset by a server restart, so record the message again.
@@ -63,7 +65,7 @@ export class RedeliveryGuard {
       return skipHandled;
     }
     this.position?.received(message);
-    return this.judgeByFailure(message);
+    return isForced ? start : this.judgeByFailure(message);
   }
 
   /** Creates the delivery for a message that will run here. */
@@ -130,15 +132,17 @@ export class RedeliveryGuard {
     this.onAcked?.(delivery, isSent);
   };
 
-  private judgeByFailure({ sequence, timestampNs }: DriverMessage): GuardVerdict {
-    const failure = this.failures.get(sequence, timestampNs);
+  private judgeByFailure(message: DriverMessage): GuardVerdict {
+    const failure = this.failures.get(message.sequence, message.timestampNs);
     if (failure === undefined) return start;
     failure.openUntilMs = this.clock.nowMs() + redeliveryTimeoutMs(this.options.ackWaitMs, failure.laterMs);
     if (failure.givenUp) return { action: 'skip', reason: 'givenUp', error: failure.error };
     const forMs = (failure.notBeforeMs ?? 0) - this.clock.nowMs();
     if (forMs <= 0) return start;
-    const mayWait = leavesTimeToRun(forMs, this.options.ackWaitMs);
-    return mayWait ? { action: 'hold', forMs } : { action: 'skip', reason: 'tooEarly' };
+    if (leavesTimeToRun(forMs, this.options.ackWaitMs)) return { action: 'hold', forMs };
+    // A delayed nak would have avoided this delivery, so it must not use up `maxDeliveries`.
+    if (message.retryAfter !== undefined) failure.renewals += 1;
+    return { action: 'skip', reason: 'tooEarly' };
   }
 }
 

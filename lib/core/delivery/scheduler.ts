@@ -1,6 +1,6 @@
 import type { DeliveryPipelineSetup } from './delivery-event.js';
 import type { Delivery } from './delivery.js';
-import type { FailureMemory } from './failure-policy.js';
+import type { FailureMemory } from './failure-memory.js';
 import { byTime, Lanes } from './lanes.js';
 import type { RedeliveryGuard } from './redelivery-guard.js';
 

@@ -2,7 +2,7 @@ import { backoffDelayMs } from '../backoff.js';
 import { Delivery } from '../delivery/delivery.js';
 import type { Origin } from '../delivery/delivery.js';
 import { FailureHandler } from '../delivery/failure-handler.js';
-import { FailureMemory } from '../delivery/failure-policy.js';
+import { FailureMemory } from '../delivery/failure-memory.js';
 import type { DriverMessage } from '../driver/driver.js';
 import { describeError } from '../errors/describe.js';
 import { printableLines } from '../errors/printable.js';

@@ -209,9 +209,11 @@ export class StanSubscriptionOptions {
   @Expect(`a whole number from 1 to ${maxInt32}, or false`, isCountOrFalse)
   readonly maxDeliveries?: number | false = false;
   /**
-   * Counts `maxDeliveries` only against an event that fails while others of its handler pass, so that an outage gives up
-   * none. While events that fail take all of `maxInFlight`, a queue group gets up to 16 times as many, in which others can
-   * pass. An event that nothing follows stays pending, and health says so.
+   * Keeps an outage from producing dead letters: an event past `maxDeliveries` is given up only once three of its failures
+   * were its own. A failure is not its own if it is a `RetryLaterException`, or if no other event has succeeded since its
+   * previous failure and it looks like an outage: a connection error, a timeout, HTTP 429, 502, 503 or 504, or three
+   * different events failing since the last success. While failed events fill `maxInFlight`, a queue group's window grows
+   * up to 16 times, unless `maxInFlight` is 1.
    * @defaultValue false
    */
   @Expect('true or false', (value) => typeof value === 'boolean')

@@ -8,6 +8,7 @@ import type {
 } from '../../core/delivery/delivery-event.js';
 import type { EventsLostEvent } from '../../core/delivery/lost-events.js';
 import type { BrokerDescription, DriverEvent } from '../../core/driver/driver.js';
+import { describeCauses } from '../../core/errors/cause-chain.js';
 import { describeError, isError } from '../../core/errors/describe.js';
 import { printableStack } from '../../core/errors/printable.js';
 import type { CountingEvent } from '../../core/inbox/gated-handler.js';
@@ -186,7 +187,7 @@ function isPowerOfTwo(count: number): boolean {
 
 function errorText(error: unknown): string {
   const { name, message } = describeError(error);
-  return isError(error) ? `${name}: ${message}` : message;
+  return [isError(error) ? `${name}: ${message}` : message, ...describeCauses(error)].join('; caused by ');
 }
 
 function getPrintableStack(error: unknown): string | undefined {

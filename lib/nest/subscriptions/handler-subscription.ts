@@ -19,9 +19,9 @@ export class HandlerSubscription extends PausableSubscription {
   ) {
     super(host, createRequest(of, pipeline, host), pipeline, watchStart(of, host));
     this.subject = of.subject;
-    const { sparesOutages, queueGroup, singleActive } = of.options;
-    // Other subscriptions have one reader, so the server gives them no more room.
-    if (sparesOutages === true && queueGroup !== undefined && singleActive !== true)
+    const { sparesOutages, queueGroup, singleActive, maxInFlight } = of.options;
+    // Only a queue group can take extra members, and a wider window would break the order of `maxInFlight: 1`.
+    if (sparesOutages === true && queueGroup !== undefined && singleActive !== true && maxInFlight > 1)
       pipeline.onFailures(() => this.widen());
   }
 

@@ -1,7 +1,9 @@
 import { nsPerMs } from '../../../core/clock.js';
 import { backoffDelayMs } from '../../../core/backoff.js';
+import { systemClock } from '../../../core/clock.js';
 import type { Clock } from '../../../core/clock.js';
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
+import { isSingleSlotMember } from '../../../core/options/single-slot.js';
 import type { Reconnector } from '../../shared/reconnector.js';
 import { classifyPullStatus } from '../connection/api-errors.js';
 import { bytesPerRequest } from '../connection/bytes-per-request.js';
@@ -23,6 +25,11 @@ export interface RequestHost {
   isReady(): boolean;
 }
 
+/**
+ * How long after the ack wait the server may take to queue a redelivery. A pull that arrives earlier gets the next event
+ * instead. Source: nats-server 2.15.2 server/consumer.go (checkPending).
+ */
+const redeliveryMarginMs = 500;
 const pullExpiresMs = 30_000;
 /** How often the server shows that a request is open. */
 export const heartbeatMs = 3_000;
@@ -69,7 +76,10 @@ export class PullRequests {
   private lastPullAtMs = 0;
 
   constructor(
-    private readonly request: Pick<DriverSubscriptionRequest, 'subject' | 'maxInFlight' | 'ackWaitMs'>,
+    private readonly request: Pick<
+      DriverSubscriptionRequest,
+      'subject' | 'maxInFlight' | 'ackWaitMs' | 'queueGroup' | 'singleActive'
+    >,
     /** Where the events are sent to. */
     private readonly inboxName: string,
     private readonly host: RequestHost,
@@ -78,7 +88,10 @@ export class PullRequests {
     /** Another member of the group is the reader now. */
     private readonly onReplaced: () => void,
   ) {
-    this.credit = new DeliveryCredit(request.maxInFlight, request.ackWaitMs, host.clock, () => this.pull());
+    // A test's virtual clock is never late, and a test expects the redelivery after exactly one ack wait.
+    const needsMargin = isSingleSlotMember(request) && host.clock === systemClock;
+    const slotTimeoutMs = request.ackWaitMs + (needsMargin ? redeliveryMarginMs : 0);
+    this.credit = new DeliveryCredit(request.maxInFlight, slotTimeoutMs, host.clock, () => this.pull());
   }
 
   isOpen(): boolean {

@@ -16,6 +16,25 @@ describe('a broker that keeps the time of a later try', () => {
     expect(runs).toHaveLength(2);
   });
 
+  it('is not asked by a member with maxInFlight: 1, whose early redeliveries do not count as failures', async () => {
+    const harness = new PipelineHarness({ ackWaitMs: 1_000, maxInFlight: 1, queueGroup: 'orders' });
+    const asked: number[] = [];
+    const deliver = async (redeliveryCount: number) => {
+      const retryAfter = (ms: number) => asked.push(ms) > 0;
+      harness.pipeline.accept(Object.assign(makeMessage(1, { redeliveryCount }), { retryAfter }));
+      await settled();
+    };
+    await deliver(0);
+    await harness.lastRun().fail(new LaterFailure(5_000));
+    for (let count = 1; count <= 5; count += 1) {
+      await harness.clock.advance(1_000);
+      await deliver(count);
+    }
+    await harness.lastRun().fail(new Error('failed'));
+    expect(asked).toEqual([]);
+    expect(harness.eventsOf('handlerError').map(({ deliveries }) => deliveries)).toEqual([1, 2]);
+  });
+
   it('is not trusted with it once its session has gone: the time is kept here', async () => {
     const { clock, pipeline, runs } = new PipelineHarness({ ackWaitMs: 1_000 });
     pipeline.accept(Object.assign(makeMessage(1), { retryAfter: () => false }));

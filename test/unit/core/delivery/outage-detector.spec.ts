@@ -1,82 +1,122 @@
 import { describe, expect, it } from 'vitest';
 import { OutageDetector } from '../../../../lib/core/delivery/outage-detector.js';
-import type { Suspicion } from '../../../../lib/core/delivery/outage-detector.js';
+import type { FailureTally } from '../../../../lib/core/delivery/outage-detector.js';
 
-describe('an outage', () => {
-  it('speaks against no event, however often it fails', () => {
-    const { watch, fail } = scene();
-    let suspicion: Suspicion | undefined;
-    for (let count = 0; count < 100; count += 1) suspicion = fail(suspicion);
-    expect(suspicion).toMatchObject({ passedCount: 0, failures: 0 });
-    expect(watch.isAtFault(suspicion as Suspicion)).toBe(false);
+const bug = new TypeError('no customer');
+const refused = new Error('connect ECONNREFUSED');
+
+describe('an event is at fault', () => {
+  it('after three failures on a quiet subject', () => {
+    const { fail } = setUp();
+    expect([fail(1), fail(1), fail(1)]).toEqual([false, false, true]);
   });
 
-  it('that ends for a moment speaks against no event yet', () => {
-    const { watch, fail } = scene();
-    let suspicion = fail(undefined);
-    watch.succeeded();
-    suspicion = fail(suspicion);
-    suspicion = fail(suspicion);
-    expect(watch.isAtFault(suspicion)).toBe(false);
+  it('after fewer failures if maxDeliveries is lower', () => {
+    const { fail } = setUp(2);
+    expect([fail(1), fail(1)]).toEqual([false, true]);
   });
 
-  it('that ends for many short moments speaks against no event, since others pass that had failed as often', () => {
-    const { watch, fail } = scene();
-    let suspicion: Suspicion | undefined;
-    for (let moment = 1; moment <= 10; moment += 1) {
-      for (let count = 0; count < 10; count += 1) suspicion = fail(suspicion);
-      expect(watch.isAtFault(suspicion as Suspicion)).toBe(false);
-      watch.succeeded(moment * 10);
-      watch.succeeded();
+  it('even for connection errors, if others succeed between them', () => {
+    const { detector, fail } = setUp();
+    const verdicts = [1, 2, 3, 4].map(() => {
+      detector.succeeded();
+      return fail(1, refused);
+    });
+    expect(verdicts).toEqual([false, false, false, true]);
+  });
+});
+
+describe('an event is not at fault', () => {
+  it('for connection errors while nothing succeeds', () => {
+    const { fail } = setUp();
+    for (let count = 0; count < 100; count += 1) expect(fail(1, refused)).toBe(false);
+  });
+
+  it('for any error while three different events fail', () => {
+    const { fail } = setUp();
+    for (let count = 0; count < 100; count += 1) expect(fail(count % 3)).toBe(false);
+  });
+
+  it('after two others were given up without a success since', () => {
+    const { detector, fail } = setUp();
+    for (const sequence of [1, 1, 1, 2, 2, 2]) fail(sequence);
+    expect([fail(3), fail(3), fail(3), fail(3)]).not.toContain(true);
+    detector.succeeded();
+    expect([fail(3), fail(3), fail(3)]).toEqual([false, false, true]);
+  });
+
+  it('for being deferred, even while others succeed', () => {
+    const { detector, fail } = setUp();
+    for (let count = 0; count < 20; count += 1) {
+      detector.succeeded();
+      expect(fail(1, bug, true)).toBe(false);
     }
   });
 
-  it('is one after ten failures in a row, and ends when an event passes', () => {
-    const { watch, fail } = scene();
-    for (let count = 0; count < 9; count += 1) fail(undefined);
-    expect(watch.isOutage()).toBe(false);
-    fail(undefined);
-    expect(watch.isOutage()).toBe(true);
-    watch.succeeded();
-    expect(watch.isOutage()).toBe(false);
+  it('if an outage ends for one moment', () => {
+    const { detector, fail } = setUp();
+    fail(1, refused);
+    detector.succeeded();
+    expect([fail(1, refused), fail(1, refused), fail(1, refused)]).not.toContain(true);
   });
 
-  it('is worth ten lines, then one in each ack wait', () => {
-    const { watch, clock } = scene();
-    const lines = (failures: number) =>
-      Array.from({ length: failures }, () => watch.isRepeated()).filter((one) => !one);
-    expect(lines(100)).toHaveLength(11);
-    clock.nowMs += 1_000;
-    expect(lines(100)).toHaveLength(1);
-    watch.succeeded();
-    expect(lines(5)).toHaveLength(5);
+  it('while others succeed that had failed as often, as behind a rate limit', () => {
+    const { detector, fail } = setUp();
+    for (let round = 0; round < 20; round += 1) {
+      detector.succeeded(5);
+      expect(fail(1)).toBe(false);
+    }
+  });
+});
+
+describe('an outage', () => {
+  it('is reported after ten failures in a row, until an event succeeds', () => {
+    const { detector, fail } = setUp();
+    for (let count = 0; count < 9; count += 1) fail(1, refused);
+    expect(detector.isOutage()).toBe(false);
+    fail(1, refused);
+    expect(detector.isOutage()).toBe(true);
+    detector.succeeded();
+    expect(detector.isOutage()).toBe(false);
+  });
+
+  it("is not reported if the last failure was the event's own", () => {
+    const { detector, fail } = setUp();
+    for (let count = 0; count < 20; count += 1) fail(1, refused);
+    fail(1);
+    expect(detector.isOutage()).toBe(false);
   });
 
   it('is over if nothing has failed for two ack waits', () => {
-    const { watch, fail, clock } = scene();
-    for (let count = 0; count < 10; count += 1) fail(undefined);
+    const { detector, fail, clock } = setUp();
+    for (let count = 0; count < 10; count += 1) fail(count);
+    expect(detector.isOutage()).toBe(true);
     clock.nowMs += 2_000;
-    expect(watch.isOutage()).toBe(false);
+    expect(detector.isOutage()).toBe(false);
+  });
+
+  it('logs ten lines, then one per ack wait', () => {
+    const { detector, clock } = setUp();
+    const lines = (failures: number) =>
+      Array.from({ length: failures }, () => detector.isRepeated()).filter((one) => !one);
+    expect(lines(100)).toHaveLength(11);
+    clock.nowMs += 1_000;
+    expect(lines(100)).toHaveLength(1);
+    detector.succeeded();
+    expect(lines(5)).toHaveLength(5);
   });
 });
 
-it('an event that fails while others pass is at fault', () => {
-  const { watch, fail } = scene();
-  let suspicion = fail(undefined);
-  for (let count = 0; count < 3; count += 1) {
-    expect(watch.isAtFault(suspicion)).toBe(false);
-    watch.succeeded();
-    suspicion = fail(suspicion);
-  }
-  expect(watch.isAtFault(suspicion)).toBe(true);
-});
-
-function scene() {
+function setUp(maxDeliveries = 10) {
   const clock = { nowMs: 0 };
-  const watch = new OutageDetector({ maxDeliveries: 10, ackWaitMs: 1_000 }, () => clock.nowMs);
-  const fail = (before: Suspicion | undefined): Suspicion => {
-    watch.failed();
-    return watch.suspect(before);
+  const detector = new OutageDetector({ maxDeliveries, ackWaitMs: 1_000 }, () => clock.nowMs);
+  const tallies = new Map<number, FailureTally>();
+  /** Fails an event once, and returns whether it is at fault now. */
+  const fail = (sequence: number, error: Error = bug, isExempt = false): boolean => {
+    const tally = detector.assess({ sequence, errors: [error], isExempt }, tallies.get(sequence));
+    tallies.set(sequence, tally);
+    detector.failed();
+    return detector.isAtFault(tally);
   };
-  return { watch, clock, fail };
+  return { detector, clock, fail };
 }

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { FailureMemory } from '../../../../lib/core/delivery/failure-policy.js';
-import type { Failure } from '../../../../lib/core/delivery/failure-policy.js';
+import { FailureMemory } from '../../../../lib/core/delivery/failure-memory.js';
+import type { Failure } from '../../../../lib/core/delivery/failure-memory.js';
 
 function failure(timestampNs: number, deliveries = 1): Failure {
   return {
