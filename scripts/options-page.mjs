@@ -15,8 +15,10 @@ const sections = [
   ['Subscription', 'StanSubscriptionOptions', ''],
   ['Retry', 'RetryOptions', 'retry.'],
   ['Dead letter', 'DeadLetterOptions', 'deadLetter.'],
+  ['Version', 'VersionOptions', 'version.'],
+  ['Inbox', 'InboxOptions', 'inbox.'],
   ['Publishing', 'StanPublishOptions', ''],
-  ['Shutting down', 'StanDrainOptions', ''],
+  ['Shutdown', 'StanDrainOptions', ''],
   ['Server', 'StanServerOptions', ''],
   ['Client', 'StanClientOptions', ''],
 ];
@@ -35,7 +37,7 @@ const seen = new Set();
 const text = [
   '# Options',
   '<!-- Written by `npm run docs:options` from the docstrings in lib/. -->',
-  'All options are checked when the server or client is created. An unknown or illegal option is refused with an error that names it, what was given, what is expected and the nearest known name.',
+  '`StanModule.forRoot()` takes all of these options, and the defaults shown are those of [a service](configuration.md#defaults). Subscription options go on a handler, or in `subscription`. An unknown or invalid option fails the start with an error that names it. For the options of `jetstream()`, see [JetStream](../jetstream.md#streams).',
   ...sections.flatMap(([heading, typeName, prefix]) => describe(heading, typeName, prefix)),
 ].join('\n\n');
 const formatted = await prettier.format(text, { ...(await prettier.resolveConfig(page)), parser: 'markdown' });
@@ -68,19 +70,21 @@ function option(prefix, property) {
     undefined,
     ts.TypeFormatFlags.NoTruncation | ts.TypeFormatFlags.UseAliasDefinedOutsideCurrentScope,
   );
-  const [about, ...rest] = plain(ts.displayPartsToString(property.getDocumentationComment(checker))).split(
-    /\n(?=Unit: |Source: )/,
-  );
-  // `any` says nothing: its text does.
-  const facts = [
-    type !== 'any' && `Type: \`${type}\``,
-    tag('defaultValue') && `Default: \`${tag('defaultValue').replaceAll('`', '')}\``,
-  ]
-    .concat(rest.map((line) => line.replaceAll('\n', ' ')))
-    .filter(Boolean);
-  return [`### ${prefix}${property.name}`, about, facts.map((fact) => `- ${fact}`).join('\n')]
-    .filter(Boolean)
-    .join('\n\n');
+  // The "Source:" line of a docstring is for maintainers.
+  const comment = plain(ts.displayPartsToString(property.getDocumentationComment(checker))).replace(/\nSource: [^]*/, '');
+  const [description, unit] = comment.split(/\nUnit: /);
+  const summary = [
+    // `any` says nothing; the description has the type.
+    type !== 'any' && `\`${type}\``,
+    unit?.replace(/\.$/, ''),
+    tag('defaultValue') && `default: ${formatDefault(tag('defaultValue'))}`,
+  ];
+  return [`### ${prefix}${property.name}`, summary.filter(Boolean).join(' · '), description].filter(Boolean).join('\n\n');
+}
+
+/** A literal is shown as code; prose has its own backticks. */
+function formatDefault(text) {
+  return /^(\d|'|\(|true$|false$|undefined$)/.test(text) ? `\`${text}\`` : text;
 }
 
 function declarationOf(property) {

@@ -1,5 +1,5 @@
 // What a fail-over costs, measured: `npx vitest run --project stress test/stress/fail-over.real.spec.ts`. Each topology has
-// its leader killed five times under load; the figures stand in docs/topologies.md.
+// its leader killed five times under load; the figures stand in docs/nats-streaming.md.
 import { expect, it } from 'vitest';
 import { FailOverScene, places } from '../support/fail-over-scene.js';
 import { startTopology, topologyNames } from '../support/topologies.js';

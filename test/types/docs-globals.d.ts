@@ -1,25 +1,15 @@
 /* What the code blocks of the docs take from the reader's own app; see scripts/check-doc-code.mjs. */
-import type { ExecutionContext, INestApplication, Type } from '@nestjs/common';
+import type { INestApplication, Type } from '@nestjs/common';
 import type { ClientStan, ServerStan, StanContext, StanServerOptions } from 'nestjs-stan';
 
 declare global {
-  /** Of @nestjs/throttler. */
-  const ThrottlerModule: {
-    forRoot(options: {
-      throttlers: { ttl: number; limit: number }[];
-      skipIf: (context: ExecutionContext) => boolean;
-    }): unknown;
-  };
   const AppModule: Type;
   const OrdersController: Type;
   const OrdersModule: Type;
   const TicketsModule: Type;
   const MailModule: Type;
-  class ConfigService {
-    getOrThrow<T>(key: string): T;
-  }
   class Database {
-    failOnce(): void;
+    isDown: boolean;
   }
   class Tickets {
     add(ticket: TicketCreated): Promise<void>;

@@ -1,4 +1,4 @@
-# While a team leaves NATS Streaming (docs/leaving-stan.md): copies every channel to JetStream and follows it until
+# While a team leaves NATS Streaming (docs/migrating-to-jetstream.md): copies every channel to JetStream and follows it until
 # "migrate finish": delete it then. One replica; a pod that was killed goes on where the last one stopped.
 apiVersion: apps/v1
 kind: Deployment

@@ -296,7 +296,7 @@ describeWithMongo('MongoEventStore', () => {
     const tickets = mongo.client.db(name).collection('tickets');
     const { insertedId } = await tickets.insertOne({ version: 4 });
     const page = await readFile(join(import.meta.dirname, '../../../docs/mongodb.md'), 'utf8');
-    const [, statement = ''] = /```js\n([^`]*)```/.exec(page.split('## From a table of your own')[1]!) ?? [];
+    const [, statement = ''] = /```js\n([^`]*)```/.exec(page.split('### Importing existing versions')[1]!) ?? [];
     const pipeline = runInNewContext(statement, { db: { tickets: { aggregate: JSON.stringify } } }) as string;
     const entity = { ...rules, consumer: 'orders', key: String(insertedId) };
     const advance = (version: number) => store.transaction((session) => store.advance(session, { ...entity, version }));

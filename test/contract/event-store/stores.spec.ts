@@ -518,7 +518,7 @@ it('the statement of the docs takes over the versions of a table that a service 
   await postgres.pool.query(`CREATE TABLE ${own} (ticket_id uuid PRIMARY KEY, version int NOT NULL)`);
   const key = '6f9619ff-8b86-4d11-b42d-00c04fc964ff';
   await postgres.pool.query(`INSERT INTO ${own} VALUES ($1, 4)`, [key]);
-  const statement = (await statementOfDocs('## From a table of your own'))
+  const statement = (await statementOfDocs('### Importing existing versions'))
     .replace('nestjs_stan.', `${schema}.`)
     .replace('my_inbox', own);
   for (let run = 1; run <= 2; run += 1) await postgres.pool.query(statement);
@@ -535,7 +535,7 @@ it('the statement of the docs takes over the versions of a table that a service 
 
 /** The first SQL block below a heading of the page. */
 async function statementOfDocs(heading: string): Promise<string> {
-  const page = await readFile(join(import.meta.dirname, '../../../docs/every-event-counts-once.md'), 'utf8');
+  const page = await readFile(join(import.meta.dirname, '../../../docs/exactly-once.md'), 'utf8');
   const [, section = ''] = page.split(heading);
   const [, statement] = /```sql\n([^`]*)```/.exec(section) ?? [];
   if (statement === undefined) throw new Error(`no SQL below "${heading}"`);

@@ -12,9 +12,9 @@ import { Terminal } from './terminal.js';
 import type { TerminalSettings } from './terminal.js';
 
 const project = join(import.meta.dirname, '../../..');
-const page = readFileSync(join(project, 'docs/course.md'), 'utf8');
+const page = readFileSync(join(project, 'docs/tutorial.md'), 'utf8');
 
-describe('docs/course.md', () => {
+describe('docs/tutorial.md', () => {
   it('shows what its commands do when they are typed from the first to the last', { timeout: 900_000 }, async () => {
     const settings = await settingsOfThisMachine();
     const terminals = new Map<string, Terminal>();
@@ -33,28 +33,28 @@ describe('docs/course.md', () => {
     }
   });
 
-  it('has a section for every part of the course', () => {
+  it('has a section for every topic', () => {
     const headings = [...page.matchAll(/^##+ (.+)$/gm)].map(([, heading]) => heading);
     expect(headings).toEqual([
-      'Three things first',
-      'A deployment',
+      'Three things to know',
+      'Deploying the server',
       'A test project: publish and listen',
-      'Reaching a server in a cluster',
-      'Publish',
-      'Listen',
+      'Port forwarding',
+      'Publishing',
+      'Listening',
       'What an event contains',
       'Client ids',
       'Queue groups',
-      'Manual acknowledgement, and the 30 seconds',
-      'Is that client alive',
-      'Closing properly',
-      'What can go wrong',
+      'Manual ack mode',
+      'Health checks and heartbeats',
+      'Graceful shutdown',
+      'Concurrency issues',
       'What does not help',
-      'Versions',
-      'Restarting without losing anything',
+      'Concurrency control with versions',
+      'Redelivery and durable subscriptions',
       'Typed subjects and payloads',
-      'With the library: every event counts once',
-      'Where to go from here',
+      'Exactly-once processing',
+      'Next steps',
     ]);
   });
 });

@@ -11,7 +11,7 @@ import { eventually } from '../../support/wait.js';
 const root = join(import.meta.dirname, '../../..');
 // Inside the project, where its packages are found.
 const folder = join(root, '.cache', `complete-service-${process.pid}`);
-const page = await readFile(join(root, 'docs/complete-service.md'), 'utf8');
+const page = await readFile(join(root, 'docs/example-service.md'), 'utf8');
 
 await mkdir(folder, { recursive: true });
 // Without it the compiler would take the decorators for none.
