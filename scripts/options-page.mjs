@@ -71,20 +71,29 @@ function option(prefix, property) {
     ts.TypeFormatFlags.NoTruncation | ts.TypeFormatFlags.UseAliasDefinedOutsideCurrentScope,
   );
   // The "Source:" line of a docstring is for maintainers.
-  const comment = plain(ts.displayPartsToString(property.getDocumentationComment(checker))).replace(/\nSource: [^]*/, '');
-  const [description, unit] = comment.split(/\nUnit: /);
+  const comment = plain(ts.displayPartsToString(property.getDocumentationComment(checker))).replace(
+    /\nSource: [^]*/,
+    '',
+  );
+  const [text, serviceDefault] = comment.split('\nWith `forRoot()`: ');
+  const [description, unit] = text.split('\nUnit: ');
   const summary = [
     // `any` says nothing; the description has the type.
     type !== 'any' && `\`${type}\``,
     unit?.replace(/\.$/, ''),
-    tag('defaultValue') && `default: ${formatDefault(tag('defaultValue'))}`,
+    describeDefault(tag('defaultValue'), serviceDefault?.replace(/\.$/, '')),
   ];
-  return [`### ${prefix}${property.name}`, summary.filter(Boolean).join(' · '), description].filter(Boolean).join('\n\n');
+  return [`### ${prefix}${property.name}`, summary.filter(Boolean).join(' · '), description]
+    .filter(Boolean)
+    .join('\n\n');
 }
 
-/** A literal is shown as code; prose has its own backticks. */
-function formatDefault(text) {
-  return /^(\d|'|\(|true$|false$|undefined$)/.test(text) ? `\`${text}\`` : text;
+/** The default under `forRoot()` comes first, since that is the one most readers have. */
+function describeDefault(value, serviceDefault) {
+  const isProse = /[a-z'] [a-z]/.test(value);
+  const own = ['', 'undefined'].includes(value) ? undefined : isProse ? value : `\`${value}\``;
+  if (serviceDefault === undefined) return own && `default: ${own}`;
+  return `default: ${serviceDefault}${own === undefined ? '' : ` (without \`forRoot()\`: ${own})`}`;
 }
 
 function declarationOf(property) {

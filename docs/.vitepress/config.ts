@@ -8,43 +8,43 @@ function group(text: string, pages: Readonly<Record<string, string>>) {
 }
 
 const sidebar = [
-group('Start', {
-'/tutorial': 'Tutorial',
-'/example-service': 'Example service',
-}),
-group('Guide', {
-'/guide/configuration': 'Configuration',
-'/guide/handling-events': 'Handling events',
-'/guide/publishing': 'Publishing',
-'/guide/failures': 'Retries and failures',
-'/dead-letters': 'Dead letters (DLQ)',
-'/delayed-events': 'Delayed events',
-'/typed-events': 'Typed events',
-'/testing': 'Testing',
-'/guide/shutdown': 'Reconnects and graceful shutdown',
-}),
-group('Consistency', {
-'/exactly-once': 'Exactly-once processing',
-'/outbox': 'Transactional outbox',
-'/ordering': 'Ordering',
-'/batches': 'Batches',
-'/mongodb': 'MongoDB',
-}),
-group('Operations', {
-'/jetstream': 'JetStream in production',
-'/nats-streaming': 'NATS Streaming in production',
-'/migrating-to-jetstream': 'Migrating to JetStream',
-'/observability': 'Health, metrics and tracing',
-'/cli': 'Command line',
-'/troubleshooting': 'Troubleshooting',
-}),
-group('Reference', {
-'/guide/options': 'Options',
-'/guide/errors': 'Errors',
-'/protocol': 'Protocol',
-'/benchmarks': 'Benchmarks',
-'/comparison': 'Comparison and switching',
-}),
+  group('Start', {
+    '/tutorial': 'Tutorial',
+    '/example-service': 'Example service',
+  }),
+  group('Guide', {
+    '/guide/configuration': 'Configuration',
+    '/guide/handling-events': 'Handling events',
+    '/guide/publishing': 'Publishing',
+    '/guide/failures': 'Retries and failures',
+    '/dead-letters': 'Dead letters (DLQ)',
+    '/delayed-events': 'Delayed events',
+    '/typed-events': 'Typed events',
+    '/testing': 'Testing',
+    '/guide/shutdown': 'Reconnects and graceful shutdown',
+  }),
+  group('Consistency', {
+    '/exactly-once': 'Exactly-once processing',
+    '/outbox': 'Transactional outbox',
+    '/ordering': 'Ordering',
+    '/batches': 'Batches',
+    '/mongodb': 'MongoDB',
+  }),
+  group('Operations', {
+    '/jetstream': 'JetStream in production',
+    '/nats-streaming': 'NATS Streaming in production',
+    '/migrating-to-jetstream': 'Migrating to JetStream',
+    '/observability': 'Health, metrics and tracing',
+    '/cli': 'Command line',
+    '/troubleshooting': 'Troubleshooting',
+  }),
+  group('Reference', {
+    '/guide/options': 'Options',
+    '/guide/errors': 'Errors',
+    '/protocol': 'Protocol',
+    '/benchmarks': 'Benchmarks',
+    '/comparison': 'Comparison and switching',
+  }),
 ];
 
 /** Written by typedoc before the site is built. */

@@ -1,23 +1,23 @@
-/** How the waits between attempts grow. */
+/** An exponential backoff curve. */
 export interface BackoffCurve {
-  /** The wait after the first attempt. */
+  /** The delay after the first attempt. */
   readonly delayMs: number;
   readonly maxDelayMs: number;
-  /** Each wait is so many times the one before; without it 2. */
+  /** The multiplier from one delay to the next. Default: 2. */
   readonly factor?: number;
-  /** Share of the wait that is drawn at random, 0 to 1: many clients must not come back at the same moment. */
+  /** The random fraction of each delay, 0 to 1, so that clients do not all retry at once. */
   readonly jitter: number;
 }
 
-/** The wait after the `attempts`-th attempt, in milliseconds; never above `maxDelayMs`. */
+/** The delay after the given number of attempts, in milliseconds; at most `maxDelayMs`. */
 export function backoffDelayMs(curve: BackoffCurve, attempts: number, random: () => number = Math.random): number {
   const { delayMs, maxDelayMs, factor = 2, jitter } = curve;
-  // The power overflows to Infinity, which is past every limit, but not a number when multiplied by 0.
+  // The power can overflow to Infinity, and Infinity * 0 is NaN.
   const full = delayMs === 0 ? 0 : Math.min(maxDelayMs, delayMs * factor ** (attempts - 1));
   return Math.round(full * (1 - jitter * random()));
 }
 
-/** Counts the attempts of something that is tried until it succeeds. */
+/** Tracks the attempts of an operation that is retried until it succeeds. */
 export class Backoff {
   private attempts = 0;
 

@@ -1,45 +1,43 @@
-/** Where the channels of a broker and their readers can be looked at. Looking changes nothing there, and makes no channel. */
+/** Queries a broker's channels and subscriptions. A query changes nothing and creates no channel. */
 export interface ChannelSource {
   /**
-   * One channel, or `undefined` if there is none of this name. `onUnavailable` hears of subscriptions that are there, and not known
-   * at the moment, since their servers are away. Without `onUnavailable` it rejects then.
+   * Returns the channel, or `undefined` if it does not exist. Subscriptions whose servers are down are reported to
+   * `onUnavailable`; without that callback they cause a rejection.
    */
   channel(subject: string, onUnavailable?: (what: string) => void): Promise<ChannelInfo | undefined>;
   /**
-   * All channels with their subscriptions; one made or deleted meanwhile may be missing or come twice. `onUnavailable` hears of
-   * what is there, and not known at the moment, since its servers are away: `the stream "orders"`. Without `onUnavailable` the
-   * iteration ends with an error then.
+   * Lists all channels with their subscriptions. A channel created or deleted meanwhile may be missing or repeated.
+   * Anything whose servers are down is reported to `onUnavailable`, as in `the stream "orders"`; without that callback
+   * the iteration throws.
    */
   channels(onUnavailable?: (what: string) => void): AsyncIterable<ChannelInfo>;
   /**
-   * Has the server send a service no events of a subject until then; without a time it goes on. Returns how many of its
-   * subscriptions that concerns. Left out by a broker that cannot.
+   * Pauses a service's consumers for a subject until the given time, or resumes them if there is none. Returns the
+   * number of subscriptions affected. Omitted if the broker cannot pause.
    */
   pauseService?(subject: string, service: string, until: Date | undefined): Promise<number>;
-  /**
-   * Removes the durables of a service on a subject, with their positions. Left out by a broker whose sessions do that.
-   */
+  /** Deletes a service's durables on a subject. Omitted for STAN, where unsubscribing does that. */
   removeService?(subject: string, service: string): Promise<number>;
 }
 
-/** One channel: of JetStream, a subject and the stream that holds it. */
+/** A STAN channel, or a JetStream subject with its stream. */
 export interface ChannelInfo {
   readonly subject: string;
-  /** True if nothing can be read or published under this name: it stands for a mirror, or for a stream of many subjects. */
+  /** True if the name is not a usable subject, but represents a mirror or a stream with several subjects. */
   readonly isView?: boolean;
-  /** True if its stream has other subjects too: then it is unknown whose events its limits have dropped. */
+  /** True if the stream has other subjects too, so dropped events cannot be attributed to this one. */
   readonly isShared?: boolean;
-  /** The stream that holds it, of JetStream. */
+  /** JetStream only. */
   readonly stream?: string;
   readonly events: number;
   readonly bytes: number;
   readonly firstSequence: number;
   readonly lastSequence: number;
-  /** Everything that gets its events, also by a pattern. */
+  /** Includes wildcard subscriptions. */
   readonly subscriptions: readonly SubscriptionFacts[];
-  /** Known on JetStream, where each stream has its own; STAN tells them with the store. 0 for no limit. */
+  /** JetStream only; STAN reports its limits with the store. 0 means no limit. */
   readonly limits?: ChannelLimitInfo;
-  /** How much it has grown in a day, so far; left out if it is too young, or the broker does not say. */
+  /** Average daily growth; omitted if the channel is too new or the broker does not report it. */
   readonly bytesPerDay?: number;
 }
 
@@ -50,52 +48,52 @@ export interface ChannelLimitInfo {
 }
 
 /**
- * How far one subscription is behind: a whole queue group, a durable, or a plain subscription. Unit of all counts: events.
+ * The lag of a queue group, a durable or a plain subscription. All counts are in events.
  * @publicApi
  */
 export interface SubscriptionLag {
   readonly subject: string;
   readonly queueGroup?: string;
   readonly durableName?: string;
-  /** Outside of a queue group, where a subscription belongs to its client. */
+  /** Set outside a queue group, where a subscription belongs to one client. */
   readonly clientId?: string;
   /**
-   * Those that are subscribed now: 0 for a durable that is offline. JetStream does not count the members of a group: there
-   * it is 1 as long as anybody reads.
+   * Connected subscribers; 0 for an offline durable. JetStream does not count members, and reports 1 while any is
+   * reading.
    */
   readonly members: number;
   /** True for a durable without a subscriber. */
   readonly isOffline: boolean;
-  /** Stored, and never sent to it. */
+  /** Stored but not yet sent. */
   readonly behind: number;
-  /** Sent to it, and not acked: running, waiting or failed there. */
+  /** Sent but not acked: running, waiting or failed. */
   readonly unacked: number;
-  /** What is still to be handled: `behind + unacked`. */
+  /** The events left to handle: `behind + unacked`. */
   readonly total: number;
-  /** Dropped by the channel's limits before they could be sent to it: those that follow `lastSent`. */
+  /** Events after `lastSent` that retention limits dropped before they were sent. */
   readonly lost: number;
-  /** The sequence up to which it was sent events; 0 if it has got none. `StanLag` always gives it. */
+  /** The last sequence sent, or 0. `StanLag` always sets it. */
   readonly lastSent?: number;
 }
 
-/** A subscription with what only an operator asks for. */
+/** A subscription's lag, with the details that the command line shows. */
 export interface SubscriptionFacts extends SubscriptionLag {
-  /** By what it reads the subject, and others with it; all counts are of the whole pattern then. */
+  /** The wildcard it subscribes with. If set, all counts cover the whole pattern. */
   readonly pattern?: string;
   readonly lastSent: number;
-  /** True if its position outlives its readers. */
+  /** True if the position outlives the subscribers. */
   readonly isDurable: boolean;
-  /** All up to this sequence is acked; only JetStream says it. */
+  /** The ack floor; JetStream only. */
   readonly handledUpTo?: number;
   /** The server sends nothing more until something is acked. */
   readonly isStalled: boolean;
-  /** Each member that the server knows, offline ones too. */
+  /** All members known to the server, including offline ones. */
   readonly readers: readonly SubscriberStats[];
-  /** When it goes on, if it is paused on the server. */
+  /** When a pause on the server ends. */
   readonly pausedUntil?: string;
 }
 
-/** What `durableQueue('orders')` calls a service; without a group or a durable, the client is the service. */
+/** The name of the service: its queue group, else its durable name, else its client id. */
 export function getServiceName({ queueGroup, durableName, clientId }: LagOf): string {
   return queueGroup ?? durableName ?? clientId ?? '';
 }
@@ -111,8 +109,8 @@ export interface SubscriberStats {
 }
 
 /**
- * Which subscription is meant. In a queue group all members together; a durable or a plain subscription belongs to a
- * client id, which may be left out if only one client has it.
+ * Selects a subscription. A queue group is selected as a whole. A durable or plain subscription belongs to a client id,
+ * which may be omitted if only one client has it.
  * @publicApi
  */
 export interface LagOf {
@@ -122,8 +120,8 @@ export interface LagOf {
 }
 
 /**
- * The subscription that is meant; if several clients have a durable of this name, the one with the largest lag. A service
- * may read the subject both by its name and by a pattern: then the name counts.
+ * Finds the selected subscription, preferring an exact subject to a wildcard. If several clients have a durable with
+ * this name, returns the one with the largest lag.
  */
 export function findSubscription(channel: ChannelInfo, selector: LagOf): SubscriptionFacts | undefined {
   const matching = channel.subscriptions.filter((one) => matchesSelector(one, selector));
@@ -131,12 +129,12 @@ export function findSubscription(channel: ChannelInfo, selector: LagOf): Subscri
   return (named.length > 0 ? named : matching).toSorted((one, other) => other.total - one.total)[0];
 }
 
-/** What a service reads under exactly this name, which can be paused and forgotten by it. */
+/** A service's subscriptions to exactly this subject, which `pause` and `forget` can act on. */
 export function ownSubscriptions(channel: ChannelInfo, service: string): SubscriptionFacts[] {
   return channel.subscriptions.filter((one) => one.pattern === undefined && getServiceName(one) === service);
 }
 
-/** The pattern by which a service reads a subject that it does not read by name; `undefined` if it has none. */
+/** The wildcard through which a service reads a subject, unless it also subscribes to the exact subject. */
 export function findServicePattern(channel: ChannelInfo, service: string): string | undefined {
   if (ownSubscriptions(channel, service).length > 0) return undefined;
   return channel.subscriptions.find((one) => getServiceName(one) === service)?.pattern;

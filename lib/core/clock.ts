@@ -1,13 +1,10 @@
-/**
- * The time, for everything in core and in the drivers that waits or measures. Monotonic: a changed wall clock neither
- * expires nor revives anything.
- */
+/** The clock of core and the drivers. It is monotonic, so changes to the wall clock do not affect timeouts. */
 export interface Clock {
-  /** Milliseconds since some fixed moment; never goes back. */
+  /** Milliseconds since an arbitrary origin. */
   nowMs(): number;
   /** Calls back once after `ms`, or a little later; returns the function that cancels. Keeps the process alive. */
   after(ms: number, callback: () => void): () => void;
-  /** The same, for a timer that may have to let the process end. */
+  /** Like `after`, for a timer that may need to be unref'd. */
   startTimer(ms: number, callback: () => void): ClockTimer;
 }
 
@@ -22,16 +19,13 @@ export interface ClockTimer {
 }
 
 /**
- * The functions of the process as they were when this was loaded. What talks to a server uses these: a test that replaces
- * the app's timers with fake ones goes on publishing, and can close what it has opened.
+ * The real timer functions, captured at load time. Network code uses them so that a test with fake timers can still
+ * publish and close its connections.
  */
 export const { queueMicrotask, setImmediate } = globalThis;
 const { clearTimeout: cancelRealTimer, setTimeout: startRealTimer } = globalThis;
 
-/**
- * The process's own monotonic clock and timers. Those of the moment, so that a test with fake ones moves the delays
- * between attempts and the timeouts.
- */
+/** Uses the current global timers, so that a test's fake timers control retry delays and timeouts. */
 export const systemClock: Clock = {
   nowMs: () => performance.now(),
   after(ms, callback) {
@@ -44,7 +38,7 @@ export const systemClock: Clock = {
   },
 };
 
-/** Resolves after `ms`. Rejects as soon as the signal is aborted, if there is one, with its reason. */
+/** Resolves after `ms`, or rejects with the signal's reason when it is aborted. */
 export function pauseFor(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
     const stop = (): void => {
@@ -61,8 +55,8 @@ export function pauseFor(clock: Clock, ms: number, signal?: AbortSignal): Promis
 }
 
 /**
- * Calls back once, as soon as somebody has been waited for long enough; returns the function that cancels. Fake timers of a
- * test may stand still while it closes what it has opened: real time ends such a wait, too, if it is first.
+ * Starts a timeout, and returns the function that cancels it. It also fires in real time, because a test's fake timers
+ * may stand still during shutdown.
  */
 export function afterAtMost(clock: Clock, ms: number, callback: () => void): () => void {
   if (clock !== systemClock || globalThis.setTimeout === startRealTimer) return clock.after(ms, callback);
@@ -79,7 +73,7 @@ export function afterAtMost(clock: Clock, ms: number, callback: () => void): () 
   return cancel;
 }
 
-/** Whether the work has ended within so many milliseconds, in whichever way. Never rejects, and leaves no timer behind. */
+/** Resolves with whether `work` settles within `ms`. Never rejects, and clears its timer. */
 export function isDoneWithin(ms: number, work: Promise<unknown>, clock: Clock = systemClock): Promise<boolean> {
   return new Promise((resolve) => {
     const cancel = afterAtMost(clock, ms, () => resolve(false));

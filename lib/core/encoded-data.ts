@@ -1,20 +1,20 @@
 /**
- * The data of an event as it is sent: bytes, or a text of ASCII alone, whose characters are the bytes. So a short event needs no
- * buffer, which would take a tenth of the processor time of its publish. Either way `length` is the number of bytes.
+ * An encoded payload: bytes, or an ASCII-only string. Keeping short payloads as strings avoids a buffer, which costs a
+ * tenth of a publish's CPU time. Either way, `length` is the size in bytes.
  */
 export type EncodedData = Uint8Array | string;
 
-/** Longer texts are copied once into a buffer: V8 would move them in its heap as long as they wait. */
+/** Longer strings are copied into a buffer, or V8 would keep moving them in its heap while they are pending. */
 const maxTextLength = 4_096;
 
-/** A text as UTF-8. */
+/** Encodes a string as UTF-8. */
 export function encodeText(text: string): EncodedData {
   const isAscii = Buffer.byteLength(text) === text.length;
   if (isAscii && text.length <= maxTextLength) return text;
   return Buffer.from(text, isAscii ? 'latin1' : 'utf8');
 }
 
-/** Copies the data to a place in a buffer. */
+/** Copies the data into a buffer at an offset. */
 export function writeData(target: Buffer, at: number, data: EncodedData): void {
   if (typeof data === 'string') target.write(data, at, 'latin1');
   else target.set(data, at);

@@ -2,7 +2,7 @@
 export interface RecordedEvent {
   readonly subject: string;
   readonly sequence: number;
-  /** Each under which a handler may have recorded it. */
+  /** Every id under which a handler may have recorded it. */
   readonly ids: readonly string[];
   /** The key and version of its entity, if they are known. */
   readonly entity?: { readonly key: string; readonly version: number };
@@ -10,12 +10,12 @@ export interface RecordedEvent {
   readonly services: readonly string[];
 }
 
-/** What an event store has about one event, each list in the order of its consumers. */
+/** An event store's records for one event. Each list is sorted by consumer. */
 export interface EventRecords {
-  /** Of all consumers that have recorded one of its ids. */
+  /** The entries of all consumers that recorded one of its ids. */
   readonly inbox: readonly { readonly consumer: string; readonly id: string; readonly handledAtMs: number }[];
   readonly parked: readonly ParkedRecord[];
-  /** Where its services are with its entity, in each stream that has one of this key. */
+  /** Each service's current version of the entity, in every stream that has this key. */
   readonly versions: readonly { readonly consumer: string; readonly stream: string; readonly version: number }[];
 }
 

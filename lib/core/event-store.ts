@@ -1,39 +1,41 @@
 import type { OutboxStore } from './outbox-store.js';
 
 /**
- * Records which events have counted, in the transaction that their handlers write in. The class is also the injection
- * token. `PostgresEventStore` is in `nestjs-stan/postgres`; `eventStoreContract()` of `nestjs-stan/testing`
- * examines a store of your own.
+ * Records which events were applied, in the same transaction as their handlers' writes. The class is also the injection
+ * token. `nestjs-stan/postgres` and `nestjs-stan/mongodb` have implementations; test your own with
+ * `eventStoreContract()` from `nestjs-stan/testing`.
  * @publicApi
  */
 export abstract class StanEventStore<Tx = unknown> {
   /** How long the ids of handled events are kept. Unit: milliseconds. */
   readonly retentionMs: number = 30 * 24 * 3_600_000;
-  /** How often each process looks for parked events that are due. Unit: milliseconds. */
+  /** How often each process polls for parked events that are due. Unit: milliseconds. */
   readonly sweepMs: number = 1_000;
 
-  /** Called once before the server subscribes: make or check the tables here. Idempotent. */
+  /** Creates or checks the tables. Called before the server subscribes; must be idempotent. */
   prepare(): Promise<void> {
     return Promise.resolve();
   }
 
   /**
-   * Rejects if the database takes no writes, as after a fail-over. Called every few seconds while no event counts, so that health
-   * says it without one.
+   * Rejects if the database is read-only, as after a failover. Called every few seconds while idle, for the health
+   * check.
    */
   assertWritable?(): Promise<void>;
 
-  /** How long the database lets a transaction live; undefined if there is no limit. */
+  /** The database's time limit for a transaction, if it has one. */
   transactionLimit?(): Promise<TransactionLimit | undefined>;
 
   /**
-   * Runs `work` in one READ COMMITTED transaction: all of it is stored, or, when it rejects, nothing.
-   * Rejects with the error of `work`, and whenever the transaction was not committed: also if a statement failed and `work`
-   * resolved nevertheless.
+   * Runs `work` in one READ COMMITTED transaction. Rejects with the error of `work`, and also whenever the transaction
+   * did not commit, as when `work` swallowed a failed statement.
    */
   abstract transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T>;
 
-  /** Records the id of an event; false if this consumer has recorded it before. Waits for another transaction that does. */
+  /**
+   * Records an event id, and returns false if this consumer already has it. Waits for a concurrent transaction with the
+   * same id.
+   */
   abstract recordInbox(tx: Tx, consumer: string, messageId: string, now: number): Promise<boolean>;
 
   /**
@@ -50,22 +52,25 @@ export abstract class StanEventStore<Tx = unknown> {
    */
   recordRun?(tx: Tx, consumer: string, runId: string, now: number): Promise<boolean>;
 
-  /** Takes an event's turn, by one conditional write. Of several transactions with one version exactly one gets `next`. */
+  /**
+   * Advances the entity's version with one conditional write. Of concurrent transactions for the same version, exactly
+   * one gets `next`.
+   */
   abstract advance(tx: Tx, entity: VersionedEntity): Promise<Advance>;
 
   /**
-   * Keeps an early event; also true if it is kept already. False if its predecessor has counted meanwhile, checked under the
-   * lock that the predecessor's `advance` takes, or if another transaction has that lock: do not wait for it, since the waiting
-   * connection may be the one that this transaction needs. The event is tried again later.
+   * Parks an early event; returns true if it is parked now or already was. Returns false if its predecessor was applied
+   * meanwhile (checked under the lock that `advance` takes), or if another transaction holds that lock. Do not wait for
+   * the lock: its holder may need this connection. The event is then retried.
    */
   abstract park(tx: Tx, parked: ParkedEvent, first: number): Promise<boolean>;
 
-  /** Takes a parked event out; undefined if there is none, or another transaction has it. */
+  /** Removes and returns a parked event; undefined if it is missing or locked by another transaction. */
   abstract takeParked(tx: Tx, entity: EntityVersion): Promise<ParkedEvent | undefined>;
 
   /**
-   * Parked events whose predecessor has been counted and whose time has come.
-   * @param exceptSubjects - events on these are left out, since enough of them wait for their handlers. A store may ignore it
+   * Lists parked events that are due and whose predecessor was applied.
+   * @param exceptSubjects - subjects to skip because their handlers are saturated; a store may ignore it
    */
   abstract dueParked(
     consumers: readonly string[],
@@ -74,13 +79,13 @@ export abstract class StanEventStore<Tx = unknown> {
     exceptSubjects?: readonly string[],
   ): Promise<EntityVersion[]>;
 
-  /** Reads these parked events with one statement, without taking them. Without it each is read by `listParked()`. */
+  /** Reads several parked events in one statement, without removing them. The fallback is `listParked()` for each. */
   listParkedVersions?(entities: readonly EntityVersion[]): Promise<ParkedEvent[]>;
 
-  /** Counts a failed run of a parked event. */
+  /** Records a failed run of a parked event. */
   abstract failParked(tx: Tx, entity: EntityVersion, failure: ParkedFailure): Promise<void>;
 
-  /** Lists parked events of one consumer, without taking them. */
+  /** Lists one consumer's parked events, without removing them. */
   abstract listParked(consumer: string, query: ParkedQuery): Promise<ParkedEvent[]>;
 
   /** Gaps whose first parked event was parked before `parkedBefore`. */
@@ -89,16 +94,13 @@ export abstract class StanEventStore<Tx = unknown> {
   /** Counts parked events by stream; streams without one are left out. */
   abstract parkedByStream(consumers: readonly string[]): Promise<ParkedStream[]>;
 
-  /** Gives versions up: raises the stored version to at least `entity.version`, and removes the events parked up to it. */
+  /** Skips versions: raises the stored version to at least `entity.version`, and deletes the events parked up to it. */
   abstract skip(tx: Tx, entity: EntityVersion): Promise<void>;
 
   /** Makes the parked events of an entity due at once; returns how many there are. */
   abstract retryParked(tx: Tx, entity: Omit<EntityVersion, 'version'>): Promise<number>;
 
-  /**
-   * Forgets ids of events that were handled before `handledBefore`, all or a batch of them; returns how many. Called until none is
-   * left.
-   */
+  /** Deletes some or all ids recorded before `handledBefore`, and returns how many. Called until none is left. */
   abstract prune(handledBefore: number): Promise<number>;
 
   /**
@@ -107,19 +109,19 @@ export abstract class StanEventStore<Tx = unknown> {
    */
   openOutbox?(service: string, onCommit: () => void): OutboxStore<Tx>;
 
-  /** True for a failure that only means "run the transaction again": a serialization failure or a deadlock. */
+  /** True for an error after which the transaction should be retried: a serialization failure or a deadlock. */
   isConflict(_error: unknown): boolean {
     return false;
   }
 }
 
 /**
- * A setting by which the database ends transactions that take long.
+ * A database setting that aborts long transactions.
  * @publicApi
  */
 export interface TransactionLimit {
   readonly setting: string;
-  /** As the database writes it. */
+  /** As the database displays it. */
   readonly value: string;
   /** Unit: milliseconds. */
   readonly ms: number;
@@ -130,16 +132,16 @@ export interface TransactionLimit {
  * @publicApi
  */
 export interface EntityVersion {
-  /** The service: its queue group, else its durable name, else its client id. Each service counts for itself. */
+  /** The service's queue group, else its durable name, else its client id. Each service has its own versions. */
   readonly consumer: string;
-  /** What kind of entity it is; shared by all subjects that report on it. */
+  /** The entity type, shared by all subjects that describe it. */
   readonly stream: string;
   readonly key: string;
   readonly version: number;
 }
 
 /**
- * An event that asks for its turn, with the rules of its handler.
+ * An event's version, with the version options of its handler.
  * @publicApi
  */
 export interface VersionedEntity extends EntityVersion {
@@ -152,15 +154,17 @@ export interface VersionedEntity extends EntityVersion {
 }
 
 /**
- * What an event is to the stored version of its entity. `next`: its turn, and the stored version is now its own, within
- * the transaction. `nextAndParked`: the same, and events that build on it may be parked. `stale`: it, or a later one, was
- * counted before. `early`: at least one version between the stored one and this is missing.
+ * How an event's version relates to the stored one.
+ * - `next`: it is the next version, and is now stored within the transaction.
+ * - `nextAndParked`: the same, and later versions may be parked.
+ * - `stale`: it or a later version was already applied.
+ * - `early`: at least one earlier version is missing.
  * @publicApi
  */
 export type Advance = 'next' | 'nextAndParked' | 'stale' | 'early';
 
 /**
- * An early event that is kept in the store, and acked, until its predecessor has been counted.
+ * An early event, acked and kept in the store until its predecessor is applied.
  * @publicApi
  */
 export interface ParkedEvent extends EntityVersion {
@@ -178,9 +182,9 @@ export interface ParkedEvent extends EntityVersion {
   readonly parkedAtMs: number;
   /** Runs of its handler that failed since it was parked. */
   readonly attempts: number;
-  /** Not to be run before. Unit: milliseconds since 1970. */
+  /** The earliest time of the next run. Unit: milliseconds since 1970. */
   readonly notBeforeMs: number;
-  /** What the last run failed with. */
+  /** The error of the last run. */
   readonly lastError: string | undefined;
 }
 
@@ -194,7 +198,7 @@ export interface ParkedFailure {
 }
 
 /**
- * Parked events of one entity that wait for a version which has not been counted.
+ * The parked events of one entity, and the missing version that they wait for.
  * @publicApi
  */
 export interface ParkedGap {
@@ -228,6 +232,6 @@ export interface ParkedStream {
 export interface ParkedQuery {
   readonly stream?: string | undefined;
   readonly key?: string | undefined;
-  /** The most that are returned, in order of stream, key and version. */
+  /** The maximum number of results, sorted by stream, key and version. */
   readonly limit: number;
 }

@@ -6,8 +6,8 @@ import type { Driver } from './driver/driver.js';
 const replyDelayMs = 100;
 
 /**
- * Members of queue groups tell each other what they handle. Each event goes to one of them, so members with different
- * handlers take each other's events, and no broker shows it. Nothing of the talk is stored.
+ * Lets the members of a queue group announce their handlers to each other. Members with different handlers take each
+ * other's events, which no broker reports. Announcements are not stored.
  */
 export class MemberDiscovery {
   private readonly id = randomUUID();
@@ -16,7 +16,7 @@ export class MemberDiscovery {
   /**
    * @param cluster - the STAN cluster; empty for JetStream
    * @param own - what this process handles, by its queue groups
-   * @param onMember - called with what another member says, and whether it asks for an answer
+   * @param onMember - called with another member's handlers, and whether it requests a reply
    */
   constructor(
     driver: Pick<Driver, 'openDiscovery' | 'maxDataBytes'>,
@@ -30,17 +30,17 @@ export class MemberDiscovery {
         onMember(announcement.groups, announcement.isAsking);
     });
     this.send = (data) => {
-      // The server ends the connection of a client that sends more.
+      // The server disconnects a client that exceeds max_payload.
       if (data.length <= (driver.maxDataBytes(discoverySubject, 0) ?? 0)) send(data);
     };
   }
 
-  /** Says what this process handles, and asks the others. */
+  /** Announces this process's handlers, and requests those of the other members. */
   ask(): void {
     this.announce(true);
   }
 
-  /** A little later, so that the others have read the question by then. */
+  /** Delayed, so that the other members have received the request by then. */
   reply(): void {
     systemClock.startTimer(replyDelayMs, () => this.announce(false)).unref();
   }
@@ -59,8 +59,8 @@ export type GroupHandlers = ReadonlyMap<string, HandlerBySubject>;
 export type HandlerBySubject = ReadonlyMap<string, string>;
 
 /**
- * What each of two members handles and the other one does not; `undefined` if they may be releases of one program. Then one
- * of them has all that the other has.
+ * The handlers that only one of two members has. `undefined` if one member has all handlers of the other, as two
+ * releases of a service may.
  */
 export function diffHandlers(
   one: HandlerBySubject,
@@ -72,12 +72,12 @@ export function diffHandlers(
   return found.one.size > 0 && found.other.size > 0 ? found : undefined;
 }
 
-/** Without a common subject no event can go to the wrong one. */
+/** Members without a common subject cannot take each other's events. */
 export function haveCommonSubject(one: HandlerBySubject, other: HandlerBySubject): boolean {
   return [...one.keys()].some((subject) => other.has(subject));
 }
 
-/** The first few of them, for a message. */
+/** Formats the first few handlers for a log message. */
 export function listHandlers(handlers: HandlerBySubject): string {
   const texts = [...handlers].slice(0, maxListed).map(([subject, handler]) => `"${subject}" in ${handler}`);
   const more = handlers.size - texts.length;
@@ -86,7 +86,7 @@ export function listHandlers(handlers: HandlerBySubject): string {
 
 const maxListed = 5;
 
-/** Every client may use subjects for answers, whatever its other permissions are. */
+/** Under `_INBOX`, which every client is allowed to use. */
 export const discoverySubject = '_INBOX.nestjs-stan.members';
 
 interface Announcement {
@@ -98,7 +98,7 @@ interface Announcement {
 
 const maxNameLength = 500;
 
-/** Anybody may publish there, so it must not write lines of its own into a log. */
+/** Any client can publish announcements, so names are sanitized against log injection. */
 function toName(value: unknown): string {
   return String(value)
     .slice(0, maxNameLength)

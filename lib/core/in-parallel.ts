@@ -1,6 +1,6 @@
 /**
- * Does `work` for each item, some at a time, and returns the results in order. After a failure nothing more is begun; it
- * rejects with the first one, once nothing is under way.
+ * Maps items with limited concurrency, keeping their order. After a failure it starts no more work, waits for the
+ * running calls, and rejects with the first error.
  */
 export async function inParallel<Item, Result>(
   items: readonly Item[],
@@ -25,10 +25,10 @@ export async function inParallel<Item, Result>(
   return results;
 }
 
-/** How many subscriptions are made at a time: hundreds at once would run into the request timeout of the server. */
+/** Hundreds of concurrent subscribe requests would exceed the server's request timeout. */
 export const subscribeConcurrency = 16;
 
-/** Lets so many works run at a time; the others wait in order. */
+/** Limits how many calls run at once; the others wait in FIFO order. */
 export class Semaphore {
   private readonly waiting: (() => void)[] = [];
 

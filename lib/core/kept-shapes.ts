@@ -1,9 +1,9 @@
 const kept: object[] = [];
 
 /**
- * Keeps one object of a class alive. Once a full collection finds none, V8 drops the layout of the class and the code that it
- * has optimized for it, so that a service would begin its next burst after a rest in the interpreter. Give it an object whose
- * fields hold their usual types and take no room.
+ * Keeps one instance of a class alive. When a full GC finds none, V8 drops the hidden class and its optimized code, so
+ * the first burst after an idle period would run in the interpreter. Pass a small object whose fields have their usual
+ * types.
  */
 export function retainShape(example: object): void {
   kept.push(example);

@@ -68,7 +68,7 @@ contract('what somebody waits for', (t) => {
     const { client } = lateClient({ clusterId: 'nobody-serves-it' });
     const failure = await client.emitAsync(fresh('x'), 1).catch((error: unknown) => error);
     expect(failure).toMatchObject({ code: 'STAN_NOT_CONNECTED' });
-    expect(failureText(failure)).toContain('clusterId "nobody-serves-it" is its own');
+    expect(failureText(failure)).toContain('clusterId "nobody-serves-it" is correct');
   });
 
   it('an app says that it subscribes before it does, and that it listens when all its subscriptions stand', async () => {

@@ -131,7 +131,9 @@ describe('tables of the event store that a release left', () => {
       await database.query('INSERT INTO nestjs_stan.migrations (number) VALUES ($1)', [newestMigration + 1]);
       await expect(new PostgresEventStore(database.sql, { migrate }).prepare()).rejects.toMatchObject({
         code: 'STAN_STORE_SCHEMA',
-        message: expect.stringContaining('has migration 2 of the event store, which a newer release made') as string,
+        message: expect.stringContaining(
+          'has migration 2 of the event store, which belongs to a newer release',
+        ) as string,
       });
     },
   );

@@ -7,18 +7,18 @@ import type { EncodedData } from '../encoded-data.js';
 import type { ChannelSource } from '../channel-info.js';
 
 /**
- * What a connection to a broker can do: the port between the rules (`core/`) and one broker's client (`drivers/*`).
+ * The interface between the delivery rules (`core/`) and one broker's client (`drivers/*`).
  *
- * The driver owns its sessions: it opens the first one, notices that one has died, opens the next with the same client
- * id and makes every open subscription again. What it does not own are the rules: it never retries a publish, never
- * decides whether a delivery is handled, and never acks by itself except for `manualAck: false`.
+ * The driver owns the connection: it connects, detects a lost session, reconnects with the same client id and
+ * resubscribes. It never retries a publish, never decides whether a delivery is handled, and never acks by itself
+ * except with `manualAck: false`.
  *
- * No method throws synchronously and no event is emitted from inside a call of the caller's, unless said so.
+ * Unless stated otherwise, no method throws synchronously or emits an event before it returns.
  */
 export interface Driver {
   /**
-   * True if the broker keeps each subject by itself, so that acks keep the order of the publishes of one subject only. Left
-   * out: a server acks all publishes in their order, and while it acks nothing newer it is only slow, or silent.
+   * True if acks are ordered only within a subject. Otherwise the server acks all publishes in order, so a missing ack
+   * with no later one means a slow or unresponsive server.
    */
   readonly ordersAcksBySubject?: boolean;
 
@@ -29,34 +29,30 @@ export interface Driver {
   isReady(): boolean;
 
   /**
-   * Most bytes that the data of an event may have which goes to `subject` with `headerBytes` of headers, what the wire
-   * needs beside them already taken off; may be negative. `undefined` while the server's limit is not known: before the
-   * first session.
+   * The maximum payload size for this subject and header size, after protocol overhead; may be negative. `undefined`
+   * before the first session, when the server's limit is unknown.
    */
   maxDataBytes(subject: string, headerBytes: number): number | undefined;
 
   /**
-   * Opens the first session, waiting for an absent broker with jittered back-off.
-   * Idempotent: concurrent and later callers get the same promise.
-   * Rejects with a `StanError` when the broker stayed away for `reconnect.firstConnectTimeoutMs`, on an error that no
-   * retry can mend (e.g. authorization), and with `StanClosedError` when `close()` came first. After a rejection
-   * nothing stays open.
+   * Opens the first session, retrying with backoff. Idempotent: all callers get the same promise.
+   * Rejects with a `StanError` after `reconnect.firstConnectTimeoutMs` or on a permanent error such as a failed login,
+   * and with `StanClosedError` after `close()`. A rejection leaves nothing open.
    */
   connect(): Promise<void>;
 
   /**
-   * Sends one message in the current session; one attempt, never repeated by the driver.
+   * Makes one attempt to publish in the current session. It neither blocks nor limits: the caller manages the window.
+   * Unless `isReady()`, it fails with `not-sent`.
    *
-   * `done` is called exactly once, never synchronously: without an error once the server has acknowledged that the
-   * message is stored (`guid` is its id), else with a `StanError` that says whether it may have been stored
-   * ({@link PublishAttemptError}). A session that dies calls `done` of all its open attempts, in order of sending.
-   * A transport that is lost for a moment calls nothing: the ack may still come after `transportRestored`.
+   * `done` is called exactly once, and never synchronously: without an error when the server has acked the message,
+   * else with a {@link PublishAttemptError}. A lost session fails all open attempts in the order they were sent. A
+   * brief loss of the transport fails none, since the ack may arrive after `transportRestored`.
    *
-   * Does not block and does not bound: the caller keeps the window. Call it only while `isReady()`; otherwise `done`
-   * gets a `not-sent` error. `headerText` are the event's headers as text (`core/payload/headers`), empty for none. `id` is
-   * the publish's own number in this process, the same for every attempt: by it a broker can recognize duplicates.
-   * `isRepeated`: the event was stored before, and is to be stored once more all the same, as when a dead letter is replayed.
-   * `terms` are never given to a driver of STAN; a server that cannot keep them refuses the event.
+   * @param headerText - the encoded headers (`core/payload/headers`), or empty
+   * @param id - identifies the publish within this process across attempts, for deduplication
+   * @param isRepeated - bypasses deduplication, as for a replayed dead letter
+   * @param schedule - never passed to the STAN driver; a server that cannot honor it rejects the event
    */
   publish(
     subject: string,
@@ -69,8 +65,8 @@ export interface Driver {
   ): void;
 
   /**
-   * Takes back an event that was to go out later; resolves with false if none of this id waits. Tries for `limitMs`, and
-   * rejects with a `StanError`. Left out by a broker that keeps no event for later.
+   * Cancels a delayed event; resolves with false if none with this id is waiting. Retries for `limitMs`, then rejects
+   * with a `StanError`. Omitted if the broker has no delayed events.
    */
   cancel?(subject: string, id: string, limitMs: number): Promise<boolean>;
 
@@ -81,13 +77,11 @@ export interface Driver {
   checkServer?(subject: string): void;
 
   /**
-   * Subscribes; resolves once the server has confirmed. While the session is being rebuilt it waits for the next one.
-   * The subscription then outlives sessions until it is closed: the driver makes it again in each new one and asks
-   * `request.resumeAt()` where to start.
-   * `onMessage` is called synchronously as messages arrive, in order, never after `close()` of the subscription has
-   * been called, and must not throw.
-   * Rejects with a `StanError` when the server refuses for good (a configuration error) or the driver is closed.
-   * `duplicate durable registration` is retried with back-off, since a dead session may still hold it.
+   * Subscribes, and resolves once the server has confirmed it; during a reconnect it waits for the new session. The
+   * driver resubscribes in every later session, starting at `request.resumeAt()`.
+   * `onMessage` is called synchronously and in order, never after the subscription's `close()`, and must not throw.
+   * Rejects with a `StanError` on a permanent error, or if the driver is closed. `duplicate durable registration` is
+   * retried with backoff, since a dead session may still hold the durable.
    */
   subscribe(
     request: DriverSubscriptionRequest,
@@ -95,48 +89,46 @@ export interface Driver {
   ): Promise<DriverSubscription>;
 
   /**
-   * Talks to the clients that are connected now, by a subject of NATS itself: nothing is stored, and what permissions forbid
-   * is neither said nor heard, without a word. `onMessage` also gets what this client says. Returns the function that says
-   * something. To be called once connected.
+   * Subscribes to a core NATS subject, and returns a function that publishes to it. Nothing is stored, permission
+   * errors are ignored, and `onMessage` also receives this client's own messages. Call it once connected.
    */
   openDiscovery(subject: string, onMessage: (data: Uint8Array) => void): (data: Buffer) => void;
 
-  /** Makes the channel of a subject if there is none, as its first subscription would. Rejects as `subscribe()` does. */
+  /** Creates a subject's channel if it does not exist. Rejects like `subscribe()`. */
   ensureChannel(subject: string): Promise<void>;
 
   /**
-   * Closes every subscription (close, never unsubscribe: a durable survives), then the session, then the transport.
-   * Idempotent, bounded by the connect timeout per step or by `withinMs` if that is less, callable in every state (during connect and reconnect too).
-   * Open publish attempts are reported as `unknown` with `StanClosedError`. Never rejects: what could not be said
-   * to the server is reported as an event.
+   * Closes the subscriptions (durables survive), then the session, then the transport. Idempotent, and allowed in every
+   * state. Each step is limited by the connect timeout, or by `withinMs` if that is less.
+   * Open publish attempts fail as `unknown` with `StanClosedError`. Never rejects: failures are emitted as events.
    */
   close(withinMs?: number): Promise<void>;
 
   /**
-   * Checks that what is published to this subject is kept until somebody deletes it, as dead letters must be. Rejects with a
-   * `StanError` that says what to change. A broker that always keeps it leaves this out.
+   * Checks that the subject's retention keeps messages until they are deleted, as dead letters require. Rejects with a
+   * `StanError` that says what to change. Omitted if that always holds.
    */
   assertKept?(subject: string): Promise<void>;
 
   /**
-   * The stream that answers requests to a subject, by the ack of what it stores; `undefined` for none. Left out by a broker
-   * that stores nothing of other clients. Rejects if the server does not tell.
+   * Finds the stream that would capture requests to a subject and reply with its ack. Rejects if the lookup fails.
+   * Omitted for STAN, which stores no core NATS messages.
    */
   findRespondingStream?(subject: string): Promise<string | undefined>;
 
   /**
-   * What keeps events from being handled or stored although the connection works: a sentence with its remedy for each
-   * lasting problem, gone once it is over. Each was reported once, by an event.
+   * Current problems that block handling or publishing although the connection works, each with its fix. Each was also
+   * emitted once as an event.
    */
   problems?(): readonly string[];
 
-  /** The broker in words, for what a person reads about it. */
+  /** Describes the broker for log messages. */
   describe(): BrokerDescription;
 
   /** Adds a listener for everything that happens to the connection; returns the function that removes it. */
   on(listener: DriverEventListener): () => void;
 
-  /** What the broker says about its channels. Left out for STAN, whose monitoring port says it. */
+  /** Omitted for STAN, whose channels are queried through its monitoring port. */
   readonly channels?: ChannelSource;
 
   /** The broker client's own connection object of the current session, for `unwrap()`; `undefined` without a session. */
@@ -159,29 +151,29 @@ export interface StreamRoute {
   readonly isPartial: boolean;
 }
 
-/** What a broker is called. */
+/** A broker's names and capabilities. */
 export interface BrokerNames {
   /** In errors and logs. */
   readonly broker: string;
   /** In telemetry: OpenTelemetry's `messaging.system`. The conventions have no registered value for either broker. */
   readonly messagingSystem: string;
-  /** Whether `subscribe()` takes a pattern, such as `orders.*.created`, and a message then has a subject of its own. */
+  /** Whether `subscribe()` accepts wildcards, such as `orders.*.created`. */
   readonly hasPatterns?: boolean;
 }
 
-/** What is said about a broker in logs. */
+/** Broker-specific parts of log messages. */
 export interface BrokerDescription extends Pick<BrokerNames, 'broker'> {
-  /** What a lost connection means for the client's registration with the broker; the end of a sentence. */
+  /** Completes a sentence on how a lost connection affects the client's registration. */
   readonly afterTransportLost: string;
 }
 
-/** What a publisher asks of the broker besides storing the event. */
+/** An event's delivery time and TTL. */
 export interface PublishSchedule {
-  /** When it goes out, in milliseconds since 1970; left out: at once. */
+  /** The delivery time in milliseconds since 1970; immediate if omitted. */
   readonly atMs?: number;
-  /** Of an event that goes out later: the one that waits under the same id is replaced. */
+  /** A delayed event replaces a waiting one with the same id. */
   readonly id?: string;
-  /** How long it is kept from then on. */
+  /** How long it is kept after that time. */
   readonly ttlMs?: number;
 }
 
@@ -189,9 +181,8 @@ export interface PublishSchedule {
 export type PublishAttemptDone = (error: PublishAttemptError | undefined, guid: string, isDuplicate?: boolean) => void;
 
 /**
- * Why one publish attempt did not succeed, and what that says about the message.
- * `not-sent`: it never left this process. `refused`: the server answered that it did not store it.
- * `unknown`: no answer; it may or may not be stored.
+ * Why a publish attempt failed. `not-sent`: it never left this process. `refused`: the server rejected it. `unknown`:
+ * there was no reply, so it may be stored.
  */
 export interface PublishAttemptError {
   readonly outcome: 'not-sent' | 'refused' | 'unknown';
@@ -207,19 +198,18 @@ export interface DriverSubscriptionRequest {
   readonly startAt: StartAt;
   readonly ackWaitMs: number;
   readonly maxInFlight: number;
-  /** Only one member of the queue group gets events at a time, in the order of the channel, also after a change of the member. */
+  /** Only one member of the queue group receives events at a time, in order, even across a handover. */
   readonly singleActive?: boolean;
-  /** Called when another member gets the events: what has not begun here is to be given back. */
+  /** Called when another member becomes the active one. Events that have not started here must be released. */
   onPinLost?(): void;
   /** False: the client acks on arrival, before the handler has run. */
   readonly manualAck: boolean;
   /**
-   * Where to start when a later session subscribes again. With `serverChanged` another server process may answer, and its
-   * sequences may have started over. Asked once per attempt to subscribe again; the server ignores it when a durable
-   * resumes. Without a durable this is what keeps events from being skipped.
+   * Where a later session resumes; called for each attempt to resubscribe. With `serverChanged`, sequences may have
+   * started over. A durable ignores it; without one, it prevents skipped events.
    */
   resumeAt(serverChanged: boolean): StartAt;
-  /** Told if limits have dropped events behind `lastSent` before it got them, by a broker that says so when one subscribes. */
+  /** Called if the broker reports, on subscribing, that retention limits dropped events after `lastSent`. */
   onLost?(loss: { readonly lastSent: number; readonly lost: number }): void;
 }
 
@@ -234,54 +224,53 @@ export interface DriverMessage {
   readonly redeliveryCount: number;
   /** The payload; decoded on first use. */
   readonly data: Buffer;
-  /** The payload read as UTF-8, where the driver can do that without a buffer of its own; U+FFFD for what is none. */
+  /** The payload as UTF-8, if the driver can provide it without allocating a buffer. Invalid bytes become U+FFFD. */
   readonly text?: string;
   /** The event's headers as text (`core/payload/headers`), read on first use; empty, or another client's text, if it has none. */
   readonly headerText: string;
   /** The broker client's own message object. */
   readonly native: unknown;
   /**
-   * Tells the server that this delivery is done. Returns whether the ack was handed to the transport of the very
-   * session and subscription that delivered it: false after either has gone. Never throws, never reaches another
-   * session. More than one call sends more than one ack, which the server ignores.
+   * Acks this delivery. Returns false if the session or subscription that delivered it is gone. Never throws, and never
+   * uses another session. The server ignores repeated acks.
    */
   ack(): boolean;
   /**
-   * Whether an event that was handled here is to be handled again, since somebody has set the subscription back on the server.
-   * Asked only of such events. A broker whose subscriptions cannot be set back leaves it out.
+   * For an event that this process has already handled: whether the consumer was reset, so that it must run again.
+   * Omitted if the broker cannot reset consumers.
    */
   isWantedAgain?(): boolean;
   /**
-   * Asks the server to send it again after this many milliseconds, to whichever member. Returns whether that was handed to
-   * the transport. A broker that cannot be asked leaves it out: it sends again after ack wait.
+   * Naks the event with a delay, and returns whether the nak was sent. Omitted for STAN, which only redelivers after
+   * the ack wait.
    */
   retryAfter?(ms: number): boolean;
   /**
-   * Tells the server that the event is still here, so that ack wait starts over. Resolves with whether the server has heard
-   * it; never rejects. Present only if the options ask for it; the pipeline then calls it three times per ack wait.
+   * Restarts the ack wait, and resolves with whether the server received that; never rejects. Present only with
+   * `extendAckWait`; the pipeline then calls it three times per ack wait.
    */
   extend?(): Promise<boolean>;
-  /** Has the server send the event to another member at once. Present if only one member gets events at a time. */
+  /** Naks the event so that another member gets it at once. Present only with `singleActive`. */
   release?(): boolean;
 }
 
 /** A subscription that lives across sessions. */
 export interface DriverSubscription {
-  /** Whether there were events for it when it began; `undefined` if the server does not say so. */
+  /** Whether events were waiting when it started; `undefined` if the server does not report that. */
   readonly hasEvents?: boolean | undefined;
   /** Whether its consumer is paused on the server; `undefined` if the broker has no such pauses. */
   readonly isPausedOnServer?: boolean;
   /**
-   * Takes the subscription from the server (a durable stays, offline). No message arrives after the call; acks sent
-   * before it are honoured, acks after it are not. Idempotent; never rejects; bounded by the connect timeout.
+   * Closes the subscription; a durable stays, offline. No message arrives after the call, and later acks are ignored.
+   * Idempotent, never rejects, and is limited by the connect timeout.
    */
   close(): Promise<void>;
 }
 
 /**
- * The states of a connection, in the words of Nest's `status` observable.
- * `connecting`: the first session is being opened. `connected`: a session is up. `reconnecting`: the transport or the
- * session was lost and is being made again. `disconnected`: given up; nothing more is tried. `closed`: closed by us.
+ * The values of Nest's `status` observable. `connecting`: the first session is being opened. `connected`: a session is
+ * up. `reconnecting`: the connection or session was lost. `disconnected`: the client has given up. `closed`: this
+ * process closed it.
  * @publicApi
  */
 export type StanStatus = 'connecting' | 'connected' | 'reconnecting' | 'disconnected' | 'closed';
@@ -298,26 +287,25 @@ export type DriverEvent =
       readonly attempt: number;
       readonly retryInMs: number;
       readonly error: StanError;
-      /** True if the attempt before failed with the same words. */
+      /** True if the previous attempt failed with the same message. */
       readonly isRepeated?: boolean;
     }
   /** The transport was lost; the session may survive it. */
   | { readonly type: 'transportLost' }
-  /** The transport is back in the same session. What was on its way when it was lost may not have arrived. */
+  /** The transport is back, in the same session. Messages in flight may have been lost. */
   | { readonly type: 'transportRestored' }
-  /** The transport stands and the session may live, but the server does not answer pings: `isReady()` is false. */
+  /** The transport is up, but the server does not respond to pings. `isReady()` is false. */
   | { readonly type: 'serverSilent' }
   /**
-   * The server answers again after at least one ping without an answer, in the same session; another process may have
-   * taken over. What was on its way meanwhile may not have arrived.
+   * The server responds again after a missed ping, in the same session. It may be another process, and messages in
+   * flight may have been lost.
    */
   | { readonly type: 'serverAnswered'; readonly silentMs: number }
-  /** The session is dead for good; every open publish attempt has been reported. */
+  /** The session is permanently lost; every open publish attempt has been reported. */
   | { readonly type: 'sessionLost'; readonly error: StanError }
   /**
-   * A new session is up: publishing works, and the subscriptions are being made again; the status `connected` follows
-   * when they all are. `serverChanged`: another server process may have answered than in the session before: it may
-   * have started over, without the state of the old one.
+   * A new session is up. Publishing works, and the status becomes `connected` once all subscriptions are restored.
+   * `serverChanged`: it may be another server process, without the previous state.
    */
   | {
       readonly type: 'sessionRestored';
@@ -325,19 +313,19 @@ export type DriverEvent =
       readonly attempts: number;
       readonly serverChanged: boolean;
     }
-  /** A subscription could not be made (again) yet; it is tried again after `retryInMs`. */
+  /** A subscribe attempt failed; the next comes after `retryInMs`. */
   | {
       readonly type: 'subscribeAttemptFailed';
       readonly subject: string;
       readonly attempt: number;
       readonly retryInMs: number;
       readonly error: StanError;
-      /** True if the attempt before failed with the same words. */
+      /** True if the previous attempt failed with the same message. */
       readonly isRepeated?: boolean;
     }
-  /** No further session will be tried: given up, replaced by a live client, or refused for good. */
+  /** The client has stopped reconnecting: it timed out, was replaced, or got a permanent error. */
   | { readonly type: 'gaveUp'; readonly error: StanError }
-  /** Something failed that changes nothing by itself (e.g. a close request that got no answer). */
+  /** A failure that needs no action, such as a close request that timed out. */
   | { readonly type: 'warning'; readonly error: StanError };
 
 export type DriverEventListener = (event: DriverEvent) => void;
@@ -357,10 +345,10 @@ export class DriverEvents {
   }
 }
 
-/** Without a clock the driver follows that of the process. */
+/** `clock` defaults to the system clock. */
 export type DriverFactory = (options: ResolvedConnectionOptions, clock?: Clock) => Driver;
 
-/** A choice that a user can hand over without seeing into it. */
+/** Wraps a driver factory in the opaque value that users pass as `driver`. */
 export function driverChoice(names: BrokerNames, make: DriverFactory): StanDriverChoice {
   return Object.freeze({ ...names, [driverFactoryKey]: make });
 }

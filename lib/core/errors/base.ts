@@ -66,12 +66,12 @@ export type StanErrorCode =
   | 'STAN_BROKER_STORE_CORRUPT';
 
 /**
- * Names of the classes whose instances another copy of this package in the same process has to know: its ES modules beside
- * its CommonJS build, or two versions. `instanceof` knows those of its own copy alone.
+ * Classes that must be recognized across copies of this package in one process (ESM and CommonJS, or two versions),
+ * where `instanceof` fails.
  */
 type Brand = 'StanContext' | 'NonRetriableException' | 'RetryLaterException' | 'StanRecord';
 
-/** Looked up once: each publish asks for one. */
+/** Cached, because every publish checks a brand. */
 const keys: Readonly<Record<Brand, symbol>> = {
   StanContext: Symbol.for('nestjs-stan.is.StanContext'),
   NonRetriableException: Symbol.for('nestjs-stan.is.NonRetriableException'),
@@ -84,7 +84,7 @@ export function setBrand(owner: { readonly prototype: object }, brand: Brand): v
   Object.defineProperty(owner.prototype, keys[brand], { value: true });
 }
 
-/** Tells whether a value is an instance of a class, whichever copy of this package made it. Never throws. */
+/** Like `instanceof`, across copies of this package. Never throws. */
 export function hasBrand(value: unknown, brand: Brand): value is object {
   if (typeof value !== 'object' || value === null) return false;
   try {

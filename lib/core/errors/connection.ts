@@ -3,7 +3,7 @@ import { errorText, redactServerUrl } from './describe.js';
 import type { PublishFailureDetails } from './publish.js';
 
 /**
- * The server, or the network on the way to it, refused the connection.
+ * The server or the network refused the connection.
  * @publicApi
  */
 export class ConnectFailedError extends StanError {
@@ -28,12 +28,12 @@ export class ConnectFailedError extends StanError {
 }
 
 /**
- * What else is known about a refused connection; `retryable` is true unless said otherwise.
+ * Details of a refused connection. `retryable` defaults to true.
  * @publicApi
  */
 export interface ConnectFailedDetails extends ErrorOptions {
   readonly retryable?: boolean;
-  /** What to do, if it differs from what a STAN server needs. */
+  /** Overrides the default advice, which is for a STAN server. */
   readonly advice?: string;
 }
 
@@ -42,20 +42,20 @@ function getAdvice(retryable: boolean): string {
 }
 
 /**
- * What else is known about a connection that got no answer.
+ * Details of a connect timeout.
  * @publicApi
  */
 export interface ConnectTimeoutDetails extends ErrorOptions {
-  /** What did not answer, if it is no STAN server. */
+  /** The broker's name. Default: "STAN server". */
   readonly broker?: string;
-  /** The cluster id that was asked for. */
+  /** The configured cluster id. */
   readonly clusterId?: string;
-  /** What to do, if it differs from what a STAN server needs. */
+  /** Overrides the default advice, which is for a STAN server. */
   readonly advice?: string;
 }
 
 /**
- * No STAN server answered in time. A wrong cluster id looks just like this: no server listens under it.
+ * No server responded in time. On STAN, a wrong cluster id causes the same error.
  * @publicApi
  */
 export class ConnectTimeoutError extends StanError {
@@ -72,24 +72,24 @@ export class ConnectTimeoutError extends StanError {
   ) {
     const shown = servers.map(redactServerUrl);
     const { broker = 'STAN server', clusterId, advice = stanAdvice(clusterId), ...errorOptions } = options;
-    super(`no ${broker} answered at ${shown.join(', ')} within ${timeoutMs} ms; ${advice}`, errorOptions);
+    super(`no ${broker} responded at ${shown.join(', ')} within ${timeoutMs} ms; ${advice}`, errorOptions);
     this.servers = Object.freeze(shown);
   }
 }
 
 function stanAdvice(clusterId: string | undefined): string {
-  return `check that it runs and that clusterId${clusterId === undefined ? '' : ` "${clusterId}"`} is its own`;
+  return `check that it is running and that clusterId${clusterId === undefined ? '' : ` "${clusterId}"`} is correct`;
 }
 
 /**
- * Something was asked that needs a session while there is none.
+ * An operation needs a connection, and there is none.
  * @publicApi
  */
 export class NotConnectedError extends StanError {
   readonly code = 'STAN_NOT_CONNECTED';
   override readonly retryable = true;
 
-  /** True if the event of a publish that failed with this may be stored nevertheless; else false. */
+  /** For a failed publish: whether the event may have been stored anyway. */
   readonly mayBeStored: boolean;
 
   constructor(
@@ -105,13 +105,12 @@ export class NotConnectedError extends StanError {
 }
 
 interface SessionLostOptions extends ErrorOptions {
-  /** A broker without sessions: its connection was lost for good. */
+  /** For JetStream, which has no sessions: the connection was lost permanently. */
   readonly isConnection?: boolean;
 }
 
 /**
- * The session with the server is dead; with a broker that has none, the connection for good. What was published and not
- * acknowledged in it may or may not be stored.
+ * The STAN session, or the JetStream connection, is permanently lost. Its unacked publishes may or may not be stored.
  * @publicApi
  */
 export class SessionLostError extends StanError {
@@ -124,13 +123,13 @@ export class SessionLostError extends StanError {
     { isConnection = false, ...options }: SessionLostOptions = {},
   ) {
     const what = isConnection ? 'connection' : 'session';
-    const next = isConnection ? 'it is not opened again by itself' : 'a new one is opened unless the client is closed';
+    const next = isConnection ? 'it will not be reopened' : 'a new one is opened unless the client is closed';
     super(`the ${what} of client id "${clientId}" was lost: ${reason}; ${next}`, options);
   }
 }
 
 /**
- * Another live process has connected with this client id, and the server gave it the session.
+ * Another process connected with this client id and took over the session.
  * @publicApi
  */
 export class ClientReplacedError extends StanError {
@@ -148,12 +147,12 @@ export class ClientReplacedError extends StanError {
 }
 
 interface DuplicateClientIdDetails extends ErrorOptions {
-  /** True if the other one is known to be in this process. */
+  /** True if the other client is known to be in this process. */
   readonly isInThisProcess?: boolean;
 }
 
 /**
- * The server still holds a session with this client id and its client answers. Retryable, since a dead one is let go.
+ * A live client already has this client id. Retryable, because the server releases the id once that client is gone.
  * @publicApi
  */
 export class DuplicateClientIdError extends StanError {
@@ -172,13 +171,13 @@ export class DuplicateClientIdError extends StanError {
   }
 }
 
-/** What to do if a listener and a publisher have one client id on STAN. */
+/** The advice for a listener and a publisher that share a client id on STAN. */
 export const publisherIdAdvice =
-  'give the publisher another clientId, and leave that of the listener, to which its durables belong';
+  'give the publisher another clientId; the listener must keep its id, which owns its durables';
 
 const inThisProcess =
-  ' by another ServerStan or ClientStan of this process, or by the same module imported twice; each of them is a client of ' +
-  `its own: ${publisherIdAdvice}`;
+  ' by another ServerStan or ClientStan of this process, or by the same module imported twice; each is a separate ' +
+  `client: ${publisherIdAdvice}`;
 
 const elsewhere = '; give every process a clientId of its own, or stop the other one';
 
@@ -189,7 +188,7 @@ const elsewhere = '; give every process a clientId of its own, or stop the other
 export class StanClosedError extends StanError {
   readonly code = 'STAN_CLOSED';
 
-  /** True if the event of a publish that failed with this may be stored nevertheless; else false. */
+  /** For a failed publish: whether the event may have been stored anyway. */
   readonly mayBeStored: boolean;
 
   constructor(
@@ -198,7 +197,7 @@ export class StanClosedError extends StanError {
   ) {
     const { mayBeStored = false, ...errorOptions } = options;
     super(
-      `cannot ${action}: closed by this process before that was done; await it before close(), or make a new client`,
+      `cannot ${action}: closed by this process before it finished; await it before close(), or create a new client`,
       errorOptions,
     );
     this.mayBeStored = mayBeStored;
@@ -206,7 +205,7 @@ export class StanClosedError extends StanError {
 }
 
 /**
- * The server did not confirm a close in time. The connection was cut; the server notices by its heartbeats.
+ * The server did not confirm a close in time. The connection was dropped, which the server detects by its heartbeats.
  * @publicApi
  */
 export class CloseTimeoutError extends StanError {
@@ -225,7 +224,7 @@ export class CloseTimeoutError extends StanError {
 }
 
 /**
- * The drain ran out of time. Events of handlers that still ran are delivered again; publishes still pending were rejected.
+ * Graceful shutdown timed out. Events of unfinished handlers are redelivered, and pending publishes were rejected.
  * @publicApi
  */
 export class DrainTimeoutError extends StanError {
@@ -253,19 +252,19 @@ function undrained(handlers: number, publishes: number): string {
 
 export interface SubscribeFailedDetails extends ErrorOptions {
   readonly retryable?: boolean;
-  /** What to do about it, if that is known. */
+  /** How to fix it, if known. */
   readonly advice?: string | undefined;
-  /** What has the problem, if the server has refused nothing. */
+  /** The start of the message, for problems other than a rejection by the server. */
   readonly about?: string;
 }
 
 /**
- * The server refused a subscription, or something keeps its events from being handled.
+ * The server rejected a subscription, or something prevents its events from being handled.
  * @publicApi
  */
 export class SubscribeFailedError extends StanError {
   readonly code = 'STAN_SUBSCRIBE_FAILED';
-  /** True for a refusal of the moment, as while the server looks for a leader: it is tried again. */
+  /** True for a transient error, as during a leader election. The subscription is then retried. */
   override readonly retryable: boolean;
 
   constructor(
@@ -286,7 +285,7 @@ export class SubscribeFailedError extends StanError {
 const subscribeAdvice = "check the handler's options and the server's limits";
 
 /**
- * The server did not confirm a subscription in time; it may exist there all the same.
+ * The server did not confirm a subscription in time; it may have been created anyway.
  * @publicApi
  */
 export class SubscribeTimeoutError extends StanError {

@@ -2,7 +2,7 @@ import { StanError } from './base.js';
 import { describeValue, errorText, isError } from './describe.js';
 
 /**
- * The bytes of an event are not what the deserializer reads. The reason is the `cause`.
+ * The deserializer rejected an event's bytes. `cause` has the reason.
  * @publicApi
  */
 export class UndecodablePayloadError extends StanError {
@@ -26,8 +26,8 @@ function describeCause(options: ErrorOptions | undefined): string {
 }
 
 /**
- * What came for a subscription is no STAN message, so there is no event in it. A STAN server never sends such; something
- * else publishes on the subscription's inbox, or changes bytes on the way.
+ * A subscription received bytes that are not a STAN message. Another client is publishing to its inbox, or a proxy is
+ * corrupting data.
  * @publicApi
  */
 export class MalformedMessageError extends StanError {
@@ -69,7 +69,7 @@ export class DeadLetterFailedError extends StanError {
 }
 
 /**
- * A handler with `inbox: { id: 'header' }` got an event without an id in its headers. No further try can succeed.
+ * A handler with `inbox: { id: 'header' }` received an event without an id. This failure is permanent.
  * @publicApi
  */
 export class MissingEventIdError extends StanError {
@@ -89,8 +89,8 @@ export class MissingEventIdError extends StanError {
 }
 
 /**
- * A handler's `lane`, `version` or `inbox` option made nothing usable of an event. No further try can succeed, so the event
- * goes where a `NonRetriableException` would send it.
+ * A function in `lane`, `version` or `inbox` threw or returned an invalid value. This failure is permanent, like a
+ * `NonRetriableException`.
  * @publicApi
  */
 export class UnusableKeyError extends StanError {
@@ -102,12 +102,12 @@ export class UnusableKeyError extends StanError {
     /** The option whose function was called, such as `version.key`. */
     readonly option: string,
     readonly expected: string,
-    /** What it returned or threw, in words. */
+    /** A description of what it returned or threw. */
     readonly received: string,
     options?: ErrorOptions,
   ) {
     super(
-      `event ${sequence} of "${subject}": expected ${option} to give ${expected}, got ${received}; ` +
+      `event ${sequence} of "${subject}": expected ${option} to return ${expected}, got ${received}; ` +
         'check the payload and the option',
       options,
     );
@@ -115,7 +115,7 @@ export class UnusableKeyError extends StanError {
 }
 
 /**
- * A handler asked for its transaction and has none, since it has neither the option `version` nor `inbox`.
+ * A handler without `version` or `inbox` asked for its transaction.
  * @publicApi
  */
 export class NoTransactionError extends StanError {
@@ -128,7 +128,7 @@ export class NoTransactionError extends StanError {
   ) {
     super(
       outboxTx === undefined
-        ? `the handler of "${subject}" runs in no transaction; give it the option version or inbox`
+        ? `the handler of "${subject}" has no transaction; give it the option version or inbox`
         : `the outbox needs an open transaction for the event on "${subject}", got ${describeValue(outboxTx.received)}; ` +
             'pass the transaction itself, not a pool or data source, and await the call before the commit',
       options,
@@ -137,8 +137,8 @@ export class NoTransactionError extends StanError {
 }
 
 /**
- * An interceptor has answered an event, but the method of its handler went on for another ack wait. The transaction of the event
- * was rolled back, and the event is tried again. The `cause` is the interceptor's error, if it has failed.
+ * An interceptor returned early, and the handler method kept running for another ack wait. The transaction was rolled
+ * back, and the event is retried. `cause` is the interceptor's error, if any.
  * @publicApi
  */
 export class UnfinishedHandlerError extends StanError {
@@ -148,26 +148,26 @@ export class UnfinishedHandlerError extends StanError {
   constructor(
     readonly subject: string,
     readonly sequence: number,
-    /** How long the method went on after the answer. Unit: milliseconds. */
+    /** How long the method ran after the interceptor returned. Unit: milliseconds. */
     readonly waitedMs: number,
     options?: ErrorOptions,
   ) {
     super(
-      `the handler of "${subject}" still works on event ${sequence}, ${waitedMs} ms after an interceptor has ` +
-        `answered${describeCause(options)}; its transaction was rolled back: end its requests by a timeout of their own`,
+      `the handler of "${subject}" is still running event ${sequence}, ${waitedMs} ms after an interceptor ` +
+        `returned${describeCause(options)}; its transaction was rolled back: give the handler's own calls a timeout`,
       options,
     );
   }
 }
 
-/** Whether the handler works on, so that nothing else may use the connection of its transaction. */
+/** Whether the handler is still running, so that its transaction's connection must not be reused. */
 export function isUnfinished(error: unknown): error is UnfinishedHandlerError {
   return isError(error) && error instanceof UnfinishedHandlerError;
 }
 
 /**
- * An event has a newer version than this process knows: a deploy is in progress. It is left for another member of the
- * queue group, or for this service's next release.
+ * An event has a newer schema version than this process knows, as during a deploy. It is left for another member of the
+ * queue group, or for the next release.
  * @publicApi
  */
 export class NewerEventVersionError extends StanError {
@@ -185,8 +185,8 @@ export class NewerEventVersionError extends StanError {
   ) {
     const event = sequence === undefined ? 'an event' : `event ${sequence}`;
     super(
-      `${event} of "${subject}" has version ${received}, the newest known here is ${newest}; ` +
-        `it is left for a process that knows it: deploy listeners before publishers`,
+      `${event} of "${subject}" has version ${received}, but the newest known here is ${newest}; ` +
+        `it is left for an instance that knows it: deploy listeners before publishers`,
       options,
     );
   }

@@ -2,17 +2,17 @@ import { types } from 'node:util';
 import { isNativeError } from 'node:util/types';
 import { errorDetail } from './exception-detail.js';
 
-/** What was thrown, in a form that can be stored: never long. */
+/** A thrown value in a bounded form that can be stored. */
 export interface ErrorDescription {
   readonly name: string;
   readonly message: string;
   readonly stack?: string;
 }
 
-/** What describes a failure is cut here, so that the letter fits beside its event. */
+/** These limits leave room for the event in a dead letter. */
 const maxLengths = { name: 200, message: 8_192, stack: 16_384 } as const;
 
-/** Says what a handler has thrown, whatever it is. Never throws, and is never long. */
+/** Describes any thrown value, in bounded size. Never throws. */
 export function describeError(error: unknown): ErrorDescription {
   const message = errorText(error, maxLengths.message);
   if (!isError(error)) return { name: typeof error, message };
@@ -21,24 +21,18 @@ export function describeError(error: unknown): ErrorDescription {
   return stack === undefined ? { name, message } : { name, message, stack: truncate(stack, maxLengths.stack) };
 }
 
-/**
- * The text of what was thrown, for a log line or the message of another error. An error without words of its own, as
- * `fetch()` and hosts with several addresses throw it, has the text of the errors that it holds. Never throws.
- */
+/** The message of any thrown value, for a log line or another error. Never throws. */
 export function errorText(error: unknown, maxLength = 2_000): string {
   ignoreRejection(error);
   return truncate(isError(error) ? (errorDetail(error) ?? getMessage(error)) : toText(error), maxLength);
 }
 
-/** The same in a few words, for a letter that would not fit otherwise. */
+/** Shortens a description for a dead letter that would otherwise be too large. */
 export function shortDescription({ name, message }: ErrorDescription): ErrorDescription {
   return { name: truncate(name, 80), message: truncate(message, 160) };
 }
 
-/**
- * Tells errors from other values that were thrown: one of another realm (a vm, Jest) is an instance of that realm's class.
- * Never throws.
- */
+/** Like `instanceof Error`, but also true for errors from another realm (a vm, Jest). Never throws. */
 export function isError(error: unknown): error is Error {
   try {
     return error instanceof Error || isNativeError(error);
@@ -48,15 +42,15 @@ export function isError(error: unknown): error is Error {
   }
 }
 
-/** Of every request that fails, `fetch()` says the same. */
+/** The generic message of every failed `fetch()`. */
 const fetchFailed = 'fetch failed';
 
-/** How deep the reason is searched: `fetch()` holds an error that holds one for each address of a host. */
+/** `fetch()` wraps an AggregateError, which has an error for each address of the host. */
 const maxReasonDepth = 3;
 
 /**
- * The text of an error. If it says nothing, the reason is in the errors that it holds: for a host with several addresses, such
- * as localhost, Node leaves the text empty.
+ * Falls back to the nested errors if the message is empty or generic. Node leaves it empty for a host with several
+ * addresses, such as localhost.
  */
 function getMessage(error: Error, depth = 0): string {
   const own = propertyText(error, 'message') ?? '';
@@ -76,7 +70,7 @@ function getNestedErrors(error: Error): Error[] {
   }
 }
 
-/** Declared as strings, but anybody may overwrite them, even with a getter that throws. */
+/** These are typed as strings, but can be overwritten, even with a getter that throws. */
 function propertyText(error: Error, property: 'name' | 'message'): string | undefined {
   try {
     const value: unknown = error[property];
@@ -99,7 +93,7 @@ function truncate(text: string, length: number): string {
   return text.length <= length ? text : `${text.slice(0, length)}… (${text.length} characters)`;
 }
 
-/** A function, a symbol and nothing have no JSON, which the declared type does not say. */
+/** Returns `undefined` for functions, symbols and `undefined`, which the declared type omits. */
 const toJson: (value: unknown) => string | undefined = JSON.stringify;
 
 function toText(value: unknown): string {
@@ -114,14 +108,14 @@ function toText(value: unknown): string {
 
 const maxShownLength = 80;
 
-/** Hides user, password and token of a server URL, so that it can stand in a message or a log line. */
+/** Removes the credentials from a server URL, for messages and logs. */
 export function redactServerUrl(url: string): string {
   return url.replace(/^([a-z][a-z0-9+.-]*:\/\/)?.*@/i, (_match, scheme: string | undefined) => `${scheme ?? ''}***@`);
 }
 
 /**
- * Says in a few words what a value is, for error messages: never long, never a secret from a URL, never throwing.
- * An object is described by its keys alone, since its values may be credentials.
+ * Describes a value briefly for an error message, and never throws. URLs are redacted, and objects are described only
+ * by their keys, since values may be credentials.
  */
 export function describeValue(value: unknown): string {
   try {
@@ -132,17 +126,14 @@ export function describeValue(value: unknown): string {
   }
 }
 
-/**
- * Handles the rejection of a promise that nothing else awaits, such as a thrown promise: unhandled, it would end the
- * process.
- */
+/** Prevents an unhandled rejection from a promise that nothing awaits, such as a thrown one. */
 export function ignoreRejection(value: unknown): void {
   if (!types.isPromise(value)) return;
   try {
-    // Its own `then` and `catch` may be anything; the prototype's is not.
+    // The promise's own `then` and `catch` may be overridden.
     void Promise.prototype.then.call(value, undefined, () => undefined);
   } catch {
-    // Its `constructor` is a getter that throws: there is no other way to a promise's outcome.
+    // Its `constructor` getter throws, so no handler can be attached.
   }
 }
 
@@ -175,7 +166,7 @@ function shorten(text: string, maxLength = maxShownLength): string {
   return text.length <= maxLength ? text : `${text.slice(0, maxLength)}…`;
 }
 
-/** Names in a message that a person reads: the first ones, and the number of the rest. */
+/** Joins the first names, and counts the rest. */
 export function listed(names: Iterable<string>): string {
   const all = [...new Set(names)];
   const rest = all.length - maxNames;

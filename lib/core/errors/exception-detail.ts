@@ -1,10 +1,10 @@
 /** Longer details would hide the rest of a log line. */
 const maxDetailLength = 2_000;
 
-/** What every HttpException's response has; only `message` says more than its class. */
+/** The fields of every HttpException response; only `message` adds information. */
 const httpFields: readonly string[] = ['message', 'statusCode', 'error'];
 
-/** What Nest's exceptions carry besides their message (HttpException, RpcException), known by shape: core has no Nest. */
+/** Nest's HttpException and RpcException, typed structurally because core does not import Nest. */
 interface DetailedException {
   readonly message?: unknown;
   readonly getResponse?: unknown;
@@ -12,8 +12,8 @@ interface DetailedException {
 }
 
 /**
- * The details in an exception of Nest, whose message may only be "Bad Request Exception" or "Rpc Exception". `undefined` if
- * the message is complete. Never throws.
+ * The details of a Nest exception, whose message may be just "Bad Request Exception". `undefined` if the message is
+ * already complete. Never throws.
  */
 export function errorDetail(error: unknown): string | undefined {
   try {
@@ -27,7 +27,7 @@ export function errorDetail(error: unknown): string | undefined {
   }
 }
 
-/** The list of validation errors that an exception was made of, as `exceptionFactory` of Nest's ValidationPipe gets it. */
+/** Whether an RpcException wraps the validation errors that ValidationPipe passes to `exceptionFactory`. */
 export function isValidationFailure(error: unknown): boolean {
   try {
     const given = callOn(error, (error as DetailedException).getError);

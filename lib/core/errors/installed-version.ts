@@ -3,8 +3,8 @@ import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 
 /**
- * The version of an installed package, as the package or file in `via` sees it: each name is resolved from the one before.
- * `undefined` if it cannot be read, e.g. in a bundled application. Reads files: for errors only.
+ * The version of an installed package, resolved through the packages in `via`. `undefined` if it cannot be read, as in
+ * a bundle. It reads files synchronously, so use it only for errors.
  */
 export function installedVersion(name: string, via: readonly string[] = []): string | undefined {
   try {
@@ -15,7 +15,7 @@ export function installedVersion(name: string, via: readonly string[] = []): str
   }
 }
 
-/** Many packages do not export their package.json, so it is looked for from the entry point upwards. */
+/** Many packages do not export their package.json, so this searches upward from the entry point. */
 function versionAbove(folder: string, name: string): string | undefined {
   const found = readPackage(join(folder, 'package.json'));
   if (found?.name === name) return found.version;

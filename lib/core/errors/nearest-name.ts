@@ -1,11 +1,11 @@
 import { distance } from 'fastest-levenshtein';
 
-/** The shortest name that is taken for a part of another. */
+/** The minimum length for a substring match. */
 const minPartLength = 4;
 
 /**
- * The known name that a misspelt one most likely stands for: equal but for case, else with the fewest letters to change, else
- * one that contains it. `undefined` if none is close, since a wrong guess misleads.
+ * Suggests the known name with the smallest case-insensitive edit distance, or else one that matches as a substring.
+ * `undefined` if none is close, since a wrong suggestion misleads.
  */
 export function nearestName(name: string, known: readonly string[]): string | undefined {
   const folded = name.toLowerCase();
@@ -19,7 +19,7 @@ export function nearestName(name: string, known: readonly string[]): string | un
   return candidates.find(({ other }) => isSubstring(folded, other) || isSubstring(other, folded))?.candidate;
 }
 
-/** How many letters may differ: two of four are a swap, of three they are another word. */
+/** Two edits in four characters can be a transposition; in three they make another word. */
 function maxEdits({ length }: string): number {
   if (length < minPartLength) return 1;
   return Math.max(2, Math.floor(length * 0.3));

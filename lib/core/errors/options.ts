@@ -2,18 +2,17 @@ import { StanError } from './base.js';
 import { describeValue } from './describe.js';
 
 /**
- * An option has a value, or a name, that this package does not take. Thrown while options are resolved, before anything is
- * opened.
+ * An option is unknown, or has an invalid value. Thrown before any connection is opened.
  * @publicApi
  */
 export class InvalidOptionError extends StanError {
   readonly code = 'STAN_INVALID_OPTION';
 
-  /** What was given, in words: never the value itself, which may hold credentials. */
+  /** A description of the value; never the value itself, which may hold credentials. */
   readonly received: string;
   /** The known option name that is nearest to an unknown one. */
   readonly nearest: string | undefined;
-  /** Whose option it is: a handler's method, a class, a function. */
+  /** The handler method, class or function that received the option. */
   readonly owner: string | undefined;
 
   constructor(
@@ -32,7 +31,7 @@ export class InvalidOptionError extends StanError {
 }
 
 /**
- * What else is known about an option that was refused.
+ * Details of an invalid option.
  * @publicApi
  */
 export interface InvalidOptionDetails extends ErrorOptions {
@@ -55,7 +54,7 @@ function formatMessage({ option, expected, shown, nearest, owner }: MessageParts
 }
 
 /**
- * A subject that the server does not take as a channel name.
+ * A subject is not valid.
  * @publicApi
  */
 export class InvalidSubjectError extends StanError {
@@ -86,7 +85,7 @@ export interface HandlerConflictFacts {
 }
 
 /**
- * Two handlers would take each other's place on the server, since subject, queue group and durable name are all the same.
+ * Two handlers have the same subject, queue group and durable name, so they would split the events between them.
  * @publicApi
  */
 export class HandlerConflictError extends StanError {
@@ -118,15 +117,15 @@ function named(name: string | undefined): string {
 }
 
 const alternatives = {
-  // A decorator that refuses a pattern puts its method before it: `Orders.created: get_order`.
+  // A decorator prefixes the pattern with its method: `Orders.created: get_order`.
   '@MessagePattern': (pattern: string) =>
-    `if another transport of this app answers it, name that: @MessagePattern('${pattern.replace(/^\S+: /, '')}', Transport.TCP); ` +
+    `if another transport of this app handles it, name that transport: @MessagePattern('${pattern.replace(/^\S+: /, '')}', Transport.TCP); ` +
     'for events use @EventPattern or @StanEventPattern',
   'send()': () => 'use emit() or emitAsync(), and a client of another transport (NATS, TCP, HTTP) for requests',
 } as const;
 
 /**
- * A request was made of an event bus: `@MessagePattern` on a handler, or `send()` on a client.
+ * Request-reply was used on this transport: `@MessagePattern` on a handler, or `send()` on a client.
  * @publicApi
  */
 export class MessagePatternUnsupportedError extends StanError {
@@ -145,7 +144,7 @@ export class MessagePatternUnsupportedError extends StanError {
 }
 
 /**
- * What is known about a package that differs from the one this library was written against.
+ * Details of an incompatible dependency.
  * @publicApi
  */
 export interface IncompatibleDependencyFacts {
@@ -161,10 +160,10 @@ export interface IncompatibleDependencyFacts {
   readonly expected: string;
 }
 
-/** The rest of the facts: not part of the public fields. */
+/** Used only in the message. */
 interface IncompatibleDependencyOptions extends ErrorOptions {
   readonly got?: unknown;
-  /** What the library does without the member, if it carries on. */
+  /** The fallback behavior, if the library can work without the member. */
   readonly fallback?: string;
 }
 
@@ -208,7 +207,7 @@ export class UnusedStreamOptionsError extends StanError {
   constructor(
     /** The name of the existing stream. */
     readonly stream: string,
-    /** Those that have no effect on it, with the values that were given. */
+    /** The options that were not applied, with their values. */
     readonly options: object,
     { existing, advice, ...details }: UnusedStreamOptionsDetails = {},
   ) {
@@ -222,11 +221,11 @@ export class UnusedStreamOptionsError extends StanError {
 }
 
 /**
- * What else is known about a stream that is not as the options say.
+ * Details of a stream that differs from the options.
  * @publicApi
  */
 export interface UnusedStreamOptionsDetails extends ErrorOptions {
-  /** What it has instead, by the names of the options. */
+  /** The stream's actual settings, by option name. */
   readonly existing?: object;
   /** How to apply the options. */
   readonly advice?: string;

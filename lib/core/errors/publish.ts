@@ -2,7 +2,7 @@ import { StanError } from './base.js';
 import { nearestName } from './nearest-name.js';
 
 /**
- * What is known about a publish that ran out of time.
+ * Details of a publish that timed out.
  * @publicApi
  */
 export interface PublishTimeoutFacts {
@@ -34,7 +34,7 @@ export class PublishTimeoutError extends StanError {
       : 'it is not stored and can be published again';
     const cause = options?.cause;
     let reason = '';
-    if (cause instanceof PublishRefusedError) reason = `; the server's last answer: ${cause.reason}`;
+    if (cause instanceof PublishRefusedError) reason = `; the server's last reply: ${cause.reason}`;
     else if (cause instanceof StanError) reason = `; ${cause.message}`;
     super(
       `no ack for the event on "${subject}" within ${timeoutMs} ms (sent ${formatTimes(attempts)}${reason}); ${advice}`,
@@ -51,20 +51,20 @@ const formatTimes = (count: number): string => (count === 1 ? 'once' : `${count}
 
 export interface PublishRefusedDetails extends PublishFailureDetails {
   readonly retryable?: boolean;
-  /** What to do about it, if that is known. */
+  /** How to fix it, if known. */
   readonly advice?: string | undefined;
 }
 
 /**
- * The server answered that it did not store the event.
+ * The server rejected the event.
  * @publicApi
  */
 export class PublishRefusedError extends StanError {
   readonly code = 'STAN_PUBLISH_REFUSED';
-  /** True for the refusals of a server that is losing or has lost its leadership: the next leader may store it. */
+  /** True if the server is losing or has lost its leadership, so that the next leader may accept the event. */
   override readonly retryable: boolean;
 
-  /** True if the event of a publish that failed with this may be stored nevertheless; else false. */
+  /** For a failed publish: whether the event may have been stored anyway. */
   readonly mayBeStored: boolean;
 
   constructor(
@@ -84,12 +84,12 @@ function getAdvice(retryable: boolean): string {
 }
 
 /**
- * An event that waits to go out later could not be taken back, so it may still go out.
+ * A delayed event could not be cancelled, and may still be delivered.
  * @publicApi
  */
 export class CancelFailedError extends StanError {
   readonly code = 'STAN_CANCEL_FAILED';
-  /** False if the server has refused it for good. */
+  /** False if the server rejected the cancellation permanently. */
   override readonly retryable: boolean;
 
   constructor(
@@ -98,13 +98,13 @@ export class CancelFailedError extends StanError {
     readonly reason: string,
     { retryable = true, advice = 'cancel it again', ...options }: PublishRefusedDetails = {},
   ) {
-    super(`the event "${id}" for "${subject}" may still go out: ${reason}; ${advice}`, options);
+    super(`the event "${id}" for "${subject}" may still be delivered: ${reason}; ${advice}`, options);
     this.retryable = retryable;
   }
 }
 
 /**
- * More is waiting to be published than the buffer takes. The event was not sent.
+ * The buffer of pending publishes is full. The event was not sent.
  * @publicApi
  */
 export class PublishBufferFullError extends StanError {
@@ -117,14 +117,14 @@ export class PublishBufferFullError extends StanError {
     options?: ErrorOptions,
   ) {
     super(
-      `${pendingBytes} bytes wait to be published, the limit is ${limitBytes}; await emitAsync(), or raise maxPendingPublishBytes`,
+      `${pendingBytes} bytes are waiting to be published, and the limit is ${limitBytes}; await emitAsync(), or raise maxPendingPublishBytes`,
       options,
     );
   }
 }
 
 /**
- * An event is larger than the server takes. Nothing was sent.
+ * An event exceeds the server's `max_payload`. Nothing was sent.
  * @publicApi
  */
 export class PayloadTooLargeError extends StanError {
@@ -137,7 +137,7 @@ export class PayloadTooLargeError extends StanError {
     options?: ErrorOptions,
   ) {
     super(
-      `the event for "${subject}" has ${sizeBytes} bytes, the server takes ${limitBytes}; ` +
+      `the event for "${subject}" has ${sizeBytes} bytes, but the server's limit is ${limitBytes}; ` +
         `send a reference to the data, or raise the server's max_payload`,
       options,
     );
@@ -163,7 +163,7 @@ export class SerializationFailedError extends StanError {
 }
 
 /**
- * The headers of an event cannot be sent: an illegal name, a value that is no text, or too many bytes. Nothing was sent.
+ * A header has an invalid name or a non-string value, or the headers are too large. Nothing was sent.
  * @publicApi
  */
 export class InvalidHeadersError extends StanError {
@@ -179,25 +179,25 @@ export class InvalidHeadersError extends StanError {
 }
 
 /**
- * One thing that a schema found wrong with a payload.
+ * One validation issue in a payload.
  * @publicApi
  */
 export interface PayloadIssue {
   /** Where in the payload, such as `items.0.price`; empty for the payload itself. */
   readonly path: string;
-  /** The schema's own words. */
+  /** The schema's message. */
   readonly message: string;
 }
 
 /**
- * What else is known about an invalid payload.
+ * Details of an invalid payload.
  * @publicApi
  */
 export interface InvalidPayloadDetails extends ErrorOptions {
   readonly subject: string;
   /** `publish`: nothing was sent. `receive`: the handler was not called. */
   readonly direction: 'publish' | 'receive';
-  /** Of an event that was received. */
+  /** Set for a received event. */
   readonly sequence?: number | undefined;
   /** Version of the schema that refused it; `undefined` if the version itself is wrong. */
   readonly version?: number | undefined;
@@ -205,7 +205,7 @@ export interface InvalidPayloadDetails extends ErrorOptions {
 }
 
 /**
- * The payload of an event is not what its contract says. Another try cannot succeed.
+ * A payload does not match its contract. This failure is permanent.
  * @publicApi
  */
 export class InvalidPayloadError extends StanError {
@@ -221,7 +221,7 @@ export class InvalidPayloadError extends StanError {
     const event = sequence === undefined ? 'the payload' : `the payload of event ${sequence}`;
     const outcome = direction === 'publish' ? 'nothing was sent' : 'it never reached the handler: see onUndecodable';
     super(
-      `${event} for "${subject}" does not fit its contract: ${describeIssues(issues)}; ${outcome}`,
+      `${event} for "${subject}" does not match its contract: ${describeIssues(issues)}; ${outcome}`,
       cause === undefined ? undefined : { cause },
     );
     this.subject = subject;
@@ -243,8 +243,8 @@ function describeIssues(issues: readonly PayloadIssue[]): string {
 }
 
 /**
- * A client with a contract was asked to publish to a subject that the contract does not have, and nothing was sent; or a
- * handler by pattern got an event of such a subject.
+ * A subject is not in the contract. Either a client tried to publish to it, and nothing was sent, or a wildcard handler
+ * received an event on it.
  * @publicApi
  */
 export class SubjectNotInContractError extends StanError {
@@ -271,7 +271,7 @@ export class SubjectNotInContractError extends StanError {
 }
 
 /**
- * What a failed publish says about its event besides the cause.
+ * Details of a failed publish.
  * @publicApi
  */
 export interface PublishFailureDetails extends ErrorOptions {

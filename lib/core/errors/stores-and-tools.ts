@@ -2,8 +2,8 @@ import { StanError } from './base.js';
 import { describeError, isError, redactServerUrl } from './describe.js';
 
 /**
- * The event store failed, not the handler: no connection, a lost commit, too many conflicts. Nothing was stored, or it is
- * not known; the event is delivered again, and is stale then if it was.
+ * The event store failed, not the handler: no connection, a lost commit, or too many conflicts. The event is
+ * redelivered, and skipped if the commit did succeed.
  * @publicApi
  */
 export class EventStoreError extends StanError {
@@ -11,10 +11,10 @@ export class EventStoreError extends StanError {
   override readonly retryable = true;
 
   constructor(
-    /** What was tried. */
+    /** The operation that failed. */
     readonly action: string,
     options?: ErrorOptions,
-    /** Whether the handler had begun. If so, what it has written may be the reason, and each further run may fail too. */
+    /** Whether the handler had started. If so, its writes may be the cause, and retries may fail too. */
     readonly hasBegun = false,
   ) {
     const { cause } = options ?? {};
@@ -25,8 +25,7 @@ export class EventStoreError extends StanError {
 }
 
 /**
- * A handler has committed the transaction of the event store by itself, and failed afterwards. What it has written before stays,
- * so the next try writes it again.
+ * A handler committed the event store's transaction itself, then failed. Its writes remain, and the retry repeats them.
  * @publicApi
  */
 export class EarlyCommitError extends StanError {
@@ -37,7 +36,7 @@ export class EarlyCommitError extends StanError {
     const { cause } = options ?? {};
     const why = isError(cause) ? `: ${describeError(cause).message}` : '';
     super(
-      `the handler has committed the transaction of the event store, and failed afterwards${why}. What it wrote before stays; ` +
+      `the handler committed the event store's transaction itself, then failed${why}. Its writes were not rolled back; ` +
         'leave BEGIN, COMMIT and ROLLBACK to the store',
       options,
     );
@@ -45,8 +44,7 @@ export class EarlyCommitError extends StanError {
 }
 
 /**
- * The database has ended the transaction of a handler, because it took longer than a setting of the database allows. Nothing was
- * stored.
+ * The database aborted a handler's transaction because it exceeded a time limit. Nothing was stored.
  * @publicApi
  */
 export class TransactionTimeoutError extends StanError {
@@ -54,7 +52,7 @@ export class TransactionTimeoutError extends StanError {
   override readonly retryable = true;
 
   constructor(
-    /** The setting of the database, and its value as the database writes it. */
+    /** The name of the database setting. */
     readonly setting: string,
     readonly value: string,
     options?: ErrorOptions,
@@ -69,18 +67,18 @@ export class TransactionTimeoutError extends StanError {
   }
 }
 
-/** Whether the event store reports what became of a handler's transaction. What the handler has thrown is the cause. */
+/** Whether the error describes the outcome of a handler's transaction. Its `cause` is the handler's own error. */
 export function isTransactionError(error: unknown): error is EarlyCommitError | TransactionTimeoutError {
   return isError(error) && (error instanceof EarlyCommitError || error instanceof TransactionTimeoutError);
 }
 
-/** Whether the event store failed before the handler began, so that the event is not the reason. */
+/** Whether the store failed before the handler started, so that the event cannot be the cause. */
 export function isStoreUnavailable(error: unknown): error is EventStoreError {
   return isError(error) && error instanceof EventStoreError && !error.hasBegun;
 }
 
 /**
- * The tables of the event store are not as this version needs them. Thrown at start, before anything is subscribed.
+ * The event store's schema does not match this release. Thrown at startup, before subscribing.
  * @publicApi
  */
 export class StoreSchemaError extends StanError {
@@ -88,7 +86,7 @@ export class StoreSchemaError extends StanError {
 
   constructor(
     readonly schema: string,
-    /** The migration that is missing; 0 if there is one more than this release knows. */
+    /** The missing migration; 0 if the schema is newer than this release. */
     readonly missing: number,
     /** The newest migration that the database has; 0 for none. */
     readonly found: number,
@@ -97,20 +95,20 @@ export class StoreSchemaError extends StanError {
   ) {
     const { cause } = options;
     const remedy = isError(cause)
-      ? `that this role may use (${describeError(cause).message}); run PostgresEventStore.migrationSql() as a role that may make ` +
+      ? `that this role may use (${describeError(cause).message}); run PostgresEventStore.migrationSql() as a role that may create ` +
         'tables, and grant this one USAGE on the schema and SELECT, INSERT, UPDATE and DELETE on its tables'
       : `(it has ${found}); run PostgresEventStore.migrationSql() or set migrate: 'auto'`;
     const problem =
       missing === 0
-        ? `has migration ${found} of the event store, which a newer release made; start that release, or give this one a schema of its own (on MongoDB a prefix)`
+        ? `has migration ${found} of the event store, which belongs to a newer release; start that release, or give this one a schema of its own (on MongoDB a prefix)`
         : `lacks migration ${missing} of the event store ${remedy}`;
     super(`schema "${schema}" ${given ?? problem}`, options);
   }
 }
 
 /**
- * The event store needs transactions, which MongoDB has only in a replica set; one server is enough for a set. Thrown at start,
- * before anything is subscribed.
+ * MongoDB is not a replica set, so it has no transactions; a single-node set is enough. Thrown at startup, before
+ * subscribing.
  * @publicApi
  */
 export class NoReplicaSetError extends StanError {
@@ -124,14 +122,13 @@ export class NoReplicaSetError extends StanError {
     const problem =
       found === 'standalone'
         ? 'MongoDB runs as a standalone server, which has no transactions. Start it with --replSet rs0'
-        : 'MongoDB was started with --replSet, but has no transactions before the replica set is made. Open mongosh';
+        : 'MongoDB was started with --replSet, but has no transactions until the replica set is initiated. Open mongosh';
     super(`${problem} and run rs.initiate() once; the data stays`, options);
   }
 }
 
 /**
- * The database of the event store takes no writes: it is a replica, or was made read-only. Thrown at start, before anything is
- * subscribed.
+ * The event store's database is a replica, or read-only. Thrown at startup, before subscribing.
  * @publicApi
  */
 export class StoreReadOnlyError extends StanError {
@@ -147,26 +144,26 @@ export class StoreReadOnlyError extends StanError {
 }
 
 /**
- * What else is known about a failed request; `status` is the HTTP status if there was an answer.
+ * Details of a failed monitoring request. `status` is the HTTP status, if there was a response.
  * @publicApi
  */
 export interface MonitoringErrorDetails extends ErrorOptions {
   readonly status?: number | undefined;
-  /** What was asked; by default the monitoring port of a STAN server. `STAN`: several servers, as one system. */
+  /** What was queried. Default: one STAN server's monitoring port; `STAN` means several servers. */
   readonly asked?: 'JetStream' | 'STAN';
 }
 
 /**
- * A server did not say what it has: its monitoring endpoint, or JetStream, did not answer as it should.
+ * A query to STAN's monitoring endpoint, or to the JetStream API, failed.
  * @publicApi
  */
 export class MonitoringError extends StanError {
   readonly code = 'STAN_MONITORING_FAILED';
   override readonly retryable = true;
-  /** The HTTP status, if there was an answer. */
+  /** The HTTP status, if there was a response. */
   readonly status: number | undefined;
 
-  /** The endpoint that was asked, without credentials. */
+  /** The URL of the request, without credentials. */
   readonly url: string;
 
   constructor(
@@ -178,8 +175,8 @@ export class MonitoringError extends StanError {
     const shown = redactServerUrl(url);
     super(
       asked === undefined
-        ? `${shown} did not answer as the monitoring endpoint does: ${reason}; check the server's -m port, or set NATS_DRIVER=jetstream if it has JetStream`
-        : `${asked} at ${shown} did not say what it has: ${reason}`,
+        ? `${shown} did not respond like a STAN monitoring endpoint: ${reason}; check the server's -m port, or set NATS_DRIVER=jetstream if it has JetStream`
+        : `${asked} at ${shown} could not be queried: ${reason}`,
       errorOptions,
     );
     this.url = shown;
@@ -188,7 +185,7 @@ export class MonitoringError extends StanError {
 }
 
 /**
- * The lag of a STAN server is read from its monitoring port, whose address is not set.
+ * Lag was requested on STAN, but the address of the monitoring port is not set.
  * @publicApi
  */
 export class MonitoringNotSetError extends StanError {

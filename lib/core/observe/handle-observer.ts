@@ -35,7 +35,7 @@ export class HandleObserver {
     return this.open.get(sequence)?.traceId;
   }
 
-  /** Takes an event about a delivery, which may be the outcome of its run. */
+  /** Ends the delivery's run if the event is its outcome. */
   onDeliveryEvent(event: DeliveryEvent): void {
     if (this.open.size === 0) return;
     const outcome = toOutcome(event);

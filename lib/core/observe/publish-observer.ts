@@ -62,13 +62,13 @@ export class PublishObserver {
 }
 
 /**
- * A publish has its outcome: stored, with a receipt, or not known to be, with an error.
+ * A publish has finished, with either a receipt or an error.
  * @publicApi
  */
 export interface PublishSettledEvent {
   readonly type: 'publishSettled';
   readonly subject: string;
-  /** Of the payload; undefined if the event failed before it was encoded. */
+  /** The payload size; undefined if the event failed before it was encoded. */
   readonly bytes: number | undefined;
   /** From `emit()` to the outcome. */
   readonly tookMs: number;

@@ -8,10 +8,7 @@ import type { CountingEvent } from '../inbox/gated-handler.js';
 import type { HandleAbout, HandleOutcome, PublishAbout, StanTelemetry } from '../options/server-and-client.js';
 import { decodeHeaders } from '../payload/headers.js';
 
-/**
- * Wraps the telemetry of the options so that it cannot disturb events: its errors are reported, and what it wraps runs
- * exactly once.
- */
+/** Isolates the user's telemetry: its errors are only reported, and the wrapped operation runs exactly once. */
 export class GuardedTelemetry {
   constructor(
     private readonly telemetry: StanTelemetry,
@@ -117,7 +114,7 @@ export function getServerAddress(servers: readonly string[]): ServerAddress {
 /** W3C trace context: version, trace id, parent id, flags; an id of zeros is none. */
 const traceparent = /^[0-9a-f]{2}-(?!0{32})([0-9a-f]{32})-[0-9a-f]{16}-[0-9a-f]{2}/;
 
-/** The trace that an event's publisher has put into its headers, or `undefined`. */
+/** The trace id in an event's headers, if any. */
 export function parseTraceId(headerText: string): string | undefined {
   if (!headerText.includes('traceparent=')) return undefined;
   return traceparent.exec(decodeHeaders(headerText).get('traceparent') ?? '')?.[1];

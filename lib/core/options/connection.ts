@@ -26,46 +26,44 @@ export const clientIdExpected = 'letters, digits, "_" and "-", at least one';
 const clientIdOrFunctionExpected = `${clientIdExpected}, or a function that returns them`;
 
 /**
- * How sessions are opened: the first one, and every later one after a loss.
+ * Backoff and time limits for connecting and reconnecting.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) for an illegal value
  * @publicApi
  */
 export class ReconnectOptions {
   /**
-   * Delay before the second attempt; it doubles with every further one. Once JetStream was connected, it grows to an
-   * eighth of the time that the server has been away.
-   * Unit: milliseconds, 1 to 2147483647. Too short a delay floods a server that is just starting.
-   * node-nats-streaming 0.3.2 never opens a second session.
+   * The delay before the second attempt, which doubles with each further one. When JetStream reconnects, it grows to an
+   * eighth of the outage so far. A very short delay floods a starting server.
+   * Unit: milliseconds, from 1.
    * @defaultValue 250
    */
   @ExpectDurationMs({ min: 1 })
   readonly initialDelayMs?: number = 250;
   /**
-   * Longest delay between two attempts.
-   * Unit: milliseconds, `initialDelayMs` to 2147483647; if only `initialDelayMs` is set, and is longer than this default,
-   * it applies here too. A long delay keeps events waiting after the server is back.
+   * The maximum delay between attempts; by default never less than `initialDelayMs`.
+   * Unit: milliseconds, from `initialDelayMs`.
    * @defaultValue 10000
    */
   @ExpectDurationMs({ min: 1 })
   readonly maxDelayMs?: number = 10_000;
   /**
-   * Random share of each delay, so that many clients do not reconnect at the same moment.
-   * Unit: fraction, 0 to 1. With 0 all clients of a restarted server reconnect at once.
+   * The random fraction of each delay, so that clients do not all reconnect at once.
+   * Unit: 0 to 1.
    * @defaultValue 0.2
    */
   @ExpectFraction()
   readonly jitter?: number = 0.2;
   /**
-   * Time without a session after which the client stops trying and the status becomes `disconnected`.
-   * Unit: milliseconds, 1 to 2147483647; `undefined` tries forever. With a short time, a server restart becomes an outage
-   * that only a restart of this process ends.
+   * How long to keep reconnecting; forever if not set. After that the status is `disconnected`, and only a restart of
+   * the process recovers.
+   * Unit: milliseconds, from 1.
    * @defaultValue undefined
    */
   @ExpectDurationMs({ min: 1 })
   readonly giveUpAfterMs?: number | undefined = undefined;
   /**
-   * Time allowed for opening the first session, including all retries; then connecting fails.
-   * Unit: milliseconds, 1 to 2147483647. Keep it above the time the server needs to start, if both start together.
+   * The time allowed for the first connection, including retries. Keep it above the server's startup time.
+   * Unit: milliseconds, from 1.
    * @defaultValue 60000
    */
   @ExpectDurationMs({ min: 1 })
@@ -77,80 +75,79 @@ export type ResolvedReconnectOptions = Resolved<ReconnectOptions>;
 const legalClientId = /^[a-zA-Z0-9_-]+$/;
 
 /**
- * How to reach the server, and as whom.
+ * The server's address, and this client's identity.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) for an illegal value
  * @publicApi
  */
 export class StanConnectionOptions {
   /**
-   * The STAN cluster id of the server, its `-cid`. Required, unless `driver` selects another broker, which ignores it.
-   * Limits: a legal subject, because requests go to subjects that end with it. With a wrong id nothing answers, and
-   * connecting times out.
+   * The STAN server's cluster id (`-cid`). With a wrong id, connecting times out. Required for STAN; JetStream ignores
+   * it.
+   * With `forRoot()`: `NATS_CLUSTER_ID`, else `'test-cluster'`.
    * Source: nats-streaming-server 0.25.6 server/server.go (DefaultDiscoverPrefix + "." + cluster id).
    */
   @Expect(clusterIdExpected, (value) => subjectProblem(value) === undefined)
-  // A string. Typed as `any` since it may be left out with `driver`, while programs without it read a string.
+  // Typed as `any` because it is optional with `driver`, while existing programs read it as a string.
   // eslint-disable-next-line @typescript-eslint/no-explicit-any
   declare readonly clusterId?: any;
   /**
-   * The name that this process registers with the server: a fixed string, or a function that generates one at each start,
-   * such as `uniqueClientId('orders')`.
-   * Limits: letters, digits, `_` and `-`, at least one. Two live processes with the same id take the session from each
-   * other, and an id that changes loses the position of a durable without a queue group.
+   * This client's id: letters, digits, `_` and `-`, or a function that generates them at each start, such as
+   * `uniqueClientId('orders')`. Two live processes must not share an id, and a durable without a queue group needs a
+   * fixed one. Required without `forRoot()`.
+   * With `forRoot()`: the pod name in Kubernetes, else generated.
    * Source: nats-streaming-server 0.25.6 server/server.go (clientIDRegEx, ErrInvalidClientID).
    */
   @ExpectGiven(clientIdOrFunctionExpected)
   @Expect(clientIdOrFunctionExpected, (value) => typeof value === 'function' || isLegalClientId(value))
   declare readonly clientId: string | (() => string);
   /**
-   * One server URL or several, as an array or comma-separated: `nats://host:port`, `tls://host:port` or `host:port`;
-   * `http://` stands for `nats://`.
-   * Limits: at least one. The scheme defaults to `nats://`, the port to 4222. Percent-encode `,`, `/`, `#`, `?`, `:` and
-   * `@` in user, password and token, or pass them in `connection`; a `%` that begins no escape stands for itself; errors never show them. Put an IPv6 address in
-   * brackets. All servers must belong to one NATS cluster.
+   * The URLs of one NATS cluster, as an array or comma-separated: `nats://host:port`, `tls://host:port` or `host:port`.
+   * `http://` is read as `nats://`, and the port defaults to 4222. Put IPv6 addresses in brackets. In credentials,
+   * percent-encode `,`, `/`, `#`, `?`, `:` and `@`, or pass them in `connection`; errors never show them.
+   * With `forRoot()`: `NATS_URL`, if it is set.
    * Source: nats 1.4.12 lib/nats.js (parseOptions, sanitizeUrl).
    * @defaultValue 'nats://127.0.0.1:4222'
    */
   @Expect('a server URL or a non-empty array of them', isStringOrStrings)
   readonly servers?: string | readonly string[] = 'nats://127.0.0.1:4222';
   /**
-   * Time the server may take to answer a connect, subscribe or close request.
-   * Unit: milliseconds, 1 to 2147483647. Below the server's actual response time every session fails.
+   * The timeout for connect, subscribe and close requests.
+   * Unit: milliseconds, from 1.
    * Source: node-nats-streaming 0.3.2 lib/stan.js (DEFAULT_CONNECT_WAIT).
    * @defaultValue 2000
    */
   @ExpectDurationMs({ min: 1 })
   readonly connectTimeoutMs?: number = 2_000;
   /**
-   * Time between two pings of this client to the STAN server.
-   * Unit: milliseconds; whole seconds only, at least 1000, because the protocol has int32 seconds. Multiplied by
-   * `maxPingsOut` it is how long it takes to notice that the server lost this session.
+   * The interval between pings to the server. A lost session is detected after `pingIntervalMs × maxPingsOut`.
+   * Unit: milliseconds, in whole seconds.
    * Source: node-nats-streaming 0.3.2 lib/stan.js (DEFAULT_PING_INTERVAL), lib/pb/protocol.proto (ConnectRequest).
    * @defaultValue 5000
    */
   @ExpectWholeSecondsMs()
   readonly pingIntervalMs?: number = 5_000;
   /**
-   * Number of unanswered pings after which the session counts as lost.
-   * Unit: count, 2 to 2147483647. With a low value a short pause of the server costs the session.
+   * The number of missed pings after which the session is considered lost.
+   * Unit: count, from 2.
    * Source: node-nats-streaming 0.3.2 lib/stan.js (DEFAULT_PING_MAXOUT); stan.go 0.10.4 stan.go (Pings: at least 2).
    * @defaultValue 3
    */
   @ExpectWholeNumber({ min: 2 })
   readonly maxPingsOut?: number = 3;
-  /** How sessions are opened and re-opened. */
+  /** Backoff and time limits for connecting and reconnecting. */
   @ExpectGroup(ReconnectOptions)
   readonly reconnect?: ReconnectOptions;
   /**
-   * Options passed to the NATS client unchanged: `tls`, `user`, `pass`, `token`, `nkey`, `userJWT`, `name` and so on. `userCreds`
-   * is the path of a credentials file, for JetStream too; it is read again at each login.
-   * Limits: options that this package sets itself (`servers`, `connectTimeout`, `stanPingInterval` …) are refused here.
+   * Options for the underlying NATS client: `tls`, `user`, `pass`, `token`, `nkey`, `userJWT`, `name` and so on.
+   * `userCreds` is the path of a credentials file, which is read at each login. Options that this package sets, such as
+   * `servers`, are rejected.
    * Source: node-nats-streaming 0.3.2 index.d.ts (StanOptions).
    */
   @ExpectObject()
   readonly connection?: object;
   /**
-   * Another broker, such as `jetstream()` of `nestjs-stan/jetstream`. Without it: NATS Streaming.
+   * The broker: `jetstream()` from `nestjs-stan/jetstream`, or NATS Streaming if omitted.
+   * With `forRoot()`: as `NATS_DRIVER` says.
    * @defaultValue undefined
    */
   @Expect('what jetstream() of nestjs-stan/jetstream returns', isDriverChoice)
@@ -159,7 +156,7 @@ export class StanConnectionOptions {
 
 /** Options whose type changes when they are resolved. */
 interface ResolvedParts {
-  /** Empty for a broker that has none. */
+  /** Empty for JetStream. */
   clusterId: string;
   /** The result, if the user gave a function. */
   clientId: string;
@@ -180,22 +177,21 @@ function isStringOrStrings(value: unknown): boolean {
 
 const defaultPort = '4222';
 const anyUrl = 'a server URL such as "nats://127.0.0.1:4222"';
-const clientAddress = 'the address for clients, with port 4222 by default, not that of the monitoring pages';
+const clientAddress = 'the address for clients (port 4222 by default), not that of the monitoring port';
 const schemes: readonly string[] = ['nats:', 'tls:'];
 
 /**
- * Turns the `servers` option into complete URLs: one string may hold several, joined by commas; the scheme is `nats://`
- * and the port 4222 by default.
+ * Normalizes the `servers` option to complete URLs, with the default scheme and port.
  * @throws InvalidOptionError (STAN_INVALID_OPTION); never shows user, password or token
  */
 export function parseServerUrls(servers: string | readonly string[], location: OptionLocation): readonly string[] {
   const entries = parseList(servers);
-  // A list of nothing but empty places is refused as an empty address is.
+  // A list with only empty entries is rejected like an empty address.
   const texts = entries.length === 0 && (typeof servers === 'string' || servers.length > 0) ? [''] : entries;
   return Object.freeze(texts.map((text) => parseServerUrl(text, location)));
 }
 
-/** node-nats-streaming takes any scheme, and many programs for it say `http://`. */
+/** node-nats-streaming accepts any scheme, and many programs use `http://`. */
 const webScheme = /^http:(?=\/\/)/i;
 const monitoringPages = /^http:\/\/[^/]*:8222\/?$/i;
 
@@ -218,7 +214,7 @@ function parseServerUrl(given: string, location: OptionLocation): string {
 /** User and password of a server URL, or its token. */
 const userInfo = /(?<=^(?:[a-z][a-z0-9+.-]*:\/\/)?)(?![a-z][a-z0-9+.-]*:\/\/).*(?=@)/i;
 
-/** A password is often pasted as it is: a percent sign that begins no escape stands for itself, as in `50%off`. */
+/** Passwords are often pasted unencoded, so a `%` that starts no valid escape is literal, as in `50%off`. */
 function literalPercents(secret: string): string {
   return secret.replace(/(?:%[0-9a-f]{2})+|%/gi, (text) => (isDecodable(text) ? text : text.replaceAll('%', '%25')));
 }
@@ -231,12 +227,12 @@ function isDecodable(text: string): boolean {
   }
 }
 
-/** These end the part of a URL that the password stands in. */
+/** These characters would end the userinfo part of the URL. */
 function unreadableSecret(text: string): string | undefined {
   const [secret = ''] = userInfo.exec(text) ?? [];
   if (!/[#/?\s]/.test(secret)) return undefined;
   return (
-    'user and password with "#", "/", "?" and blanks percent-encoded ("%23", "%2F", "%3F", "%20"), ' +
+    'user and password with "#", "/", "?" and spaces percent-encoded ("%23", "%2F", "%3F", "%20"), ' +
     'or given as connection.user and connection.pass'
   );
 }
@@ -253,7 +249,7 @@ function toUrl(text: string): URL | undefined {
 
 function findUrlProblem(url: URL): string | undefined {
   if (!schemes.includes(url.protocol)) return 'a URL with the scheme nats:// or tls://';
-  // A port alone, or a variable that nothing has replaced.
+  // A bare port, or an unexpanded variable.
   if (/^\d*$|[${}]/.test(url.hostname)) return 'a URL with a host name';
   if (url.port === '0') return 'a URL with a port from 1 to 65535';
   if (!['', '/'].includes(url.pathname) || url.search !== '' || url.hash !== '')
@@ -266,7 +262,7 @@ const maxHostLength = 32;
 const randomByteCount = 6;
 
 /**
- * Tells whether the server takes a client id.
+ * Whether the server accepts a client id.
  * Source: nats-streaming-server 0.25.6 server/server.go (clientIDRegEx).
  */
 export function isLegalClientId(clientId: unknown): clientId is string {
@@ -274,8 +270,9 @@ export function isLegalClientId(clientId: unknown): clientId is string {
 }
 
 /**
- * Makes a `clientId` option that is another one at every start: prefix, host name and a random part, at most 110
- * characters. A durable without a queue group refuses it, since the server would keep that durable under the old id.
+ * Creates a `clientId` option that generates a new id at each start: the prefix, the host name and a random part, at
+ * most 110 characters. It cannot be used for a durable without a queue group, which the server stores under the client
+ * id.
  * @param prefix - letters, digits, `_` and `-`; 1 to 64 characters
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  * @publicApi
@@ -296,22 +293,19 @@ function hostPart(): string {
     .replace(/^-+|-+$/g, '');
 }
 
-/**
- * The property of a choice that holds its driver. Registered, since each entry point of the package may be loaded as an ES
- * module and as CommonJS.
- */
+/** The key of the driver factory. A global symbol, because each entry point may be loaded as both ESM and CommonJS. */
 export const driverFactoryKey = Symbol.for('nestjs-stan.driver');
 
 /**
- * Another broker than NATS Streaming, as `jetstream()` of `nestjs-stan/jetstream` makes it. Opaque.
+ * An opaque value that selects a broker, as returned by `jetstream()` from `nestjs-stan/jetstream`.
  * @publicApi
  */
 export interface StanDriverChoice {
-  /** What the broker is called. */
+  /** The broker's name. */
   readonly broker: string;
-  /** What OpenTelemetry's `messaging.system` is for it. */
+  /** The value of OpenTelemetry's `messaging.system`. */
   readonly messagingSystem: string;
-  /** Whether a handler may have a pattern such as `orders.*.created` for a subject. */
+  /** Whether handlers may use wildcards, such as `orders.*.created`. */
   readonly hasPatterns?: boolean;
 }
 
@@ -320,14 +314,14 @@ export function isDriverChoice(value: unknown): value is StanDriverChoice {
 }
 
 /**
- * Option names that are not ours: those of the client that the default driver is built on, and what other clients call
- * our options. They stand beside the driver; core only looks them up.
+ * Option names of the underlying client and of other transports, for validation and suggestions. The driver supplies
+ * them.
  */
 export interface DriverOptionNames {
-  /** What the client takes in `connection`, as it is given. */
+  /** Options that are passed through in `connection`. */
   readonly passedOn: readonly string[];
-  /** What the driver sets in the client itself, so that it is refused in `connection`. */
+  /** Options that the driver sets, and that are therefore rejected in `connection`. */
   readonly setByDriver: readonly string[];
-  /** The names that other clients and transports have for an option, by our name. */
+  /** The names that other clients and transports use for each of our options. */
   readonly otherNames: Readonly<Record<string, readonly string[]>>;
 }

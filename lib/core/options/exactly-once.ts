@@ -14,63 +14,59 @@ const idExpected = '"header", "delivery" or a function (data) => string';
 const streamExpected = `a string of 1 to ${maxKeyLength} characters`;
 
 /**
- * Where in an event its entity and version are, and what order they have to come in.
+ * Where an event has its entity key and version, and which order is required.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) for an illegal value
  * @publicApi
  */
 export class VersionOptions {
   /**
-   * The kind of entity, the same for all subjects that report on it: `ticket:created` and `ticket:updated` are one stream.
-   * Limits: 1 to 200 characters.
+   * The entity type, shared by all its subjects: `ticket:created` and `ticket:updated` are one stream. 1 to 200
+   * characters.
    */
   @ExpectGiven(streamExpected)
   @Expect(streamExpected, isKey)
   declare readonly stream: string;
   /**
-   * The entity's id in the event, called with the decoded payload before pipes.
-   * Limits: returns 1 to 200 characters; anything else is an UnusableKeyError, which no further try can mend.
+   * Returns the entity's id from the decoded payload, before pipes. Anything but 1 to 200 characters is a permanent
+   * failure (`UnusableKeyError`).
    */
   @ExpectGiven('a function (data) => string')
   @Expect('a function (data) => string', isFunction)
   declare readonly key: (data: never) => string;
-  /**
-   * The entity's version in the event.
-   * Limits: returns a safe integer, not below `first`.
-   */
+  /** Returns the entity's version: a safe integer, not below `first`. */
   @ExpectGiven('a function (data) => number')
   @Expect('a function (data) => number', isFunction)
   declare readonly version: (data: never) => number;
   /**
-   * The number of the first version of every entity.
-   * Unit: count, a safe integer from 0.
+   * The first version of every entity, a safe integer from 0.
    * @defaultValue 0
    */
   @Expect('a safe integer from 0', (value) => Number.isSafeInteger(value) && (value as number) >= 0)
   readonly first?: number = 0;
   /**
-   * `'every'`: a version runs only after the one before it, early ones wait. `'latest'`: a version above the stored one
-   * runs, all others are stale, and nothing waits; enough if an event carries the whole state.
+   * `'every'` runs each version after its predecessor, and parks early ones. `'latest'` runs any version above the
+   * stored one, which is enough if events carry the whole state.
    * @defaultValue 'every'
    */
   @ExpectOneOf(versionModes)
   readonly mode?: VersionMode = 'every';
   /**
-   * What an unknown key begins with: `'first'`, the first version; `'any'`, whichever comes first, for a service that starts
-   * late on a channel whose beginning is gone. With `'any'` an event that comes after its successor is stale.
+   * Where an unknown entity starts: at `first`, or with `'any'` at whichever version arrives first, for channels whose
+   * oldest events have expired. With `'any'`, an event that arrives after its successor is stale.
    * @defaultValue 'first'
    */
   @ExpectOneOf(['first', 'any'])
   readonly unknownKey?: 'first' | 'any' = 'first';
   /**
-   * How long an early event waits in memory for its predecessor before it is stored and acked.
-   * Unit: milliseconds, 0 to 2147483647, less than half of `ackWaitMs`; 0 stores it at once.
+   * How long an early event waits in memory before it is parked; 0 parks it at once.
+   * Unit: milliseconds, less than half of `ackWaitMs`.
    * @defaultValue 150
    */
   @ExpectDurationMs({ min: 0 })
   readonly waitMs?: number = 150;
   /**
-   * Age of a parked event from which on its gap is reported: event `gapOpen`, again at 2, 4, 8 … times the age.
-   * Unit: milliseconds, 1 to 2147483647.
+   * The age of a parked event at which `gapOpen` is emitted; it is emitted again at 2, 4, 8 … times that age.
+   * Unit: milliseconds, from 1.
    * @defaultValue 60000
    */
   @ExpectDurationMs({ min: 1 })
@@ -80,22 +76,20 @@ export class VersionOptions {
 export type ResolvedVersionOptions = Resolved<VersionOptions>;
 
 /**
- * Where an event's id is.
+ * Where an event has its id.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) for an illegal value
  * @publicApi
  */
 export class InboxOptions {
   /**
-   * `'header'`: the id that the publisher gave with the option `id`. A function: takes it from the payload. `'delivery'`:
-   * subject, sequence and time of storing; recognizes redeliveries alone, not an event that was published twice.
-   * Limits: a function returns 1 to 200 characters.
+   * `'header'` uses the `id` of the publish. A function takes it from the payload, and returns 1 to 200 characters.
+   * `'delivery'` uses subject, sequence and timestamp, which detects redeliveries but not an event published twice.
    */
   @ExpectGiven(idExpected)
   @Expect(idExpected, (value) => value === 'header' || value === 'delivery' || isFunction(value))
   declare readonly id: 'header' | 'delivery' | ((data: never) => string);
   /**
-   * In whose name ids are recorded: another consumer counts the same event for itself.
-   * Limits: 1 to 200 characters.
+   * The name under which ids are recorded; each consumer applies an event once. 1 to 200 characters.
    * @defaultValue service and subject, as `orders/payment:created`
    */
   @Expect(streamExpected, isKey)

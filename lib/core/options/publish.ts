@@ -8,36 +8,34 @@ import type { Resolved } from './rules.js';
  */
 export class StanPublishOptions {
   /**
-   * Publishes that may be in flight without an ack of the server; the rest wait in the buffer.
-   * Unit: count, 1 to 2147483647. With 1, each event waits for the ack of the one before. Losing the session leaves up to
-   * this many publishes in doubt.
-   * Past its own maxPubAcksInflight node-nats-streaming 0.3.2 reports an error and still sends.
+   * The maximum number of publishes awaiting an ack; the rest wait in the buffer. A lost session leaves up to this many
+   * in doubt.
+   * Unit: count, from 1.
    * @defaultValue 1024
    */
   @ExpectWholeNumber({ min: 1 })
   readonly maxPublishInFlight?: number = 1_024;
   /**
-   * Bytes that pending publishes may take, including those in flight; beyond that a publish is rejected at once.
-   * Unit: bytes, 1 to 9007199254740991; each publish counts as its payload plus 256. Too low a limit rejects bursts, too
-   * high a limit fills the heap during an outage.
+   * The size of the buffer for pending publishes, including those in flight. When it is full, a publish is rejected at
+   * once. Each counts as its payload plus 256 bytes.
+   * Unit: bytes, from 1.
    * @defaultValue 67108864
    */
   @ExpectWholeNumber({ min: 1, max: Number.MAX_SAFE_INTEGER })
   readonly maxPendingPublishBytes?: number = 67_108_864;
   /**
-   * Time from the call until the server's ack must have arrived, including delays and further attempts.
-   * Unit: milliseconds, 1 to 2147483647. Below the time a reconnect takes, publishes fail whenever the session is lost.
+   * The time allowed for a publish, including retries. Keep it above the time that a reconnect takes.
+   * Unit: milliseconds, from 1.
    * Source: node-nats-streaming 0.3.2 lib/stan.js (DEFAULT_ACK_WAIT).
    * @defaultValue 30000
    */
   @ExpectDurationMs({ min: 1 })
   readonly publishTimeoutMs?: number = 30_000;
   /**
-   * Time without an ack of the oldest publish in flight, after which it is sent again within `publishTimeoutMs`; the rest
-   * follows once its ack shows that the earlier attempts were lost.
-   * Unit: milliseconds, 1 to 2147483647. Below the response time of a loaded server, single events are stored twice; far
-   * above it, publishing pauses that long when STAN fails over. At `publishTimeoutMs` or more, nothing is sent again within
-   * one connection.
+   * How long the oldest publish waits for its ack before it is resent. Too low a value causes duplicates on a slow
+   * server; too high a value prolongs a STAN failover. At `publishTimeoutMs` or more, nothing is resent within a
+   * connection.
+   * Unit: milliseconds, from 1.
    * @defaultValue 2000
    */
   @ExpectDurationMs({ min: 1 })
@@ -47,11 +45,11 @@ export class StanPublishOptions {
 export type ResolvedPublishOptions = Resolved<StanPublishOptions>;
 
 /**
- * What a publisher gets once the server has acknowledged that it has stored an event.
+ * The result of a publish that the server has stored.
  * @publicApi
  */
 export interface PublishReceipt {
-  /** The id under which the attempt that was acknowledged was sent. */
+  /** The protocol id of the attempt that was acked. */
   readonly guid: string;
   /** The subject under which the event is stored. */
   readonly subject: string;
@@ -60,29 +58,23 @@ export interface PublishReceipt {
    * than once, each time under another sequence.
    */
   readonly attempts: number;
-  /**
-   * True if the server knew the event already, from an attempt whose ack was lost: it is stored once. Only brokers that
-   * know duplicates say so (JetStream).
-   */
+  /** JetStream only: true if the server already had the event, which is stored once. */
   readonly duplicate?: boolean;
-  /**
-   * Paths of the properties that are stored as `{}`, since JSON cannot say what they hold: a Map, a Set, an Error, a
-   * promise. Left out if there are none.
-   */
+  /** The paths of properties that JSON reduced to `{}`: a Map, Set, Error or promise. Omitted if there are none. */
   readonly emptied?: readonly string[];
 }
 
 /**
- * What a client needs of a contract, made by `defineEvents`: `StanClientOptions.contract`.
+ * The part of a `defineEvents()` contract that a client uses.
  * @publicApi
  */
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- a contract of any events
 export interface StanPublishContract<TEvents extends Record<string, any> = any> {
-  /** For the compiler alone: a client knows its events by its contract. */
+  /** Type-only: gives the client its event types. */
   readonly emitted?: TEvents;
   readonly subjects: readonly (keyof TEvents & string)[];
   /**
-   * What goes to the serializer for this payload.
+   * Validates a payload, and returns the value to serialize.
    * @internal
    */
   toWire(subject: string, data: unknown): unknown;

@@ -40,8 +40,8 @@ import type {
 import { StanSubscriptionOptions } from './subscription.js';
 
 /**
- * Makes the options of `ServerStan` complete: validated, with defaults, frozen. The input is neither changed nor kept,
- * but for the deserializer and what is in `connection`.
+ * Validates the options of `ServerStan`, and returns a frozen copy with defaults. Only the deserializer and the values
+ * in `connection` are shared with the input.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function resolveServerOptions(input: StanServerOptions, names: DriverOptionNames): ResolvedServerOptions {
@@ -61,8 +61,8 @@ export function resolveServerOptions(input: StanServerOptions, names: DriverOpti
 }
 
 /**
- * Makes the options of `ClientStan` complete: validated, with defaults, frozen. The input is neither changed nor kept,
- * but for the serializer and what is in `connection`.
+ * Validates the options of `ClientStan`, and returns a frozen copy with defaults. Only the serializer and the values in
+ * `connection` are shared with the input.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function resolveClientOptions(input: StanClientOptions, names: DriverOptionNames): ResolvedClientOptions {
@@ -85,8 +85,7 @@ function resolveSharedParts(input: object, names: DriverOptionNames, location: O
 }
 
 /**
- * Makes connection options complete: validated, with defaults, frozen, a `clientId` function called once.
- * The input is neither changed nor kept.
+ * Validates connection options, and returns a frozen copy with defaults. A `clientId` function is called once.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function resolveConnectionOptions(
@@ -103,7 +102,7 @@ export function resolveConnectionPart(
   names: DriverOptionNames,
   location: OptionLocation,
 ): ResolvedConnectionOptions {
-  // The rules demand clientId.
+  // The rules require clientId.
   const given = readKnownOptions(StanConnectionOptions, input, location) as StanConnectionOptions;
   const defaults = getDefaults<StanConnectionOptions, 'clusterId' | 'clientId' | 'reconnect' | 'connection'>(
     StanConnectionOptions,
@@ -168,7 +167,7 @@ function copyClientOptions(
 }
 
 /**
- * Makes publish options complete: validated, with defaults, frozen. The input is neither changed nor kept.
+ * Validates publish options, and returns a frozen copy with defaults.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function resolvePublishOptions(
@@ -187,17 +186,17 @@ export function resolvePublishPart(input: object, location: OptionLocation): Res
   });
 }
 
-/** Whose options are read; a handler's are subscription options without a name of their own before them. */
+/** The owner of the options. A handler has subscription options at the top level. */
 export type OptionRole = 'server' | 'client' | 'handler';
 
-/** A group of options by the path under which it stands; the outermost has an empty one. */
+/** The option names of each group, by path; the top-level path is empty. */
 type Groups = readonly (readonly [path: string, names: readonly string[]])[];
 
 const serverGroups: Groups = namesByPath(serverOptionGroups);
 const clientGroups: Groups = namesByPath(clientOptionGroups);
 const handlerGroups: Groups = namesByPath([StanSubscriptionOptions]);
 
-/** The place of the options of one role, which also finds the right place of an option that is unknown there. */
+/** Creates the location of a role's options, which can also suggest where a misplaced option belongs. */
 export function createOptionLocation(role: OptionRole, owner: string, names: DriverOptionNames): OptionLocation {
   return {
     owner,
@@ -205,22 +204,19 @@ export function createOptionLocation(role: OptionRole, owner: string, names: Dri
   };
 }
 
-/** The right place of one of our options that was given in `connection`, whose client does not know it. */
+/** The correct path of one of our options that was put in `connection`. */
 export function findOwnOptionPath(name: string, names: DriverOptionNames): string | undefined {
   if (names.passedOn.includes(name)) return undefined;
   return find(serverGroups, name, undefined) ?? find(serverGroups, ourName(name, names), undefined);
 }
 
-/** An option that is not known in the group of this path, '' for the outermost. */
+/** An option that is unknown in the group at `path`, which is '' at the top level. */
 interface UnknownOption {
   readonly name: string;
   readonly path: string;
 }
 
-/**
- * The right place of an option that was given at the wrong one, or under the name that another client has for it; `undefined`
- * if there is none.
- */
+/** The correct path of an option that is misplaced, or has another client's name; `undefined` if there is none. */
 function findOptionPath(
   { own, others }: GroupsOfRole,
   names: DriverOptionNames,
@@ -240,7 +236,7 @@ function ourName(name: string, { otherNames }: DriverOptionNames): string {
 
 interface GroupsOfRole {
   readonly own: Groups;
-  /** The server's, for an option that only it has. */
+  /** The server's groups, for options that only a server has. */
   readonly others: Groups;
 }
 
@@ -252,7 +248,7 @@ function getGroups(role: OptionRole, { passedOn }: DriverOptionNames): GroupsOfR
 }
 
 function find(groups: Groups, name: string, foundIn: string | undefined): string | undefined {
-  // The group in which it was found comes first: the new name may be beside the old one.
+  // Search its own group first: the correct name is most likely there.
   const own = groups.find(([path]) => path === foundIn);
   const group = [...(own === undefined ? [] : [own]), ...groups].find(([, names]) => names.includes(name));
   return group === undefined ? undefined : pathTo(group[0], name);

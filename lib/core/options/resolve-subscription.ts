@@ -18,9 +18,9 @@ import type { ResolvedRetryOptions, ResolvedSubscriptionOptions } from './subscr
 import { covers } from './subject-patterns.js';
 
 /**
- * Makes the subscription options of one handler complete: the handler's own over the server's defaults over ours;
- * validated, also in what they say together, and frozen. Neither input is changed or kept.
- * @param location - whose options these are, for the error: `Class.method`
+ * Merges a handler's options over the server's and the built-in defaults, validates the result, and returns a frozen
+ * copy.
+ * @param location - the handler, as `Class.method`, for error messages
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function resolveSubscriptionOptions(
@@ -47,7 +47,7 @@ export function resolveSubscriptionOptions(
 type Computed = 'concurrency' | 'onUndecodable';
 
 /**
- * Validates subscription options one by one and copies them, without defaults, so that they can be laid over each other.
+ * Validates and copies subscription options without applying defaults, so that they can be merged.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function readSubscriptionOptions(input: unknown, location: OptionLocation): StanSubscriptionOptions {
@@ -74,11 +74,11 @@ function readRetry(input: RetryOptions | false, location: OptionLocation): Retry
 function readDeadLetter(input: DeadLetterOptions | false, location: OptionLocation): DeadLetterOptions | false {
   if (input === false) return false;
   const inner = { ...location, path: optionName(location, 'deadLetter') };
-  // The rules demand the subject.
+  // The rules require the subject.
   return Object.freeze(readOptionGroup(DeadLetterOptions, input, inner)) as DeadLetterOptions;
 }
 
-/** A handler's `retry` goes over the server's option by option; `undefined` if neither has one. */
+/** Merges a handler's `retry` over the server's; `undefined` if neither has one. */
 function mergeRetry(
   inherited: RetryOptions | false | undefined,
   own: RetryOptions | false | undefined,
@@ -100,7 +100,9 @@ function resolveRetry(merged: RetryOptions | false, location: OptionLocation): R
   return Object.freeze({ ...resolved, maxDelayMs: Math.max(resolved.maxDelayMs, resolved.delayMs) });
 }
 
-/** An inherited concurrency gives way to the handler's own, smaller maxInFlight; any other that is too large is refused. */
+/**
+ * An inherited concurrency is capped at the handler's own maxInFlight; any other value above maxInFlight is rejected.
+ */
 function resolveConcurrency(
   own: StanSubscriptionOptions,
   inherited: StanSubscriptionOptions,
@@ -114,24 +116,24 @@ function resolveConcurrency(
   throw new InvalidOptionError('concurrency', expected, concurrency, { owner });
 }
 
-/** Options that say what follows a failure; with acks on delivery the server has forgotten the event by then. */
+/** These cannot work with `ackMode: 'onDelivery'`, where the event is acked before it can fail. */
 const failureOptions = ['retry', 'maxDeliveries', 'deadLetter'] as const;
 
 /**
- * Refuses options of one subscription that are legal one by one and make no sense together.
+ * Rejects subscription options that are valid individually but contradict each other.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function assertConsistent(options: ResolvedSubscriptionOptions, { owner }: OptionLocation): void {
   const { queueGroup, durableName, ackMode, deadLetter, onUndecodable } = options;
   if (queueGroup !== undefined && durableName !== undefined && !isDurableQueueName(durableName)) {
-    const expected = `${durableQueueNameExpected}, beside a queueGroup`;
+    const expected = `${durableQueueNameExpected}, when there is a queueGroup`;
     throw new InvalidOptionError('durableName', expected, durableName, { owner });
   }
   if (ackMode === 'onDelivery') assertNoFailureOptions(options, owner);
   assertExactlyOnceOptions(options, owner);
   assertSingleActiveOptions(options, owner);
   if (onUndecodable === 'deadLetter' && deadLetter === undefined) {
-    const expected = '"leave" or "ack", or deadLetter: { subject } beside it';
+    const expected = '"leave" or "ack", unless deadLetter: { subject } is set';
     throw new InvalidOptionError('onUndecodable', expected, onUndecodable, { owner });
   }
 }
@@ -141,17 +143,16 @@ function assertSingleActiveOptions(options: ResolvedSubscriptionOptions, owner: 
   if (singleActive === undefined) return;
   let expected: string | undefined;
   if (queueGroup === undefined || durableName === undefined)
-    expected = 'false without a durable queue group, as durableQueue() has it';
-  else if (lane === undefined && concurrency > 1) expected = 'false, or lane or concurrency: 1 beside it';
-  else if (ackMode === 'onDelivery') expected = 'false beside ackMode "onDelivery", which waits for no handler';
+    expected = 'false without a durable queue group, such as durableQueue() returns';
+  else if (lane === undefined && concurrency > 1) expected = 'false, unless lane or concurrency: 1 is set';
+  else if (ackMode === 'onDelivery') expected = 'false with ackMode "onDelivery", which does not wait for the handler';
   if (expected !== undefined) throw new InvalidOptionError('singleActive', expected, true, { owner });
 }
 
 function assertNoFailureOptions(options: ResolvedSubscriptionOptions, owner: string | undefined): void {
   for (const name of failureOptions) {
     if (options[name] === undefined) continue;
-    const expected =
-      'false, since with ackMode "onDelivery" the server counts an event as done before the handler runs';
+    const expected = 'false, since with ackMode "onDelivery" the event is acked before the handler runs';
     throw new InvalidOptionError(name, expected, options[name], { owner });
   }
 }
@@ -161,14 +162,14 @@ function assertExactlyOnceOptions(options: ResolvedSubscriptionOptions, owner: s
   const name = version === undefined ? 'inbox' : 'version';
   if (version === undefined && inbox === undefined) return;
   if (version !== undefined && inbox !== undefined) {
-    throw new InvalidOptionError('inbox', 'false beside version, which counts each event once already', inbox, {
+    throw new InvalidOptionError('inbox', 'false with version, which already applies each event once', inbox, {
       owner,
     });
   }
   if (ackMode !== 'afterHandler') {
     throw new InvalidOptionError(
       'ackMode',
-      `"afterHandler" beside ${name}: the event is acked after the commit`,
+      `"afterHandler" with ${name}: the event is acked after the commit`,
       ackMode,
       {
         owner,
@@ -181,21 +182,20 @@ function assertExactlyOnceOptions(options: ResolvedSubscriptionOptions, owner: s
   }
 }
 
-/** A handler's subscription as a whole: its subject and its options, under the connection that will carry it. */
+/** A handler's subject and options, with the connection that they will use. */
 export interface IntendedSubscription {
   readonly subject: unknown;
   readonly subscription: ResolvedSubscriptionOptions;
   readonly connection: Pick<ResolvedConnectionOptions, 'clientId' | 'clientIdIsGenerated' | 'driver'>;
-  /** Whose subscription it is, for the error: `Class.method`. */
+  /** The handler, as `Class.method`, for error messages. */
   readonly where?: string | undefined;
-  /** Whether the broker takes a pattern for a subject. */
+  /** Whether the broker supports wildcards. */
   readonly hasPatterns?: boolean | undefined;
 }
 
 /**
- * Refuses what neither the options nor the subject show alone: an illegal subject; a durable that the next start could
- * not find again, since without a queue group the server keeps it under a client id that is random; dead letters that
- * would come back to the handler that gave them up.
+ * Validates a subscription as a whole. Rejects an invalid subject, a durable without a queue group under a generated
+ * client id (the next start could not find it), and a dead-letter subject that the handler itself would receive.
  * Source: nats-streaming-server 0.25.6 server/server.go (durableKey: client id, subject, durable name).
  * @throws InvalidSubjectError (STAN_INVALID_SUBJECT), InvalidOptionError (STAN_INVALID_OPTION)
  */
@@ -206,7 +206,7 @@ export function assertSubscribable(intended: IntendedSubscription): void {
   if (problem !== undefined) throw new InvalidSubjectError(subject, problem);
   const { queueGroup, durableName, deadLetter, singleActive } = subscription;
   if (durableName !== undefined && queueGroup === undefined && connection.clientIdIsGenerated) {
-    const expected = `a fixed id, or a queueGroup beside durableName "${durableName}"`;
+    const expected = `a fixed id, or a queueGroup together with durableName "${durableName}"`;
     throw new InvalidOptionError('clientId', expected, connection.clientId, { owner: where });
   }
   if (singleActive === true && connection.driver === undefined) {
@@ -214,14 +214,14 @@ export function assertSubscribable(intended: IntendedSubscription): void {
     throw new InvalidOptionError('singleActive', expected, singleActive, { owner: where });
   }
   if (deadLetter !== undefined && covers(subject, deadLetter.subject)) {
-    const expected = `another subject than the one that is handled, ${subject}`;
+    const expected = `a subject other than the handler's own, ${subject}`;
     throw new InvalidOptionError('deadLetter.subject', expected, deadLetter.subject, { owner: where });
   }
 }
 
 /**
- * The trio that makes a queue group lose nothing: shared work, a position that survives a deploy, and a start at the
- * first event, so that what came before the first start is handled too.
+ * Returns the options of a durable queue group: instances share the events, the position survives a deploy, and a new
+ * service starts at the first stored event. `StanModule.forRoot()` applies them by default.
  * @param name - not empty, without `:`; one per service
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  * @publicApi
@@ -246,14 +246,14 @@ export interface DurableQueueOptions extends Pick<StanSubscriptionOptions, 'star
 export function readVersion(input: VersionOptions | false, location: OptionLocation): VersionOptions | false {
   if (input === false) return false;
   const inner = { ...location, path: optionName(location, 'version') };
-  // The rules demand stream, key and version.
+  // The rules require stream, key and version.
   return Object.freeze(readOptionGroup(VersionOptions, input, inner)) as VersionOptions;
 }
 
 export function readInbox(input: InboxOptions | false, location: OptionLocation): InboxOptions | false {
   if (input === false) return false;
   const inner = { ...location, path: optionName(location, 'inbox') };
-  // The rules demand the id.
+  // The rules require the id.
   return Object.freeze(readOptionGroup(InboxOptions, input, inner)) as InboxOptions;
 }
 

@@ -3,16 +3,16 @@ import { InvalidOptionError } from '../errors/options.js';
 import type { InvalidOptionDetails } from '../errors/options.js';
 
 /**
- * A group of options: a class whose properties are the options, each with its docstring, its rule (a decorator, or the
- * option is not known) and its default (the initial value). Nothing else repeats them.
+ * A group of options, declared as a class. Each property has its docstring, its validation rule (a decorator, without
+ * which the option is unknown) and its default (the initializer).
  */
 export type OptionClass<Options> = new () => Options;
 
-/** The options of a group with its defaults in place; `Computed` are those whose default follows from something else. */
+/** A group's options with defaults applied, except the `Computed` ones, whose default depends on other options. */
 export type WithDefaults<Options, Computed extends keyof Options> = Required<Omit<Options, Computed>> &
   Pick<Options, Computed>;
 
-/** The values that the options of a group have when they are not given. */
+/** Returns a group's default values. */
 export function getDefaults<Options extends object>(group: OptionClass<Options>): Required<Options>;
 
 export function getDefaults<Options extends object, Computed extends keyof Options>(
@@ -25,14 +25,14 @@ export function getDefaults<Options extends object, Computed extends keyof Optio
   return { ...new group() } as unknown as WithDefaults<Options, Computed>;
 }
 
-/** Where a group of options stands, for error messages: in whose options, and under which name in them. */
+/** The owner and path of a group of options, for error messages. */
 export interface OptionLocation {
   readonly owner?: string | undefined;
   /** The group's own name, such as `reconnect`; `undefined` for the outermost group. */
   readonly path?: string | undefined;
-  /** Finds the right place of an option that is unknown in the group of this path. */
+  /** Finds the correct path of an option that is unknown at this path. */
   readonly findElsewhere?: ((name: string, path: string | undefined) => string | undefined) | undefined;
-  /** Makes the error that refuses an option; an `InvalidOptionError` by default. */
+  /** Creates the error for an invalid option. Default: an `InvalidOptionError`. */
   readonly createError?: (createOptionError: OptionViolation) => InvalidOptionError;
 }
 
@@ -48,8 +48,8 @@ export function optionName({ path }: OptionLocation, name: string): string {
 }
 
 /**
- * Reads a group of options by its rules: refuses a value that is not an object, an unknown name or an illegal value; returns a new
- * object with the values that were given, skipping `undefined`. The input is neither changed nor kept.
+ * Validates a group of options, and returns a copy of those that are not `undefined`. Rejects a non-object, an unknown
+ * name or an invalid value.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function readOptionGroup<Options extends object>(
@@ -77,12 +77,12 @@ export function readKnownOptions<Options extends object>(
     given[name] = value;
   }
   assertValidValues(group, candidate, location);
-  // The rules have just proven it, property by property.
+  // Each property was validated above.
   return given as Partial<Options>;
 }
 
 /**
- * Refuses a value that is not an object, and every name that is not in any of the groups; the error suggests the nearest known name.
+ * Rejects a non-object, and any name that is in none of the groups. The error suggests the nearest known name.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function assertKnownOptions(
@@ -106,7 +106,7 @@ export function assertKnownNames(
     throw createOptionError(location, location.path ?? 'options', { expected: 'an object', received: input });
   for (const [name, value] of Object.entries(input)) {
     if (known.includes(name)) continue;
-    // A string under an unknown name may be a password: of its group only the names are shown.
+    // An unknown string option may be a password, so show only the names in its group.
     const received: unknown = typeof value === 'string' ? input : value;
     const nearest = location.findElsewhere?.(name, location.path) ?? nearestName(name, known);
     throw createOptionError(location, optionName(location, name), { expected: 'a known option', received, nearest });
@@ -148,7 +148,7 @@ export function getOptionNames(group: new () => object): string[] {
   return [...new Set(getRules(group).map(({ option }) => option))];
 }
 
-/** The names in some groups that share an object, and in the groups that their options hold, by the path to each. */
+/** The option names of these groups and their nested groups, by path. */
 export function namesByPath(groups: readonly (new () => object)[], path = ''): [path: string, names: string[]][] {
   const held = groups
     .flatMap(getRules)
@@ -165,7 +165,7 @@ export interface OptionRule {
   /** Whether the rule also applies to an option that was not given. */
   readonly isRequired: boolean;
   readonly accepts: (value: unknown) => boolean;
-  /** The options that the option itself holds. */
+  /** The nested group, if the option is an object of options. */
   readonly group?: new () => object;
 }
 
@@ -176,16 +176,15 @@ interface GroupWithRules {
 }
 
 /**
- * A rule for one option: what is expected, in words that complete "expected …", and the test of it.
+ * Declares an option's validation rule. `expected` completes the sentence "expected …".
  *
- * A list of our own rather than class-validator's: that package takes longer to load than all of this one, and a server
- * that starts in a test or on a command line would wait for it.
+ * class-validator is not used here, because it takes longer to load than this whole package.
  */
 export function Expect(expected: string, accepts: (value: unknown) => boolean): PropertyDecorator {
   return addRule({ expected, accepts, isRequired: false });
 }
 
-/** The rule of an option that has to be given. */
+/** Declares a required option. */
 export function ExpectGiven(expected: string): PropertyDecorator {
   const accepts = (value: unknown): boolean => value !== undefined && value !== null;
   return addRule({ expected, accepts, isRequired: true });
@@ -193,7 +192,7 @@ export function ExpectGiven(expected: string): PropertyDecorator {
 
 function addRule(rule: Omit<OptionRule, 'option'>): PropertyDecorator {
   return (prototype: GroupWithRules, option) => {
-    // On a subclass this begins a list of its own, after what it inherits.
+    // Copy the list, so that a subclass does not change its parent's.
     prototype[rules] = [...(prototype[rules] ?? []), { ...rule, option: String(option) }];
   };
 }
@@ -242,7 +241,7 @@ export function ExpectObject(): PropertyDecorator {
   return Expect('an object', isObject);
 }
 
-/** The rule of an option that holds options of its own. */
+/** Declares a nested group of options. */
 export function ExpectGroup(group: new () => object): PropertyDecorator {
   return addRule({ expected: 'an object', accepts: isObject, isRequired: false, group });
 }
@@ -261,17 +260,17 @@ function isWithin(value: unknown, min: number, max: number): value is number {
   return Number.isInteger(value) && (value as number) >= min && (value as number) <= max;
 }
 
-/** What a command-line flag takes; a `switch` takes nothing, or `true` and `false` behind `=`. */
+/** The type of a flag's value. A `switch` has no value, or `=true` or `=false`. */
 export type FlagKind = 'text' | 'secret' | 'file' | 'number' | 'duration' | 'size' | 'switch';
 
 /** The flag that sets an option from the command line. */
 export interface FlagDefinition {
   readonly kind: FlagKind;
-  /** Every name that it goes by. */
+  /** The flag's name and aliases. */
   readonly names: readonly [string, ...string[]];
-  /** What stands for the value in the help text, if its kind does not say enough. */
+  /** The placeholder for the value in the help text, if not the default for its kind. */
   readonly value?: string;
-  /** The only values that it takes, in upper case; others are refused. */
+  /** The allowed values, in uppercase. */
   readonly oneOf?: readonly string[];
   readonly help: string;
 }
@@ -290,7 +289,7 @@ interface GroupWithFlags {
 /** Lets a flag of the `nestjs-stan server` command set this option. */
 export function Flag(definition: FlagDefinition): PropertyDecorator {
   return (prototype: GroupWithFlags, option) => {
-    // On a subclass this begins a list of its own, after what it inherits.
+    // Copy the list, so that a subclass does not change its parent's.
     prototype[declaredFlags] = [...(prototype[declaredFlags] ?? []), { ...definition, option: String(option) }];
   };
 }
@@ -313,15 +312,12 @@ export const maxWholeSecondsMs = 2_147_483_000;
 export const maxAgoMs = 9_000_000_000_000;
 
 /**
- * The longest subject, in bytes, that is taken: a protocol line of more than 4096 bytes makes the server cut the
- * connection, and prefix, reply inbox and sizes share that line.
+ * The maximum subject length in bytes. The server disconnects a client whose protocol line exceeds 4096 bytes, and the
+ * line also holds a prefix, a reply inbox and sizes.
  */
 export const maxSubjectBytes = 2_048;
 
-/**
- * A group of options once it is complete: every option is there. `Changed` holds those that resolving turns into something
- * else, and what it adds.
- */
+/** A group of options with all defaults applied. `Changed` has the options that resolving converts or adds. */
 export type Resolved<Options, Changed = unknown> = Readonly<Omit<Required<Options>, keyof Changed>> & Readonly<Changed>;
 
 /** {@link Resolved}, with `undefined` for every option that `false` switches off. */
@@ -332,7 +328,7 @@ export type ResolvedSwitches<Options> = {
 };
 
 /**
- * Refuses a longest delay that was given below the first one.
+ * Rejects a `maxDelayMs` below the initial delay.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function assertMaxDelay(

@@ -15,10 +15,9 @@ import { StanSubscriptionOptions, legalSubjectExpected, subjectProblem } from '.
  */
 export class StanDrainOptions {
   /**
-   * Time for running handlers to finish, acks to be sent and publishes to be flushed when closing. The close request to
-   * the server follows and takes milliseconds, or up to twice `connectTimeoutMs` if the server does not answer.
-   * Unit: milliseconds, 1 to 2147483647. Keep it above the slowest handler and well below the grace period of whatever
-   * stops the process; events not finished by then are redelivered.
+   * The time allowed at shutdown for running handlers, acks and pending publishes. Unfinished events are redelivered.
+   * Keep it above the slowest handler, and well below the grace period of the process.
+   * Unit: milliseconds, from 1.
    * @defaultValue 10000
    */
   @ExpectDurationMs({ min: 1 })
@@ -31,34 +30,29 @@ export class StanDrainOptions {
  * @publicApi
  */
 export class StanTelemetryOptions {
-  /**
-   * Tracing, such as `openTelemetry()` of `nestjs-stan/opentelemetry`. Without it nothing is traced.
-   * Limits: an object with the methods `publish` and `handle`.
-   */
+  /** Tracing: `openTelemetry()` from `nestjs-stan/opentelemetry`, or your own `StanTelemetry`. */
   @Expect(
     'an object with the methods publish() and handle(), such as openTelemetry()',
     (value) => hasMethod(value, 'publish') && hasMethod(value, 'handle'),
   )
   readonly telemetry?: StanTelemetry;
   /**
-   * Whether the app's own logger gets log lines as objects, with `message` and fields such as `subject`, `sequence` and
-   * `handler`. Default: Nest's JSON logger, pino and winston get fields, any other logger gets text.
+   * Whether the app's logger receives objects with `message` and fields such as `subject`, instead of text. By default
+   * Nest's JSON logger, pino and winston do.
    */
   @Expect('true or false', (value) => typeof value === 'boolean')
   readonly logFields?: boolean;
 }
 
 /**
- * What `ServerStan` takes besides the options that it shares with `ClientStan`.
+ * The options that only `ServerStan` has.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) for an illegal value
  * @internal
  */
 export class OwnServerOptions {
   /**
-   * The name of the service, from which its handlers get safe defaults under those of `subscription`: one queue group that
-   * is durable and begins with the first event, `retry`, 10 deliveries that no outage uses up, dead letters on `<service>:dead`; and pauses on
-   * `<service>:control`. `StanModule.forRoot()` sets it, and a server without handlers then opens no session.
-   * Limits: letters, digits, `_` and `-`, 1 to 64 of them; one name per service.
+   * The service's name: 1 to 64 letters, digits, `_` and `-`. It sets the defaults for the queue group, durable name,
+   * retries, dead letters and control channel. `StanModule.forRoot()` requires it.
    */
   @Expect(serviceNameExpected, isServiceName)
   readonly service?: string;
@@ -66,43 +60,37 @@ export class OwnServerOptions {
   @ExpectGroup(StanSubscriptionOptions)
   readonly subscription?: StanSubscriptionOptions;
   /**
-   * Decodes the bytes of events, sync or async. Default: JSON.
-   * Limits: an object with a method `deserialize`. Events on which it throws never reach a handler: see `onUndecodable`.
-   * If it throws a `RetryLaterException`, because a schema registry is away for example, the event is read again later.
+   * Decodes payloads, sync or async; JSON by default. If it throws, the event is treated as `onUndecodable` says. If it
+   * throws a `RetryLaterException`, as when a schema registry is down, the event is retried.
    * Source: Nest microservices 12.1.1 interfaces/deserializer.interface.d.ts.
    */
   @Expect('an object with a method deserialize()', (value) => hasMethod(value, 'deserialize'))
   readonly deserializer?: StanDeserializer;
   /**
-   * Accepted so that server and client can share one options object; not used, because events have no replies.
+   * Ignored by the server, and accepted so that it can share its options with a client.
    * Source: Nest microservices 12.1.1 interfaces/serializer.interface.d.ts.
    */
   @Expect('an object with a method serialize()', (value) => hasMethod(value, 'serialize'))
   readonly serializer?: StanSerializer;
-  /**
-   * Records which events have counted, for handlers with `version` or `inbox`. A function is called at start, so that it
-   * can get the store from the app.
-   * Limits: a `StanEventStore`, or a function that returns one.
-   */
+  /** The event store, for handlers with `version` or `inbox`. A function is called at startup. */
   @Expect('a StanEventStore, or a function that returns one', isStoreOrFunction)
   readonly store?: StanEventStore | (() => StanEventStore);
   /**
-   * Finds events that the channel's limits dropped while the service was away; they are logged and emitted as `eventsLost`.
-   * For STAN only, which reports them on its monitoring port alone. `StanMetrics` passes its own `lag` on to the server.
-   * Limits: a `StanLag`.
+   * STAN only: a `StanLag`, used to detect events that retention limits dropped unread. They are logged and emitted as
+   * `eventsLost`. `forRoot()` creates one from `NATS_MONITORING_URL`, and `StanMetrics` passes on its own.
    */
   @Expect('a StanLag', (value) => hasMethod(value, 'of'))
   readonly lag?: StanLagSource;
   /**
-   * The channel that stores which subjects of this service are paused, such as `orders:control`, for `nestjs-stan pause`.
-   * Pauses then hold for all instances, and over restarts. Limits: a legal subject that nothing else uses.
+   * The subject that stores this service's pauses, so that they apply to all instances and survive restarts. Nothing
+   * else may use it. With `service` it defaults to `<service>:control`.
    */
   @Expect(legalSubjectExpected, (value) => subjectProblem(value) === undefined)
   readonly control?: string;
 }
 
 /**
- * A `StanLag`, or whatever tells the lag of a subscription as it does.
+ * A `StanLag`, or another source of subscription lag.
  * @publicApi
  */
 export interface StanLagSource {
@@ -123,22 +111,18 @@ export const serverOptionGroups = [
 ];
 
 /**
- * What `ClientStan` takes besides the options that it shares with `ServerStan`.
+ * The options that only `ClientStan` has.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) for an illegal value
  * @internal
  */
 export class OwnClientOptions {
   /**
-   * Encodes the bytes of events, sync or async. Default: the plain JSON of the data.
-   * Limits: an object with a method `serialize`. Every listener of the subject must be able to decode its output.
+   * Encodes payloads, sync or async; JSON by default. Every consumer of the subject must be able to decode the result.
    * Source: Nest microservices 12.1.1 interfaces/serializer.interface.d.ts.
    */
   @Expect('an object with a method serialize()', (value) => hasMethod(value, 'serialize'))
   readonly serializer?: StanSerializer;
-  /**
-   * What this client may publish: payloads are checked before they are sent, and subjects that are not in it are refused.
-   * Limits: a contract made by `defineEvents()`, or some of its subjects by `pick()`.
-   */
+  /** A contract from `defineEvents()`. Payloads are validated before they are sent, and other subjects are rejected. */
   @Expect('a contract made by defineEvents()', (value) => hasMethod(value, 'toWire'))
   readonly contract?: StanPublishContract;
 }
@@ -163,7 +147,7 @@ export interface ResolvedServerOptions {
   readonly service: string | undefined;
   readonly connection: ResolvedConnectionOptions;
   readonly publish: ResolvedPublishOptions;
-  /** Validated and copied, still without our defaults: a handler's options go between. */
+  /** Validated, but without defaults, which are applied per handler. */
   readonly subscription: StanSubscriptionOptions;
   readonly drainTimeoutMs: number;
   readonly deserializer: StanDeserializer | undefined;
@@ -199,8 +183,8 @@ export function isEventStore(value: unknown): value is StanEventStore {
 }
 
 /**
- * Turns an event into bytes, in the shape of Nest's serializers: it gets the packet `{ pattern, data }` and returns bytes or
- * text, which are sent as they are, or a packet, whose `data` is sent as JSON.
+ * Encodes an event, with the signature of Nest's serializers. It receives `{ pattern, data }`, and returns bytes or a
+ * string to send as is, or a packet whose `data` is sent as JSON.
  * @publicApi
  */
 export interface StanSerializer {
@@ -208,10 +192,9 @@ export interface StanSerializer {
 }
 
 /**
- * Turns bytes into an event, in the shape of Nest's deserializers: it gets the bytes and `{ channel }`, the subject, and
- * returns the data, or a packet with `pattern` and `data`. What it returns is what the handler gets: bytes stay bytes. A
- * packet's `metadata: { id, key, headers }` is what the handler's `StanContext` shows as id, key and headers of the event,
- * over those that were sent beside it.
+ * Decodes an event, with the signature of Nest's deserializers. It receives the bytes and `{ channel }`, the subject,
+ * and returns the data for the handler, or a packet with `pattern` and `data`. A packet's `metadata: { id, key, headers
+ * }` overrides the values in `StanContext`.
  * @publicApi
  */
 export interface StanDeserializer {
@@ -219,55 +202,55 @@ export interface StanDeserializer {
 }
 
 /**
- * What is known of a publish while it is under way. Never the event's data.
+ * The attributes of a publish, for telemetry. Never includes the payload.
  * @publicApi
  */
 export interface PublishAbout {
   readonly subject: string;
   readonly clientId: string;
-  /** Of the payload; `undefined` until an asynchronous serializer has answered, and if the event was refused. */
+  /** The payload size; `undefined` until an async serializer has finished, or if the event was rejected. */
   bytes: number | undefined;
-  /** What goes beside the payload. A subscriber of the channel's `start` may add to it. */
+  /** The event's headers. A subscriber of the channel's `start` may add more. */
   readonly headers: Map<string, string>;
-  /** What the broker is called: `NATS Streaming`, or `JetStream`. */
+  /** `NATS Streaming` or `JetStream`. */
   readonly broker: string;
-  /** What OpenTelemetry's `messaging.system` is: `nats_streaming`, or `nats_jetstream`. */
+  /** OpenTelemetry's `messaging.system`: `nats_streaming` or `nats_jetstream`. */
   readonly messagingSystem: string;
-  /** The server's host, if the client knows one server only. */
+  /** The server's host, if exactly one server is configured. */
   readonly serverAddress: string | undefined;
   readonly serverPort: number | undefined;
   /** Set when the server has stored the event. */
   receipt?: PublishReceipt;
-  /** Set when it is not known to be stored. */
+  /** Set when the publish has failed. */
   error?: unknown;
 }
 
 /**
- * What is known of one run of a handler. Never the event's data.
+ * The attributes of one handler run, for telemetry. Never includes the payload.
  * @publicApi
  */
 export interface HandleAbout {
   readonly subject: string;
-  /** The subject of the handler, if it is a pattern: it stays the same for all events, as labels of metrics must. */
+  /** The handler's wildcard subject, if any. Use it as a metric label, since its cardinality is bounded. */
   readonly pattern?: string;
   readonly sequence: number;
   /** When the server stored the event. */
   readonly timestamp: Date;
-  /** The handler's method, as far as it is known. */
+  /** The handler's method, if known. */
   readonly handler: string;
   readonly queueGroup: string | undefined;
   readonly durableName: string | undefined;
   readonly clientId: string;
   /** Deliveries of this event by the server's count, this one included. */
   readonly deliveries: number;
-  /** Of the payload. */
+  /** The payload size. */
   readonly bytes: number;
   readonly headers: ReadonlyMap<string, string>;
-  /** What the broker is called: `NATS Streaming`, or `JetStream`. */
+  /** `NATS Streaming` or `JetStream`. */
   readonly broker: string;
-  /** What OpenTelemetry's `messaging.system` is: `nats_streaming`, or `nats_jetstream`. */
+  /** OpenTelemetry's `messaging.system`: `nats_streaming` or `nats_jetstream`. */
   readonly messagingSystem: string;
-  /** The server's host, if the client knows one server only. */
+  /** The server's host, if exactly one server is configured. */
   readonly serverAddress: string | undefined;
   readonly serverPort: number | undefined;
   /** The trace of the run, set by tracing; log lines about the delivery show it. */
@@ -277,8 +260,8 @@ export interface HandleAbout {
 }
 
 /**
- * What became of an event after a run of its handler: acked; left `unacked` by a handler of the ack mode `'manual'`; what
- * follows a failure (see `AfterFailure`); stored on the dead-letter subject, or not.
+ * The outcome of a handler run: acked, left `unacked` in manual mode, a consequence of a failure (see `AfterFailure`),
+ * or the result of storing a dead letter.
  * @publicApi
  */
 export type HandleOutcome =
@@ -292,11 +275,11 @@ export type HandleOutcome =
  * @publicApi
  */
 export interface StanTelemetry {
-  /** Around a publish, from `emit()` until its outcome. May add headers, which go out as far as there is room for them. */
+  /** Wraps a publish, from `emit()` to its outcome. It may add headers, which are sent if they fit. */
   publish<T>(about: PublishAbout, headers: Map<string, string>, run: () => T): T;
   /** Adds the current trace to the headers of an event in `StanOutbox.add()`. `publish` later finds it there. */
   inject?(headers: Map<string, string>): void;
-  /** Around one run of a handler. */
+  /** Wraps one handler run. */
   handle<T>(about: HandleAbout, headers: ReadonlyMap<string, string>, run: () => T): T;
   /** Called once after each run with the outcome for the event; `about` is the object that `handle` got. */
   settled?(about: HandleAbout, outcome: HandleOutcome): void;

@@ -1,6 +1,6 @@
 import type { StanSubscriptionOptions } from './subscription.js';
 
-/** The longest that fits into a client id with the name of a pod, and into a channel's name with what follows it. */
+/** Leaves room for a pod name in the client id, and for a suffix in a channel name. */
 const maxNameLength = 64;
 
 export const serviceNameExpected = `letters, digits, "_" and "-", 1 to ${maxNameLength} of them`;
@@ -9,19 +9,19 @@ export function isServiceName(value: unknown): value is string {
   return typeof value === 'string' && /^[a-zA-Z0-9_-]+$/.test(value) && value.length <= maxNameLength;
 }
 
-/** The channel on which a service keeps its pauses, where `nestjs-stan pause` looks for it. */
+/** The subject on which a service stores its pauses. */
 export function getControlSubject(service: string): string {
   return `${service}:control`;
 }
 
-/** Where the events go that a service has given up. */
+/** The subject of a service's dead letters. */
 export function getDeadLetterSubject(service: string): string {
   return `${service}:dead`;
 }
 
 /**
- * What a handler gets from the name of its service; nothing without one. A default gives way if the handler cannot have it,
- * while the same option set by hand would be refused.
+ * The handler defaults that follow from the service name. A default that cannot apply to the handler is dropped,
+ * whereas the same explicit option would be rejected.
  */
 export function serviceDefaults(
   { service, subscription }: ServerOfService,
@@ -30,7 +30,7 @@ export function serviceDefaults(
 ): StanSubscriptionOptions {
   if (service === undefined) return {};
   const queue = { queueGroup: service, durableName: service, startAt: 'first' } as const;
-  // With acks on delivery the server has forgotten an event before it fails.
+  // The event is acked before it can fail, so retries and dead letters cannot apply.
   if (ackMode === 'onDelivery') return queue;
   const deadLetters = getDeadLetterSubject(service);
   // A handler of dead letters would get its own dead letters again.
@@ -40,6 +40,6 @@ export function serviceDefaults(
 
 interface ServerOfService {
   readonly service: string | undefined;
-  /** What was set by hand for all handlers. */
+  /** The explicit defaults for all handlers. */
   readonly subscription: StanSubscriptionOptions;
 }

@@ -1,4 +1,4 @@
-/** What to set for that which NATS Streaming does not have; the test harness is one unless a test says otherwise. */
+/** The advice for features that STAN lacks. The test harness runs STAN by default. */
 export const jetStreamChoice = "driver: jetstream() (in a StanTestHarness also broker: 'jetstream')";
 
 /** Whether a subject has a wildcard: `*` for one token between dots, or `>` at the end for all that follow. */
@@ -30,7 +30,7 @@ function tokenEnd(subject: string, from: number): number {
   return dot < 0 ? subject.length : dot;
 }
 
-/** Whether there are subjects that fit both patterns. */
+/** Whether any subject matches both patterns. */
 export function overlaps(one: string, other: string): boolean {
   const [tokens, others] = [one.split('.'), other.split('.')];
   for (const [index, token] of tokens.entries()) {
@@ -42,11 +42,11 @@ export function overlaps(one: string, other: string): boolean {
   return tokens.length === others.length;
 }
 
-/** What is wrong with the wildcards of a subject, completing "it is illegal: …"; `undefined` if they are legal, or none. */
+/** Why a subject's wildcards are invalid; `undefined` if they are valid or absent. */
 export function wildcardProblem(subject: string): string | undefined {
   const tokens = subject.split('.');
   const inside = tokens.find((token) => token.length > 1 && isPattern(token));
   if (inside !== undefined) return `a wildcard is a whole token between dots, and "${inside}" has one inside`;
   const isOpenInside = tokens.slice(0, -1).includes('>');
-  return isOpenInside ? '">" stands for all tokens that follow, so it is the last one' : undefined;
+  return isOpenInside ? '">" matches all remaining tokens, so it must be the last one' : undefined;
 }

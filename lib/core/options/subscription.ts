@@ -36,78 +36,74 @@ export const undecodablePolicies = ['deadLetter', 'leave', 'ack'] as const;
 export type UndecodablePolicy = (typeof undecodablePolicies)[number];
 
 /**
- * Says which lane an event belongs to; `undefined` for none.
+ * Returns an event's lane, or `undefined` for none.
  * @publicApi
  */
 export type LaneOf = (data: never) => string | undefined;
 
 /**
- * How a failed delivery is retried in this process, as long as a quarter of its ack wait is left for the next run.
+ * In-process retries of a failed delivery, for as long as a quarter of its ack wait remains.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) for an illegal value
  * @publicApi
  */
 export class RetryOptions {
   /**
-   * How many times the handler runs for one delivery, including the first run; after that the server redelivers.
-   * Unit: count, 1 to 2147483647. With a high value, a poison event occupies its slot in `concurrency` for the whole ack
-   * wait.
-   * STAN itself only re-sends after ack wait.
+   * The number of runs per delivery, including the first. After that, the server redelivers the event.
+   * Unit: count, from 1.
    * @defaultValue 3
    */
   @ExpectWholeNumber({ min: 1 })
   readonly attempts?: number = 3;
   /**
-   * Delay before the second run.
-   * Unit: milliseconds, 0 to 2147483647. A run that would begin after the ack wait is left to the server.
+   * The delay before the second run.
+   * Unit: milliseconds, from 0.
    * @defaultValue 200
    */
   @ExpectDurationMs({ min: 0 })
   readonly delayMs?: number = 200;
   /**
-   * Factor by which the delay grows before each further run.
-   * Unit: factor, 1 to 100. With 1 all delays are equal.
+   * The multiplier for each further delay.
+   * Unit: 1 to 100.
    * @defaultValue 2
    */
   @Expect('a number from 1 to 100', (value) => typeof value === 'number' && value >= 1 && value <= 100)
   readonly factor?: number = 2;
   /**
-   * Longest delay between two runs.
-   * Unit: milliseconds, `delayMs` to 2147483647; if only `delayMs` is set, and is longer than this default, it applies here
-   * too. Keep it well below `ackWaitMs`.
+   * The maximum delay between runs; by default never less than `delayMs`. Keep it well below `ackWaitMs`.
+   * Unit: milliseconds, from `delayMs`.
    * @defaultValue 5000
    */
   @ExpectDurationMs({ min: 0 })
   readonly maxDelayMs?: number = 5_000;
   /**
-   * Random share of each delay, so that events that failed together are not retried together.
-   * Unit: fraction, 0 to 1.
+   * The random fraction of each delay, so that events that failed together are not retried together.
+   * Unit: 0 to 1.
    * @defaultValue 0.2
    */
   @ExpectFraction()
   readonly jitter?: number = 0.2;
   /**
-   * Decides whether a failure is retried in this process; if not, the delivery is left to the server.
-   * Limits: a synchronous function that does not throw.
+   * Decides whether an error is retried in the process; if not, the server redelivers the event. Must be synchronous,
+   * and must not throw.
    * @defaultValue () => true
    */
   @Expect('a function (error) => boolean', (value) => typeof value === 'function')
   readonly retryOn?: (error: unknown) => boolean = () => true;
 }
 
-/** Tokens joined by single dots; no wildcard, slash, blank, control character or lone surrogate. */
+/** Tokens joined by single dots, without wildcards, slashes, whitespace, control characters or lone surrogates. */
 // eslint-disable-next-line no-control-regex -- control characters are what it has to find
 const legalSubject = /^[^\p{Cs}\u0000-\u0020\u007f.*>/]+(?:\.[^\p{Cs}\u0000-\u0020\u007f.*>/]+)*$/u;
 
 /**
- * Where events go when this service gives up on them.
+ * Where permanently failed events are stored.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) for an illegal value
  * @publicApi
  */
 export class DeadLetterOptions {
   /**
-   * The subject for the dead letters of this service. Use one per service, not one per subject: a server allows 100
-   * channels by default.
-   * Limits: a legal subject, different from the handler's own.
+   * The dead-letter subject, which must differ from the handler's own. Use one per service: STAN allows 100 channels by
+   * default.
    * Source: nats-streaming-server 0.25.6 stores/limits.go (MaxChannels).
    */
   @ExpectGiven(legalSubjectExpected)
@@ -121,88 +117,85 @@ export const startAtExpected =
   `{ agoMs } from 0 to ${maxAgoMs}`;
 
 /**
- * How a handler is subscribed, and what happens to its deliveries. Defaults for all handlers are set on the server; each
- * handler can override them.
+ * A handler's options. Set defaults for all handlers in `subscription`; a handler overrides them one by one, and turns
+ * one off with `false`.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) for an illegal value
  * @publicApi
  */
 export class StanSubscriptionOptions {
   /**
-   * The group whose members share the events: each event goes to one of them. `false` on a handler turns off the server's
-   * default.
-   * Limits: not empty. Avoid `:`: the server names a durable group `durableName:queueGroup`, and a plain group with that
-   * name would be the same one. Without a group every instance handles every event.
+   * The queue group: each event goes to one of its members. Without a group, every instance gets every event. Avoid
+   * `:`, which STAN uses to join durable name and group.
+   * With `forRoot()`: the service name.
    * Source: nats-streaming-server 0.25.6 server/server.go (processSub).
    * @defaultValue false
    */
   @Expect('a name, not empty, or false', (value) => value === false || isName(value))
   readonly queueGroup?: string | false = false;
   /**
-   * The name under which the server keeps the position while there is no subscriber. `false` on a handler turns off the
-   * server's default.
-   * Limits: not empty; no `:` together with a queue group; without a queue group, the `clientId` must stay the same.
-   * Without a durable name, events published during a restart are never delivered.
+   * The name under which the server keeps the position. Without one, events published during a restart are never
+   * delivered. With a queue group it must not contain `:`; without one, `clientId` must be fixed.
+   * With `forRoot()`: the service name.
    * Source: nats-streaming-server 0.25.6 server/server.go (ErrInvalidDurName, durableKey).
    * @defaultValue false
    */
   @Expect('a name, not empty, or false', (value) => value === false || isName(value))
   readonly durableName?: string | false = false;
   /**
-   * Where to start: `'new'`, `'lastReceived'`, `'first'`, `{ sequence }`, `{ time }` or `{ agoMs }`.
-   * Limits: exactly one; a sequence of at least 1; a time that is not in the future; a time span from 0 to 9000000000000
-   * ms. The server ignores it if a durable resumes or the queue group already exists.
+   * Where a new subscription starts: `'new'`, `'lastReceived'`, `'first'`, `{ sequence }`, `{ time }` (not in the
+   * future) or `{ agoMs }`. An existing durable or queue group ignores it.
+   * With `forRoot()`: `'first'`.
    * Source: nats-streaming-server 0.25.6 server/server.go (setSubStartSequence).
    * @defaultValue 'new'
    */
   @Expect(startAtExpected, isStartAt)
   readonly startAt?: StartAt = 'new';
   /**
-   * When an event is acknowledged: `'afterHandler'`, once the handler's promise or observable has completed; `'manual'`, by
-   * `context.ack()`; `'onDelivery'`, on arrival, so that a failure loses the event.
+   * When an event is acked: `'afterHandler'`, when the handler has finished; `'manual'`, by `context.ack()`; or
+   * `'onDelivery'`, on arrival, so that a failure loses the event. `'onDelivery'` excludes `retry`, `maxDeliveries` and
+   * `deadLetter`.
    * Source: node-nats-streaming 0.3.2 lib/stan.js (setManualAckMode).
    * @defaultValue 'afterHandler'
    */
   @ExpectOneOf(ackModes)
   readonly ackMode?: AckMode = 'afterHandler';
   /**
-   * Time the server waits for an ack before it delivers the event again.
-   * Unit: milliseconds; whole seconds only, 1000 to 2147483000, because the protocol has int32 seconds. Keep it above your
-   * slowest handler, or its events are handled twice.
+   * How long the server waits for an ack before it redelivers the event. Keep it above your slowest handler.
+   * Unit: milliseconds, in whole seconds.
    * Source: node-nats-streaming 0.3.2 lib/stan.js (setAckWaitInSecs); nats-streaming-server 0.25.6 ErrInvalidAckWait.
    * @defaultValue 30000
    */
   @ExpectWholeSecondsMs()
   readonly ackWaitMs?: number = 30_000;
   /**
-   * How many unacknowledged deliveries the server allows for this subscription.
-   * Unit: count, 1 to 2147483647. With 1, events come strictly one after the other, and a failing one blocks the rest.
+   * The maximum number of unacked events. With 1, events are handled strictly in order, and a failing one blocks the
+   * rest.
+   * Unit: count, from 1.
    * Source: nats-streaming-server 0.25.6 server/server.go (ErrInvalidMaxInflight).
    * @defaultValue 64
    */
   @ExpectWholeNumber({ min: 1 })
   readonly maxInFlight?: number = 64;
   /**
-   * How many handlers of this subscription run at the same time.
-   * Unit: count, 1 to `maxInFlight`: more could never run, so a larger value is refused; the server's default is lowered
-   * for a handler with a smaller `maxInFlight`. Further deliveries wait in this process while their ack wait runs.
-   * A resuming durable is sent all its pending events at once, whatever maxInFlight says.
+   * The maximum number of events that this handler runs at once. Further events wait in the process, while their ack
+   * wait runs.
+   * Unit: count, 1 to `maxInFlight`.
    * @defaultValue maxInFlight
    */
   @ExpectWholeNumber({ min: 1 })
   readonly concurrency?: number;
   /**
-   * Retries of a failed delivery in this process; `{}` turns them on with their defaults, `false` turns them off. A
-   * handler's options override the server's one by one.
-   * Limits: not with `ackMode: 'onDelivery'`.
+   * In-process retries; `{}` turns them on with their defaults.
+   * With `forRoot()`: `{}`.
    * @defaultValue false
    */
   @ExpectGroupOrFalse(RetryOptions)
   readonly retry?: RetryOptions | false = false;
   /**
-   * Number of deliveries after which a failed event is given up and goes to `deadLetter`. Without a dead letter it stays
-   * pending on the server, is logged at growing intervals and keeps its slot in `maxInFlight`.
-   * Unit: count, 1 to 2147483647, by the server's own count, which starts over when the server restarts.
-   * Limits: not with `ackMode: 'onDelivery'`. With 1, the first failure is final.
+   * The number of deliveries after which a failed event goes to `deadLetter`. Without `deadLetter`, it stays pending
+   * and keeps its `maxInFlight` slot. STAN's count starts over when the server restarts.
+   * Unit: count, from 1.
+   * With `forRoot()`: `10`.
    * Source: nats-streaming-server 0.25.6, MsgProto.RedeliveryCount (not persisted).
    * @defaultValue false
    */
@@ -214,63 +207,51 @@ export class StanSubscriptionOptions {
    * previous failure and it looks like an outage: a connection error, a timeout, HTTP 429, 502, 503 or 504, or three
    * different events failing since the last success. While failed events fill `maxInFlight`, a queue group's window grows
    * up to 16 times, unless `maxInFlight` is 1.
+   * With `forRoot()`: `true`.
    * @defaultValue false
    */
   @Expect('true or false', (value) => typeof value === 'boolean')
   readonly sparesOutages?: boolean = false;
   /**
    * Where an event goes after `maxDeliveries`, a `NonRetriableException`, a failed validation or undecodable bytes.
-   * `false` on a handler turns off the server's default.
-   * Limits: not with `ackMode: 'onDelivery'`. Without it no event is ever given up: the server redelivers it forever.
-   * STAN has no dead letters.
+   * Without it, the server redelivers the event forever.
+   * With `forRoot()`: `{ subject: '<service>:dead' }`.
    * @defaultValue false
    */
   @ExpectGroupOrFalse(DeadLetterOptions, 'an object such as { subject: "orders:dead" },')
   readonly deadLetter?: DeadLetterOptions | false = false;
   /**
-   * What to do with bytes that the deserializer rejects: `'deadLetter'`, `'leave'` them unacked, or `'ack'` them unhandled.
-   * Limits: `'deadLetter'` only together with `deadLetter`. With `'ack'` such events are lost; with `'leave'` each keeps a
-   * slot in `maxInFlight` forever.
+   * What happens to an event that cannot be decoded: `'deadLetter'`; `'leave'` it unacked, so that it keeps a
+   * `maxInFlight` slot forever; or `'ack'` it, which loses it.
    * @defaultValue 'deadLetter' if one is set, else 'leave'
    */
   @ExpectOneOf(undecodablePolicies)
   readonly onUndecodable?: UndecodablePolicy;
   /**
-   * Returns the lane of an event: events in the same lane are handled one at a time, in the order in which the server
-   * stored them; lanes share `concurrency`. Called on arrival with the decoded payload, before pipes. `undefined` means no
-   * lane. A failed event keeps its lane through retries and redeliveries, while the others in that lane wait. `false` on a
-   * handler turns off the server's default.
-   * Limits: returns 1 to 200 characters; anything else, or a throw, is an UnusableKeyError, which is not retried.
-   * It orders the events of this subscription in this process: several members of a queue group need `version` as well.
-   * STAN delivers in order, but sends the next event before the previous one is handled.
+   * Returns an event's ordering key from the decoded payload: 1 to 200 characters, or `undefined` for none. Within this
+   * process, events with the same key run one at a time, in stored order. A failing event blocks its lane.
    * @defaultValue false
    */
   @Expect('a function (data) => string | undefined, or false', isFunctionOrFalse)
   readonly lane?: LaneOf | false = false;
   /**
-   * One member of the queue group handles events at a time; another takes over when it ends. With `lane`, no event of a lane
-   * begins beside or before its predecessor, in any number of instances, also if they crash.
-   * Limits: needs JetStream of nats-server 2.11 or later, a durable queue group, and `lane` or `concurrency: 1`. A process
-   * that stands still for longer than `ackWaitMs` may be overtaken: use `version` as well if that must not happen.
+   * Only one member of the queue group handles events at a time, which extends the order of `lane` to all instances.
+   * Needs JetStream 2.11 or later, a durable queue group, and `lane` or `concurrency: 1`.
    * Source: nats-server 2.15.2 server/consumer.go (PriorityPinnedClient).
    * @defaultValue false
    */
   @Expect('true or false', (value) => typeof value === 'boolean')
   readonly singleActive?: boolean = false;
   /**
-   * The version gate: each version of an entity counts once, in order, in the handler's own transaction.
-   * `false` on a handler turns off the server's default.
-   * Limits: needs the server's option `store` and `ackMode` `'afterHandler'`; not together with `inbox`.
-   * STAN delivers at least once, and to several members in no particular order.
+   * Applies each version of an entity exactly once and in order, in the handler's transaction. Needs `store` and
+   * `ackMode: 'afterHandler'`, and excludes `inbox`.
    * @defaultValue false
    */
   @ExpectGroupOrFalse(VersionOptions, 'an object such as { stream, key, version },')
   readonly version?: VersionOptions | false = false;
   /**
-   * The inbox: each event id counts once, in any order, in the handler's own transaction. For events that carry an id but
-   * no version. `false` on a handler turns off the server's default.
-   * Limits: needs the server's option `store` and `ackMode` `'afterHandler'`; not together with `version`.
-   * STAN delivers at least once.
+   * Applies each event id exactly once, in the handler's transaction. Needs `store` and `ackMode: 'afterHandler'`, and
+   * excludes `version`.
    * @defaultValue false
    */
   @ExpectGroupOrFalse(InboxOptions, "an object such as { id: 'header' },")
@@ -290,7 +271,7 @@ export type ResolvedSubscriptionOptions = Resolved<
 >;
 
 /**
- * Tells whether a durable name may stand beside a queue group.
+ * Whether a durable name can be combined with a queue group.
  * Source: nats-streaming-server 0.25.6 server/server.go (ErrInvalidDurName).
  */
 export function isDurableQueueName(name: unknown): name is string {
@@ -348,12 +329,12 @@ export function copyStartAt(startAt: StartAt): StartAt {
   if (typeof startAt === 'string') return startAt;
   const given = Object.entries(startAt).filter(([, part]) => part !== undefined);
   const copied = given.map(([name, part]) => [name, part instanceof Date ? new Date(part) : part] as const);
-  // isStartAt has left exactly one part, under a name that it knows.
+  // isStartAt() guarantees exactly one known key.
   return Object.freeze(Object.fromEntries(copied)) as unknown as StartAt;
 }
 
 /**
- * Refuses a subject that the server would not take as a channel name.
+ * Rejects a subject that is not a valid channel name.
  * Source: nats-streaming-server 0.25.6 util/util.go (IsChannelNameValid); blanks would split the NATS protocol line.
  * @throws InvalidSubjectError (STAN_INVALID_SUBJECT)
  * @publicApi
@@ -364,7 +345,7 @@ export function assertSubject(subject: unknown): asserts subject is string {
   throw new InvalidSubjectError(typeof subject === 'string' ? subject : describeValue(subject), problem);
 }
 
-/** What is wrong with a subject, completing "it is illegal: …"; `undefined` for a legal one. */
+/** Why a subject is invalid; `undefined` if it is valid. */
 export function subjectProblem(subject: unknown): string | undefined {
   if (typeof subject !== 'string') return 'it is not a string';
   // A character has at most three bytes in UTF-8 per UTF-16 unit: short subjects need not be measured.
@@ -374,7 +355,7 @@ export function subjectProblem(subject: unknown): string | undefined {
   return legalSubject.test(subject) ? undefined : illegalPart(subject);
 }
 
-/** The same for the subject of a handler, which may be a pattern if the broker has them. */
+/** Like `subjectProblem`, but allows wildcards if the broker supports them. */
 export function handledSubjectProblem(subject: unknown, hasPatterns: boolean): string | undefined {
   if (typeof subject !== 'string' || !isPattern(subject)) return subjectProblem(subject);
   const problem = wildcardProblem(subject) ?? subjectProblem(subject.replaceAll(/[*>]/g, 'x'));

@@ -115,7 +115,7 @@ contract(
           const error = await client.emitAsync(fresh('orders'), 1).catch((cause: unknown) => cause);
           const [, reason] = /caused by|: (the connection .*)$/.exec(String((error as Error).cause)) ?? [];
           expect(reason).toMatch(
-            /^the connection of client id "[^"]+" was lost: no server for 200 ms; it is not opened again by itself$/,
+            /^the connection of client id "[^"]+" was lost: no server for 200 ms; it will not be reopened$/,
           );
           return true;
         });

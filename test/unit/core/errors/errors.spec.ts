@@ -40,7 +40,7 @@ const table: Record<base.StanErrorCode, Row> = {
   STAN_EARLY_COMMIT: {
     error: new errors.EarlyCommitError({ cause }),
     retryable: true,
-    says: ['has committed the transaction', 'the cause', 'leave BEGIN, COMMIT and ROLLBACK to the store'],
+    says: ["committed the event store's transaction", 'the cause', 'leave BEGIN, COMMIT and ROLLBACK to the store'],
   },
   STAN_TRANSACTION_TIMEOUT: {
     error: new errors.TransactionTimeoutError('transaction_timeout', '5s', { cause }),
@@ -70,7 +70,7 @@ const table: Record<base.StanErrorCode, Row> = {
   STAN_UNFINISHED_HANDLER: {
     error: new errors.UnfinishedHandlerError('ticket:updated', 7, 30_000, { cause }),
     retryable: true,
-    says: ['"ticket:updated" still works on event 7, 30000 ms after', 'the cause', 'a timeout of their own'],
+    says: ['"ticket:updated" is still running event 7, 30000 ms after', 'the cause', 'own calls a timeout'],
   },
   STAN_UNUSED_STREAM_OPTIONS: {
     error: new errors.UnusedStreamOptionsError('SHOP', { maxAgeMs: 60_000 }, { cause }),

@@ -22,7 +22,7 @@ describe('a pattern', () => {
   it.each([
     ['ticket:*', /whole token between dots, and "ticket:\*" has one inside/],
     ['orders.d*', /"d\*" has one inside/],
-    ['a.>.b', /">" stands for all tokens that follow/],
+    ['a.>.b', /">" matches all remaining tokens/],
     ['a..*', /empty token/],
     ['a b.*', /blank/],
   ])('%s is refused with what is wrong', (pattern, problem) => {
