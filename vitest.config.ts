@@ -48,6 +48,14 @@ const fromPackage = (app: string) => {
 
 const isCi = process.env['CI'] === 'true';
 
+/** With `TEST_NEST=FOLDER` the tests use the Nest that is installed there, as `npm run test:nest-versions` does. */
+const folderWithNest = process.env['TEST_NEST'];
+const withNestFrom = (folder: string) => {
+  const installed = createRequire(resolve(folder, 'package.json'));
+  const resolveId = (id: string) => (id.startsWith('@nestjs/') ? installed.resolve(id) : undefined);
+  return { plugins: [{ name: 'installed-nest', enforce: 'pre' as const, resolveId }] };
+};
+
 interface SuiteOptions {
   readonly testTimeout: number;
   readonly fileParallelism?: boolean;
@@ -64,6 +72,7 @@ interface SuiteOptions {
 
 const suite = (name: string, options: SuiteOptions) => ({
   ...(appWithPackage === undefined ? fromSource : fromPackage(appWithPackage)),
+  ...(folderWithNest !== undefined && withNestFrom(folderWithNest)),
   test: {
     name,
     include: [`test/${name}/**/*.spec.ts`],
@@ -125,7 +134,7 @@ export default defineConfig({
     maxWorkers: 4,
     // The projects of one run, and the runs of .ci/run, load the same files: there, each is compiled once. Not elsewhere: a
     // compiled file names those that it imports, and would not notice that `exports` in package.json has changed.
-    experimental: { fsModuleCache: isCi },
+    experimental: { fsModuleCache: isCi && folderWithNest === undefined },
     sequence: { sequencer: LongestFilesFirst },
     coverage: { provider: 'v8', include: ['lib/**/*.ts'], reporter: ['text-summary', 'json-summary', 'html'] },
     projects: [

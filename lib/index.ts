@@ -1,6 +1,9 @@
 /* The entry point of nestjs-stan: explicit named exports, nothing else. */
 
-// The transport that listens
+// Must be loaded before an app's controllers, even if they import nothing but types and decorators from here.
+import './nest/patches/pattern-tracking.js';
+
+// The transport that receives events
 export { ServerStan } from './nest/server-stan.js';
 export { StanContext, StanTransaction } from './nest/stan-context.js';
 export { StanEventPattern, STAN_TRANSPORT } from './nest/stan-event-pattern.js';
@@ -18,19 +21,20 @@ export type {
 } from './nest/health/lag-health.js';
 export type { HandlerLoad } from './nest/subscriptions/handler-subscription.js';
 export type { SubscriptionInfo } from './nest/subscriptions/subscriptions.js';
-export type { PauseOptions } from './nest/server-stan.js';
+export type { PauseOptions } from './nest/subscriptions/pauses.js';
 export type { SubscriptionState } from './nest/subscriptions/pausable-subscription.js';
 export type { StanPause } from './core/delivery/pauses.js';
 
-// A service by its name
+// StanModule.forRoot()
 export { startService } from './nest/start-service.js';
+export type { StartServiceOptions } from './nest/start-service.js';
 export type { StanServiceOptions } from './nest/module/service-options.js';
 export type { StanServiceAsyncOptions } from './nest/stan.module.js';
 
 // The client that publishes
 export { ClientStan } from './nest/client-stan.js';
 export { StanRecord, StanRecordBuilder } from './core/publishing/outgoing-event.js';
-export type { PublishErrorEvent, StanClientEvents } from './nest/client-stan.js';
+export type { PublishErrorEvent, StanClientEvents } from './nest/events/client-events.js';
 export { InjectStanClient, StanModule, getStanClientToken } from './nest/stan.module.js';
 export type {
   StanModuleAsyncOptions,
@@ -124,7 +128,7 @@ export type { EventsLostEvent } from './core/delivery/lost-events.js';
 export { stanChannels, type ObservedConnection, type ObservedDelivery } from './core/observe/telemetry.js';
 export type { PublishSettledEvent } from './core/observe/publish-observer.js';
 
-// Every event counts once: the store port, and what happens to early events
+// Exactly-once effects: the event store, and parked events
 export { StanEventStore } from './core/event-store.js';
 export type {
   Advance,

@@ -1,41 +1,36 @@
 import type { OnApplicationBootstrap, OnApplicationShutdown } from '@nestjs/common';
 import { ClientProxy } from '@nestjs/microservices';
 import type { ReadPacket, WritePacket } from '@nestjs/microservices';
-import { AsyncResource } from 'node:async_hooks';
-import { AsyncSubject, Subscriber, throwError } from 'rxjs';
-import type { Observable, Observer, Subscription } from 'rxjs';
+import { throwError } from 'rxjs';
+import type { Observable } from 'rxjs';
 
-import { isDoneWithin, systemClock } from '../core/clock.js';
-import type { Driver, DriverEvent, StanStatus } from '../core/driver/driver.js';
-import { describeError, isError } from '../core/errors/describe.js';
+import { isDoneWithin } from '../core/clock.js';
+import type { Driver, StanStatus } from '../core/driver/driver.js';
 import { DrainTimeoutError, NotConnectedError, StanClosedError } from '../core/errors/connection.js';
 import { MessagePatternUnsupportedError } from '../core/errors/options.js';
-import { StanError } from '../core/errors/base.js';
-import { GuardedTelemetry, publishConnectionEvent, getServerAddress } from '../core/observe/telemetry.js';
+import { GuardedTelemetry, getServerAddress } from '../core/observe/telemetry.js';
 import { PublishObserver } from '../core/observe/publish-observer.js';
-import type { PublishSettledEvent } from '../core/observe/publish-observer.js';
 import { resolveClientOptions } from '../core/options/resolve-server.js';
 import type { ResolvedClientOptions, StanClientOptions } from '../core/options/server-and-client.js';
 import type { ResolvedConnectionOptions } from '../core/options/connection.js';
 import { createEncoder } from '../core/payload/codec.js';
 import type { StanEmitOptions } from '../core/payload/headers.js';
-import { retainShape } from '../core/kept-shapes.js';
 import type { PublishReceipt } from '../core/options/publish.js';
 import type { StanRecord } from '../core/publishing/outgoing-event.js';
 import { assertCancelable } from '../core/publishing/publish-timing.js';
-import { PublishLedger } from '../core/publishing/publish-ledger.js';
 import { Publisher, patternText } from '../core/publishing/publisher.js';
-import type { EmitOutcome } from '../core/publishing/publisher.js';
 import { brokerNamesOf, driverFor } from '../drivers/choose-driver.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
+import { ClientConnection } from './client/client-connection.js';
+import { EmittedEvent, PromisedOutcome } from './client/emitted-event.js';
+import { registerIdleClient, unregisterIdleClient } from './diagnostics/shared-client-id.js';
 import type { PayloadOf, SubjectOf } from './event-contract.js';
-import { EventHub, checkListener, connectionEventNames } from './events/event-hub.js';
-import type { CallbacksOf, EventNames, StanConnectionEvent } from './events/event-hub.js';
-import { logConnectionEvent } from './events/log-events.js';
-import { SafeLogger, logLine } from './log/log.js';
+import { ClientEvents, clientEventNames } from './events/client-events.js';
+import type { StanClientEvents } from './events/client-events.js';
+import { checkListener } from './events/event-hub.js';
+import { SafeLogger } from './log/log.js';
 import { assertPattern } from './metadata/handler-metadata.js';
-import { unregisterIdleClient, registerIdleClient } from './diagnostics/shared-client-id.js';
-import { forcedCloseTimeoutMs, timeLeft } from './shutdown/drain-budget.js';
+import { forcedCloseTimeoutMs, getRemainingDrainMs } from './shutdown/drain-budget.js';
 
 /**
  * The Nest client that publishes. An event counts as emitted only when the server has acknowledged that it is stored.
@@ -55,7 +50,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   private readonly logger = new SafeLogger(ClientStan.name);
   private readonly options: ResolvedClientOptions;
   private readonly publisher: Publisher;
-  private readonly hub = new EventHub((error) => this.logger.failed('a listener of on()', error));
+  private readonly clientEvents: ClientEvents;
   private connection: ClientConnection | undefined;
   private closing: Promise<void> | undefined;
 
@@ -66,6 +61,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     super();
     this.options = resolveClientOptions(options, stanOptionNames);
     this.logger.wantFields(this.options.logFields);
+    this.clientEvents = new ClientEvents(this.options.connection, this.logger);
     this.publisher = this.makePublisher();
     registerIdleClient(this.options.connection);
   }
@@ -115,7 +111,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   ): Observable<TResult>;
   /* eslint-enable @typescript-eslint/no-unused-vars, @typescript-eslint/unified-signatures */
   override emit<TResult>(pattern: unknown, data: unknown): Observable<TResult> {
-    const emitted = new EmittedEvent((error) => this.reportUnhandled(pattern, data, error));
+    const emitted = new EmittedEvent((error) => this.clientEvents.onUnhandledFailure(pattern, data, error));
     this.publisher.publish(pattern, data, undefined, emitted);
     // Nest lets the caller choose the type of the result, but it is always a receipt.
     return emitted as unknown as Observable<TResult>;
@@ -162,12 +158,12 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   override on<Type extends keyof StanClientEvents>(type: Type, listener: StanClientEvents[Type]): void {
     const warning = checkListener('ClientStan', clientEventNames, type, listener);
     if (warning !== undefined) this.logger.warn(warning);
-    this.hub.on(type, listener);
+    this.clientEvents.hub.on(type, listener);
   }
 
   /** Removes a listener that `on()` has added. */
   off<Type extends keyof StanClientEvents>(type: Type, listener: StanClientEvents[Type]): void {
-    this.hub.off(type, listener);
+    this.clientEvents.hub.off(type, listener);
   }
 
   /** Events without an outcome, and the bytes that count against `maxPendingPublishBytes`. */
@@ -193,7 +189,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
 
   /** Nest's hook: closes, after the servers of the application have. */
   onApplicationShutdown(): Promise<void> {
-    this.closing ??= this.drainAndClose(timeLeft(this.options.drainTimeoutMs));
+    this.closing ??= this.drainAndClose(getRemainingDrainMs(this.options.drainTimeoutMs));
     return this.closing;
   }
 
@@ -227,8 +223,8 @@ export class ClientStan<TEvents extends Record<string, any> = any>
         telemetry === undefined
           ? undefined
           : new GuardedTelemetry(telemetry, (error) => this.logger.failed('the telemetry', error)),
-      hasListeners: () => this.hub.has('publishSettled'),
-      emit: (event) => this.hub.emit(event),
+      hasListeners: () => this.clientEvents.hub.has('publishSettled'),
+      emit: (event) => this.clientEvents.hub.emit(event),
     });
     const warn = (text: string): void => this.logger.warn(text);
     return new Publisher({
@@ -259,9 +255,11 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     const { connection } = this;
     if (connection !== undefined) return connection;
     unregisterIdleClient(this.options.connection);
-    const opened = new ClientConnection(this.makeDriver(this.options.connection), this.options, (event) =>
-      this.emitConnectionEvent(event),
-    );
+    const driver = this.makeDriver(this.options.connection);
+    const opened = new ClientConnection(driver, this.options, (event) => {
+      if (event.type === 'status') this._status$.next(event.status);
+      this.clientEvents.onConnectionEvent(event, driver);
+    });
     this.connection = opened;
     // If close() has taken it already, close() also ends it.
     opened.connected.catch(() => this.connection === opened && void this.discard(opened));
@@ -275,7 +273,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
 
   private async drainAndClose(drainTimeoutMs = this.options.drainTimeoutMs): Promise<void> {
     const isDrained = await isDoneWithin(drainTimeoutMs, this.drain());
-    if (!isDrained) this.warnUndrained(drainTimeoutMs);
+    if (!isDrained) this.logger.warn(new DrainTimeoutError(drainTimeoutMs, 0, this.pending().count).message);
     this.publisher.abort();
     const { connection } = this;
     this.connection = undefined;
@@ -288,200 +286,4 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     await this.publisher.drain();
     await this.connection?.ledger.drain();
   }
-
-  private warnUndrained(timeoutMs: number): void {
-    this.logger.warn(new DrainTimeoutError(timeoutMs, 0, this.pending().count).message);
-  }
-
-  private emitConnectionEvent(event: DriverEvent): void {
-    if (event.type === 'status') this._status$.next(event.status);
-    else this.hub.emit(event);
-    publishConnectionEvent(event, this.options.connection.clientId);
-    logConnectionEvent(this.logger, event, this.options.connection.clientId, this.connection?.driver.describe());
-  }
-
-  private reportUnhandled(pattern: unknown, data: unknown, error: Error): void {
-    const { message, cause } = error;
-    const reason = isError(cause) ? describeError(cause).message : '';
-    const reasons = message.includes(reason) ? message : `${message}; ${reason}`;
-    const subject = patternText(pattern);
-    logLine(this.logger, {
-      level: 'error',
-      text: `an event for "${subject}" is not known to be stored: ${reasons}`,
-      fields: {
-        subject,
-        clientId: this.options.connection.clientId,
-        event: 'publishError',
-        code: error instanceof StanError ? error.code : undefined,
-      },
-    });
-    const event: PublishErrorEvent = { type: 'publishError', pattern, data, error };
-    this.hub.emit(event);
-  }
-}
-
-/** Settles the promise of `emitAsync()`. Thousands may be pending, so it holds no closure and no `reject`. */
-class PromisedOutcome implements EmitOutcome {
-  constructor(private readonly resolve: (receipt: PublishReceipt | Promise<never>) => void) {}
-
-  settle(error: Error | undefined, receipt: PublishReceipt | undefined): void {
-    // Without an error there is a receipt. Resolving with a rejected promise rejects, and handles that promise.
-    this.resolve(error === undefined ? (receipt as PublishReceipt) : Promise.reject(error));
-  }
-}
-
-retainShape(new PromisedOutcome(() => undefined));
-
-/**
- * One connection of a client with its ledger, from the first attempt to connect until it is closed or given up. A client
- * that connects again gets a new one.
- */
-class ClientConnection {
-  readonly ledger: PublishLedger;
-  /** Settles with the first session. */
-  readonly connected: Promise<void>;
-  /** True if it will have no further session. */
-  isOver = false;
-  private readonly stopListening: () => void;
-
-  constructor(
-    readonly driver: Driver,
-    options: ResolvedClientOptions,
-    onEvent: (event: DriverEvent) => void,
-  ) {
-    // Update our state before user listeners run: one may emit an event at once.
-    const stopTracking = driver.on((event) => {
-      if (event.type === 'gaveUp') this.isOver = true;
-    });
-    this.ledger = new PublishLedger({ driver, options: options.publish, clock: systemClock });
-    const stopForwarding = driver.on(onEvent);
-    this.stopListening = () => {
-      stopTracking();
-      stopForwarding();
-    };
-    this.connected = driver.connect();
-  }
-
-  /** Fails pending events and closes the connection, whose last events still reach the listeners. Never rejects. */
-  async close(withinMs?: number): Promise<void> {
-    this.isOver = true;
-    this.ledger.close();
-    await this.driver.close(withinMs);
-    this.stopListening();
-  }
-
-  /** Closes a connection that has failed, without further events: the client itself is not closed. */
-  discard(): Promise<void> {
-    this.stopListening();
-    return this.close();
-  }
-}
-
-/**
- * An event is not known to be stored, and no subscriber has handled that.
- * @publicApi
- */
-export interface PublishErrorEvent {
-  readonly type: 'publishError';
-  /** The pattern as it was given to `emit()`. */
-  readonly pattern: unknown;
-  /** The data as it was given to `emit()`. */
-  readonly data: unknown;
-  /** A `StanError`, or the error that a dispatch hook threw. */
-  readonly error: Error;
-}
-
-/**
- * The events of `ClientStan.on()`.
- * @publicApi
- */
-export type StanClientEvents = CallbacksOf<StanConnectionEvent | PublishErrorEvent | PublishSettledEvent>;
-
-const clientEventNames: EventNames<StanClientEvents> = {
-  ...connectionEventNames,
-  publishError: true,
-  publishSettled: true,
-};
-
-type PartialObserver = Partial<Observer<PublishReceipt>>;
-
-/**
- * What `emit()` returns. Early and late subscribers get the same: the receipt and completion, or the error.
- *
- * An unhandled failure is reported once: if there is no subscriber when it comes, or one without an error callback, for
- * which rxjs would throw an uncaught exception.
- */
-export class EmittedEvent extends AsyncSubject<PublishReceipt> {
-  private isReported = false;
-
-  constructor(private readonly reportUnhandled: (error: Error) => void) {
-    super();
-  }
-
-  settle(error: Error | undefined, receipt: PublishReceipt | undefined): void {
-    if (error !== undefined) {
-      if (!this.observed) this.report(error);
-      this.error(error);
-      return;
-    }
-    // Without an error there is a receipt.
-    if (receipt !== undefined) this.next(receipt);
-    this.complete();
-  }
-
-  override subscribe(
-    observerOrNext?: PartialObserver | ((receipt: PublishReceipt) => void) | null,
-    error?: ((error: unknown) => void) | null,
-    complete?: (() => void) | null,
-  ): Subscription {
-    const observer = this.withErrorCallback(toObserver(observerOrNext, error, complete));
-    const subscription = super.subscribe(inContext(observer));
-    // If an operator unsubscribes its subscriber, this subscription ends too.
-    if (observer instanceof Subscriber) observer.add(subscription);
-    return subscription;
-  }
-
-  private withErrorCallback(observer: PartialObserver): PartialObserver {
-    if (typeof observer.error === 'function') return observer;
-    return {
-      next: (receipt) => observer.next?.(receipt),
-      error: (error: unknown) => this.report(error as Error),
-      complete: () => observer.complete?.(),
-    };
-  }
-
-  private report(error: Error): void {
-    if (this.isReported) return;
-    this.isReported = true;
-    this.reportUnhandled(error);
-  }
-}
-
-// With a subscriber, whose classes of rxjs are kept too.
-const exampleEvent = new EmittedEvent(() => undefined);
-exampleEvent.subscribe();
-retainShape(exampleEvent);
-
-function toObserver(
-  observerOrNext: PartialObserver | ((receipt: PublishReceipt) => void) | null | undefined,
-  error: ((error: unknown) => void) | null | undefined,
-  complete: (() => void) | null | undefined,
-): PartialObserver {
-  // An operator passes its Subscriber, which has an error callback and must not be copied.
-  if (typeof observerOrNext === 'object' && observerOrNext !== null) return observerOrNext;
-  return {
-    ...(observerOrNext == null ? {} : { next: observerOrNext }),
-    ...(error == null ? {} : { error }),
-    ...(complete == null ? {} : { complete }),
-  };
-}
-
-/** Calls a subscriber in the async context in which it subscribed, not in that of the connection. */
-function inContext(observer: PartialObserver): PartialObserver {
-  const context = new AsyncResource('StanEmittedEvent', { requireManualDestroy: true });
-  return {
-    next: (receipt) => context.runInAsyncScope(() => observer.next?.(receipt)),
-    error: (error: unknown) => context.runInAsyncScope(() => observer.error?.(error)),
-    complete: () => context.runInAsyncScope(() => observer.complete?.()),
-  };
 }

@@ -3,109 +3,122 @@ import { Server } from '@nestjs/microservices';
 import type { CustomTransportStrategy, MessageHandler, Transport } from '@nestjs/microservices';
 
 import type { ChannelSource, SubscriptionLag } from '../core/channel-info.js';
-import { isDoneWithin, systemClock } from '../core/clock.js';
+import { systemClock } from '../core/clock.js';
 import type { Clock } from '../core/clock.js';
-import type { DeliveryEvent } from '../core/delivery/delivery-event.js';
-import { LostEvents } from '../core/delivery/lost-events.js';
-import type { EventsLostEvent } from '../core/delivery/lost-events.js';
-import type { Driver, DriverEvent, StanStatus } from '../core/driver/driver.js';
+import type { Driver, StanStatus } from '../core/driver/driver.js';
 import { NotConnectedError, StanClosedError } from '../core/errors/connection.js';
 import type { ParkedStream } from '../core/event-store.js';
-import { checkTransactionLimit } from '../core/inbox/transaction-limit.js';
-import type { CountingEvent } from '../core/inbox/gated-handler.js';
-import {
-  GuardedTelemetry,
-  publishConnectionEvent,
-  publishDeliveryEvent,
-  getServerAddress,
-} from '../core/observe/telemetry.js';
-import { resolveServerOptions } from '../core/options/resolve-server.js';
 import type { ResolvedConnectionOptions, StanDriverChoice } from '../core/options/connection.js';
+import { resolveServerOptions } from '../core/options/resolve-server.js';
 import type { ResolvedServerOptions, StanLagSource, StanServerOptions } from '../core/options/server-and-client.js';
-import { createDecoder } from '../core/payload/codec.js';
-import { brokerNamesOf, driverFor } from '../drivers/choose-driver.js';
+import { driverFor } from '../drivers/choose-driver.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
+import { Diagnostics } from './diagnostics/diagnostics.js';
 import { receiveSameEvents } from './diagnostics/duplicate-server.js';
-import { EventHub, checkListener, serverEventNames } from './events/event-hub.js';
+import { checkListener, serverEventNames } from './events/event-hub.js';
 import type { StanServerEvents } from './events/event-hub.js';
-import type { CheckedHandlers } from './handlers/handler-pipelines.js';
-import type { HandlerLoad } from './subscriptions/handler-subscription.js';
-import {
-  selectTransactionalHandlers,
-  logHandlerWarnings,
-  resolveStore,
-  toSubscribableHandlers,
-} from './handlers/handlers.js';
-import type { SubscribableHandler } from './handlers/handlers.js';
-import { findNestCopies } from './patches/nest-copies.js';
-import { patchBaseExceptionFilter } from './patches/exception-filters.js';
-import { HandlerRegistry, listenerKey, patchRegistration } from './patches/registration.js';
-import type { RegistrationListener } from './patches/registration.js';
-import { logConnectionEvent, logCountingEvent, logDeliveryEvent, logEventsLost } from './events/log-events.js';
-import { SafeLogger } from './log/log.js';
-import { checkNatsTransport } from './diagnostics/nats-transport.js';
-import { checkSharedClientId } from './diagnostics/shared-client-id.js';
-import { HandlerRunner } from './handlers/run-handler.js';
+import { ServerEvents } from './events/server-events.js';
+import { HandlerRegistry } from './handlers/handler-registry.js';
+import { checkHandlers, countHandlers } from './handlers/handlers.js';
 import type { ProcessingHooks } from './handlers/run-handler.js';
+import { SafeLogger } from './log/log.js';
+import { patchNest, serverHooksKey } from './patches/registration.js';
+import type { ServerHooks } from './patches/registration.js';
+import { AppShutdown } from './shutdown/app-shutdown.js';
 import { STAN_TRANSPORT } from './stan-event-pattern.js';
+import type { HandlerLoad } from './subscriptions/handler-subscription.js';
+import type { PauseOptions } from './subscriptions/pauses.js';
+import { createSubscriptionsSetup } from './subscriptions/subscriptions-setup.js';
 import { Subscriptions } from './subscriptions/subscriptions.js';
 import type { SubscriptionInfo, SubscriptionsSetup } from './subscriptions/subscriptions.js';
-import { noteStop } from './shutdown/drain-budget.js';
 
 /**
- * The Nest transport that listens: one STAN subscription per `@EventPattern` handler, each event acked when its handler
- * has finished. Given to Nest as `strategy`.
+ * The Nest transport that receives events: one subscription per `@EventPattern` handler, and each event is acked when
+ * its handler has finished. Pass it to Nest as `strategy`.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) from the constructor, naming the option
  * @publicApi
  */
 export class ServerStan extends Server<StanServerEvents, StanStatus> implements CustomTransportStrategy {
-  /** An app with several servers gives each an id of its own by `setTransportId()`, before they listen. */
+  /** An app with several servers gives each its own id with `setTransportId()`, before they listen. */
   override transportId: symbol = STAN_TRANSPORT;
-  /** Tells Nest not to log failures of handlers, since this transport does. */
+  /** Keeps Nest from logging handler errors, since this transport logs them. */
   override readonly propagatesEventHandlerErrors = true;
-  /** A subclass may have one of its own. */
+  /** A subclass may replace it. */
   protected override readonly logger: Logger = new SafeLogger(ServerStan.name);
+  /** The steps of this server in the shutdown of its app. @internal */
+  readonly appShutdown: AppShutdown = new AppShutdown({
+    drain: () => this.opened?.drain() ?? this.close(),
+    close: () => this.close(),
+    onFailure: (error) => this.log.failed('a shutdown step', error),
+  });
   private readonly options: ResolvedServerOptions;
+  private readonly registry = new HandlerRegistry();
+  private readonly serverEvents: ServerEvents;
+  private readonly diagnostics: Diagnostics;
   private readonly setup: Omit<SubscriptionsSetup, 'clock'>;
-  private clock = systemClock;
-  private readonly hub = new EventHub((error) => this.log.failed('a listener of on()', error));
-  private readonly registry = new HandlerRegistry((text) => this.log.warn(text));
   private readonly nestStartHook = this.onProcessingStartHook;
-  private readonly loggedProblems = new Set<string>();
-  /** Of {@link Subscriptions.failureProblems}: logged again if one is over and comes back. */
-  private loggedHeldUp: ReadonlySet<string> = new Set();
-  private readonly lostEvents = new LostEvents((event) => this.emitEventsLost(event));
+  private clock = systemClock;
   private lagSource: StanLagSource | undefined;
   private safeLogger: SafeLogger | undefined;
   private opened: Subscriptions | undefined;
   private closing: Promise<void> | undefined;
   private hasListened = false;
-  private wasRegistered = false;
   private whyNotStarted: string | undefined;
 
   constructor(
     options: StanServerOptions,
-    private readonly makeDriver: DriverFactory = driverFor,
+    private readonly makeDriver: (options: ResolvedConnectionOptions, clock: Clock) => Driver = driverFor,
   ) {
     super();
     this.options = resolveServerOptions(options, stanOptionNames);
     this.lagSource = this.options.lag;
-    this.setup = this.setupSubscriptions();
-    for (const { BaseRpcExceptionFilter, NestMicroservice } of findNestCopies()) {
-      patchBaseExceptionFilter(BaseRpcExceptionFilter.prototype);
-      patchRegistration(NestMicroservice.prototype);
-    }
+    const findStalls = (): readonly string[] => this.opened?.findStalls() ?? [];
+    this.serverEvents = new ServerEvents(this.options.connection, () => this.log, findStalls);
+    this.diagnostics = new Diagnostics(this.options, (text) => this.log.warn(text));
+    this.setup = createSubscriptionsSetup(this.options, this.serverEvents, () => this.getProcessingHooks());
+    patchNest();
   }
 
   /**
-   * Nest calls this to start. It connects, waiting for an absent broker until `reconnect.firstConnectTimeoutMs`, and
-   * subscribes every handler. If that fails, it closes everything and calls back with a `StanError`.
+   * Nest calls this for each handler. Nest's own servers run all handlers of a pattern together; here each has its own
+   * subscription and its own ack.
+   */
+  override addHandler(
+    pattern: unknown,
+    callback: MessageHandler,
+    isEventHandler = false,
+    extras?: Record<string, unknown>,
+  ): void {
+    callback.isEventHandler = isEventHandler;
+    callback.extras = extras ?? {};
+    // Nest always passes extras; an app that calls this method itself need not.
+    if (extras !== undefined && !this.isAttached()) this.diagnostics.isNestUnpatched = true;
+    this.registry.add({ pattern, callback, isEventHandler, extras: callback.extras }, this.transportId);
+    // Only for Nest's list of patterns: no event goes through this map.
+    if (typeof pattern === 'string' && !this.messageHandlers.has(pattern)) this.messageHandlers.set(pattern, callback);
+  }
+
+  /** Identifies this server among several in one app. Call it before the server listens. */
+  override setTransportId(transportId: Transport | symbol): void {
+    if (transportId === this.transportId) return;
+    // Nest 11.0 has no such method to inherit.
+    this.transportId = transportId as symbol;
+    // `connectMicroservice()` has already registered the handlers, and chose them by the old id.
+    const { app } = this.diagnostics;
+    if (app === undefined) return;
+    this.registry.clear();
+    app.registerAgain();
+  }
+
+  /**
+   * Nest calls this to start. It connects, retrying until `reconnect.firstConnectTimeoutMs`, and subscribes every
+   * handler. If that fails, it closes everything and calls back with a `StanError`.
    */
   async listen(callback: (error?: unknown) => void): Promise<void> {
     try {
       if (this.isUsed()) await this.start();
       else {
-        this.findProblems();
+        this.problems();
         this.log.log(`"${this.service}" only publishes: no controller of its modules has a handler`);
       }
     } catch (error) {
@@ -116,42 +129,98 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     callback();
   }
 
-  /**
-   * Stops in order: starts nothing new, lets running handlers finish and ack, closes the subscriptions (durables stay),
-   * then the session. Handlers have `drainTimeoutMs`; a server that does not answer is waited for no longer than twice
-   * `connectTimeoutMs` after that. Idempotent, callable at any time; never rejects.
-   */
-  close(): Promise<void> {
-    this.closing ??= noteStop(this.drainAndClose());
-    return this.closing;
+  private async start(): Promise<void> {
+    const checked = checkHandlers(this.registry.handlers, this.options);
+    this.diagnostics.beforeConnect(checked, this.transportId);
+    await this.reopen();
+
+    const { clock, lagSource } = this;
+    const driver = this.makeDriver(this.options.connection, clock);
+    const subscriptions = new Subscriptions(driver, { ...this.setup, clock });
+    this.opened = subscriptions;
+    // Added after the listeners of the subscriptions, so that the app's listeners see their updated state.
+    driver.on((event) => {
+      if (event.type === 'status') this._status$.next(event.status);
+      this.serverEvents.onConnectionEvent(event, driver);
+    });
+    await checked.store?.prepare();
+    await driver.connect();
+
+    const { clientId } = this.options.connection;
+    const handlers = countHandlers(checked.handlers.length);
+    this.log.log(`connected as "${clientId}", subscribing ${handlers}`);
+    if (lagSource !== undefined) await this.serverEvents.findLostEvents(lagSource, checked.handlers);
+    await subscriptions.start(checked);
+    this.log.log(`listening as "${clientId}" with ${handlers}`);
+    this.diagnostics.afterSubscribe(checked, driver);
+  }
+
+  /** A closed server can listen again, unless it was closed before its first start: then the app is shutting down. */
+  private async reopen(): Promise<void> {
+    const { closing } = this;
+    if (closing !== undefined && !this.hasListened) throw new StanClosedError('listen');
+    this.hasListened = true;
+    await closing;
+    // close() was called again in the meantime.
+    if (closing !== this.closing) throw new StanClosedError('listen');
+    this.closing = undefined;
   }
 
   /**
-   * Adds a listener for one kind of event; see `StanServerEvents`. A listener that throws is logged. For an unknown
-   * name it logs a warning, since the listener is never called.
-   * @throws InvalidOptionError (STAN_INVALID_OPTION) if the listener is no function
+   * Starts no new handlers, gives running ones `drainTimeoutMs` to finish and ack, then closes the subscriptions
+   * (durables are kept) and the session. An unresponsive server adds at most twice `connectTimeoutMs`. Idempotent,
+   * callable at any time; never rejects.
+   */
+  close(): Promise<void> {
+    if (this.appShutdown.takeDeferredClose() && this.opened !== undefined) return this.opened.drain();
+    this.closing ??= this.closeSession();
+    return this.closing;
+  }
+
+  private async closeSession(): Promise<void> {
+    if (this.opened === undefined) this._status$.next('closed');
+    else await this.opened.close();
+    this.opened = undefined;
+  }
+
+  /**
+   * Stops handling a subject until `resume()`, or for `forMs`. Running handlers finish and ack, and the service keeps its
+   * position. With the option `control` the pause applies to all instances and survives restarts; without it, to this
+   * instance until it stops. Resolves once no handler of the subject is running here. During shutdown it stores nothing.
+   * @throws NotConnectedError (STAN_NOT_CONNECTED) before `listen()`; NewerEventVersionError (STAN_NEWER_EVENT_VERSION) if a
+   * newer release has stored a pause; InvalidOptionError (STAN_INVALID_OPTION) for a subject within a handler's pattern
+   */
+  async pause(options: PauseOptions): Promise<void> {
+    if (this.opened === undefined) throw new NotConnectedError('pause');
+    await this.opened.pause(options);
+  }
+
+  /**
+   * Resumes a paused subject where it stopped.
+   * @throws NotConnectedError (STAN_NOT_CONNECTED) before `listen()`
+   */
+  async resume({ subject }: Pick<PauseOptions, 'subject'>): Promise<void> {
+    if (this.opened === undefined) throw new NotConnectedError('resume');
+    await this.opened.resume(subject);
+  }
+
+  /**
+   * Adds a listener for one kind of event; see `StanServerEvents`. An error in a listener is logged. An unknown event
+   * name logs a warning, since the listener is never called.
+   * @throws InvalidOptionError (STAN_INVALID_OPTION) if the listener is not a function
    */
   on<Type extends keyof StanServerEvents>(type: Type, listener: StanServerEvents[Type]): void {
     const warning = checkListener('ServerStan', serverEventNames, type, listener);
     if (warning !== undefined) this.log.warn(warning);
-    this.hub.on(type, listener);
+    this.serverEvents.hub.on(type, listener);
   }
 
   /** Removes a listener that `on()` has added. */
   off<Type extends keyof StanServerEvents>(type: Type, listener: StanServerEvents[Type]): void {
-    this.hub.off(type, listener);
+    this.serverEvents.hub.off(type, listener);
   }
 
-  /** Follows `logger`, which a subclass sets after this class's constructor. */
-  private get log(): SafeLogger {
-    if (this.safeLogger?.writesTo(this.logger) !== true) {
-      this.safeLogger = SafeLogger.of(this.logger);
-      this.safeLogger.wantFields(this.options.logFields);
-    }
-    return this.safeLogger;
-  }
-
-  /** What each subscription has to do now, replays included; empty before `listen()` and after `close()`. */
+  /** The current load of each subscription, replays included; empty before `listen()` and after `close()`. */
   load(): readonly HandlerLoad[] {
     return this.opened?.load() ?? [];
   }
@@ -162,87 +231,23 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   }
 
   /**
-   * Handles no more events of a subject until `resume()`, or for `forMs`. Running handlers finish and ack; the service keeps
-   * its position. With the option `control` this holds for all instances of the service, and over restarts; without it for
-   * this instance, until it stops. Resolves once no handler of the subject runs here.
-   * @throws NotConnectedError (STAN_NOT_CONNECTED) before `listen()`; NewerEventVersionError (STAN_NEWER_EVENT_VERSION) if a
-   * newer release has paused something; InvalidOptionError (STAN_INVALID_OPTION) for a part of a handler's pattern
+   * Reasons why events are not handled although the connection works, one sentence each. While there are any,
+   * `StanHealthIndicator.check()` is `degraded`.
    */
-  async pause({ subject, forMs, by = this.options.connection.clientId }: PauseOptions): Promise<void> {
-    const now = Date.now();
-    const until = forMs === undefined ? {} : { until: new Date(now + forMs).toISOString() };
-    await this.demandOpened('pause').pause({ subject, by, at: new Date(now).toISOString(), ...until });
+  problems(): readonly string[] {
+    return [
+      ...(this.whyNotStarted === undefined ? [] : [this.whyNotStarted]),
+      ...this.diagnostics.findProblems(this.transportId, this.registry.handlers.length > 0),
+      ...(this.opened?.problems() ?? []),
+    ];
   }
 
-  /**
-   * Goes on with a subject that was paused, where it stopped.
-   * @throws NotConnectedError (STAN_NOT_CONNECTED) before `listen()`
-   */
-  async resume({ subject }: Pick<PauseOptions, 'subject'>): Promise<void> {
-    await this.demandOpened('resume').resume(subject);
-  }
-
-  private demandOpened(what: string): Subscriptions {
-    if (this.opened === undefined) throw new NotConnectedError(what);
-    return this.opened;
-  }
-
-  /** Has ack waits and retries follow the clock of a test; to be called before `listen()`. @internal */
-  followClock(clock: Clock): void {
-    this.clock = clock;
-  }
-
-  /** The option `driver`, so that a test can publish by the same one. @internal */
-  get chosenDriver(): StanDriverChoice | undefined {
-    return this.options.connection.driver;
-  }
-
-  /** The broker's facts about its channels, for `StanLag`; undefined for STAN and while nothing is open. @internal */
-  channelSource(): ChannelSource | undefined {
-    return this.opened?.driver.channels;
-  }
-
-  /**
-   * Sets the source by which lost events are found before subscribing, unless the option `lag` has set one. @internal
-   */
-  lookAtLag(source: StanLagSource): void {
-    this.lagSource ??= source;
-  }
-
-  /** Takes the lag of a subscription that was read elsewhere, and reports its lost events once. @internal */
-  lagSeen(lag: SubscriptionLag): void {
-    this.lostEvents.observe(lag);
-  }
-
-  /**
-   * How many gaps in the versions of entities stay open, so that later events wait in the event store; 0 without a
-   * store.
-   */
+  /** How many entities are missing a version, so that their later events are parked; 0 without an event store. */
   openGapCount(): number {
     return this.opened?.openGapCount() ?? 0;
   }
 
-  /**
-   * Reasons why events stay unhandled although the connection works, each a sentence that is logged once. While there
-   * are any, `StanHealthIndicator.check()` is `degraded`.
-   */
-  problems(): readonly string[] {
-    const { opened: subscriptions } = this;
-    return [
-      ...(this.whyNotStarted === undefined ? [] : [this.whyNotStarted]),
-      ...this.findProblems(),
-      ...(subscriptions?.driver.problems?.() ?? []),
-      ...(subscriptions?.pauseProblems() ?? []),
-      ...(subscriptions?.controlProblems() ?? []),
-      ...(subscriptions?.failureProblems() ?? []),
-      ...(subscriptions?.channelProblems() ?? []),
-      ...(subscriptions?.storeProblems() ?? []),
-    ];
-  }
-
-  /**
-   * The parked events of this server's services, by stream; empty without an event store. Rejects if the store does.
-   */
+  /** The parked events of this server's services, by stream; empty without an event store. Rejects if the store does. */
   async parkedByStream(): Promise<readonly ParkedStream[]> {
     return (await this.opened?.parkedByStream()) ?? [];
   }
@@ -257,248 +262,84 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     return native as T;
   }
 
-  /**
-   * Nest calls this for each handler. Nest's own servers run all handlers of a pattern as one; here each has its own
-   * subscription and its own ack.
-   */
-  override addHandler(
-    pattern: unknown,
-    callback: MessageHandler,
-    isEventHandler = false,
-    extras?: Record<string, unknown>,
-  ): void {
-    callback.isEventHandler = isEventHandler;
-    callback.extras = extras ?? {};
-    this.registry.add({ pattern, callback, isEventHandler, extras }, this.transportId);
-    // Only for Nest's list of patterns: no event goes through this map.
-    if (typeof pattern === 'string' && !this.messageHandlers.has(pattern)) this.messageHandlers.set(pattern, callback);
-  }
-
-  /** Names this server among several of an app; to be called before it listens. */
-  override setTransportId(transportId: Transport | symbol): void {
-    const isOther = transportId !== this.transportId;
-    super.setTransportId(transportId);
-    // `connectMicroservice()` has registered the handlers already.
-    if (isOther) this.registry.registerAgain();
-  }
-
-  /** Called by Nest's registration, see {@link patchRegistration}. @internal */
-  get [listenerKey](): RegistrationListener {
-    this.wasRegistered = true;
-    this.whyNotStarted = undefined;
-    return this.registry;
-  }
+  /** @internal */
+  readonly [serverHooksKey]: ServerHooks = {
+    shutdown: this.appShutdown,
+    onAttach: (app) => {
+      this.diagnostics.app = app;
+      this.whyNotStarted = undefined;
+    },
+    onController: (controller) => this.registry.setController(controller),
+    onLateGlobal: (method) => {
+      if (this.registry.handlers.length > 0) this.diagnostics.onLateGlobal(method);
+    },
+  };
 
   /** Whether Nest has registered its handlers here. @internal */
   isAttached(): boolean {
-    return this.wasRegistered;
+    return this.diagnostics.app !== undefined;
   }
 
-  /** Whether another server of its app gets each event for the same handlers, too. @internal */
-  isDoubledBy(other: ServerStan): boolean {
-    return other !== this && other.transportId === this.transportId && receiveSameEvents(this.options, other.options);
-  }
-
-  /** Reports that its handlers were not started, until they are. @internal */
-  notStarted(problem: string): void {
-    this.whyNotStarted = problem;
-  }
-
-  /** The name of a service that has one. @internal */
-  get service(): string {
-    return this.options.service ?? '';
-  }
-
-  /** False for a service that only publishes, whose server has nothing to connect for. @internal */
+  /** False for a service that only publishes, whose server does not connect. @internal */
   isUsed(): boolean {
     return this.options.service === undefined || this.registry.handlers.length > 0 || this.whyNotStarted !== undefined;
   }
 
-  private async start(): Promise<void> {
-    const checked = this.checkHandlers();
-    await this.reopen();
-    const subscriptions = this.openConnection();
-    await checked.store?.prepare();
-    void this.warnOfTransactionLimit(checked);
-    await subscriptions.driver.connect();
-    const { clientId } = this.options.connection;
-    const handlers = handlersText(checked.handlers.length);
-    this.log.log(`connected as "${clientId}", subscribing ${handlers}`);
-    await this.findLostEvents(checked.handlers);
-    await subscriptions.start(checked);
-    this.log.log(`listening as "${clientId}" with ${handlers}`);
-    const sharedId = checkSharedClientId(this.options.connection);
-    if (sharedId !== undefined) this.log.warn(sharedId);
-    void checkNatsTransport(this.registry.handlersOfNats(), subscriptions.driver, (text) => this.log.warn(text));
+  /** Whether another server of the app delivers the same events to the same handlers. @internal */
+  isDoubledBy(other: ServerStan): boolean {
+    return other !== this && other.transportId === this.transportId && receiveSameEvents(this.options, other.options);
   }
 
-  /** Mistakes in the handlers' options end the start before anything is connected. */
-  private checkHandlers(): CheckedHandlers {
-    const handlers = toSubscribableHandlers(this.registry.handlers, this.options);
-    const counted = selectTransactionalHandlers(handlers);
-    const store = resolveStore(this.options, counted);
-    const problems = this.findProblems();
-    logHandlerWarnings(this.log, handlers, problems.length > 0);
-    return { handlers, transactional: counted, store };
+  /** Sets a problem that lasts until Nest registers the handlers. @internal */
+  notStarted(problem: string): void {
+    this.whyNotStarted = problem;
   }
 
-  private async warnOfTransactionLimit({ store, transactional: counted }: CheckedHandlers): Promise<void> {
-    if (store === undefined) return;
-    const warning = await checkTransactionLimit(store, counted);
-    if (warning !== undefined) this.log.warn(warning);
+  /** The option `service`, or an empty string. @internal */
+  get service(): string {
+    return this.options.service ?? '';
   }
 
-  /** Before subscribing, since the server does not show afterwards what is missing. */
-  private async findLostEvents(handlers: readonly SubscribableHandler[]): Promise<void> {
-    const { lagSource } = this;
-    if (lagSource === undefined) return;
-    const { clientId, connectTimeoutMs } = this.options.connection;
-    const looks = handlers.map(async ({ subject, options: { queueGroup, durableName } }) => {
-      if (durableName === undefined) return;
-      const who = { queueGroup, durableName, clientId: queueGroup === undefined ? clientId : undefined };
-      const lag = await lagSource.of(subject, who);
-      if (lag !== undefined) this.lagSeen(lag);
-    });
-    // A monitoring port that does not answer must not keep events from being handled.
-    await isDoneWithin(connectTimeoutMs, Promise.allSettled(looks));
+  /** The option `driver`, so that a test can publish with the same one. @internal */
+  get chosenDriver(): StanDriverChoice | undefined {
+    return this.options.connection.driver;
   }
 
-  /** Handlers that Nest does not hand over. A module that is loaded later may add to them. */
-  private findProblems(): readonly string[] {
-    const problems = this.registry.findProblems(this.transportId);
-    for (const problem of problems) {
-      if (!this.loggedProblems.has(problem)) this.log.warn(problem);
-      this.loggedProblems.add(problem);
+  /** Makes ack waits and retries follow the clock of a test. Call it before `listen()`. @internal */
+  followClock(clock: Clock): void {
+    this.clock = clock;
+  }
+
+  /** The broker's channel statistics, for `StanLag`; undefined on STAN and while not connected. @internal */
+  channelSource(): ChannelSource | undefined {
+    return this.opened?.driver.channels;
+  }
+
+  /** Sets the source that is checked for lost events before subscribing, unless the option `lag` is set. @internal */
+  lookAtLag(source: StanLagSource): void {
+    this.lagSource ??= source;
+  }
+
+  /** Reports the lost events in a lag that was read elsewhere, once. @internal */
+  lagSeen(lag: SubscriptionLag): void {
+    this.serverEvents.onLoss(lag);
+  }
+
+  /** Follows `logger`, which a subclass sets after this class's constructor has run. */
+  private get log(): SafeLogger {
+    if (this.safeLogger?.writesTo(this.logger) !== true) {
+      this.safeLogger = SafeLogger.of(this.logger);
+      this.safeLogger.wantFields(this.options.logFields);
     }
-    return problems;
+    return this.safeLogger;
   }
 
-  /**
-   * A server that was closed can listen again, over a new connection. If close() came before the first listen(), the app
-   * was closed while it started, and the start fails.
-   */
-  private async reopen(): Promise<void> {
-    const { closing } = this;
-    if (closing !== undefined && !this.hasListened) throw new StanClosedError('listen');
-    this.hasListened = true;
-    await closing;
-    // close() was called again meanwhile.
-    if (closing !== this.closing) throw new StanClosedError('listen');
-    this.closing = undefined;
-  }
-
-  private openConnection(): Subscriptions {
-    const { clock } = this;
-    const driver = this.makeDriver(this.options.connection, clock);
-    const subscriptions = new Subscriptions(driver, { ...this.setup, clock });
-    // The subscriptions listen already, so they update their state before the app's listeners run.
-    driver.on((event) => this.emitConnectionEvent(event));
-    this.opened = subscriptions;
-    return subscriptions;
-  }
-
-  private setupSubscriptions(): Omit<SubscriptionsSetup, 'clock'> {
-    const { options } = this;
-    const { telemetry, connection, deserializer } = options;
-    const runner = new HandlerRunner({
-      connection: {
-        clientId: connection.clientId,
-        ...brokerNamesOf(connection),
-        ...getServerAddress(connection.servers),
-      },
-      hooks: () => this.hooks(),
-      onHookFailure: (what, error) => this.log.failed(what, error),
-    });
-    return {
-      options,
-      runner,
-      decoder: createDecoder(deserializer),
-      telemetry:
-        telemetry === undefined
-          ? undefined
-          : new GuardedTelemetry(telemetry, (error) => this.log.failed('the telemetry', error)),
-      hasListeners: () => this.hub.has('handled'),
-      emit: (event) => this.emitEvent(event),
-      onLost: (loss) => this.lostEvents.observe(loss),
-      onStoreFailure: (error) => this.log.error('looking into the event store failed; it is tried again', error),
-      warn: (text) => this.log.warn(text),
-      onResumeFailure: (error) => this.log.failed('going on after a pause', error),
-    };
-  }
-
-  private hooks(): ProcessingHooks | undefined {
+  private getProcessingHooks(): ProcessingHooks | undefined {
     const start = this.onProcessingStartHook as ProcessingHooks['start'];
-    // Nest types it as always there, but sets it only if an app asks for it.
+    // Nest's type says that it is always set, but only an app sets it.
     const end = this.onProcessingEndHook as ProcessingHooks['end'];
-    if (end === undefined && start === this.nestStartHook) return undefined;
-    return { transportId: this.transportId, start, end };
+    return end === undefined && start === this.nestStartHook
+      ? undefined
+      : { transportId: this.transportId, start, end };
   }
-
-  private emitConnectionEvent(event: DriverEvent): void {
-    if (event.type === 'status') this._status$.next(event.status);
-    else this.hub.emit(event);
-    publishConnectionEvent(event, this.options.connection.clientId);
-    logConnectionEvent(this.log, event, this.options.connection.clientId, this.opened?.driver.describe());
-  }
-
-  private emitEvent(event: DeliveryEvent | CountingEvent): void {
-    if (event.type === 'parked' || event.type === 'unparked' || event.type === 'gapOpen')
-      logCountingEvent(this.log, event);
-    else logDeliveryEvent(this.log, event);
-    if (event.type !== 'handled') this.logHeldUp();
-    this.hub.emit(event);
-    publishDeliveryEvent(event, this.options.connection.clientId);
-  }
-
-  private logHeldUp(): void {
-    const problems = new Set(this.opened?.failureProblems());
-    for (const problem of problems) if (!this.loggedHeldUp.has(problem)) this.log.warn(problem);
-    this.loggedHeldUp = problems;
-  }
-
-  private emitEventsLost(event: EventsLostEvent): void {
-    logEventsLost(this.log, event);
-    this.hub.emit(event);
-  }
-
-  private async drainAndClose(): Promise<void> {
-    const { opened: subscriptions } = this;
-    this.opened = undefined;
-    if (subscriptions === undefined) {
-      this._status$.next('closed');
-      return;
-    }
-    this.logWait(subscriptions);
-    const problem = await subscriptions.close();
-    if (problem !== undefined) this.log.warn(problem.message);
-  }
-
-  /** A stop that takes seconds says what it waits for. */
-  private logWait(subscriptions: Subscriptions): void {
-    const { runningHandlers, publishes } = subscriptions.pending();
-    if (runningHandlers === 0 && publishes === 0) return;
-    this.log.log(
-      `stopping: waiting up to ${this.options.drainTimeoutMs} ms for ${handlersText(runningHandlers, 'running ')} ` +
-        `and ${publishes} dead letters in flight`,
-    );
-  }
-}
-
-/**
- * What `ServerStan.pause()` takes.
- * @publicApi
- */
-export interface PauseOptions {
-  readonly subject: string;
-  /** When it goes on by itself. Unit: milliseconds. */
-  readonly forMs?: number;
-  /** Who pauses it, as health and `paused` report it. @defaultValue the client id */
-  readonly by?: string;
-}
-
-/** Makes the driver of a server; tests replace it. */
-type DriverFactory = (options: ResolvedConnectionOptions, clock: Clock) => Driver;
-
-function handlersText(count: number, state = ''): string {
-  return count === 1 ? `1 ${state}handler` : `${count} ${state}handlers`;
 }

@@ -1,6 +1,5 @@
 import { ConfigurableModuleBuilder, Inject, Module } from '@nestjs/common';
-import type { DynamicModule, FactoryProvider, InjectionToken, Type, ValueProvider } from '@nestjs/common';
-import { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
+import type { DynamicModule, FactoryProvider, InjectionToken, Provider, ValueProvider } from '@nestjs/common';
 
 import { InvalidOptionError } from '../core/errors/options.js';
 import type { StanClientOptions } from '../core/options/server-and-client.js';
@@ -14,10 +13,8 @@ import type { NamedService } from './module/named-service.js';
 import { ServerStan } from './server-stan.js';
 import { StanHealthIndicator } from './health/stan-health.indicator.js';
 import { resolveSettings } from './module/service-options.js';
-import { getServiceParts } from './module/service-parts.js';
-import type { ServiceParts } from './module/service-parts.js';
+import { createServiceProviders, settingsToken } from './module/service-providers.js';
 import type { ServiceSettings, StanServiceOptions } from './module/service-options.js';
-import { ServiceWatch } from './diagnostics/service-watch.js';
 
 const extras: StanModuleExtras = { name: undefined, isGlobal: false, contract: undefined };
 
@@ -42,8 +39,9 @@ export class StanModule extends StanModuleBase {
    */
   static forRoot(options: StanServiceOptions): DynamicModule {
     // Without options `settingsOf()` says what is needed.
-    const known = (options as StanServiceOptions | undefined) ?? {};
-    return serviceModule({ provide: settingsToken, useFactory: () => resolveSettings(options) }, known);
+    const known: Partial<StanServiceOptions> = (options as StanServiceOptions | undefined) ?? {};
+    const settings = { provide: settingsToken, useFactory: () => resolveSettings(options) };
+    return serviceModule(settings, known, provideContract(undefined, known.contract));
   }
 
   /** Like `forRoot()`, with the options that `useFactory` returns. */
@@ -58,7 +56,11 @@ export class StanModule extends StanModuleBase {
           withName(withContract(await useFactory(...(injected as never[])), contract, owner), service, owner),
         ),
     };
-    return { ...serviceModule(settings, { service, contract }), imports };
+    const published =
+      contract === undefined
+        ? provideContractFrom(settingsToken, undefined, ({ client }: ServiceSettings) => client)
+        : provideContract(undefined, contract);
+    return { ...serviceModule(settings, { service }, published), imports };
   }
 
   /** Provides a client with these options. */
@@ -127,42 +129,19 @@ export type StanModuleOptions = typeof host.OPTIONS_TYPE;
  */
 export type StanModuleAsyncOptions = typeof host.ASYNC_OPTIONS_TYPE;
 
-const settingsToken = Symbol('nestjs-stan.service');
-const partsToken = Symbol('nestjs-stan.parts');
-
 function serviceModule(
   settings: FactoryProvider<ServiceSettings>,
-  { service, subscription, contract }: NamedService & Pick<StanServiceAsyncOptions, 'contract'>,
+  { service, subscription }: NamedService,
+  contract: Provider,
 ): DynamicModule {
   const name: ValueProvider<NamedService> | FactoryProvider<NamedService> =
     service === undefined
       ? { provide: namedServiceToken, inject: [settingsToken], useFactory: (made: ServiceSettings) => made.server }
       : { provide: namedServiceToken, useValue: { service, subscription } };
-  const parts: FactoryProvider<ServiceParts> = {
-    provide: partsToken,
-    inject: [settingsToken, ModulesContainer, HttpAdapterHost],
-    useFactory: (made: ServiceSettings, modules: ModulesContainer, http: HttpAdapterHost | undefined) =>
-      getServiceParts(made, modules, http),
-  };
-  const part = <Part>(provide: Type<Part>, choose: (of: ServiceParts) => Part): FactoryProvider<Part> => ({
-    provide,
-    inject: [partsToken],
-    useFactory: choose,
-  });
   return {
     module: StanModule,
     global: true,
-    providers: [
-      settings,
-      parts,
-      part(ServerStan, ({ server }) => server),
-      part(ClientStan, ({ client }) => client),
-      part(StanLag, ({ lag }) => lag),
-      part(StanHealthIndicator, ({ health }) => health),
-      part(ServiceWatch, ({ watch }) => watch),
-      name,
-      contractProvider(undefined, contract),
-    ],
+    providers: [settings, ...createServiceProviders(), name, contract],
     exports: [ServerStan, ClientStan, StanHealthIndicator, StanLag],
   };
 }
@@ -172,10 +151,16 @@ function provideClient(
   { name, isGlobal = false, contract }: StanModuleExtras,
 ): DynamicModule {
   const token = getStanClientToken(name);
+  const { providers = [] } = definition;
+  const isAsync = providers.some((one) => 'useFactory' in one && one.provide === host.MODULE_OPTIONS_TOKEN);
+  const published =
+    contract === undefined && isAsync
+      ? provideContractFrom(host.MODULE_OPTIONS_TOKEN, name, (options?: StanClientOptions) => options)
+      : provideContract(name, contract);
   return {
     ...definition,
     global: isGlobal,
-    providers: [...(definition.providers ?? []), clientProvider(token, contract), contractProvider(name, contract)],
+    providers: [...providers, clientProvider(token, contract), published],
     exports: [...(definition.exports ?? []), token],
   };
 }
@@ -196,11 +181,12 @@ function withContract<Options extends Pick<StanClientOptions, 'contract'>>(
 ): Options {
   // A factory returns nothing if its setting is missing, which is refused with all that is needed.
   if ((options as Options | undefined) === undefined) return options;
-  if (options.contract !== undefined) {
-    const expected = 'the contract beside useFactory, useClass or useExisting: a document is made without running them';
+  if (contract === undefined) return options;
+  if (options.contract !== undefined && options.contract !== contract) {
+    const expected = 'one contract, either beside useFactory, useClass or useExisting or in their result';
     throw new InvalidOptionError('contract', expected, options.contract, { owner });
   }
-  return contract === undefined ? options : { ...options, contract };
+  return { ...options, contract };
 }
 
 function withName(
@@ -215,12 +201,25 @@ function withName(
   return { ...options, service };
 }
 
-/** Documents read from it what a client publishes, without making the client. */
-function contractProvider(
+/** AsyncAPI documents read what a client publishes from this provider, without creating the client. */
+function provideContract(
   name: string | undefined,
   contract: StanPublishContract | undefined,
 ): ValueProvider<ClientContract> {
   return { provide: clientContractToken, useValue: { name, contract } };
+}
+
+/** The same for a contract that a factory may return. It has no value in an app made with `preview: true`. */
+function provideContractFrom<Injected>(
+  token: InjectionToken,
+  name: string | undefined,
+  getOptions: (injected: Injected) => Pick<StanClientOptions, 'contract'> | undefined,
+): FactoryProvider<ClientContract> {
+  return {
+    provide: clientContractToken,
+    inject: [token],
+    useFactory: (injected: Injected) => ({ name, contract: getOptions(injected)?.contract }),
+  };
 }
 
 /**

@@ -1,31 +1,64 @@
 import type { INestApplication } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
+import type { Server } from 'node:http';
+import { Server as NetServer } from 'node:net';
 
 import { ConnectFailedError, ConnectTimeoutError } from '../core/errors/connection.js';
 import { InvalidOptionError } from '../core/errors/options.js';
+import { Expect, isObject, readOptionGroup } from '../core/options/rules.js';
 import { ServiceWatch } from './diagnostics/service-watch.js';
+import { SseConnections } from './shutdown/sse-connections.js';
 
 /**
- * Starts an app whose module imports `StanModule.forRoot()`, in the order that loses nothing: HTTP first, if there is a
- * port, so that health answers from the start, then events. On SIGTERM running handlers finish. Set global pipes, guards and
- * filters before. Rejects with a `StanError` if the server stays away for `reconnect.firstConnectTimeoutMs`; HTTP goes on
- * until the caller closes the app, and another call tries again.
+ * Starts an app whose module imports `StanModule.forRoot()`: HTTP first, if there is a port, so that health checks work
+ * from the start, then the event handlers. On SIGTERM running handlers finish, and Server-Sent Events connections are
+ * ended. Set global pipes, guards and filters before calling it. Rejects with a `StanError` if the server is unreachable
+ * for `reconnect.firstConnectTimeoutMs`; HTTP keeps running until the caller closes the app, and another call retries.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) for an app without `StanModule.forRoot()`
  * @publicApi
  */
-export async function startService(app: INestApplication, port?: number | string, hostname?: string): Promise<void> {
+export function startService(app: INestApplication, port?: number | string, hostname?: string): Promise<void>;
+/**
+ * The same, with options.
+ * @publicApi
+ */
+export function startService(app: INestApplication, options: StartServiceOptions): Promise<void>;
+export async function startService(
+  app: INestApplication,
+  portOrOptions?: number | string | StartServiceOptions,
+  hostname?: string,
+): Promise<void> {
+  const options = isObject(portOrOptions)
+    ? readOptionGroup(StartServiceOptions, portOrOptions, { owner: 'startService()' })
+    : { port: portOrOptions as StartServiceOptions['port'], hostname };
   const watch = findService(app);
-  await watch.startOnce(() => start(app, watch, port, hostname));
+  await watch.startOnce(() => start(app, watch, options));
 }
 
-async function start(
-  app: INestApplication,
-  watch: ServiceWatch,
-  port: number | string | undefined,
-  hostname: string | undefined,
-): Promise<void> {
+/**
+ * Options of `startService()`.
+ * @publicApi
+ */
+export class StartServiceOptions {
+  /** The HTTP port, or the path of a socket. Without it the app serves no HTTP. */
+  @Expect('a port or the path of a socket', (value) => typeof value === 'number' || typeof value === 'string')
+  readonly port?: number | string | undefined;
+  /** The address that HTTP listens on. Without it, the default of Nest's HTTP adapter. */
+  @Expect('a host name or an IP address', (value) => typeof value === 'string')
+  readonly hostname?: string | undefined;
+  /**
+   * Set it to false if the app handles signals itself; its handler must then call `app.close()`.
+   * @defaultValue true
+   */
+  @Expect('true or false', (value) => typeof value === 'boolean')
+  readonly enableShutdownHooks?: boolean | undefined;
+}
+
+async function start(app: INestApplication, watch: ServiceWatch, options: StartServiceOptions): Promise<void> {
   const { server, missing, log } = watch;
-  app.enableShutdownHooks();
+  const { port, hostname, enableShutdownHooks = true } = options;
+  if (enableShutdownHooks) app.enableShutdownHooks();
+  closeSseAtShutdown(app, watch);
   // It is there if an earlier start has failed.
   if (!server.isAttached()) app.connectMicroservice({ strategy: server }, { inheritAppConfig: true });
   // Nest declares it as private.
@@ -42,6 +75,17 @@ async function start(
   } catch (error) {
     throw withMissingVariables(error, missing);
   }
+}
+
+const trackedServers = new WeakSet<NetServer>();
+
+function closeSseAtShutdown(app: INestApplication, { server, log }: ServiceWatch): void {
+  const http: unknown = app.getHttpServer();
+  // A custom HTTP adapter may have something else, and a failed start may be repeated.
+  if (!(http instanceof NetServer) || trackedServers.has(http)) return;
+  trackedServers.add(http);
+  const connections = new SseConnections(http as Server, (text) => log.warn(text));
+  server.appShutdown.afterClose(() => connections.close());
 }
 
 function isListening(app: INestApplication): boolean {

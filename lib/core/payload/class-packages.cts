@@ -28,17 +28,6 @@ const classPackages = {
       throw notInstalled(cause);
     }
   },
-
-  /** class-transformer, and what its decorators have noted, by kind and class. Empty if that cannot be read. */
-  transformerWithMetadata(): { transformer?: ClassTransformer; notes?: Readonly<Record<string, unknown>> } {
-    try {
-      const transformer = require('class-transformer') as ClassTransformer;
-      const storage = require('class-transformer/cjs/storage') as { defaultMetadataStorage: Record<string, unknown> };
-      return { transformer, notes: storage.defaultMetadataStorage };
-    } catch {
-      return {};
-    }
-  },
 };
 
 export = classPackages;

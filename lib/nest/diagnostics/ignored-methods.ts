@@ -1,7 +1,9 @@
 import { Transport } from '@nestjs/microservices';
-import { getDeclarations, methodsWithPatterns, getNestPatterns } from '../metadata/handler-metadata.js';
+import { getDeclarations, getNestPatterns } from '../metadata/handler-metadata.js';
 import type { NestPatterns } from '../metadata/handler-metadata.js';
 import { getDecoratedMethods } from '../metadata/replaced-methods.js';
+import { methodsWithPatterns } from '../patches/pattern-tracking.js';
+import type { NestModule, NestModules } from '../patches/registration.js';
 
 /**
  * Finds the methods of an app that are decorated like handlers for this server, but that Nest ignores.
@@ -90,18 +92,6 @@ export interface IgnoredMethod {
   /** `Class.method` */
   readonly name: string;
   readonly reason: string;
-}
-
-/** The part of an app's modules that is used here (@nestjs/core, ModulesContainer). */
-export type NestModules = ReadonlyMap<string, NestModule>;
-
-interface NestModule {
-  readonly controllers: ReadonlyMap<unknown, InstanceWrapper>;
-  readonly providers: ReadonlyMap<unknown, InstanceWrapper>;
-}
-
-interface InstanceWrapper {
-  readonly instance?: unknown;
 }
 
 const loadedLazily =

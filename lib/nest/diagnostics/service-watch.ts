@@ -11,7 +11,8 @@ const startsWithinMs = 1_000;
 
 interface WatchedService {
   readonly server: ServerStan;
-  readonly client: ClientStan;
+  /** Undefined if a test has replaced it with a mock. */
+  readonly client: ClientStan | undefined;
   readonly modules: ModulesContainer;
   readonly http: HttpAdapterHost | undefined;
   /** Variables of the environment that are not set, with what is taken instead. */
@@ -32,7 +33,7 @@ export class ServiceWatch {
     this.server = server;
     this.missing = missing;
     server.on('connectAttemptFailed', () => this.logMissingVariables());
-    client.on('connectAttemptFailed', () => this.logMissingVariables());
+    client?.on('connectAttemptFailed', () => this.logMissingVariables());
     // An app without HTTP has no adapter.
     http?.listen$.subscribe(() => {
       systemClock.startTimer(startsWithinMs, () => this.findForgotten(modules)).unref();

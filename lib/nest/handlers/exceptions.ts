@@ -5,7 +5,7 @@ import { hasBrand, setBrand } from '../../core/errors/base.js';
 import { MissingEventIdError, UnusableKeyError } from '../../core/errors/delivery.js';
 import { isError } from '../../core/errors/describe.js';
 import { isValidationFailure } from '../../core/errors/exception-detail.js';
-import { isFailedValidation, isThrownByPipe } from '../patches/method-tracking.js';
+import { getThrowingPipe } from '../patches/pipe-errors.js';
 
 /**
  * Thrown by a handler that cannot handle the event yet, for example because it needs an earlier one. The event is not
@@ -65,7 +65,7 @@ export const exceptionClassifier: FailureClassifier = {
   isFinal: (error) =>
     (isError(error) && (error instanceof UnusableKeyError || error instanceof MissingEventIdError)) ||
     hasBrand(error, 'NonRetriableException') ||
-    isFailedValidation(error) ||
+    (getThrowingPipe(error) === 'validation' && !isRetryLater(error)) ||
     isInvalidEvent(error) ||
     isValidationFailure(error),
   retryLaterMs: (error) => (isRetryLater(error) ? error.delayMs : undefined),
@@ -84,7 +84,7 @@ function isInvalidEvent(error: unknown): boolean {
     const { getStatus, getResponse, getError } = error as Readonly<Record<string, unknown>>;
     if (typeof getStatus === 'function' && typeof getResponse === 'function') {
       if (!validationStatuses.includes(Reflect.apply(getStatus, error, []))) return false;
-      return isThrownByPipe(error) || listsProblems(Reflect.apply(getResponse, error, []));
+      return getThrowingPipe(error) !== undefined || listsProblems(Reflect.apply(getResponse, error, []));
     }
     // The answer of a ValidationPipe, which a filter or a pipe of the app has made an RpcException of.
     const given: unknown = typeof getError === 'function' ? Reflect.apply(getError, error, []) : undefined;

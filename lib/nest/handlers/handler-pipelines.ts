@@ -3,6 +3,7 @@ import { unwrapFailedReplay } from '../../core/delivery/dead-letter.js';
 import type { DeadLetter } from '../../core/delivery/dead-letter.js';
 import type { DeliveryEvent, DeliveryPipelineSetup } from '../../core/delivery/delivery-event.js';
 import { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
+import type { DriverMessage } from '../../core/driver/driver.js';
 import type { StanEventStore } from '../../core/event-store.js';
 import type { GatedHandler, CountingEvent, Gate } from '../../core/inbox/gated-handler.js';
 import { Gates } from '../../core/inbox/gates.js';
@@ -15,7 +16,7 @@ import { covers, isPattern } from '../../core/options/subject-patterns.js';
 import type { Decoder } from '../../core/payload/codec.js';
 import { exceptionClassifier } from './exceptions.js';
 import { createDecode } from './handlers.js';
-import type { SubscribableHandler } from './handlers.js';
+import type { CheckedHandlers, SubscribableHandler } from './handlers.js';
 import { ReplayInbox, toReplayGroups } from './replay-inbox.js';
 import type { HandlerRunner, ObservedHandler } from './run-handler.js';
 
@@ -160,7 +161,8 @@ export class HandlerPipelines {
     return { handler, observer: new HandleObserver(this.setup.telemetry) };
   }
 
-  private pipelineBasics({ name, service, subject, options }: Subscribed, observer: HandleObserver): PipelineBasics {
+  private pipelineBasics(subscribed: Subscribed, observer: HandleObserver): PipelineBasics {
+    const { name, service, subject, options } = subscribed;
     const { hasListeners, options: server, clock } = this.setup;
     return {
       options,
@@ -175,6 +177,7 @@ export class HandlerPipelines {
       },
       hasListeners: () => observer.wantsOutcomes || hasListeners() || isDeliveryObserved(),
       getTraceId: ({ sequence, headerText }) => observer.getTraceId(sequence) ?? parseTraceId(headerText),
+      onAckDropped: (message) => this.setup.onAckDropped(subscribed, message),
       clock,
     };
   }
@@ -191,14 +194,6 @@ export interface Subscribed {
   readonly isReplay?: boolean;
 }
 
-/** The handlers of a server, checked together before anything is connected. */
-export interface CheckedHandlers {
-  readonly handlers: readonly SubscribableHandler[];
-  /** Those with the option `version` or `inbox`; `store` is there if there are any. */
-  readonly transactional: readonly SubscribableHandler[];
-  readonly store: StanEventStore | undefined;
-}
-
 /** What the pipelines of a server need to know and to reach. */
 export interface PipelinesSetup {
   readonly options: ResolvedServerOptions;
@@ -212,6 +207,7 @@ export interface PipelinesSetup {
   readonly emit: (event: DeliveryEvent | CountingEvent) => void;
   /** The event store failed while parked events were looked for. */
   readonly onStoreFailure: (error: unknown) => void;
+  readonly onAckDropped: (subscribed: Subscribed, message: DriverMessage) => void;
   readonly storeDeadLetter: (subject: string, deadLetter: DeadLetter) => Promise<void>;
 }
 

@@ -1,4 +1,3 @@
-import type { LoggerService } from '@nestjs/common';
 import type { MessageHandler } from '@nestjs/microservices';
 
 import { replaySubject } from '../../core/delivery/dead-letter.js';
@@ -19,21 +18,34 @@ import type { Decoder } from '../../core/payload/codec.js';
 import type { ContractRules } from '../../core/payload/contract-rules.js';
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
 import { contractKey } from '../event-contract.js';
-import { findEmptiedClasses } from '../diagnostics/emptied-classes.js';
-import type { RegisteredHandler } from '../patches/registration.js';
 import { assertPattern, patternText } from '../metadata/handler-metadata.js';
+import type { RegisteredHandler } from './handler-registry.js';
 
 /**
  * Checks all handlers of a server, together, before anything is connected.
  * @throws InvalidOptionError, InvalidSubjectError, HandlerConflictError, MessagePatternUnsupportedError
  */
-export function toSubscribableHandlers(
-  handlers: readonly RegisteredHandler[],
+export function checkHandlers(
+  registered: readonly RegisteredHandler[],
   options: ResolvedServerOptions,
-): SubscribableHandler[] {
-  const subscribable = handlers.map((handler, index) => toSubscribable(handler, index, options));
-  assertNoConflicts(subscribable);
-  return subscribable;
+): CheckedHandlers {
+  const handlers = registered.map((handler, index) => toSubscribable(handler, index, options));
+  assertNoConflicts(handlers);
+  const transactional = selectTransactionalHandlers(handlers);
+  return { handlers, transactional, store: resolveStore(options, transactional) };
+}
+
+/** For log lines: `1 handler`, `2 running handlers`. */
+export function countHandlers(count: number, state = ''): string {
+  return count === 1 ? `1 ${state}handler` : `${count} ${state}handlers`;
+}
+
+/** The handlers of a server, checked together before anything is connected. */
+export interface CheckedHandlers {
+  readonly handlers: readonly SubscribableHandler[];
+  /** Those with the option `version` or `inbox`; `store` is there if there are any. */
+  readonly transactional: readonly SubscribableHandler[];
+  readonly store: StanEventStore | undefined;
 }
 
 /** A handler with all that its subscription needs. */
@@ -182,31 +194,6 @@ function getDeduplicationScope(handler: SubscribableHandler): string | readonly 
   const { version, inbox } = handler.options;
   if (version !== undefined) return [handler.service, version.stream];
   return inbox === undefined ? undefined : getInboxConsumer(handler, inbox);
-}
-
-/**
- * Warns of settings that are allowed but probably a mistake.
- * @param isIncomplete - whether the log names methods already that are not subscribed
- */
-export function logHandlerWarnings(
-  logger: LoggerService,
-  handlers: readonly SubscribableHandler[],
-  isIncomplete: boolean,
-): void {
-  if (handlers.length === 0 && !isIncomplete)
-    logger.warn('no handler: no controller of this app has a method with @StanEventPattern or @EventPattern for it');
-  for (const { name, options, callback } of handlers) {
-    for (const type of findEmptiedClasses(callback))
-      logger.warn(
-        `${name} gets an empty object: ValidationPipe with "whitelist" removes each property that has no decorator of ` +
-          `class-validator, and ${type} has none; add them, such as @IsString(), or leave out "whitelist"`,
-      );
-    if (options.maxDeliveries === undefined || options.deadLetter !== undefined) continue;
-    logger.warn(
-      `${name}: maxDeliveries ${options.maxDeliveries} without deadLetter: an event that fails so often stays ` +
-        'pending on the server and keeps its place in maxInFlight; set deadLetter: { subject }',
-    );
-  }
 }
 
 /**

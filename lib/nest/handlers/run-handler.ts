@@ -5,7 +5,7 @@ import { isPattern } from '../../core/options/subject-patterns.js';
 import type { HandleAbout } from '../../core/options/server-and-client.js';
 import { isPromise } from '../../core/payload/codec.js';
 import type { SubscribableHandler } from './handlers.js';
-import { getDirectCall } from '../patches/direct-call.js';
+import { getDirectCall, isThenable } from '../patches/direct-call.js';
 import { failOnceMethodEnds, untilMethodEnds } from '../patches/method-tracking.js';
 import { StanContext } from '../stan-context.js';
 import { untilComplete } from './until-complete.js';
@@ -126,15 +126,18 @@ export interface ObservedHandler {
   readonly observer: HandleObserver;
 }
 
-/** Nest's handlers return a promise, so no async function is needed around them. */
+/** Not an async function: a synchronous method without guards, pipes, interceptors or filters needs no promise. */
 function callHandler(
   { callback, options: { ackWaitMs } }: SubscribableHandler,
   data: unknown,
   context: StanContext,
 ): Promise<void> | undefined {
-  const direct = getDirectCall(callback);
-  if (direct !== undefined) return direct(data, context, ackWaitMs);
   try {
+    const direct = getDirectCall(callback);
+    if (direct !== undefined) {
+      const result = direct(data, context);
+      return isThenable(result) ? Promise.resolve(result).then(untilComplete) : untilComplete(result);
+    }
     const returned: unknown = callback(data, context);
     // The `then` of a subclass may return anything; `Promise.resolve()` copes with that.
     return Promise.resolve(returned).then(

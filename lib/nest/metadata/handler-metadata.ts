@@ -5,7 +5,6 @@ import { types } from 'node:util';
 import { describeValue } from '../../core/errors/describe.js';
 import { InvalidSubjectError } from '../../core/errors/options.js';
 import type { StanSubscriptionOptions } from '../../core/options/subscription.js';
-import { sharedBetweenCopies } from '../patches/shared-between-copies.js';
 
 /** Reads the metadata of Nest's decorators on a method; undefined if there are none. */
 export function getNestPatterns(method: object): NestPatterns | undefined {
@@ -37,29 +36,10 @@ const metadata = {
   handlerType: 'microservices:handler_type',
 } as const;
 
+export const patternMetadataKey = metadata.pattern;
+
 /** Nest's PatternHandler.MESSAGE. */
 const messageHandler = 1;
-
-const notesPatterns = Symbol.for('nestjs-stan.notesPatterns');
-
-/**
- * The methods that got a pattern by any decorator since this was loaded, first of all copies of this package. Nest keeps
- * patterns on the function alone: if a decorator above replaces it, nothing on the class tells of them.
- */
-export const methodsWithPatterns: ReadonlySet<object> = sharedBetweenCopies('methodsWithPatterns', () => new Set());
-notePatterns();
-
-/** Called again by each server: a copy of reflect-metadata that is loaded later puts its own function in this one's place. */
-export function notePatterns(): void {
-  const noted = methodsWithPatterns as Set<object>;
-  const { defineMetadata } = Reflect;
-  if (Object.hasOwn(defineMetadata, notesPatterns)) return;
-  const noting = (key: unknown, value: unknown, target: object, ...property: PropertyKey[]): void => {
-    if (key === metadata.pattern) noted.add(target);
-    Reflect.apply(defineMetadata, Reflect, [key, value, target, ...property]);
-  };
-  Reflect.defineMetadata = Object.assign(noting, { [notesPatterns]: true });
-}
 
 /** Removes the options of a decorator further down, so that they do not mix with those of the next one. */
 export function clearExtras(method: object): void {

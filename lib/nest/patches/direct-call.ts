@@ -1,87 +1,162 @@
 import type { MessageHandler } from '@nestjs/microservices';
 
-import { noteWhitelisted } from '../diagnostics/emptied-classes.js';
-import { shorterCall } from '../internals/calls/shorter-call.js';
-import type { ContextCreator, Creator, DirectCall, NotedParts } from '../internals/calls/shorter-call.js';
-
-/** A shorter way to the method of a handler, if there is one. */
-export function getDirectCall(handler: MessageHandler): DirectCall | undefined {
-  // If another handler is linked to it, Nest has to call both.
-  return handler.next === undefined ? (handler as { [directCallKey]?: DirectCall })[directCallKey] : undefined;
+/**
+ * Returns a function that calls a handler's method without Nest's promises. Only a handler with no guard, pipe,
+ * interceptor, filter or custom parameter decorator has one; Nest calls all others.
+ */
+export function getDirectCall(handler: MessageHandler): HandlerCall | undefined {
+  // If another handler is chained to it, Nest has to call both.
+  return handler.next === undefined ? (handler as RecordedHandler)[recordKey]?.directCall : undefined;
 }
 
-/**
- * Watches how Nest assembles the call of each handler, and attaches a shorter equivalent to the function that Nest
- * registers. Nest's own call takes about ten promises, even for a method without guards, pipes and interceptors.
- */
-export class DirectCalls {
-  private parts: NotedParts & { proxy?: unknown } = {};
-  private latest: DirectCall | undefined;
+/** The declared type of each `@Payload()` parameter of a handler, with the pipes that apply to it. */
+export function getPayloadParameters(handler: MessageHandler): readonly PayloadParameter[] {
+  return (handler as RecordedHandler)[recordKey]?.payloads ?? [];
+}
 
-  /** Nest uses this creator while it registers the handlers. */
-  watched(creator: ContextCreator): ContextCreator {
+/** Records what Nest puts around each handler while it registers them. */
+export class CallRecorder {
+  private latest: CallRecord | undefined;
+
+  /** Returns a creator that builds the same calls, and records their parts. */
+  wrap(creator: ContextCreator): ContextCreator {
+    const { interceptorsContextCreator, rpcProxy, applicationConfig } = creator;
+    let parts: CallParts = {};
     // One for all handlers, since Nest's calls keep it in memory.
-    const noting = this.noting(creator);
-    const create: ContextCreator['create'] = (...values) => {
-      this.parts = {};
-      const call = Reflect.apply(creator.create, noting, values);
-      // If another library has wrapped Nest's call, the shorter one would bypass it.
-      this.latest = call === this.parts.proxy ? shorterCall(creator, this.parts, call) : undefined;
-      return call;
-    };
-    return Object.create(creator, { create: { value: create } }) as ContextCreator;
+    const recording = derive(creator, {
+      getMetadata: (...args) => (parts.metadata = creator.getMetadata?.(...args)),
+      createPipesFn: (pipes, params, ...rest) => {
+        Object.assign(parts, { pipes, params });
+        return creator.createPipesFn?.(pipes, params, ...rest);
+      },
+      createGuardsFn: (guards, instance, method, ...rest) => {
+        Object.assign(parts, { guards, instance, method });
+        return creator.createGuardsFn?.(guards, instance, method, ...rest);
+      },
+      interceptorsContextCreator: derive(interceptorsContextCreator, {
+        create: (...args) => (parts.interceptors = interceptorsContextCreator?.create(...args)),
+      }),
+      rpcProxy: derive(rpcProxy, {
+        create: (call, exceptionsHandler, ...rest) => {
+          parts.filters = exceptionsHandler.filters;
+          return (parts.proxy = rpcProxy?.create(call, exceptionsHandler, ...rest));
+        },
+      }),
+    });
+    return derive(creator, {
+      create: (...args) => {
+        parts = {};
+        const call = creator.create.apply(recording, args);
+        // A direct call would bypass pre-request hooks, and a library that has wrapped Nest's call.
+        const isWrapped = call !== parts.proxy || (applicationConfig?.getGlobalPreRequestHooks?.().length ?? 0) > 0;
+        this.latest = {
+          directCall: isWrapped ? undefined : createDirectCall(parts, call),
+          payloads: listPayloads(parts),
+        };
+        return call;
+      },
+    });
   }
 
-  /** Attaches the latest call to the function that Nest registers, and what is known of its pipes. */
-  registered(handler: unknown): void {
-    const { latest, parts } = this;
+  /** Stores the latest record on the function that Nest registers. A subclass that wraps this function hides the record. */
+  attachTo(handler: MessageHandler): void {
+    if (this.latest !== undefined) Object.defineProperty(handler, recordKey, { value: this.latest });
     this.latest = undefined;
-    this.parts = {};
-    if (typeof handler !== 'function') return;
-    noteWhitelisted(handler, parts);
-    if (latest !== undefined) Object.defineProperty(handler, directCallKey, { value: latest });
-  }
-
-  /** The same creator, which also records the parts of the call. */
-  private noting(creator: ContextCreator): ContextCreator {
-    const { interceptorsContextCreator, rpcProxy } = creator;
-    const noted: Partial<Record<keyof ContextCreator, unknown>> = {
-      getMetadata: (...values: unknown[]) => {
-        const metadata = creator.getMetadata?.(...values);
-        this.parts.argsLength = metadata?.argsLength;
-        return metadata;
-      },
-      createPipesFn: (pipes: unknown, params: unknown) => {
-        const applyPipes = creator.createPipesFn?.(pipes, params);
-        Object.assign(this.parts, { pipes, params, applyPipes });
-        return applyPipes;
-      },
-      createGuardsFn: (guards: unknown, instance: unknown, callback: unknown, ...rest: unknown[]) => {
-        const passGuards = creator.createGuardsFn?.(guards, instance, callback, ...rest);
-        Object.assign(this.parts, { passGuards, instance, callback });
-        return passGuards;
-      },
-      interceptorsContextCreator: withCreate(interceptorsContextCreator, (...values) => {
-        this.parts.interceptors = interceptorsContextCreator?.create?.(...values);
-        return this.parts.interceptors;
-      }),
-      rpcProxy: withCreate(rpcProxy, (call, ...handling) => {
-        this.parts.handling = handling;
-        this.parts.proxy = rpcProxy?.create?.(call, ...handling);
-        return this.parts.proxy;
-      }),
-    };
-    const properties = Object.entries(noted).map(([name, value]) => [name, { value }] as const);
-    return Object.create(creator, Object.fromEntries(properties)) as ContextCreator;
   }
 }
 
-/**
- * The key on the function that Nest registers. If a subclass wraps that function, it gets no shorter call. Shared
- * between copies of this package.
- */
-const directCallKey = Symbol.for('nestjs-stan.directCall/2');
+function createDirectCall(parts: CallParts, nestCall: HandlerCall): HandlerCall | undefined {
+  const { instance, method, params, guards, pipes, interceptors, filters } = parts;
+  const argsLength = parts.metadata?.argsLength;
+  // A part that was not recorded counts as present.
+  const isBare =
+    [guards, pipes, interceptors, filters].every((list) => list?.length === 0) &&
+    params?.every((param) => typeof param.type === 'number' && param.pipes.length === 0) === true;
+  if (!isBare || method === undefined || argsLength === undefined) return undefined;
+  const [first] = params;
+  // Nest awaits an argument that is a promise, so those events are left to it.
+  if (argsLength === 1 && params.length === 1 && first?.type === payloadType && first.data === undefined)
+    return (data, context) => (isThenable(data) ? nestCall(data, context) : method.call(instance, data));
+  if (first === undefined) return (data, context) => method.call(instance, data, context);
+  return (data, context) => {
+    const args = new Array<unknown>(argsLength).fill(undefined);
+    for (const { index, extractValue } of params) args[index] = extractValue(data, context);
+    return args.some(isThenable) ? nestCall(data, context) : method.apply(instance, args);
+  };
+}
 
-function withCreate(creator: Creator | undefined, create: Creator['create']): Creator | undefined {
-  return creator === undefined ? undefined : (Object.create(creator, { create: { value: create } }) as Creator);
+function listPayloads({ params = [], pipes = [] }: CallParts): PayloadParameter[] {
+  return params
+    .filter(({ type }) => type === payloadType)
+    .map(({ metatype, pipes: own }) => ({ metatype, pipes: [...pipes, ...own] }));
+}
+
+export function isThenable(value: unknown): boolean {
+  const canHaveThen = (typeof value === 'object' && value !== null) || typeof value === 'function';
+  return canHaveThen && typeof (value as { then?: unknown }).then === 'function';
+}
+
+/** An object that inherits from `base` and overrides some members; `base` is not changed. */
+function derive<Base extends object | undefined>(base: Base, members: Partial<NonNullable<Base>>): Base {
+  return base === undefined ? base : (Object.assign(Object.create(base), members) as Base);
+}
+
+/** Nest's RpcParamtype.PAYLOAD. */
+const payloadType = 3;
+
+const recordKey = Symbol('nestjs-stan.callRecord');
+
+type HandlerCall = (data: unknown, context: unknown) => unknown;
+
+interface RecordedHandler {
+  readonly [recordKey]?: CallRecord;
+}
+
+interface CallRecord {
+  readonly directCall: HandlerCall | undefined;
+  readonly payloads: readonly PayloadParameter[];
+}
+
+interface PayloadParameter {
+  readonly metatype: unknown;
+  readonly pipes: readonly object[];
+}
+
+/** The part of RpcContextCreator that is used here. */
+export interface ContextCreator {
+  readonly create: (...args: unknown[]) => HandlerCall;
+  readonly getMetadata?: (...args: unknown[]) => CallParts['metadata'];
+  readonly createPipesFn?: (pipes: unknown, params: unknown, ...rest: unknown[]) => unknown;
+  readonly createGuardsFn?: (guards: unknown, instance: unknown, method: unknown, ...rest: unknown[]) => unknown;
+  readonly interceptorsContextCreator?: { create(...args: unknown[]): CallParts['interceptors'] } | undefined;
+  readonly rpcProxy?:
+    { create(call: unknown, exceptionsHandler: Pick<CallParts, 'filters'>, ...rest: unknown[]): unknown } | undefined;
+  readonly interceptorsConsumer?: object;
+  readonly pipesConsumer?: object;
+  readonly applicationConfig?: { readonly getGlobalPreRequestHooks?: () => readonly unknown[] };
+}
+
+/** What Nest builds the call of a handler from. A part is missing if Nest did not build it in the expected way. */
+interface CallParts {
+  instance?: object;
+  method?: (...args: unknown[]) => unknown;
+  metadata?: { readonly argsLength?: number } | undefined;
+  params?: readonly Parameter[];
+  guards?: readonly unknown[];
+  /** Global, class and method pipes; a parameter may add its own. */
+  pipes?: readonly object[];
+  interceptors?: readonly unknown[] | undefined;
+  filters?: readonly unknown[] | undefined;
+  proxy?: unknown;
+}
+
+interface Parameter {
+  readonly index: number;
+  /** A number for Nest's own decorators, a string for custom ones. */
+  readonly type: unknown;
+  readonly extractValue: HandlerCall;
+  readonly pipes: readonly object[];
+  readonly metatype?: unknown;
+  /** The property named in `@Payload('name')`. */
+  readonly data?: unknown;
 }

@@ -1,27 +1,26 @@
+import { patchMethod } from './patch-method.js';
+
 /**
- * Calls `onLate` with the name of each method by which an app sets global pipes, guards, interceptors or filters after Nest
- * has set up its handlers, which then run without them. In an app without HTTP Nest itself warns of that.
+ * Calls `onLate` when an app sets global pipes, guards, interceptors or filters after its handlers were registered, which
+ * then run without them. In an app without HTTP, Nest logs a warning itself.
  */
-export function watchLateGlobals({ applicationConfig, container }: NestApp, onLate: (method: string) => void): void {
-  const http = container?.getHttpAdapterRef?.() ?? undefined;
-  if (applicationConfig === undefined || http === undefined) return;
-  for (const name of methods) {
-    const original = applicationConfig[name];
-    // An own property is the watch of another server of the app.
-    if (typeof original !== 'function' || Object.hasOwn(applicationConfig, name)) continue;
-    const value = function (this: unknown, ...globals: unknown[]): unknown {
-      if (globals.length > 0) onLate(name);
-      return Reflect.apply(original, this, globals) as unknown;
-    };
-    Object.defineProperty(applicationConfig, name, { value, configurable: true, writable: true });
-  }
+export function patchLateGlobals({ applicationConfig, container }: NestApp, onLate: (method: string) => void): void {
+  if ((container?.getHttpAdapterRef?.() ?? undefined) === undefined) return;
+  for (const name of ['useGlobalPipes', 'useGlobalGuards', 'useGlobalInterceptors', 'useGlobalFilters'])
+    patchMethod<(this: unknown, ...globals: unknown[]) => unknown>(
+      applicationConfig,
+      name,
+      (original) =>
+        function (...globals) {
+          if (globals.length > 0) onLate(name);
+          return original.apply(this, globals);
+        },
+    );
 }
 
-const methods = ['useGlobalPipes', 'useGlobalGuards', 'useGlobalInterceptors', 'useGlobalFilters'] as const;
-
-/** The part of Nest's class that is used here (@nestjs/microservices 11.0 to 12.7, nest-microservice). */
-export interface NestApp {
-  /** The app's own if it was connected with `inheritAppConfig`. */
-  readonly applicationConfig?: { readonly [Name in (typeof methods)[number]]?: unknown };
+/** The part of NestMicroservice that is used here. */
+interface NestApp {
+  /** The HTTP app's own config if the microservice was connected with `inheritAppConfig`. */
+  readonly applicationConfig?: object;
   readonly container?: { readonly getHttpAdapterRef?: () => unknown };
 }

@@ -1,55 +1,87 @@
-import { sharedBetweenCopies } from './shared-between-copies.js';
+import { patchMethod } from './patch-method.js';
 
 /**
- * Closes a server before the providers of its app are destroyed: a signal, and `close()` of a hybrid app, otherwise close it
- * after them, so that handlers start without their database. Nest closes it once more later, which has no effect.
- * @param nest - the app that the server belongs to; a hybrid app and its microservices share their container
- * @returns false if this Nest has no such moment, so that the server closes after the providers
+ * Calls a server at two points of its app's shutdown. Without this, a signal or `close()` of a hybrid app destroys the
+ * providers while handlers still start, and `close()` of a standalone microservice ends the session before a lifecycle
+ * hook can ack. Nest destroys module after module, so a provider of ours could run too late.
+ * @param nest - the server's microservice; a hybrid app and its microservices share one container
+ * @returns false if this version of Nest lacks the methods
  */
-export function closeBeforeProviders(nest: NestApp, server: Closable): boolean {
+export function patchShutdownOrder(nest: NestApp, hooks: ShutdownHooks): boolean {
   const { container } = nest;
-  if (container === undefined || !watchDestroyHook(nest)) return false;
-  const known = servers.get(container) ?? new Set<Closable>();
-  servers.set(container, known.add(server));
-  return true;
+  const prototype = findOwner(nest, 'callDestroyHook');
+  const isPatched =
+    container !== undefined &&
+    patchMethod(prototype, 'callBeforeShutdownHook', closeAfter) &&
+    patchMethod(prototype, 'callDestroyHook', drainBefore);
+  if (!isPatched) return false;
+  hooksByContainer.set(container, new Set(hooksByContainer.get(container)).add(hooks));
+  return patchMethod<Step>(
+    nest,
+    'close',
+    (original) =>
+      async function (...args) {
+        // A hybrid app sets this before it closes its microservices; otherwise the lifecycle hooks are still to run.
+        if (this.isTerminated !== false) return original.apply(this, args);
+        hooks.deferNextClose();
+        return closeOnFailure(this, original.apply(this, args));
+      },
+  );
 }
 
-/** The servers of each app, by its container. */
-const servers = sharedBetweenCopies('servers', () => new WeakMap<object, Set<Closable>>());
-/** The methods that close servers first. */
-const closingFirst = sharedBetweenCopies('closingFirst', () => new WeakSet<object>());
-
-interface Closable {
-  close(): unknown;
+/** What a server does while its app shuts down. */
+export interface ShutdownHooks {
+  /** Called before the first `onModuleDestroy()`. */
+  beforeLifecycleHooks(): Promise<void>;
+  /** Called after the last `beforeApplicationShutdown()`, or after a hook has thrown and Nest has aborted the shutdown. */
+  afterLifecycleHooks(): Promise<void>;
+  /** Nest is about to call the server's `close()` ahead of the lifecycle hooks. That call must only drain. */
+  deferNextClose(): void;
 }
 
-/** The part of Nest's class that is used here (@nestjs/core 11.0 to 12.7, nest-application-context). */
+/** The part of NestApplicationContext and NestMicroservice that is used here. */
 interface NestApp {
   readonly container?: object;
+  readonly isTerminated?: boolean;
 }
 
-/**
- * Wraps the method by which all apps of a copy of Nest destroy their providers. Nest declares it as protected. Its
- * `prepareClose()` comes earlier, but Nest 11 lacks it; and Nest destroys module after module, so a provider of our own might
- * come too late.
- */
-function watchDestroyHook(nest: NestApp): boolean {
-  const owner = ownerOf(nest, 'callDestroyHook');
-  if (owner === undefined) return false;
-  const original: unknown = Reflect.get(owner, 'callDestroyHook');
-  if (typeof original !== 'function') return false;
-  if (closingFirst.has(original)) return true;
-  const replacement = async function (this: NestApp, ...values: unknown[]): Promise<unknown> {
-    const own = this.container === undefined ? undefined : servers.get(this.container);
-    await Promise.allSettled([...(own ?? [])].map(async (server) => server.close()));
-    return Reflect.apply(original, this, values) as unknown;
+type Step = (this: NestApp, ...args: unknown[]) => Promise<unknown>;
+
+const hooksByContainer = new WeakMap<object, ReadonlySet<ShutdownHooks>>();
+
+function drainBefore(original: Step): Step {
+  return async function (...args) {
+    await notify(this, 'beforeLifecycleHooks');
+    return closeOnFailure(this, original.apply(this, args));
   };
-  closingFirst.add(replacement);
-  Object.defineProperty(owner, 'callDestroyHook', { value: replacement, configurable: true, writable: true });
-  return true;
 }
 
-function ownerOf(instance: object, method: string): object | undefined {
+function closeAfter(original: Step): Step {
+  return async function (...args) {
+    try {
+      return await original.apply(this, args);
+    } finally {
+      await notify(this, 'afterLifecycleHooks');
+    }
+  };
+}
+
+async function closeOnFailure(app: NestApp, step: Promise<unknown>): Promise<unknown> {
+  try {
+    return await step;
+  } catch (error) {
+    await notify(app, 'afterLifecycleHooks');
+    throw error;
+  }
+}
+
+async function notify({ container }: NestApp, point: 'beforeLifecycleHooks' | 'afterLifecycleHooks'): Promise<void> {
+  const servers = container === undefined ? undefined : hooksByContainer.get(container);
+  await Promise.allSettled([...(servers ?? [])].map(async (hooks) => hooks[point]()));
+}
+
+/** The object in the prototype chain that defines a method. */
+function findOwner(instance: object, method: string): object | undefined {
   for (let owner: unknown = instance; typeof owner === 'object' && owner !== null; owner = Object.getPrototypeOf(owner))
     if (Object.hasOwn(owner, method)) return owner;
   return undefined;

@@ -72,6 +72,11 @@ export class PausableSubscription {
     if (this.extraWindow.mayWiden() && this.isStalled()) this.extraWindow.widen();
   }
 
+  /** Resolves once none of its handlers is running. */
+  whenIdle(): Promise<void> {
+    return this.pipeline.whenIdle();
+  }
+
   /** Keeps a resume that still waits for running handlers from subscribing again while the server stops. */
   end(): void {
     this.isEnding = true;

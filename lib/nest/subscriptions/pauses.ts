@@ -76,3 +76,15 @@ export class Pauses {
     this.cancelTimer = () => timer.cancel();
   }
 }
+
+/**
+ * The argument of `ServerStan.pause()`.
+ * @publicApi
+ */
+export interface PauseOptions {
+  readonly subject: string;
+  /** Resumes the subject automatically after this time. Unit: milliseconds. */
+  readonly forMs?: number;
+  /** Who pauses it, as health and `paused` report it. @defaultValue the client id */
+  readonly by?: string;
+}

@@ -1,11 +1,11 @@
-import { isDoneWithin } from '../../core/clock.js';
+import { isDoneWithin, systemClock } from '../../core/clock.js';
 import { DeadLetterPublisher } from '../../core/delivery/dead-letter.js';
 import { getServiceName } from '../../core/channel-info.js';
 import type { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
 import type { LossInfo } from '../../core/delivery/lost-events.js';
 import type { StanPause } from '../../core/delivery/pauses.js';
-import type { Driver } from '../../core/driver/driver.js';
-import { DrainTimeoutError } from '../../core/errors/connection.js';
+import type { Driver, DriverMessage } from '../../core/driver/driver.js';
+import { DrainTimeoutError, StanClosedError } from '../../core/errors/connection.js';
 import { describeError } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { resumeCommand } from '../../core/errors/shell-command.js';
@@ -14,14 +14,16 @@ import { getControlSubject } from '../../core/options/service.js';
 import { ControlChannel } from './control-channel.js';
 import { DeadLetterSubjects } from './dead-letter-subjects.js';
 import { HandlerPipelines } from '../handlers/handler-pipelines.js';
-import type { CheckedHandlers, PipelinesSetup, Subscribed } from '../handlers/handler-pipelines.js';
+import type { PipelinesSetup, Subscribed } from '../handlers/handler-pipelines.js';
+import { countHandlers } from '../handlers/handlers.js';
+import type { CheckedHandlers } from '../handlers/handlers.js';
 import { HandlerSubscription } from './handler-subscription.js';
 import type { HandlerLoad } from './handler-subscription.js';
-import { NameClashDetector } from '../diagnostics/name-clash.js';
 import { OptionalChannels } from './optional-channels.js';
 import type { SubscriptionState } from './pausable-subscription.js';
 import { Pauses } from './pauses.js';
-import { forcedCloseTimeoutMs } from '../shutdown/drain-budget.js';
+import type { PauseOptions } from './pauses.js';
+import { forcedCloseTimeoutMs, recordServerStop } from '../shutdown/drain-budget.js';
 
 /** The subscriptions of a server's handlers over one connection, from `listen()` to `close()`. */
 export class Subscriptions {
@@ -31,6 +33,11 @@ export class Subscriptions {
   private readonly pauses: Pauses;
   private readonly optional = new OptionalChannels();
   private pipelines: HandlerPipelines | undefined;
+  private draining: Promise<void> | undefined;
+  /** Set when the drain has ended; `idle` resolves once no handler runs, which is later if the drain timed out. */
+  private drained: { readonly tookMs: number; readonly hasTimedOut: boolean; readonly idle: Promise<void> } | undefined;
+  private isClosed = false;
+  private ackWarnedAtMs = -Infinity;
 
   constructor(
     readonly driver: Driver,
@@ -57,8 +64,10 @@ export class Subscriptions {
     await this.openPauses(new Set(handlers.map(({ subject }) => subject)));
     const deadLetters = new Set(handlers.flatMap(({ options }) => options.deadLetter?.subject ?? []));
     await Promise.all([...deadLetters].map((subject) => this.deadLetters.check(subject)));
+    this.assertNotDraining();
     const pipelines = new HandlerPipelines(checked, {
       ...this.setup,
+      onAckDropped: (subscribed, message) => this.warnOfDroppedAck(subscribed, message),
       storeDeadLetter: (subject, deadLetter) => this.deadLetters.store(subject, deadLetter),
     });
     this.pipelines = pipelines;
@@ -73,8 +82,12 @@ export class Subscriptions {
         ),
     ]);
     for (const problem of this.optional.problems) this.setup.warn(problem);
-    pipelines.transactions?.start();
-    new NameClashDetector(this.setup.options, this.setup.warn, handlers).find(this.driver);
+    if (this.draining === undefined) pipelines.transactions?.start();
+  }
+
+  /** The app may begin to shut down while it is still starting. */
+  private assertNotDraining(): void {
+    if (this.draining !== undefined) throw new StanClosedError('listen');
   }
 
   /** The pauses have to be known before any handler gets an event. */
@@ -101,9 +114,17 @@ export class Subscriptions {
   }
 
   /** See `ServerStan.pause()`. */
-  async pause(pause: StanPause): Promise<void> {
-    this.assertPausable(pause.subject);
-    await this.pauses.pause(pause);
+  async pause({ subject, forMs, by = this.setup.options.connection.clientId }: PauseOptions): Promise<void> {
+    this.assertPausable(subject);
+    if (this.draining !== undefined) {
+      // No handler starts any more, and a stored pause would stop the other instances and the next release.
+      const idle = this.open.filter((one) => one.subject === subject).map((one) => one.whenIdle());
+      await Promise.race([this.draining, Promise.all(idle)]);
+      return;
+    }
+    const now = Date.now();
+    const until = forMs === undefined ? {} : { until: new Date(now + forMs).toISOString() };
+    await this.pauses.pause({ subject, by, at: new Date(now).toISOString(), ...until });
   }
 
   /** See `ServerStan.resume()`. */
@@ -120,8 +141,26 @@ export class Subscriptions {
     throw new InvalidOptionError('subject', expected, subject, { owner: 'ServerStan.pause()' });
   }
 
+  /** See `ServerStan.problems()`. */
+  problems(): string[] {
+    return [
+      ...(this.driver.problems?.() ?? []),
+      ...this.pauseProblems(),
+      this.pauses.problem,
+      ...this.findStalls(),
+      ...this.optional.problems,
+      ...this.deadLetters.problems,
+      this.pipelines?.transactions?.problem,
+    ].filter((problem) => problem !== undefined);
+  }
+
+  /** Describes each handler that receives nothing new because of failed events. */
+  findStalls(): string[] {
+    return this.open.flatMap((one) => one.describeStall() ?? []);
+  }
+
   /** A sentence for each pause that concerns a handler, and for each handler that could not go on after one. */
-  pauseProblems(): string[] {
+  private pauseProblems(): string[] {
     const paused = this.pauses.active.flatMap(({ subject, by, until }) => {
       const one = this.open.find((other) => other.subject === subject);
       if (one === undefined) return [];
@@ -129,9 +168,8 @@ export class Subscriptions {
       return [`"${subject}" is paused by ${by}${ends}; ${this.resumeRemedy(one)} ends it`];
     });
     const notResumed = this.open.flatMap((one) => {
-      const { resumeError: whyNotResumed } = one;
-      if (whyNotResumed === undefined) return [];
-      const reason = describeError(whyNotResumed).message;
+      if (one.resumeError === undefined) return [];
+      const reason = describeError(one.resumeError).message;
       return [`"${one.subject}" is not handled after a pause: ${reason}; ${this.resumeRemedy(one)} tries again`];
     });
     return [...paused, ...notResumed];
@@ -140,33 +178,6 @@ export class Subscriptions {
   private resumeRemedy(one: HandlerSubscription): string {
     if (this.setup.options.control === undefined) return 'resume() of the server';
     return resumeCommand(one.subject, getServiceName(one.load()));
-  }
-
-  /** Why the pauses of the control channel are not followed, if they are not. */
-  controlProblems(): string[] {
-    const { problem } = this.pauses;
-    return problem === undefined ? [] : [problem];
-  }
-
-  /** A sentence for each handler that gets nothing new because of the events that it has failed. */
-  failureProblems(): string[] {
-    return this.open.flatMap((one) => one.describeStall() ?? []);
-  }
-
-  /** What is missing because the server refuses a channel. */
-  channelProblems(): string[] {
-    return [...this.optional.problems, ...this.deadLetters.problems];
-  }
-
-  /** Why events do not count, if the event store fails. */
-  storeProblems(): string[] {
-    const problem = this.pipelines?.transactions?.problem;
-    return problem === undefined ? [] : [problem];
-  }
-
-  /** What a stop has to wait for. */
-  pending(): { readonly runningHandlers: number; readonly publishes: number } {
-    return { runningHandlers: this.pipelines?.runningCount() ?? 0, publishes: this.outbox.pendingCount() };
   }
 
   /** See `ServerStan.openGapCount()`. */
@@ -180,19 +191,59 @@ export class Subscriptions {
   }
 
   /**
-   * Stops in order; see `ServerStan.close()`. Acks must go out before their subscription is closed: the server ignores
-   * later ones. Resolves with an error if handlers did not finish in time.
+   * Starts no new handlers, and waits up to `drainTimeoutMs` for running ones. The subscriptions stay open, since the server
+   * ignores acks for a closed one. Idempotent; never rejects.
    */
-  async close(): Promise<DrainTimeoutError | undefined> {
-    const { drainTimeoutMs } = this.setup.options;
+  drain(): Promise<void> {
+    this.draining ??= this.stopHandlers();
+    return this.draining;
+  }
+
+  /** Drains, unless that has been done, and closes the session. Never rejects. */
+  async close(): Promise<void> {
+    const earlier = this.drained;
+    await this.drain();
+    const startedAtMs = systemClock.nowMs();
+    if (earlier?.hasTimedOut === true) await isDoneWithin(releasedHandlerGraceMs, earlier.idle);
+    this.isClosed = true;
+    this.outbox.close();
+    await this.driver.close(this.drained?.hasTimedOut === true ? forcedCloseTimeoutMs : undefined);
+    recordServerStop((this.drained?.tookMs ?? 0) + systemClock.nowMs() - startedAtMs);
+  }
+
+  private async stopHandlers(): Promise<void> {
+    const { options, log, warn } = this.setup;
+    const { drainTimeoutMs } = options;
+    const startedAtMs = systemClock.nowMs();
+    const running = (): number => this.pipelines?.runningCount() ?? 0;
+    if (running() > 0 || this.outbox.pendingCount() > 0)
+      log(
+        `stopping: waiting up to ${drainTimeoutMs} ms for ${countHandlers(running(), 'running ')} ` +
+          `and ${this.outbox.pendingCount()} dead letters in flight`,
+      );
     this.pauses.close();
     this.optional.close();
     for (const one of this.open) one.end();
-    const drained = await isDoneWithin(drainTimeoutMs, this.pipelines?.stop() ?? Promise.resolve());
-    const { runningHandlers, publishes } = this.pending();
+    const idle = this.pipelines?.stop() ?? Promise.resolve();
+    const hasTimedOut = !(await isDoneWithin(drainTimeoutMs, idle));
+    this.drained = { tookMs: systemClock.nowMs() - startedAtMs, hasTimedOut, idle };
+    if (!hasTimedOut) return;
+    warn(new DrainTimeoutError(drainTimeoutMs, running(), this.outbox.pendingCount()).message);
+    // The providers are destroyed next. A handler that fails for that reason must not make a dead letter of its event.
     this.outbox.close();
-    await this.driver.close(drained ? undefined : forcedCloseTimeoutMs);
-    return drained ? undefined : new DrainTimeoutError(drainTimeoutMs, runningHandlers, publishes);
+  }
+
+  /** An automatic ack that a lost session drops needs no warning: the loss is logged, and the redelivery is acked again. */
+  private warnOfDroppedAck({ name, options }: Subscribed, { subject, sequence }: DriverMessage): void {
+    const nowMs = systemClock.nowMs();
+    if ((options.ackMode !== 'manual' && !this.isClosed) || nowMs - this.ackWarnedAtMs < ackWarningIntervalMs) return;
+    this.ackWarnedAtMs = nowMs;
+    const reason = this.isClosed
+      ? 'the session has closed; at shutdown, ack in onModuleDestroy() or beforeApplicationShutdown()'
+      : 'its session was lost or its subscription was paused';
+    this.setup.warn(
+      `${name}: the ack of event ${sequence} of "${subject}" was not sent, so the server delivers it again: ${reason}`,
+    );
   }
 
   private async subscribe(one: Subscribed, pipeline: DeliveryPipeline): Promise<void> {
@@ -215,6 +266,12 @@ export class Subscriptions {
   }
 }
 
+/** How long a handler that outlived the drain may still take, since a lifecycle hook may have unblocked it. */
+const releasedHandlerGraceMs = 300;
+
+/** Acks are dropped in batches, so not each one is logged. */
+const ackWarningIntervalMs = 10_000;
+
 /**
  * One subscription of a server: what it has to do, and whether it is paused.
  * @publicApi
@@ -226,10 +283,10 @@ export interface SubscriptionInfo extends HandlerLoad {
 }
 
 /** What the subscriptions of a server need to know and to reach. */
-export interface SubscriptionsSetup extends Omit<PipelinesSetup, 'storeDeadLetter'> {
+export interface SubscriptionsSetup extends Omit<PipelinesSetup, 'storeDeadLetter' | 'onAckDropped'> {
   /** The broker said what a subscription has missed. */
   readonly onLost: (loss: LossInfo) => void;
-  /** Logs what somebody should know, once. */
+  readonly log: (text: string) => void;
   readonly warn: (text: string) => void;
   /** A pause has ended, but the server refused the subscription. */
   readonly onResumeFailure: (error: unknown) => void;

@@ -16,7 +16,7 @@ import {
 } from 'nestjs-stan';
 import { firstValueFrom, lastValueFrom, map, toArray } from 'rxjs';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { PublishErrorEvent } from '../../../lib/nest/client-stan.js';
+import type { PublishErrorEvent } from '../../../lib/nest/events/client-events.js';
 import type { FakeDriverOptions } from '../../support/fake-driver.js';
 import { FakeDriver } from '../../support/fake-driver.js';
 import { collectingLogger } from '../../support/stan-app.js';

@@ -30,7 +30,7 @@ describe('a subject whose pause ends by the control channel', () => {
         /^"ticket:created" is not handled after a pause: .*no permission.*; nestjs-stan resume ticket:created --service orders-0 tries again$/,
       ),
     ]);
-    expect(lines).toEqual([expect.stringMatching(/^going on after a pause failed: .*no permission/)]);
+    expect(lines).toEqual([expect.stringMatching(/^resuming after a pause failed: .*no permission/)]);
 
     await pause();
     expect(server.subscriptions()).toMatchObject([{ state: 'running' }]);

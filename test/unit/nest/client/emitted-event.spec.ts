@@ -1,6 +1,6 @@
 import { firstValueFrom, map } from 'rxjs';
 import { describe, expect, it } from 'vitest';
-import { EmittedEvent } from '../../../lib/nest/client-stan.js';
+import { EmittedEvent } from '../../../../lib/nest/client/emitted-event.js';
 
 const receipt = { guid: 'g', subject: 'a', attempts: 1 };
 

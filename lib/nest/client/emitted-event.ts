@@ -1,0 +1,102 @@
+import { AsyncResource } from 'node:async_hooks';
+import { AsyncSubject, Subscriber } from 'rxjs';
+import type { Observer, Subscription } from 'rxjs';
+
+import { retainShape } from '../../core/kept-shapes.js';
+import type { PublishReceipt } from '../../core/options/publish.js';
+import type { EmitOutcome } from '../../core/publishing/publisher.js';
+
+type PartialObserver = Partial<Observer<PublishReceipt>>;
+
+/**
+ * What `emit()` returns. Early and late subscribers get the same: the receipt and completion, or the error.
+ *
+ * An unhandled failure is reported once: if there is no subscriber when it comes, or one without an error callback, for
+ * which rxjs would throw an uncaught exception.
+ */
+export class EmittedEvent extends AsyncSubject<PublishReceipt> {
+  private isReported = false;
+
+  constructor(private readonly reportUnhandled: (error: Error) => void) {
+    super();
+  }
+
+  settle(error: Error | undefined, receipt: PublishReceipt | undefined): void {
+    if (error !== undefined) {
+      if (!this.observed) this.report(error);
+      this.error(error);
+      return;
+    }
+    // Without an error there is a receipt.
+    if (receipt !== undefined) this.next(receipt);
+    this.complete();
+  }
+
+  override subscribe(
+    observerOrNext?: PartialObserver | ((receipt: PublishReceipt) => void) | null,
+    error?: ((error: unknown) => void) | null,
+    complete?: (() => void) | null,
+  ): Subscription {
+    const observer = this.withErrorCallback(toObserver(observerOrNext, error, complete));
+    const subscription = super.subscribe(inContext(observer));
+    // If an operator unsubscribes its subscriber, this subscription ends too.
+    if (observer instanceof Subscriber) observer.add(subscription);
+    return subscription;
+  }
+
+  private withErrorCallback(observer: PartialObserver): PartialObserver {
+    if (typeof observer.error === 'function') return observer;
+    return {
+      next: (receipt) => observer.next?.(receipt),
+      error: (error: unknown) => this.report(error as Error),
+      complete: () => observer.complete?.(),
+    };
+  }
+
+  private report(error: Error): void {
+    if (this.isReported) return;
+    this.isReported = true;
+    this.reportUnhandled(error);
+  }
+}
+
+// With a subscriber, whose classes of rxjs are kept too.
+const exampleEvent = new EmittedEvent(() => undefined);
+exampleEvent.subscribe();
+retainShape(exampleEvent);
+
+function toObserver(
+  observerOrNext: PartialObserver | ((receipt: PublishReceipt) => void) | null | undefined,
+  error: ((error: unknown) => void) | null | undefined,
+  complete: (() => void) | null | undefined,
+): PartialObserver {
+  // An operator passes its Subscriber, which has an error callback and must not be copied.
+  if (typeof observerOrNext === 'object' && observerOrNext !== null) return observerOrNext;
+  return {
+    ...(observerOrNext == null ? {} : { next: observerOrNext }),
+    ...(error == null ? {} : { error }),
+    ...(complete == null ? {} : { complete }),
+  };
+}
+
+/** Calls a subscriber in the async context in which it subscribed, not in that of the connection. */
+function inContext(observer: PartialObserver): PartialObserver {
+  const context = new AsyncResource('StanEmittedEvent', { requireManualDestroy: true });
+  return {
+    next: (receipt) => context.runInAsyncScope(() => observer.next?.(receipt)),
+    error: (error: unknown) => context.runInAsyncScope(() => observer.error?.(error)),
+    complete: () => context.runInAsyncScope(() => observer.complete?.()),
+  };
+}
+
+/** Settles the promise of `emitAsync()`. Thousands may be pending, so it holds no closure and no `reject`. */
+export class PromisedOutcome implements EmitOutcome {
+  constructor(private readonly resolve: (receipt: PublishReceipt | Promise<never>) => void) {}
+
+  settle(error: Error | undefined, receipt: PublishReceipt | undefined): void {
+    // Without an error there is a receipt. Resolving with a rejected promise rejects, and handles that promise.
+    this.resolve(error === undefined ? (receipt as PublishReceipt) : Promise.reject(error));
+  }
+}
+
+retainShape(new PromisedOutcome(() => undefined));

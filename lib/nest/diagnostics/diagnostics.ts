@@ -1,0 +1,148 @@
+import { Transport } from '@nestjs/microservices';
+
+import type { Driver } from '../../core/driver/driver.js';
+import { checkTransactionLimit } from '../../core/inbox/transaction-limit.js';
+import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
+import type { CheckedHandlers } from '../handlers/handlers.js';
+import { nestPatches } from '../patches/patch-table.js';
+import type { AttachedApp, NestModules } from '../patches/registration.js';
+import { findEmptiedClasses } from './emptied-classes.js';
+import { checkHandlerOptions } from './handler-options.js';
+import { findIgnoredMethods, findNatsHandlers, findOtherTransportHandlers } from './ignored-methods.js';
+import { NameClashDetector } from './name-clash.js';
+import { checkNatsTransport } from './nats-transport.js';
+import { checkSharedClientId } from './shared-client-id.js';
+
+/**
+ * The warnings about set-ups that are allowed but probably a mistake, in the order in which a starting server checks
+ * them. A check must not throw, and the start does not wait for it.
+ *
+ * Three more depend on something other than the start of a server: `old-events` on the first event of a subscription,
+ * `service-watch` on `startService()`, and {@link Diagnostics.findProblems} on each health check.
+ */
+const checks: { readonly beforeConnect: readonly Check[]; readonly afterSubscribe: readonly Check<Connected>[] } = {
+  beforeConnect: [
+    function noHandlers({ handlers, hasProblems, warn }) {
+      if (handlers.length === 0 && !hasProblems)
+        warn('no handler: no controller of this app has a method with @StanEventPattern or @EventPattern for it');
+    },
+    function emptiedPayloads({ handlers, warn }) {
+      for (const { name, callback } of handlers)
+        for (const type of findEmptiedClasses(callback))
+          warn(
+            `${name} gets an empty object: ValidationPipe with "whitelist" removes each property that has no decorator of ` +
+              `class-validator, and ${type} has none; add them, such as @IsString(), or leave out "whitelist"`,
+          );
+    },
+    function handlerOptions({ handlers, warn }) {
+      for (const handler of handlers) checkHandlerOptions(handler, warn);
+    },
+  ],
+  afterSubscribe: [
+    async function transactionLimit({ store, transactional, warn }) {
+      const warning = store === undefined ? undefined : await checkTransactionLimit(store, transactional);
+      if (warning !== undefined) warn(warning);
+    },
+    function nameClash({ options, handlers, driver, warn }) {
+      new NameClashDetector(options, warn, handlers).find(driver);
+    },
+    function sharedClientId({ options, warn }) {
+      const warning = checkSharedClientId(options.connection);
+      if (warning !== undefined) warn(warning);
+    },
+    async function natsTransport({ app, driver, warn }) {
+      if (app !== undefined && listTransportIds(app.modules)?.has(Transport.NATS) === true)
+        await checkNatsTransport(findNatsHandlers(app.modules), driver, warn);
+    },
+  ],
+};
+
+/** Runs the checks of one server, and keeps what they need to know about its app. */
+export class Diagnostics {
+  /** Undefined until Nest registers the handlers. */
+  app: AttachedApp | undefined;
+  /** Set if Nest registered a handler without going through the patched registration. */
+  isNestUnpatched = false;
+  private ignored: { readonly app: AttachedApp; readonly moduleCount: number; readonly problems: string[] } | undefined;
+  private readonly logged = new Set<string>();
+
+  constructor(
+    private readonly options: ResolvedServerOptions,
+    private readonly warn: (text: string) => void,
+  ) {}
+
+  beforeConnect(checked: CheckedHandlers, transportId: unknown): void {
+    const hasProblems = this.findProblems(transportId, checked.handlers.length > 0).length > 0;
+    for (const check of checks.beforeConnect) void check({ ...checked, hasProblems, warn: this.warn });
+  }
+
+  afterSubscribe(checked: CheckedHandlers, driver: Driver): void {
+    const { app, options, warn } = this;
+    for (const check of checks.afterSubscribe) void check({ ...checked, app, options, driver, warn });
+  }
+
+  onLateGlobal(method: string): void {
+    this.warnOnce(
+      `${method}() came too late: events are handled without what it sets; call it before startService(), or before ` +
+        'connectMicroservice()',
+    );
+  }
+
+  /** Reasons why events are not handled, or not correctly. Each is logged once. */
+  findProblems(transportId: unknown, hasHandlers: boolean): readonly string[] {
+    const problems = [
+      ...(this.isNestUnpatched ? [unpatchedNest] : []),
+      ...(this.app?.missingPatches ?? []).map((name) => {
+        const { target, ifMissing } = nestPatches[name];
+        return `nestjs-stan cannot patch ${target} in this version of Nest: ${ifMissing}`;
+      }),
+      ...this.findIgnored(transportId, hasHandlers),
+    ];
+    for (const problem of problems) this.warnOnce(problem);
+    return problems;
+  }
+
+  /** Cached, since each health check asks. Only a new registration or a lazily loaded module changes the result. */
+  private findIgnored(transportId: unknown, hasHandlers: boolean): readonly string[] {
+    const { app, ignored } = this;
+    if (app === undefined) return [];
+    const { modules, registeredModules } = app;
+    if (ignored?.app === app && ignored.moduleCount === modules.size) return ignored.problems;
+    const running = hasHandlers ? undefined : listTransportIds(modules);
+    const problems = [
+      ...findIgnoredMethods(modules, registeredModules, transportId),
+      ...(running === undefined ? [] : findOtherTransportHandlers(modules, transportId, running)),
+    ].map(({ name, reason }) => `${name} is not subscribed: ${reason}`);
+    this.ignored = { app, moduleCount: modules.size, problems };
+    return problems;
+  }
+
+  private warnOnce(text: string): void {
+    if (!this.logged.has(text)) this.warn(text);
+    this.logged.add(text);
+  }
+}
+
+type Check<Known = { readonly hasProblems: boolean }> = (
+  server: CheckedHandlers & Known & { readonly warn: (text: string) => void },
+) => void | Promise<void>;
+
+interface Connected {
+  readonly app: AttachedApp | undefined;
+  readonly options: ResolvedServerOptions;
+  readonly driver: Driver;
+}
+
+const unpatchedNest =
+  'this app runs on another copy of @nestjs/microservices than nestjs-stan: a failure of a handler arrives as "Internal ' +
+  'server error", so NonRetriableException and RetryLaterException have no effect; install nestjs-stan beside the Nest ' +
+  'of this app, or one version of Nest for all';
+
+/** The transport ids of all servers of an app; undefined if this version of Nest does not list them. */
+function listTransportIds(modules: NestModules): ReadonlySet<unknown> | undefined {
+  const servers = modules.getRpcTargetRegistry?.();
+  if (servers === undefined) return undefined;
+  const ids = new Set<unknown>();
+  servers.subscribe((server) => ids.add((server as { readonly transportId?: unknown }).transportId)).unsubscribe();
+  return ids;
+}

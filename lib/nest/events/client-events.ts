@@ -1,0 +1,74 @@
+import type { Driver, DriverEvent } from '../../core/driver/driver.js';
+import { StanError } from '../../core/errors/base.js';
+import { describeError, isError } from '../../core/errors/describe.js';
+import type { PublishSettledEvent } from '../../core/observe/publish-observer.js';
+import { publishConnectionEvent } from '../../core/observe/telemetry.js';
+import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
+import { patternText } from '../../core/publishing/publisher.js';
+import { logLine } from '../log/log.js';
+import type { SafeLogger } from '../log/log.js';
+import { EventHub, connectionEventNames } from './event-hub.js';
+import type { CallbacksOf, EventNames, StanConnectionEvent } from './event-hub.js';
+import { logConnectionEvent } from './log-events.js';
+
+/** Reports what happens in a client to the log, the listeners of `on()` and the diagnostics channels. */
+export class ClientEvents {
+  readonly hub = new EventHub((error) => this.log.failed('a listener of on()', error));
+
+  constructor(
+    private readonly connection: ResolvedConnectionOptions,
+    private readonly log: SafeLogger,
+  ) {}
+
+  onConnectionEvent(event: DriverEvent, driver: Driver): void {
+    if (event.type !== 'status') this.hub.emit(event);
+    publishConnectionEvent(event, this.connection.clientId);
+    logConnectionEvent(this.log, event, this.connection.clientId, driver.describe());
+  }
+
+  /** An `emit()` has failed, and no subscriber handles the error. */
+  onUnhandledFailure(pattern: unknown, data: unknown, error: Error): void {
+    const { message, cause } = error;
+    const reason = isError(cause) ? describeError(cause).message : '';
+    const reasons = message.includes(reason) ? message : `${message}; ${reason}`;
+    const subject = patternText(pattern);
+    logLine(this.log, {
+      level: 'error',
+      text: `an event for "${subject}" is not known to be stored: ${reasons}`,
+      fields: {
+        subject,
+        clientId: this.connection.clientId,
+        event: 'publishError',
+        code: error instanceof StanError ? error.code : undefined,
+      },
+    });
+    const event: PublishErrorEvent = { type: 'publishError', pattern, data, error };
+    this.hub.emit(event);
+  }
+}
+
+/**
+ * An event is not known to be stored, and no subscriber has handled that.
+ * @publicApi
+ */
+export interface PublishErrorEvent {
+  readonly type: 'publishError';
+  /** The pattern as it was given to `emit()`. */
+  readonly pattern: unknown;
+  /** The data as it was given to `emit()`. */
+  readonly data: unknown;
+  /** A `StanError`, or the error that a dispatch hook threw. */
+  readonly error: Error;
+}
+
+/**
+ * The events of `ClientStan.on()`.
+ * @publicApi
+ */
+export type StanClientEvents = CallbacksOf<StanConnectionEvent | PublishErrorEvent | PublishSettledEvent>;
+
+export const clientEventNames: EventNames<StanClientEvents> = {
+  ...connectionEventNames,
+  publishError: true,
+  publishSettled: true,
+};

@@ -1,0 +1,75 @@
+import type { SubscriptionLag } from '../../core/channel-info.js';
+import { isDoneWithin } from '../../core/clock.js';
+import type { DeliveryEvent } from '../../core/delivery/delivery-event.js';
+import { LostEvents } from '../../core/delivery/lost-events.js';
+import type { LossInfo } from '../../core/delivery/lost-events.js';
+import type { Driver, DriverEvent } from '../../core/driver/driver.js';
+import type { CountingEvent } from '../../core/inbox/gated-handler.js';
+import { publishConnectionEvent, publishDeliveryEvent } from '../../core/observe/telemetry.js';
+import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
+import type { StanLagSource } from '../../core/options/server-and-client.js';
+import type { SubscribableHandler } from '../handlers/handlers.js';
+import type { SafeLogger } from '../log/log.js';
+import { EventHub } from './event-hub.js';
+import { logConnectionEvent, logCountingEvent, logDeliveryEvent, logEventsLost } from './log-events.js';
+
+/** Reports what happens in a server to the log, the listeners of `on()` and the diagnostics channels. */
+export class ServerEvents {
+  readonly hub = new EventHub((error) => this.log.failed('a listener of on()', error));
+  private readonly lostEvents = new LostEvents((event) => {
+    logEventsLost(this.log, event);
+    this.hub.emit(event);
+  });
+  private loggedStalls: ReadonlySet<string> = new Set();
+
+  constructor(
+    private readonly connection: ResolvedConnectionOptions,
+    private readonly getLog: () => SafeLogger,
+    /** Describes each subscription that receives nothing new because of failed events. */
+    private readonly findStalls: () => readonly string[],
+  ) {}
+
+  get log(): SafeLogger {
+    return this.getLog();
+  }
+
+  onConnectionEvent(event: DriverEvent, driver: Driver): void {
+    if (event.type !== 'status') this.hub.emit(event);
+    publishConnectionEvent(event, this.connection.clientId);
+    logConnectionEvent(this.log, event, this.connection.clientId, driver.describe());
+  }
+
+  onDeliveryEvent(event: DeliveryEvent | CountingEvent): void {
+    if (event.type === 'parked' || event.type === 'unparked' || event.type === 'gapOpen')
+      logCountingEvent(this.log, event);
+    else logDeliveryEvent(this.log, event);
+    if (event.type !== 'handled') this.logNewStalls();
+    this.hub.emit(event);
+    publishDeliveryEvent(event, this.connection.clientId);
+  }
+
+  /** Reports, once, the events that the limits of a channel dropped before a subscription read them. */
+  onLoss(loss: LossInfo | SubscriptionLag): void {
+    this.lostEvents.observe(loss);
+  }
+
+  /** Must run before subscribing: afterwards the server does not show which events are missing. */
+  async findLostEvents(source: StanLagSource, handlers: readonly SubscribableHandler[]): Promise<void> {
+    const { clientId, connectTimeoutMs } = this.connection;
+    const queries = handlers.map(async ({ subject, options: { queueGroup, durableName } }) => {
+      if (durableName === undefined) return;
+      const consumer = { queueGroup, durableName, clientId: queueGroup === undefined ? clientId : undefined };
+      const lag = await source.of(subject, consumer);
+      if (lag !== undefined) this.onLoss(lag);
+    });
+    // An unresponsive monitoring port must not delay the handlers for long.
+    await isDoneWithin(connectTimeoutMs, Promise.allSettled(queries));
+  }
+
+  /** A stall that ends and comes back is logged again. */
+  private logNewStalls(): void {
+    const stalls = new Set(this.findStalls());
+    for (const stall of stalls) if (!this.loggedStalls.has(stall)) this.log.warn(stall);
+    this.loggedStalls = stalls;
+  }
+}

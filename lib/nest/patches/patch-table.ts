@@ -1,0 +1,91 @@
+/**
+ * Every place where this package changes an object that belongs to Nest. `npm run test:nest-versions` tests them on the
+ * oldest and newest supported versions.
+ */
+export const nestPatches = {
+  patternTracking: {
+    target: 'Reflect.defineMetadata',
+    scope: 'process',
+    appliedAt: 'import',
+    why: 'Nest stores a pattern on the function alone, so a decorator that replaces the method leaves no trace of it',
+    ifMissing: 'such a handler is not subscribed, and no warning says so unless it has @Payload() or @Ctx()',
+  },
+  registration: {
+    target: 'NestMicroservice.prototype.registerListeners',
+    scope: 'process',
+    appliedAt: 'new ServerStan()',
+    why: 'a transport receives bare functions, and no reference to its app',
+    ifMissing: 'none of the patches that are applied at registration is applied',
+  },
+  baseExceptionFilter: {
+    target: 'BaseRpcExceptionFilter.prototype.catch',
+    scope: 'process',
+    appliedAt: 'new ServerStan()',
+    why: 'Nest replaces every unknown error with "Internal server error" before a transport sees it',
+    ifMissing: 'the constructor throws STAN_INCOMPATIBLE_DEPENDENCY',
+  },
+  shutdownOrder: {
+    target: 'NestApplicationContext.prototype.callDestroyHook and callBeforeShutdownHook; close() of the microservice',
+    scope: 'process',
+    appliedAt: 'registration',
+    why: 'no lifecycle hook runs before every onModuleDestroy(), and a transport has one close() for two steps',
+    ifMissing:
+      'handlers may run after their providers are destroyed; call close() on the server before closing the app',
+  },
+  controllers: {
+    target: 'ListenersController.registerPatternHandlers',
+    scope: 'app',
+    appliedAt: 'registration',
+    why: 'addHandler() does not say which controller a handler belongs to',
+    ifMissing: 'handlers are named after the class with the decorator, and methods replaced by a decorator are ignored',
+  },
+  exceptionFilters: {
+    target: 'ExceptionFiltersContext.create',
+    scope: 'app',
+    appliedAt: 'registration',
+    why: "a transport sees only a filter's result, and cannot tell a returned error from a handler's return value",
+    ifMissing: 'an event is acked if a filter returns its error, and a final failure that a filter converts is retried',
+  },
+  methodTracking: {
+    target: 'InterceptorsConsumer.intercept',
+    scope: 'app',
+    appliedAt: 'registration',
+    why: 'an interceptor such as timeout() can complete while the method is still running',
+    ifMissing: 'an event may be retried, or its transaction committed, while its method is still running',
+  },
+  pipeErrors: {
+    target: 'PipesConsumer.apply',
+    scope: 'app',
+    appliedAt: 'registration',
+    why: 'an error does not say whether a pipe or the method threw it',
+    ifMissing: 'an invalid event may be retried before it becomes a dead letter',
+  },
+  directCall: {
+    target: 'RpcContextCreator.create',
+    scope: 'app',
+    appliedAt: 'registration',
+    why: 'Nest does not say which guards, pipes, interceptors and filters apply to a handler',
+    ifMissing:
+      'Nest calls every handler, which is slower, and there is no warning about a whitelist that removes everything',
+  },
+  lateGlobals: {
+    target: 'ApplicationConfig.useGlobalPipes, useGlobalGuards, useGlobalInterceptors and useGlobalFilters',
+    scope: 'app',
+    appliedAt: 'registration',
+    why: 'a hybrid app silently ignores them for handlers that are already registered',
+    ifMissing: 'there is no warning when they are called too late',
+  },
+} as const satisfies Record<string, NestPatch>;
+
+export type PatchName = keyof typeof nestPatches;
+
+interface NestPatch {
+  readonly target: string;
+  /** `app`: only objects of a microservice that runs on a `ServerStan`. */
+  readonly scope: 'process' | 'app';
+  readonly appliedAt: 'import' | 'new ServerStan()' | 'registration';
+  /** Why no public API does the job. */
+  readonly why: string;
+  /** What happens if a version of Nest does not have the target. */
+  readonly ifMissing: string;
+}

@@ -1,0 +1,70 @@
+import type { ShutdownHooks } from '../patches/shutdown-order.js';
+
+/**
+ * A server's part in the shutdown of its app:
+ *
+ * 1. No new handler starts, and running ones finish.
+ * 2. The steps given to {@link afterDrain} run. Providers and the session are still available.
+ * 3. Nest calls `onModuleDestroy()` and `beforeApplicationShutdown()`, which can still ack.
+ * 4. The session closes, and the steps given to {@link afterClose} run.
+ * 5. Nest closes HTTP, then calls `onApplicationShutdown()`, in which clients drain and close.
+ *
+ * Steps run only when the app shuts down, not when the server alone is closed. A step that fails is logged.
+ */
+export class AppShutdown implements ShutdownHooks {
+  private readonly afterDrainSteps: Step[] = [];
+  private readonly afterCloseSteps: Step[] = [];
+  private isCloseDeferred = false;
+
+  constructor(private readonly server: StoppableServer) {}
+
+  /** For work that handlers feed and that needs the app's providers, such as an outbox relay. */
+  afterDrain(step: Step): void {
+    this.afterDrainSteps.push(step);
+  }
+
+  afterClose(step: Step): void {
+    this.afterCloseSteps.push(step);
+  }
+
+  async beforeLifecycleHooks(): Promise<void> {
+    await this.server.drain();
+    await this.run(this.afterDrainSteps);
+  }
+
+  async afterLifecycleHooks(): Promise<void> {
+    this.isCloseDeferred = false;
+    await this.server.close();
+    await this.run(this.afterCloseSteps);
+  }
+
+  deferNextClose(): void {
+    this.isCloseDeferred = true;
+  }
+
+  /** True once after {@link deferNextClose}: this call of the server's `close()` must leave the session open. */
+  takeDeferredClose(): boolean {
+    const { isCloseDeferred } = this;
+    this.isCloseDeferred = false;
+    return isCloseDeferred;
+  }
+
+  private async run(steps: readonly Step[]): Promise<void> {
+    for (const step of steps) {
+      try {
+        await step();
+      } catch (error) {
+        this.server.onFailure(error);
+      }
+    }
+  }
+}
+
+/** Must be idempotent: an app can be closed more than once. */
+type Step = () => void | Promise<void>;
+
+interface StoppableServer {
+  drain(): Promise<void>;
+  close(): Promise<void>;
+  onFailure(error: unknown): void;
+}

@@ -1,0 +1,148 @@
+import {
+  BadRequestException,
+  Catch,
+  Controller,
+  UseFilters,
+  UseInterceptors,
+  UsePipes,
+  ValidationPipe,
+} from '@nestjs/common';
+import type { CallHandler } from '@nestjs/common';
+import { Payload } from '@nestjs/microservices';
+import { Exclude, Transform } from 'class-transformer';
+import { IsInt, IsOptional } from 'class-validator';
+import { EMPTY, of, takeUntil, Subject } from 'rxjs';
+import { describe, expect, it } from 'vitest';
+
+import { NonRetriableException, RetryLaterException, StanEventPattern } from '../../../../lib/index.js';
+import { startFakeApp } from '../../../support/fake-app.js';
+import { settled } from '../../../support/fake-clock.js';
+import { eventually, latch } from '../../../support/wait.js';
+
+class Order {
+  @IsInt()
+  id!: number;
+
+  @IsOptional()
+  @Transform(({ value }) => (value === 'later' ? fail(new RetryLaterException(60_000)) : value / 100))
+  amount?: number;
+
+  @Exclude()
+  isAdmin?: boolean;
+
+  @IsOptional()
+  details?: object;
+}
+
+const fail = (error: unknown): never => {
+  throw error;
+};
+
+/** Delivers one event to a method with these decorators. `outcome` resolves with `acked`, or with what follows its failure. */
+async function deliver(decorators: MethodDecorator[], body: (order: Order) => unknown, data = '{"id":1}') {
+  @Controller()
+  class Orders {
+    @StanEventPattern('placed', { retry: false, deadLetter: { subject: 'dead' } })
+    placed(@Payload() order: Order): unknown {
+      return body(order);
+    }
+  }
+  const descriptor = Object.getOwnPropertyDescriptor(Orders.prototype, 'placed')!;
+  for (const decorate of decorators) decorate(Orders.prototype, 'placed', descriptor);
+  const { server, driver } = await startFakeApp({ controllers: [Orders] });
+  const end = latch<string>();
+  server.on('handled', () => end.open('acked'));
+  server.on('handlerError', ({ next }) => end.open(next));
+  const message = driver.subscriptionOf('placed').deliver({ data })!;
+  return { message, outcome: end.wait() };
+}
+
+const outcomeWith = async (...args: Parameters<typeof deliver>) => (await deliver(...args)).outcome;
+
+describe('pipes', () => {
+  it('give the handler exactly what they return', async () => {
+    const seen: Order[] = [];
+    const pipes = UsePipes(new ValidationPipe({ transform: true }));
+    await outcomeWith([pipes], (order) => seen.push(order), '{"id":1,"amount":1250,"isAdmin":true}');
+    expect(seen[0]).toBeInstanceOf(Order);
+    expect(seen).toEqual([{ id: 1, amount: 12.5 }]);
+  });
+
+  it.each([
+    ['its default exception', {}, '{"id":"x"}'],
+    ['status 500', { errorHttpStatusCode: 500 }, '{"id":"x"}'],
+    ['a plain error', { exceptionFactory: () => new Error('invalid') }, '{"id":"x"}'],
+    ['a string', { exceptionFactory: () => 'invalid' }, '{"id":"x"}'],
+    ['a stack overflow', {}, `{"id":1,"details":${'{"a":'.repeat(20_000)}1${'}'.repeat(20_000)}}`],
+  ])('make a failure final if ValidationPipe throws %s', async (_, options, data) => {
+    expect(await outcomeWith([UsePipes(new ValidationPipe(options))], () => undefined, data)).toBe('deadLetter');
+  });
+
+  it('keep the meaning of a RetryLaterException thrown inside ValidationPipe', async () => {
+    const pipes = UsePipes(new ValidationPipe());
+    expect(await outcomeWith([pipes], () => undefined, '{"id":1,"amount":"later"}')).toBe('redelivery');
+  });
+
+  it.each([
+    [new BadRequestException('no such id'), 'deadLetter'],
+    [new Error('the database is down'), 'redelivery'],
+  ])('other than ValidationPipe are judged by their status: %o', async (error, next) => {
+    expect(await outcomeWith([UsePipes({ transform: () => fail(error) })], () => undefined)).toBe(next);
+  });
+
+  it('are not blamed for a 400 of the method, and are not modified', async () => {
+    const pipe = new ValidationPipe();
+    const before = { ...pipe };
+    expect(await outcomeWith([UsePipes(pipe)], () => fail(new BadRequestException('too early')))).toBe('redelivery');
+    expect({ ...pipe }).toEqual(before);
+  });
+});
+
+const passThrough = UseInterceptors({ intercept: (_context: unknown, next: CallHandler) => next.handle() });
+
+describe.each([
+  ['alone', []],
+  ['after an interceptor', [passThrough]],
+])('an exception filter %s', (_, others) => {
+  const filter = (handle: (error: unknown) => unknown) => {
+    @Catch()
+    class Filter {
+      catch = handle;
+    }
+    return [UseFilters(new Filter()), ...others];
+  };
+  const down = new Error('the database is down');
+
+  it.each([
+    ['returns the error', (error: unknown) => error, down, 'redelivery'],
+    ['returns another error', () => new Error('mapped'), down, 'redelivery'],
+    ['resolves with the error', async (error: unknown) => error, down, 'redelivery'],
+    ['returns a thrown string', (error: unknown) => error, 'down', 'redelivery'],
+    ['returns a final error', (error: unknown) => error, new NonRetriableException('no'), 'deadLetter'],
+    ['throws a final error', () => fail(new NonRetriableException('no')), down, 'deadLetter'],
+    ['converts a final error', () => fail(new Error('mapped')), new NonRetriableException('no'), 'deadLetter'],
+    ['returns EMPTY', () => EMPTY, down, 'acked'],
+    ['returns an observable of a value', () => of({ error: 'logged' }), down, 'acked'],
+  ])('that %s', async (_name, handle, thrown, outcome) => {
+    expect(await outcomeWith(filter(handle), () => fail(thrown))).toBe(outcome);
+  });
+});
+
+it('an interceptor that completes early does not get the event acked before the method ends', async () => {
+  const [started, mayEnd] = [latch(), latch()];
+  const stop = new Subject<void>();
+  const early = UseInterceptors({
+    intercept: (_context: unknown, next: CallHandler) => next.handle().pipe(takeUntil(stop)),
+  });
+  const { message, outcome } = await deliver([early], () => {
+    started.open();
+    return mayEnd.promise;
+  });
+  await started.wait();
+  stop.next();
+  await settled();
+  expect(message.acks).toBe(0);
+  mayEnd.open();
+  expect(await outcome).toBe('acked');
+  await eventually(() => message.acks === 1);
+});
