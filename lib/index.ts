@@ -5,6 +5,8 @@ import './nest/patches/pattern-tracking.js';
 
 // The transport that receives events
 export { ServerStan } from './nest/server-stan.js';
+export { StanBatch, type StanBatchWrite } from './nest/stan-batch.js';
+export type { StanBatchOptions } from './core/options/batch.js';
 export { StanContext, StanTransaction } from './nest/stan-context.js';
 export { StanEventPattern, STAN_TRANSPORT } from './nest/stan-event-pattern.js';
 export { StanParked } from './nest/stan-parked.js';

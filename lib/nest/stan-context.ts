@@ -8,6 +8,7 @@ import { retainShape } from '../core/kept-shapes.js';
 import type { HandlerDelivery } from '../core/delivery/delivery.js';
 import { hasBrand, setBrand } from '../core/errors/base.js';
 import { NoTransactionError } from '../core/errors/delivery.js';
+import type { BatchScope } from '../core/inbox/batch-inbox.js';
 import { mergeHeaders } from '../core/payload/codec.js';
 
 /**
@@ -20,10 +21,13 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   }
 
   private headers: ReadonlyMap<string, string> | undefined = undefined;
+  /** @internal */
+  readonly batchScope: BatchScope | undefined;
 
   /** @internal */
-  constructor(delivery: HandlerDelivery, transaction?: unknown) {
+  constructor(delivery: HandlerDelivery, transaction?: unknown, batchScope?: BatchScope) {
     super(transaction === undefined ? [delivery] : [delivery, transaction]);
+    this.batchScope = batchScope;
   }
 
   /** The subject (STAN: channel) the event was published on. */

@@ -18,6 +18,7 @@ export class Gates {
   /** When each delivered event began to wait for its handler, in arrival order. */
   private readonly waiting = new Map<HandlerDelivery, number>();
   private outage: { readonly reason: string; readonly overAtMs: number } | undefined;
+  private isStarted = false;
 
   constructor(
     private readonly setup: GateSetup,
@@ -81,8 +82,7 @@ export class Gates {
       try {
         if (runs !== undefined && !isFirst && origin === undefined) delivery.setRunCount?.(await runs.begin(message));
         const outcome = await gate(data, delivery);
-        this.outage = undefined;
-        this.sweeper.hasWritten();
+        this.recordWrite();
         return outcome;
       } catch (error) {
         if (!isStoreUnavailable(error)) {
@@ -104,8 +104,10 @@ export class Gates {
     };
   }
 
+  /** Idempotent. */
   start(): void {
-    this.sweeper.start();
+    if (!this.isStarted) this.sweeper.start();
+    this.isStarted = true;
   }
 
   /** Starts nothing new: early events are parked at once, and no further parked event runs. */
@@ -116,7 +118,12 @@ export class Gates {
     await this.sweeper.stop();
   }
 
-  private recordOutage(reason: string, { options }: GatedHandler): void {
+  recordWrite(): void {
+    this.outage = undefined;
+    this.sweeper.hasWritten();
+  }
+
+  recordOutage(reason: string, { options }: Pick<GatedHandler, 'options'>): void {
     // Expire the problem: another member may get the redelivery, and this one would never see the store recover.
     const overAtMs = this.setup.clock.nowMs() + options.ackWaitMs * 2;
     this.outage = { reason, overAtMs };

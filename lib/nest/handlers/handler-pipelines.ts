@@ -5,6 +5,7 @@ import type { DeliveryEvent, DeliveryPipelineSetup } from '../../core/delivery/d
 import { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
 import type { DriverMessage } from '../../core/driver/driver.js';
 import type { StanEventStore } from '../../core/event-store.js';
+import { BatchInbox } from '../../core/inbox/batch-inbox.js';
 import type { GatedHandler, CountingEvent, Gate } from '../../core/inbox/gated-handler.js';
 import { Gates } from '../../core/inbox/gates.js';
 import { HandleObserver } from '../../core/observe/handle-observer.js';
@@ -14,8 +15,9 @@ import type { ResolvedServerOptions } from '../../core/options/server-and-client
 import type { ResolvedSubscriptionOptions } from '../../core/options/subscription.js';
 import { covers, isPattern } from '../../core/options/subject-patterns.js';
 import type { Decoder } from '../../core/payload/codec.js';
+import { BatchScopes } from './batch-scopes.js';
 import { exceptionClassifier } from './exceptions.js';
-import { createDecode } from './handlers.js';
+import { createDecode, requireStore } from './handlers.js';
 import type { CheckedHandlers, SubscribableHandler } from './handlers.js';
 import { ReplayInbox, toReplayGroups } from './replay-inbox.js';
 import type { HandlerRunner, ObservedHandler } from './run-handler.js';
@@ -25,8 +27,10 @@ export class HandlerPipelines {
   private readonly pipelines: ReadonlyMap<SubscribableHandler, DeliveryPipeline>;
   /** They only give dead letters to the pipelines of their handlers. */
   private readonly replays: ReadonlyMap<ReplayInbox, DeliveryPipeline>;
-  /** Only if there are handlers with the option `version` or `inbox`. */
-  readonly transactions: Gates | undefined;
+  /** Set once a handler or one of its batches needs the event store. */
+  transactions: Gates | undefined;
+  private readonly batchScopes: BatchScopes;
+  private isStopped = false;
   /** The handlers whose subject is a pattern. */
   private readonly wildcardHandlers: readonly SubscribableHandler[];
 
@@ -34,6 +38,7 @@ export class HandlerPipelines {
     { handlers, transactional, store }: CheckedHandlers,
     private readonly setup: PipelinesSetup,
   ) {
+    this.batchScopes = new BatchScopes(handlers, (handler) => this.openBatchInbox(handler, store));
     this.wildcardHandlers = handlers.filter(({ subject }) => isPattern(subject));
     const counts = new Map(transactional.map((handler) => [handler, this.toTransactional(handler)]));
     this.transactions = store === undefined ? undefined : this.openTransactions(store, [...counts.values()]);
@@ -67,6 +72,7 @@ export class HandlerPipelines {
 
   /** Begins nothing more. Resolves once nothing runs. */
   async stop(): Promise<void> {
+    this.isStopped = true;
     const pipelines = [...this.pipelines.values(), ...this.replays.values()];
     for (const pipeline of pipelines) pipeline.stop();
     await Promise.all([this.transactions?.stop(), ...pipelines.map((pipeline) => pipeline.whenIdle())]);
@@ -83,6 +89,14 @@ export class HandlerPipelines {
       storeDeadLetter,
     };
     return new Gates(setup, transactional, onStoreFailure);
+  }
+
+  private openBatchInbox(handler: SubscribableHandler, known: StanEventStore | undefined): BatchInbox {
+    const store = known ?? requireStore(this.setup.options, `the option inbox of the StanBatch in ${handler.name}`);
+    const gates = (this.transactions ??= this.openTransactions(store, []));
+    return new BatchInbox(store, gates, () => {
+      if (!this.isStopped) gates.start();
+    });
   }
 
   private toTransactional(handler: SubscribableHandler): GatedHandler {
@@ -158,7 +172,11 @@ export class HandlerPipelines {
   }
 
   private observe(handler: SubscribableHandler): ObservedHandler {
-    return { handler, observer: new HandleObserver(this.setup.telemetry) };
+    return {
+      handler,
+      observer: new HandleObserver(this.setup.telemetry),
+      batchScope: this.batchScopes.create(handler),
+    };
   }
 
   private pipelineBasics(subscribed: Subscribed, observer: HandleObserver): PipelineBasics {

@@ -134,12 +134,17 @@ export function selectTransactionalHandlers(handlers: readonly SubscribableHandl
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function resolveStore(
-  { store }: Pick<ResolvedServerOptions, 'store'>,
+  options: Pick<ResolvedServerOptions, 'store'>,
   [needing]: readonly SubscribableHandler[],
 ): StanEventStore | undefined {
   if (needing === undefined) return undefined;
   const name = needing.options.version === undefined ? 'inbox' : 'version';
-  const expected = `a StanEventStore, which the option ${name} of ${needing.name} needs`;
+  return requireStore(options, `the option ${name} of ${needing.name}`);
+}
+
+/** @throws InvalidOptionError (STAN_INVALID_OPTION) */
+export function requireStore({ store }: Pick<ResolvedServerOptions, 'store'>, neededBy: string): StanEventStore {
+  const expected = `a StanEventStore, which ${neededBy} needs`;
   const found: unknown = typeof store === 'function' ? store() : store;
   if (!isEventStore(found)) throw new InvalidOptionError('store', expected, found, { owner: 'ServerStan' });
   return found;

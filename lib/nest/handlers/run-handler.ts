@@ -1,5 +1,6 @@
 import type { HandlerDelivery } from '../../core/delivery/delivery.js';
 import { ignoreRejection } from '../../core/errors/describe.js';
+import type { BatchScope } from '../../core/inbox/batch-inbox.js';
 import type { HandleObserver } from '../../core/observe/handle-observer.js';
 import { isPattern } from '../../core/options/subject-patterns.js';
 import type { HandleAbout } from '../../core/options/server-and-client.js';
@@ -20,13 +21,13 @@ export class HandlerRunner {
    * @param transaction - in which the event counts, if the handler has the option `version` or `inbox`
    */
   run(
-    { handler, observer }: ObservedHandler,
+    { handler, observer, batchScope }: ObservedHandler,
     sequence: number,
     data: unknown,
     delivery: HandlerDelivery,
     transaction?: unknown,
   ): Promise<void> | undefined {
-    const context = new StanContext(delivery, transaction);
+    const context = new StanContext(delivery, transaction, batchScope);
     // Fast path: neither telemetry nor a diagnostics channel observes the run.
     if (!observer.isOn()) return this.runWithHooks(handler, data, context);
     const run = (): Promise<void> => this.runWithHooks(handler, data, context) ?? Promise.resolve();
@@ -124,6 +125,7 @@ export interface ProcessingHooks {
 export interface ObservedHandler {
   readonly handler: SubscribableHandler;
   readonly observer: HandleObserver;
+  readonly batchScope: BatchScope;
 }
 
 /** Not an async function: a synchronous method without guards, pipes, interceptors or filters needs no promise. */

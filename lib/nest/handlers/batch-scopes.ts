@@ -1,0 +1,75 @@
+import { HandlerConflictError, InvalidOptionError } from '../../core/errors/options.js';
+import type { BatchInbox, BatchScope, InboxTarget } from '../../core/inbox/batch-inbox.js';
+import { getInboxConsumer } from '../../core/inbox/inbox-gate.js';
+import type { InboxOptions } from '../../core/options/exactly-once.js';
+import type { SubscribableHandler } from './handlers.js';
+
+/**
+ * Connects the batches of a server's handlers to its event store. A `StanBatch` is a plain object that the server cannot
+ * discover, so the checks that `inbox` on a handler gets at start run at the first `add()`.
+ */
+export class BatchScopes {
+  private inbox: BatchInbox | undefined;
+  /** The handler that records under each consumer. */
+  private readonly owners = new Map<string, SubscribableHandler>();
+
+  /** @param openInbox - throws if the server has no `store` */
+  constructor(
+    handlers: readonly SubscribableHandler[],
+    private readonly openInbox: (handler: SubscribableHandler) => BatchInbox,
+  ) {
+    for (const handler of handlers) {
+      const { inbox } = handler.options;
+      if (inbox !== undefined) this.owners.set(getInboxConsumer(handler, inbox), handler);
+    }
+  }
+
+  create(handler: SubscribableHandler): BatchScope {
+    let last: { readonly options: InboxOptions; readonly target: InboxTarget } | undefined;
+    return {
+      resolveTarget: (options) => {
+        assertNoTransaction(handler);
+        if (options === undefined) return undefined;
+        if (last?.options !== options) last = { options, target: this.createTarget(handler, options) };
+        return last.target;
+      },
+    };
+  }
+
+  private createTarget(handler: SubscribableHandler, options: InboxOptions): InboxTarget {
+    const consumer = getInboxConsumer(handler, options);
+    if (options.consumer === undefined) this.claimDefaultConsumer(handler, consumer);
+    this.inbox ??= this.openInbox(handler);
+    return { inbox: this.inbox, consumer, options: handler.options };
+  }
+
+  private claimDefaultConsumer(handler: SubscribableHandler, consumer: string): void {
+    const { name, subject, service, hasStableService, options } = handler;
+    if (!hasStableService) {
+      const expected = 'inbox.consumer, or a queueGroup, durableName or clientId that is the same after a restart';
+      throw new InvalidOptionError('inbox', expected, service, { owner: `the StanBatch in ${name}` });
+    }
+    // Each handler would see the other's ids as duplicates.
+    const owner = this.owners.get(consumer) ?? handler;
+    if (owner !== handler) {
+      const { queueGroup, durableName } = options;
+      throw new HandlerConflictError({
+        firstHandler: owner.name,
+        secondHandler: name,
+        subject,
+        queueGroup,
+        durableName,
+      });
+    }
+    this.owners.set(consumer, handler);
+  }
+}
+
+/** Such a handler would hold one database connection while it waits for another, and could exhaust the pool. */
+function assertNoTransaction({ name, options: { inbox, version } }: SubscribableHandler): void {
+  if (inbox === undefined && version === undefined) return;
+  const expected = 'false in a handler that calls StanBatch.add(); set inbox on the batch instead';
+  throw new InvalidOptionError(version === undefined ? 'inbox' : 'version', expected, version ?? inbox, {
+    owner: name,
+  });
+}

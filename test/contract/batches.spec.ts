@@ -1,0 +1,253 @@
+import { StanBatch, durableQueue } from 'nestjs-stan';
+import type { StanContext, StanEventStore, StanServerOptions, StanSubscriptionOptions } from 'nestjs-stan';
+import { MemoryEventStore } from 'nestjs-stan/testing';
+import { expect, it } from 'vitest';
+import type { Handle } from '../support/contract.js';
+import { contract, emitAll, listenerFor, upTo } from '../support/contract.js';
+import { fresh } from '../support/fresh.js';
+import { eventually, latch } from '../support/wait.js';
+
+const byValue = { id: (item: number) => String(item) };
+const sorted = (items: readonly number[]) => [...items].sort((a, b) => a - b);
+
+contract('StanBatch', (t) => {
+  /** Starts a service with one handler, and collects what its server reports. */
+  async function start(
+    subject: string,
+    handle: Handle,
+    options: StanSubscriptionOptions = {},
+    server: Partial<StanServerOptions> = {},
+  ) {
+    const [errors, handled, deadLettered] = [[] as unknown[], [] as number[], [] as number[]];
+    const app = await t.app({
+      controllers: [listenerFor(subject, { ...durableQueue('views'), startAt: 'first', ...options }, handle)],
+      server,
+      onServer: (started) => {
+        started.on('handlerError', ({ error }) => errors.push(error));
+        started.on('handled', ({ sequence }) => handled.push(sequence));
+        started.on('deadLettered', ({ sequence }) => deadLettered.push(sequence));
+      },
+    });
+    return { ...app, errors, handled, deadLettered };
+  }
+
+  async function publish(values: readonly unknown[]): Promise<string> {
+    const subject = fresh('views');
+    await emitAll(await t.client(), subject, values);
+    return subject;
+  }
+
+  function addTo(batch: StanBatch<number>): Handle {
+    return (item: number, context: StanContext) => batch.add(item, context);
+  }
+
+  /** Holds back the first `count` events, so that they land in one batch. */
+  function addTogether(batch: StanBatch<number>, count: number): Handle {
+    const all = latch();
+    let arrived = 0;
+    return async (item: number, context: StanContext) => {
+      if ((arrived += 1) === count) all.open();
+      await all.promise;
+      await batch.add(item, context);
+    };
+  }
+
+  it('dead-letters one bad event alone, and writes the others once', async () => {
+    const subject = await publish(upTo(50));
+    const written: number[] = [];
+    const write = (items: number[]) => {
+      if (items.includes(7)) throw new Error('seven');
+      written.push(...items);
+    };
+    const batch = new StanBatch(write, { inbox: byValue });
+    const handle = addTogether(batch, 50);
+    const options = { maxDeliveries: 1, deadLetter: { subject: fresh('dead') } };
+    const service = await start(subject, handle, options, { store: new MemoryEventStore() });
+    await eventually(() => service.handled.length === 49 && service.deadLettered.length === 1);
+    expect(service.deadLettered).toEqual([8]);
+    expect(service.errors).toEqual([new Error('seven')]);
+    expect(sorted(written)).toEqual(upTo(50).filter((item) => item !== 7));
+  });
+
+  it('acks after the write, and a shutdown waits for running and queued writes', async () => {
+    const subject = await publish(upTo(6));
+    const written: number[] = [];
+    const finish = latch();
+    const write = async (items: number[]) => {
+      await finish.promise;
+      written.push(...items);
+    };
+    const batch = new StanBatch(write, { size: 2, concurrency: 1, inbox: byValue });
+    const service = await start(subject, addTo(batch), {}, { store: new MemoryEventStore() });
+    await eventually(() => service.server.load()[0]?.running === 6);
+    expect(await t.broker.facts.pendingCount(subject)).toBe(6);
+    const closed = service.close();
+    await eventually(() => service.log.some(({ text }) => text.includes('6 running handlers')));
+    finish.open();
+    await closed;
+    expect(written).toEqual(upTo(6));
+    await eventually(async () => expect(await t.broker.facts.pendingCount(subject)).toBe(0));
+  });
+
+  it('writes each id once, also the ids that the handler option inbox has recorded', async () => {
+    const subject = await publish([1]);
+    const store = new MemoryEventStore();
+    const before = await start(subject, () => undefined, { inbox: byValue }, { store });
+    await eventually(() => before.handled.length === 1);
+    await before.close();
+
+    await emitAll(await t.client(), subject, [1, 2, 2, 3, 2]);
+    const writes: number[][] = [];
+    const batch = new StanBatch<number>((items) => void writes.push(items), { inbox: byValue });
+    const after = await start(subject, addTo(batch), {}, { store });
+    await eventually(() => after.handled.length === 5);
+    await emitAll(await t.client(), subject, [3]);
+    await eventually(() => after.handled.length === 6);
+    expect(writes.flat()).toEqual([2, 3]);
+    expect(writes).not.toContainEqual([]);
+  });
+
+  it('fails a duplicate together with its original', async () => {
+    const subject = await publish([1, 1]);
+    let writeCount = 0;
+    const write = () => Promise.reject(new Error(`write ${(writeCount += 1)}`));
+    const handle = addTogether(new StanBatch<number>(write, { inbox: byValue }), 2);
+    const service = await start(subject, handle, {}, { store: new MemoryEventStore() });
+    await eventually(() => service.errors.length === 2);
+    expect({ writeCount, handled: service.handled }).toEqual({ writeCount: 1, handled: [] });
+  });
+
+  it('keeps the ids of handlers and of stores apart when they share a batch', async () => {
+    const subjects = [await publish([1, 2]), await publish([1, 2])];
+    const written: number[] = [];
+    const batch = new StanBatch<number>((items) => void written.push(...items), { inbox: byValue });
+    const handle = addTogether(batch, 8);
+    const stores: StanEventStore[] = [new MemoryEventStore(), new MemoryEventStore()];
+    for (const [index, store] of stores.entries()) {
+      const options = { queueGroup: 'views', durableName: `d${index}`, startAt: 'first' } as const;
+      await t.app({ controllers: subjects.map((subject) => listenerFor(subject, options, handle)), server: { store } });
+    }
+    await eventually(() => written.length === 8);
+    for (const store of stores) expect(await store.prune(Infinity)).toBe(4);
+  });
+
+  it('fails all items at once in an outage of the store, without using up deliveries, and health reports it', async () => {
+    const subject = await publish(upTo(8));
+    let [attempts, isDown] = [0, true];
+    const store = new MemoryEventStore<undefined>({
+      transaction: (work) => {
+        attempts += 1;
+        return isDown ? Promise.reject(new Error('connection refused')) : work(undefined);
+      },
+    });
+    const written: number[] = [];
+    const batch = new StanBatch<number>((items) => void written.push(...items), { inbox: byValue });
+    const handle = addTogether(batch, 8);
+    const options = { ackWaitMs: 2_000, maxDeliveries: 1, deadLetter: { subject: fresh('dead') } };
+    const service = await start(subject, handle, options, { store });
+    await eventually(() => service.errors.length >= 8);
+    // Bisecting would take 15 transactions.
+    expect(attempts).toBeLessThan(service.errors.length);
+    expect(service.server.problems().join()).toContain('connection refused');
+    isDown = false;
+    await t.eventually(() => service.handled.length === 8);
+    expect(sorted(written)).toEqual(upTo(8));
+    expect(service.deadLettered).toEqual([]);
+    expect(service.server.problems()).toEqual([]);
+  });
+
+  it('works with a store that has no recordInboxMany(), and isolates an id that the store rejects', async () => {
+    const subject = await publish([3, 13, 2, 1]);
+    class StrictStore extends MemoryEventStore {
+      override recordInbox(...args: Parameters<MemoryEventStore['recordInbox']>) {
+        return args[2].length > 1 ? Promise.reject(new Error('id too long')) : super.recordInbox(...args);
+      }
+    }
+    const store = Object.assign(new StrictStore(), { recordInboxMany: undefined }) as unknown as StanEventStore;
+    const written: number[] = [];
+    const batch = new StanBatch<number>((items) => void written.push(...items), { inbox: byValue });
+    const handle = addTogether(batch, 4);
+    const service = await start(subject, handle, {}, { store });
+    await eventually(() => service.handled.length === 3 && service.errors.length === 1);
+    expect(sorted(written)).toEqual([1, 2, 3]);
+  });
+
+  it('prepares the store at the first add(), again after a failure, and then prunes it', async () => {
+    let [prepareCount, pruneCount] = [0, 0];
+    class CountingStore extends MemoryEventStore {
+      override prepare() {
+        return (prepareCount += 1) === 1 ? Promise.reject(new Error('starting up')) : super.prepare();
+      }
+      override prune(handledBefore: number) {
+        pruneCount += 1;
+        return super.prune(handledBefore);
+      }
+    }
+    const subject = await publish([1]);
+    const batch = new StanBatch<number>(() => undefined, { inbox: byValue });
+    const options = { retry: { attempts: 2, delayMs: 1 } };
+    const service = await start(subject, addTo(batch), options, { store: () => new CountingStore({ sweepMs: 10 }) });
+    await eventually(() => service.handled.length === 1 && pruneCount > 0);
+    await emitAll(await t.client(), subject, [2]);
+    await eventually(() => service.handled.length === 2);
+    expect(prepareCount).toBe(2);
+    expect(service.errors).toMatchObject([{ code: 'STAN_EVENT_STORE_FAILED' }]);
+  });
+
+  it('accepts several ids from one run, and the same id again after its write failed', async () => {
+    const subject = await publish([1]);
+    const written: number[] = [];
+    let writeCount = 0;
+    const write = (items: number[]) => {
+      if ((writeCount += 1) === 1) throw new Error('once');
+      written.push(...items);
+    };
+    const batch = new StanBatch(write, { inbox: byValue });
+    const handle = async (item: number, context: StanContext) => {
+      await batch.add(item, context).catch(() => batch.add(item, context));
+      await batch.add(item + 1, context);
+    };
+    const service = await start(subject, handle, {}, { store: new MemoryEventStore() });
+    await eventually(() => service.handled.length === 1);
+    expect(written).toEqual([1, 2]);
+  });
+
+  it('rejects misuse with an error that names the option', async () => {
+    const store = new MemoryEventStore();
+    const plain = () => addTo(new StanBatch<number>(() => undefined));
+    const withInbox = () => addTo(new StanBatch<number>(() => undefined, { inbox: { id: 'delivery' } }));
+    const [first, second] = [withInbox(), withInbox()];
+    const twice: Handle = async (item, context) => [await first(item, context), await second(item, context)];
+    const version = { stream: 's', key: () => 'k', version: () => 0 };
+    const unnamed = { queueGroup: false, durableName: false } as const;
+    const cases = [
+      ['inbox', plain(), { inbox: byValue }, { store }],
+      ['version', withInbox(), { version }, { store }],
+      ['store', withInbox(), {}, {}],
+      ['inbox.id', twice, {}, { store }],
+      ['inbox', withInbox(), unnamed, { store, clientId: () => fresh('generated') }],
+    ] as const;
+    for (const [option, handle, options, server] of cases) {
+      const service = await start(await publish([1]), handle, options, server as Partial<StanServerOptions>);
+      await eventually(() => service.errors.length > 0);
+      expect(service.errors[0]).toMatchObject({ code: 'STAN_INVALID_OPTION', option });
+    }
+  });
+
+  it('rejects a second handler that would record under the same default consumer', async () => {
+    const subject = await publish([1]);
+    const errors: unknown[] = [];
+    const listener = (durableName: string, options: StanSubscriptionOptions, handle: Handle) =>
+      listenerFor(subject, { queueGroup: 'views', durableName, startAt: 'first', ...options }, handle);
+    await t.app({
+      controllers: [
+        listener('a', { inbox: byValue }, () => undefined),
+        listener('b', {}, addTo(new StanBatch<number>(() => undefined, { inbox: byValue }))),
+      ],
+      server: { store: new MemoryEventStore() },
+      onServer: (server) => server.on('handlerError', ({ error }) => errors.push(error)),
+    });
+    await eventually(() => errors.length > 0);
+    expect(errors[0]).toMatchObject({ code: 'STAN_HANDLER_CONFLICT' });
+  });
+});
