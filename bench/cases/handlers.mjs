@@ -1,0 +1,58 @@
+import { ticket } from '../clients/tickets.mjs';
+import { own } from '../harness/run-case.mjs';
+
+const enhanced = [
+  { metric: 'perSecond', baseline: 'other transport', atLeast: 1.2 },
+  { metric: 'cpuMicros', baseline: 'Nest without a broker', atMost: 1.3 },
+];
+
+export default [
+  ...['stan', 'jetstream'].flatMap((kind) => [
+    {
+      name: `${kind}/handler/pipe`,
+      title: 'async handler with `ValidationPipe`',
+      rows: enhanced,
+      seconds: 14,
+      setup: deliver(kind, 'pipe', 25_000),
+    },
+    {
+      name: `${kind}/handler/guard`,
+      title: 'the same with a guard and an interceptor',
+      rows: enhanced,
+      seconds: 14,
+      setup: deliver(kind, 'guard', 20_000),
+    },
+  ]),
+  {
+    name: 'stan/handler/zod',
+    title: 'contract with zod',
+    rows: [{ metric: 'cpuMicros', baseline: 'raw client', atMost: 0.6 }],
+    setup: deliver('stan', 'zod', 100_000),
+  },
+  {
+    name: 'stan/handler/class',
+    title: 'contract with a class-validator class',
+    rows: [{ metric: 'cpuMicros', baseline: 'raw client', atMost: 1 }],
+    setup: deliver('stan', 'class', 40_000),
+  },
+  {
+    name: 'stan/handler/lanes',
+    title: 'async handler with `lane`, 100 keys',
+    rows: [{ metric: 'cpuMicros', baseline: 'no lanes' }],
+    seconds: 6,
+    async setup(env) {
+      const [broker, count] = [await env.broker('stan'), env.count(100_000)];
+      const subject = await broker.fill(count, (index) => ({ ...ticket, id: `key-${index % 100}` }));
+      const args = { client: own, broker: broker.address, subject, handler: 'async', count };
+      return (contestant) => env.call(contestant, 'transport', 'deliver', { ...args, hasLanes: contestant === own });
+    },
+  },
+];
+
+function deliver(kind, handler, fullCount) {
+  return async (env) => {
+    const [broker, count] = [await env.broker(kind), env.count(fullCount)];
+    const args = { broker: broker.address, subject: await broker.fill(count, ticket), handler, count, event: ticket };
+    return (client) => env.call(client, 'transport', 'deliver', { client, ...args });
+  };
+}

@@ -1,0 +1,109 @@
+import { fork } from 'node:child_process';
+import { once } from 'node:events';
+import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+
+import { startBroker, startMongoDb, startPostgres } from './servers.mjs';
+
+/** The servers, processes and folders of one case. Everything is removed when the case ends, or when the process exits. */
+export class Environment {
+  isClosed = false;
+  #options;
+  #cleanups = [];
+  #children = new Set();
+  #folders = [];
+  #workers = new Map();
+
+  constructor(options) {
+    this.#options = options;
+    process.on('exit', this.#removeAll);
+  }
+
+  /** Scales a number of events down for `--quick`. */
+  count(full) {
+    return this.#options.quick ? Math.ceil(full / 10) : full;
+  }
+
+  /** @param {'stan' | 'jetstream' | 'embedded'} kind */
+  broker(kind, options) {
+    return startBroker(this, kind, options);
+  }
+
+  postgres() {
+    return startPostgres(this);
+  }
+
+  mongodb() {
+    return startMongoDb(this);
+  }
+
+  /** Calls an export of `bench/workers/<file>.mjs` in the contestant's process, which lives until the case ends. */
+  async call(contestant, file, operation, args = {}) {
+    const key = `${file} ${contestant}`;
+    if (!this.#workers.has(key)) {
+      const execArgv = ['--expose-gc'];
+      const env = { ...process.env, ...(this.#options.profile && { BENCH_PROFILE: '1' }) };
+      this.#workers.set(key, this.track(fork(join(import.meta.dirname, 'worker.mjs'), [file], { execArgv, env })));
+    }
+    const worker = this.#workers.get(key);
+    return new Promise((resolve, reject) => {
+      const onExit = (code, signal) => reject(new Error(`the worker exited with ${code ?? signal}`));
+      worker.once('exit', onExit).once('message', ({ result, error }) => {
+        worker.off('exit', onExit);
+        if (error === undefined) resolve(result);
+        else reject(new Error(error));
+      });
+      worker.send({ operation, args }, (error) => error && reject(error));
+    });
+  }
+
+  /** Sends SIGKILL to a contestant's process. The next `call()` starts a new one. */
+  async killWorker(contestant, file) {
+    const key = `${file} ${contestant}`;
+    await kill(this.#workers.get(key));
+    this.#workers.delete(key);
+  }
+
+  /** Kills a child process when the case ends. */
+  track(child) {
+    this.#children.add(child);
+    // The case has timed out and is still running.
+    if (this.isClosed) child.kill('SIGKILL');
+    return child;
+  }
+
+  folder() {
+    const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-bench-'));
+    // Under root, Postgres runs as another user.
+    chmodSync(folder, 0o755);
+    this.#folders.push(folder);
+    return folder;
+  }
+
+  /** Runs `cleanup` when the case ends, while the servers are still up. */
+  defer(cleanup) {
+    this.#cleanups.push(cleanup);
+  }
+
+  async close() {
+    this.isClosed = true;
+    await Promise.all([...this.#workers.values()].map(kill));
+    for (const cleanup of this.#cleanups.reverse()) {
+      const timeout = new Promise((resolve) => setTimeout(resolve, 6_000).unref());
+      await Promise.allSettled([Promise.race([Promise.resolve().then(cleanup), timeout])]);
+    }
+    await Promise.all([...this.#children].map(kill));
+    this.#removeAll();
+    process.off('exit', this.#removeAll);
+  }
+
+  #removeAll = () => {
+    for (const child of this.#children) child.kill('SIGKILL');
+    for (const folder of this.#folders) rmSync(folder, { recursive: true, force: true, maxRetries: 5 });
+  };
+}
+
+async function kill(child) {
+  if (child.kill('SIGKILL')) await once(child, 'exit');
+}

@@ -1,0 +1,113 @@
+import { readFileSync, writeFileSync } from 'node:fs';
+import { cpus, loadavg, totalmem } from 'node:os';
+import { join } from 'node:path';
+
+import { format } from 'prettier';
+
+/** The unit of each figure that a case may return. Any other metric is its own unit. */
+const units = {
+  perSecond: 'events/s',
+  cpuMicros: 'CPU µs/event',
+  serverCpuMicros: 'server CPU µs/event',
+  p50Ms: 'ms, p50',
+  p99Ms: 'ms, p99',
+  megabytes: 'MB',
+};
+
+/** The first segment of a case's name selects its table. */
+const headings = {
+  stan: 'NATS Streaming',
+  jetstream: 'JetStream',
+  embedded: 'Embedded broker',
+  tools: 'Command-line tools',
+};
+
+const page = join(import.meta.dirname, '..', '..', 'docs', 'benchmarks.md');
+const generated = /(?<=<!-- results -->\n)[^]*(?=<!-- \/results -->)/;
+
+export function describeMachine() {
+  const hardware = `${cpus()[0]?.model.trim()} (${cpus().length} cores, ${Math.round(totalmem() / 2 ** 30)} GiB)`;
+  const date = new Date().toISOString().slice(0, 10);
+  return `${hardware}, Node ${process.version}, ${date}, load average ${loadavg()[0].toFixed(1)} at the start`;
+}
+
+/** One Markdown table per broker. */
+export function formatTables(results, machine) {
+  const group = ({ name }) => name.split('/')[0];
+  const sections = [...new Set([...Object.keys(headings), ...results.map(group)])].flatMap((key) => {
+    const lines = results.filter((result) => group(result) === key).flatMap(formatRows);
+    if (lines.length === 0) return [];
+    const header = '| case | unit | nestjs-stan | baseline | its result | ratio (range) | target |';
+    return [`### ${headings[key] ?? key}`, [header, '|-|-|-:|-|-:|-:|-|', ...lines].join('\n')];
+  });
+  return format([`Measured on ${machine}.`, ...sections].join('\n\n'), { parser: 'markdown' });
+}
+
+function formatRows({ title, rows }) {
+  return rows.map((row, index) => {
+    const { metric, value, baseline, baseValue, figure, min, max } = row;
+    const range = min === undefined ? '' : ` (${formatNumber(min)}–${formatNumber(max)})`;
+    const comparison =
+      baseline === undefined ? ['', '', ''] : [baseline, formatNumber(baseValue), formatNumber(figure) + range];
+    const target = formatTarget(row) && `${formatTarget(row)}, ${getVerdict(row)}`;
+    const cells = [index === 0 ? title : '', units[metric] ?? metric, formatNumber(value), ...comparison, target];
+    return `| ${cells.join(' | ')} |`;
+  });
+}
+
+/** One line per target. */
+export function formatVerdicts(results) {
+  return results.flatMap(({ name, rows }) =>
+    rows.filter(formatTarget).map((row) => {
+      const { metric, baseline, figure, rounds } = row;
+      const measured = `${formatNumber(figure)}${baseline === undefined ? '' : ` × ${baseline}`}`;
+      const details = `target ${formatTarget(row)}, rounds: ${rounds}`;
+      return `${getVerdict(row).padEnd(7)} ${name}, ${units[metric] ?? metric}: ${measured} (${details})`;
+    }),
+  );
+}
+
+function formatTarget({ atLeast, atMost }) {
+  if (atLeast !== undefined) return `≥ ${atLeast}`;
+  return atMost === undefined ? '' : `≤ ${atMost}`;
+}
+
+function getVerdict({ figure, isMet }) {
+  if (figure === undefined) return 'not run';
+  return isMet ? 'met' : 'missed';
+}
+
+function formatNumber(value) {
+  if (value === undefined) return '–';
+  const digits = Number.isInteger(value) || value >= 100 ? 0 : value >= 10 ? 1 : 2;
+  return value.toLocaleString('en-US', { minimumFractionDigits: digits, maximumFractionDigits: digits });
+}
+
+/** Self time in CPU µs per event, by package and by function. */
+export function formatProfile(profile) {
+  const top = (getKey, count) => {
+    const sums = new Map();
+    for (const entry of profile) sums.set(getKey(entry), (sums.get(getKey(entry)) ?? 0) + entry.micros);
+    const sorted = [...sums].sort(([, a], [, b]) => b - a).slice(0, count);
+    return sorted.map(([key, micros]) => `  ${micros.toFixed(2).padStart(7)}  ${key}`);
+  };
+  const byFunction = top(({ name, file, line }) => `${name} ${file.split('/').slice(-2).join('/')}:${line}`, 25);
+  return ['  CPU µs per event, by package:', ...top(findPackage, 14), '  by function:', ...byFunction].join('\n');
+}
+
+function findPackage({ name, file }) {
+  // `(program)` and `(garbage collector)`.
+  if (name.startsWith('(')) return name;
+  const dependency = /.*\/node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(file)?.[1];
+  const folder = /\/dist\/(lib\/[^/]+)/.exec(file)?.[1];
+  return dependency ?? folder ?? (file.includes('/bench/') ? 'benchmark' : 'Node');
+}
+
+export function updatePage(tables) {
+  const text = readFileSync(page, 'utf8');
+  if (!generated.test(text)) throw new Error(`${page} has no <!-- results --> section`);
+  writeFileSync(
+    page,
+    text.replace(generated, () => `\n${tables}\n`),
+  );
+}

@@ -1,0 +1,90 @@
+import { Environment } from './environment.mjs';
+
+/** The contestant that every row is about. */
+export const own = 'nestjs-stan';
+
+const [minRounds, maxRounds] = [3, 15];
+const defaultSeconds = 11;
+
+/**
+ * Runs one case on servers and processes of its own. Never rejects: a contestant that fails is dropped, and the error is
+ * part of the result. See ../README.md for the fields of a case.
+ */
+export async function runCase(benchCase, options) {
+  const { name, title, rows, timeoutSeconds = 90 } = benchCase;
+  const startedAt = performance.now();
+  const contestants = new Set([own, ...rows.flatMap(({ baseline }) => baseline ?? [])]);
+  const samples = new Map([...contestants].map((contestant) => [contestant, []]));
+  const errors = [];
+  const env = new Environment(options);
+  let timer;
+  try {
+    if (options.secondsLeft <= 0) throw new Error('not started: the time of --minutes is up');
+    const timeout = new Promise((_, reject) => {
+      timer = setTimeout(() => reject(new Error(`timed out after ${timeoutSeconds} s`)), timeoutSeconds * 1_000);
+    });
+    await Promise.race([runRounds(benchCase, env, options, { samples, errors }), timeout]);
+  } catch (error) {
+    errors.push(error.message);
+  }
+  clearTimeout(timer);
+  const result = {
+    ...{ name, title, errors: [...errors] },
+    // A quick run measures mostly the JIT, so its targets are not judged.
+    rows: rows.map((row) => summarize(options.quick ? { metric: row.metric, baseline: row.baseline } : row, samples)),
+    profile: samples.get(own).at(-1)?.profile,
+  };
+  await env.close();
+  return { ...result, seconds: (performance.now() - startedAt) / 1_000 };
+}
+
+async function runRounds(benchCase, env, options, { samples, errors }) {
+  const { seconds = defaultSeconds, warmUp = true } = benchCase;
+  const fairShare = (options.secondsLeft / options.casesLeft) * (seconds / defaultSeconds);
+  const deadline = performance.now() + Math.min(seconds, fairShare) * 1_000;
+  const fixedRounds = benchCase.rounds ?? options.rounds ?? (options.quick ? 1 : undefined);
+  const run = await benchCase.setup(env);
+  let contestants = [...samples.keys()];
+
+  for (let round = warmUp && !options.quick ? -1 : 0; round < (fixedRounds ?? maxRounds); round += 1) {
+    const roundStartedAt = performance.now();
+    for (const contestant of contestants) {
+      if (env.isClosed) return;
+      try {
+        const sample = await run(contestant);
+        if (round >= 0) samples.get(contestant).push(sample);
+      } catch (error) {
+        errors.push(`${contestant}: ${error.message}`);
+        contestants = contestants.filter((other) => other !== contestant);
+      }
+    }
+    // Rotate the order, since each contestant inherits the server's state from the previous one.
+    contestants = [...contestants.slice(1), ...contestants.slice(0, 1)];
+    const nextRoundEndsAt = 2 * performance.now() - roundStartedAt;
+    if (fixedRounds === undefined && round + 1 >= minRounds && nextRoundEndsAt > deadline) return;
+  }
+}
+
+/** Ratios are taken within each round, because a slow period of the machine then affects both contestants. */
+function summarize(row, samples) {
+  const { metric, baseline, atLeast = -Infinity, atMost = Infinity } = row;
+  const [values, baseValues] = [own, baseline].map((name) => samples.get(name)?.map((sample) => sample[metric]) ?? []);
+  const ratios = values.map((value, round) => value / baseValues[round]).filter(Number.isFinite);
+  const judged = baseline === undefined ? values : ratios;
+  const figure = median(judged);
+  return {
+    ...row,
+    value: median(values),
+    baseValue: median(baseValues),
+    figure,
+    ...(judged.length > 1 && { min: Math.min(...judged), max: Math.max(...judged) }),
+    rounds: judged.length,
+    isMet: figure >= atLeast && figure <= atMost,
+  };
+}
+
+function median(values) {
+  if (values.length === 0) return undefined;
+  const sorted = values.toSorted((a, b) => a - b);
+  return (sorted[(sorted.length - 1) >> 1] + sorted[sorted.length >> 1]) / 2;
+}
