@@ -145,6 +145,7 @@ export type {
 } from './core/event-store.js';
 
 // The outbox, and its part of the store port
+export { StanOutbox } from './nest/stan-outbox.js';
 export type {
   NewOutboxEvent,
   OutboxEvent,

@@ -193,6 +193,19 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     return this.closing;
   }
 
+  /** What `StanOutbox` needs to encode events now and publish them later. @internal */
+  get outboxAccess(): {
+    readonly publisher: Publisher;
+    readonly maxPendingBytes: number;
+    readonly getMaxDataBytes: Driver['maxDataBytes'];
+  } {
+    return {
+      publisher: this.publisher,
+      maxPendingBytes: this.options.publish.maxPendingPublishBytes,
+      getMaxDataBytes: (subject, headerBytes) => this.connection?.driver.maxDataBytes(subject, headerBytes),
+    };
+  }
+
   protected dispatchEvent<T = PublishReceipt>(packet: ReadPacket): Promise<T> {
     return this.emitAsync(packet.pattern as never, packet.data as never) as Promise<T>;
   }

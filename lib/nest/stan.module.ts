@@ -11,6 +11,7 @@ import type { ClientContract } from './event-contract.js';
 import { namedServiceToken } from './module/named-service.js';
 import type { NamedService } from './module/named-service.js';
 import { ServerStan } from './server-stan.js';
+import { StanOutbox } from './stan-outbox.js';
 import { StanHealthIndicator } from './health/stan-health.indicator.js';
 import { resolveSettings } from './module/service-options.js';
 import { createServiceProviders, settingsToken } from './module/service-providers.js';
@@ -34,7 +35,7 @@ export const StanModuleBase = host.ConfigurableModuleClass;
 @Module({})
 export class StanModule extends StanModuleBase {
   /**
-   * Provides a `ServerStan`, a `ClientStan`, a `StanHealthIndicator` and a `StanLag` to every module of the app, made from
+   * Provides a `ServerStan`, a `ClientStan`, a `StanOutbox`, a `StanHealthIndicator` and a `StanLag` to every module of the app, made from
    * the name of the service and the environment. `startService(app)` starts them.
    */
   static forRoot(options: StanServiceOptions): DynamicModule {
@@ -142,7 +143,7 @@ function serviceModule(
     module: StanModule,
     global: true,
     providers: [settings, ...createServiceProviders(), name, contract],
-    exports: [ServerStan, ClientStan, StanHealthIndicator, StanLag],
+    exports: [ServerStan, ClientStan, StanOutbox, StanHealthIndicator, StanLag],
   };
 }
 

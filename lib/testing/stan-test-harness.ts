@@ -2,6 +2,7 @@ import type { InjectionToken } from '@nestjs/common';
 import type { Duration } from '../broker/index.js';
 import { StanBroker } from '../broker/index.js';
 import { durationToMs } from '../broker/clock/virtual-clock.js';
+import { isDoneWithin } from '../core/clock.js';
 import { encodePauses } from '../core/delivery/pauses.js';
 import type { StanDriverChoice } from '../core/options/connection.js';
 import type { PublishReceipt } from '../core/options/publish.js';
@@ -10,6 +11,7 @@ import type { StanEmitOptions } from '../core/payload/headers.js';
 import { ClientStan } from '../nest/client-stan.js';
 import type { StanContext } from '../nest/stan-context.js';
 import type { ServerStan } from '../nest/server-stan.js';
+import type { StanOutbox } from '../nest/stan-outbox.js';
 import { createAppClock } from './app-clock.js';
 import { FactLog } from './fact-log.js';
 import type { FactKind, FactPredicate, HarnessFact } from './harness-fact.js';
@@ -32,6 +34,7 @@ export class StanTestHarness {
   private readonly emitters = new Map<StanDriverChoice | undefined, ClientStan>();
   /** Of the app: what it has declared counts for `emit()`, too. */
   private server: ServerStan | undefined;
+  private readonly outboxes: StanOutbox[] = [];
   private startedApp: HarnessApp | undefined;
   private closing: Promise<void> | undefined;
 
@@ -61,6 +64,9 @@ export class StanTestHarness {
       harness.startedApp = await startApp(options, connection, {
         driver,
         onServer: (server) => harness.watch(server, wanted?.clock !== 'real'),
+        onOutbox: (outbox) => {
+          if (outbox.isEnabled) harness.outboxes.push(outbox);
+        },
         openControl: (subject) => harness.openControl(subject),
       });
     } catch (error) {
@@ -150,20 +156,27 @@ export class StanTestHarness {
   }
 
   /**
-   * Moves the broker's clock: what is due is redelivered, expires, or is found dead. Resolves once the broker and its
-   * connections have come to rest; handlers may still be running.
+   * Advances the clock of the broker and the outbox: redeliveries, expiries, heartbeat timeouts and delayed events that are
+   * due take place. Resolves once the broker, its connections and the outbox are idle; handlers may still be running.
    * @throws BrokerOptionError (STAN_INVALID_OPTION) if the broker was given a real clock
    */
   async advance(duration: Duration): Promise<void> {
     const ms = durationToMs(duration);
+    await this.flushOutboxes();
     this.log.remark(`the clock is advanced by ${typeof duration === 'number' ? `${duration} ms` : duration}`);
     this.log.clockMs += ms;
     await this.broker.advance(duration);
+    for (const outbox of this.outboxes) outbox.advanceClock(ms);
+    if (this.outboxes.length > 0) await this.settle();
   }
 
-  /** Resolves once the broker and its connections have had nothing to do for a moment. */
-  settle(): Promise<void> {
-    return this.broker.settle();
+  /** Resolves once the broker and its connections are idle, and the outbox has published every event that it can. */
+  async settle(): Promise<void> {
+    // A handler of a published event may add the next one. The limit ends an endless chain.
+    for (let pass = 0; pass < maxSettlePasses; pass += 1) {
+      await this.broker.settle();
+      if (!(await this.flushOutboxes())) return;
+    }
   }
 
   /** Everything that has happened, a line each: for the output of a test that fails. */
@@ -185,6 +198,13 @@ export class StanTestHarness {
   ): Promise<HarnessFact<T>> {
     const found = await this.log.expect({ kind, subject, predicate, times, timeoutMs });
     return found as HarnessFact<T>;
+  }
+
+  /** Resolves with true if a relay has published since the last call, unless it timed out waiting for acks. */
+  private async flushOutboxes(): Promise<boolean> {
+    if (this.outboxes.length === 0) return false;
+    const flushed = Promise.all(this.outboxes.map((outbox) => outbox.flush()));
+    return (await isDoneWithin(this.timeoutMs, flushed)) && (await flushed).includes(true);
   }
 
   /** Where it is empty, the start of a service waits a second for its pauses. */
@@ -241,6 +261,8 @@ export class StanTestHarness {
     }
   }
 }
+
+const maxSettlePasses = 100;
 
 /** Loaded only for a test that needs it: the client is an optional package. */
 async function chooseJetStream(): Promise<StanDriverChoice> {

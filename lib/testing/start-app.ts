@@ -4,6 +4,7 @@ import { testEnvironment } from '../nest/module/test-environment.js';
 import type { TestEnvironment } from '../nest/module/test-environment.js';
 import type { StanDriverChoice } from '../core/options/connection.js';
 import { ServerStan } from '../nest/server-stan.js';
+import type { StanOutbox } from '../nest/stan-outbox.js';
 import type {
   CompiledTestingModule,
   HarnessApp,
@@ -35,6 +36,7 @@ export async function startApp(
     options: driver === undefined ? { ...options.server, driver } : { ...options.server },
     keepsDriver: driver !== undefined,
     onControl: harness.openControl,
+    onOutbox: (outbox) => harness.onOutbox(outbox as StanOutbox),
     onServer: (server) => {
       own = server as ServerStan;
       onServer(own);
@@ -49,6 +51,8 @@ export interface HarnessParts {
   readonly driver: StanDriverChoice | undefined;
   /** Called with each `ServerStan` of the app before it listens. */
   readonly onServer: (server: ServerStan) => void;
+  /** Called with the outbox of each service of the app. */
+  readonly onOutbox: (outbox: StanOutbox) => void;
   /** Makes the channel on which a service keeps its pauses. */
   readonly openControl: (subject: string) => Promise<void>;
 }

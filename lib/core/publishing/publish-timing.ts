@@ -21,8 +21,8 @@ export function parseTiming({ id, delayMs, at, ttlMs }: StanEmitOptions, isStan:
   const owner = 'emitAsync()';
   if (isStan && (delayMs !== undefined || at !== undefined)) {
     const expected =
-      `nothing on NATS Streaming, which keeps no event for later: use ${jetStreamChoice}, with nats-server 2.12 or later, or ` +
-      'add the event to StanOutbox, which can delay it on both brokers';
+      `nothing on NATS Streaming, which keeps no event for later: use ${jetStreamChoice}, with nats-server 2.12 or later, ` +
+      'add the event to StanOutbox, or have the handler throw RetryLaterException until the event is due';
     throw new InvalidOptionError(at === undefined ? 'delayMs' : 'at', expected, at ?? delayMs, { owner });
   }
   assertTtl(ttlMs, isStan, owner);

@@ -3,6 +3,7 @@ import type { Observable, Subscription } from 'rxjs';
 import type { StanStatus } from '../../core/driver/driver.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { checkLag, parseLagRules } from './lag-health.js';
+import type { StanOutbox } from '../stan-outbox.js';
 import type { HealthLagOptions, HealthSubscription, LagHealth, LagRules, SubscribedSource } from './lag-health.js';
 
 /**
@@ -17,17 +18,19 @@ export class StanHealthIndicator {
   private readonly subscriptions: Subscription[] = [];
   private readonly lag: LagRules | undefined;
   private readonly sources: Readonly<Record<string, StanHealthSource>>;
+  private readonly outbox: StanOutbox | undefined;
   private readonly servers: readonly SubscribedSource[];
   /** Those that have not begun to connect. */
   private readonly idle = new Set<StanHealthSource>();
 
   /** @param sources - the connections to watch, by the name under which the result shows them */
-  constructor(sources: Readonly<Record<string, StanHealthSource>>, { lag }: StanHealthOptions = {}) {
+  constructor(sources: Readonly<Record<string, StanHealthSource>>, { lag, outbox }: StanHealthOptions = {}) {
     // Nest makes it without an argument if it stands among the providers by its class.
     if ((sources as object | undefined) === undefined)
       throw new InvalidOptionError('sources', sourcesExpected, sources, { owner });
     this.lag = lag === undefined ? undefined : parseLagRules(lag);
     this.sources = sources;
+    this.outbox = outbox?.isEnabled === true ? outbox : undefined;
     this.servers = Object.values(sources).filter(isSubscribed);
     for (const [name, source] of Object.entries(sources)) {
       if (reservedNames.has(name))
@@ -72,14 +75,23 @@ export class StanHealthIndicator {
     const { status: lagStatus, ...lagDetails } =
       this.lag === undefined ? noLag : await checkLag(this.lag, this.lag.subscriptions ?? this.subscribed());
     const openGaps = this.servers.reduce((sum, server) => sum + (server.openGapCount?.() ?? 0), 0);
-    const problems = this.servers.flatMap((server) => server.problems?.() ?? []);
+    // An outbox exists to accept requests while the broker is down, so a lost connection must not turn them away.
+    const isOutageTolerated =
+      status === 'down' &&
+      this.outbox !== undefined &&
+      Object.values(connections).every((state) => state === 'connected' || state === 'reconnecting');
+    const problems = [
+      ...(isOutageTolerated ? ['the connection to the broker is lost; new events wait in the outbox'] : []),
+      ...(this.outbox?.problems() ?? []),
+      ...this.servers.flatMap((server) => server.problems?.() ?? []),
+    ];
     const live = lagStatus === 'up' && (openGaps > 0 || problems.length > 0) ? 'degraded' : lagStatus;
     const result = {
       ...(problems.length > 0 && { problems: truncateProblems(problems) }),
       ...connections,
       ...lagDetails,
       ...(openGaps > 0 && { openGaps }),
-      status: status === 'down' ? 'down' : live,
+      status: status === 'down' && !isOutageTolerated ? 'down' : live,
     };
     return { [key]: result } as unknown as Record<Key, StanHealthResult<Status>>;
   }
@@ -118,6 +130,11 @@ export interface StanHealthSource {
 export interface StanHealthOptions {
   /** `check()` also judges the lag of subscriptions. */
   readonly lag?: HealthLagOptions;
+  /**
+   * `check()` also reports the problems of this outbox, and is `degraded` instead of `down` while a lost connection is being
+   * restored. `StanModule.forRoot()` sets it.
+   */
+  readonly outbox?: StanOutbox;
 }
 
 /**

@@ -9,7 +9,7 @@ import { uniqueClientId, StanConnectionOptions } from '../../core/options/connec
 import type { StanDriverChoice } from '../../core/options/connection.js';
 import { clientOptionGroups, serverOptionGroups } from '../../core/options/server-and-client.js';
 import type { StanClientOptions, StanServerOptions } from '../../core/options/server-and-client.js';
-import { getOptionNames, assertKnownOptions } from '../../core/options/rules.js';
+import { Expect, getOptionNames, assertKnownOptions, readKnownOptions } from '../../core/options/rules.js';
 import { getControlSubject, isServiceName, serviceNameExpected } from '../../core/options/service.js';
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
 import { readDriverName, parseMonitoringUrls, readVariable } from '../../core/environment/environment.js';
@@ -27,18 +27,29 @@ import { isHttpUrls } from '../../monitoring/monitoring-options.js';
  */
 export interface StanServiceOptions extends Partial<StanServerOptions>, Partial<StanClientOptions> {
   readonly service: string;
+  /**
+   * Enables `StanOutbox`: its tables are created or checked at start, and a relay publishes its events. Needs `store`.
+   * @defaultValue false
+   */
+  readonly outbox?: boolean;
+}
+
+class OwnServiceOptions {
+  @Expect('true or false', (value) => typeof value === 'boolean')
+  readonly outbox?: boolean;
 }
 
 /** What the parts of a service are made of. */
 export interface ServiceSettings {
   readonly server: StanServerOptions;
   readonly client: StanClientOptions;
+  readonly hasOutbox: boolean;
   /** What a failed connection may be about: variables that are not set, with what was taken instead. */
   readonly missing: readonly string[];
 }
 
 const owner = 'StanModule.forRoot()';
-const groups = [...serverOptionGroups, ...clientOptionGroups];
+const groups = [...serverOptionGroups, ...clientOptionGroups, OwnServiceOptions];
 
 /**
  * Completes the options of a service from its name and the environment.
@@ -64,11 +75,15 @@ export async function resolveSettings(options: Partial<StanServiceOptions>): Pro
   };
   const clientId = own.clientId ?? defaultClientId(service, env);
   const id = typeof clientId === 'function' ? once(clientId) : clientId;
-  const all = { ...own, ...address };
+  const { outbox: hasOutbox = false } = readKnownOptions(OwnServiceOptions, options, { owner });
+  // The server and the outbox have to get the same store.
+  const store = hasOutbox && typeof own.store === 'function' ? { store: once(own.store) } : {};
+  const all = { ...own, ...address, ...store };
   const lag = own.lag ?? (driver === undefined ? createLag(env) : undefined);
   return {
     server: { ...pick(all, serverOptionGroups), clientId: id, ...(lag !== undefined && { lag }) },
     client: { ...pick(all, clientOptionGroups), clientId: toPublisherId(id) },
+    hasOutbox,
     missing: findMissingVariables(own, driver, env),
   };
 }
@@ -93,8 +108,8 @@ function toPublisherId(id: string | (() => string)): string | (() => string) {
   return typeof id === 'string' ? `${id}-publisher` : () => `${id()}-publisher`;
 }
 
-function once(make: () => string): () => string {
-  let made: string | undefined;
+function once<T>(make: () => T): () => T {
+  let made: T | undefined;
   return () => (made ??= make());
 }
 

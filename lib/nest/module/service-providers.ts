@@ -7,6 +7,7 @@ import { ClientStan } from '../client-stan.js';
 import { ServiceWatch } from '../diagnostics/service-watch.js';
 import { StanHealthIndicator } from '../health/stan-health.indicator.js';
 import { ServerStan } from '../server-stan.js';
+import { StanOutbox } from '../stan-outbox.js';
 import type { ServiceSettings } from './service-options.js';
 import { testEnvironment } from './test-environment.js';
 
@@ -30,11 +31,12 @@ export function createServiceProviders(): FactoryProvider[] {
       if (lag instanceof StanLag) return lag;
       return driver === undefined ? new MissingLag() : new StanLag({ server });
     }),
+    oncePerService(StanOutbox, [serverToken, ClientStan], createOutbox),
     oncePerService(
       StanHealthIndicator,
-      [serverToken, ClientStan],
-      (_settings, server: ServerStan, client: ClientStan) =>
-        new StanHealthIndicator({ server, ...(hasStatus(client) && { client }) }),
+      [serverToken, ClientStan, StanOutbox],
+      (_settings, server: ServerStan, client: ClientStan, outbox: StanOutbox) =>
+        new StanHealthIndicator({ server, ...(hasStatus(client) && { client }) }, { outbox }),
     ),
     oncePerService(
       ServiceWatch,
@@ -43,6 +45,17 @@ export function createServiceProviders(): FactoryProvider[] {
         new ServiceWatch({ server, client: isRealClient(client) ? client : undefined, modules, http, missing }),
     ),
   ];
+}
+
+function createOutbox(settings: ServiceSettings, server: ServerStan, injected: ClientStan): StanOutbox {
+  const { service = '', store } = settings.server;
+  const hasRelay = isRealClient(injected);
+  // A mock cannot encode events, so a client that never connects does.
+  const client = hasRelay || !settings.hasOutbox ? injected : new ClientStan(settings.client);
+  const outbox = new StanOutbox({ isEnabled: settings.hasOutbox, service, store, client, hasRelay });
+  server.appShutdown.afterDrain(() => outbox.onModuleDestroy());
+  testEnvironment.getStore()?.onOutbox?.(outbox);
+  return outbox;
 }
 
 /**

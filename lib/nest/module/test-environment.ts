@@ -13,6 +13,8 @@ export interface TestEnvironment {
   readonly onControl?: (subject: string) => Promise<void>;
   /** Called with the `ServerStan` of a service. */
   readonly onServer?: (server: object) => void;
+  /** Called with the `StanOutbox` of a service. */
+  readonly onOutbox?: (outbox: object) => void;
 }
 
 /** Registered, since each entry point of the package may be loaded as an ES module and as CommonJS. */

@@ -37,7 +37,9 @@ describe('the terms of an event', () => {
   });
 
   it('are refused on NATS Streaming, with the way that works there', () => {
-    expect(() => parseTiming({ delayMs: 5 }, true)).toThrow(/"delayMs".*jetstream\(\).*2\.12.*RetryLaterException/);
+    expect(() => parseTiming({ delayMs: 5 }, true)).toThrow(
+      /"delayMs".*jetstream\(\).*2\.12.*StanOutbox.*RetryLaterException/,
+    );
     expect(() => parseTiming({ at: new Date() }, true)).toThrow(/"at".*RetryLaterException/);
     expect(() => parseTiming({ ttlMs: 5_000 }, true)).toThrow(/"ttlMs".*jetstream\(\)/);
     expect(() => assertCancelable('ticket', '1', true)).toThrow(/jetstream\(\)/);

@@ -1,0 +1,252 @@
+import type { OnApplicationBootstrap, OnModuleDestroy } from '@nestjs/common';
+import { AsyncResource } from 'node:async_hooks';
+import type { Subscription } from 'rxjs';
+
+import { InvalidOptionError } from '../core/errors/options.js';
+import { InvalidHeadersError, PayloadTooLargeError } from '../core/errors/publish.js';
+import type { StanEventStore } from '../core/event-store.js';
+import { isObject } from '../core/options/rules.js';
+import { isEventStore } from '../core/options/server-and-client.js';
+import type { NewOutboxEvent, OutboxStats, OutboxStore } from '../core/outbox-store.js';
+import { OutboxMonitor } from '../core/outbox/outbox-monitor.js';
+import { OutboxRelay } from '../core/outbox/relay.js';
+import type { StanEmitOptions } from '../core/payload/headers.js';
+import type { StanRecord } from '../core/publishing/outgoing-event.js';
+import { assertCancelable } from '../core/publishing/publish-timing.js';
+import type { ClientStan } from './client-stan.js';
+import type { PayloadOf, SubjectOf } from './event-contract.js';
+import { assertPattern } from './metadata/handler-metadata.js';
+import { SafeLogger } from './log/log.js';
+
+/**
+ * The transactional outbox of a service: an event is stored in the app's own transaction, and published if and only if that
+ * transaction commits. Provided by `StanModule.forRoot({ store, outbox: true })`.
+ * @publicApi
+ */
+// eslint-disable-next-line @typescript-eslint/no-explicit-any -- without a contract any event is accepted
+export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
+  implements OnApplicationBootstrap, OnModuleDestroy
+{
+  private readonly logger = new SafeLogger(StanOutbox.name);
+  /** The last pending call on each transaction. */
+  private readonly lastCalls = new WeakMap<object, Promise<unknown>>();
+  /** The first `add()` may open the outbox. In its async context, nestjs-cls would join the app's transaction. */
+  private readonly startContext = new AsyncResource(StanOutbox.name);
+  private opening: Promise<OpenOutbox> | undefined;
+  private opened: OpenOutbox | undefined;
+  private statusSubscription: Subscription | undefined;
+  private stopping: Promise<void> | undefined;
+  private clockOffsetMs = 0;
+  private hasPublished = false;
+
+  /** @internal */
+  constructor(private readonly setup: StanOutboxSetup) {}
+
+  /**
+   * Stores an event in the transaction `tx`, to be published after the commit. Takes the options of `emitAsync()`. Events with
+   * the same `key` are published in the order of their commits, then of the calls. `delayMs` and `at` work on both brokers.
+   * @returns the event's id: the given one, or a UUID
+   * @throws NoTransactionError (STAN_NO_TRANSACTION), or the error with which a publish rejects invalid input
+   */
+  async add<Subject extends SubjectOf<TEvents>>(
+    tx: Tx,
+    subject: Subject,
+    data: PayloadOf<TEvents, Subject> | StanRecord<PayloadOf<TEvents, Subject>>,
+    options?: StanEmitOptions,
+  ): Promise<{ readonly id: string }> {
+    this.assertEnabled();
+    const encoding = this.encode(subject, data, options);
+    // It is awaited only after earlier calls, and must not count as unhandled until then.
+    encoding.catch(() => undefined);
+    return this.inCallOrder(tx, async () => {
+      const event = await encoding;
+      const { store, relay } = await this.open();
+      const transaction = await store.add(tx, event);
+      if (transaction !== undefined) relay.watch(transaction);
+      return { id: event.id };
+    });
+  }
+
+  /**
+   * Cancels, in the transaction `tx`, the event that was added with this `id` and `delayMs` or `at`. Resolves with false if no
+   * such event is waiting: it has been published or is about to be, or it never existed.
+   * @throws NoTransactionError (STAN_NO_TRANSACTION), InvalidSubjectError, InvalidOptionError
+   */
+  async cancel(tx: Tx, subject: SubjectOf<TEvents>, id: string): Promise<boolean> {
+    this.assertEnabled();
+    const name = assertPattern(subject);
+    assertCancelable(name, id, false);
+    assertIndexable(name, 'id', id);
+    return this.inCallOrder(tx, async () => (await this.open()).store.cancel(tx, name, id));
+  }
+
+  /** Counts the committed events of all instances of the service. Rejects if the database does. */
+  async stats(): Promise<OutboxStats> {
+    this.assertEnabled();
+    const { store } = await this.open();
+    return this.startContext.runInAsyncScope(() => store.stats(this.now()));
+  }
+
+  /** Why events are held up, as of at most five seconds ago. While there are any, `StanHealthIndicator.check()` is `degraded`. */
+  problems(): readonly string[] {
+    return this.opened?.monitor.problems ?? [];
+  }
+
+  /** Nest's hook: creates or checks the tables, and starts the relay. */
+  async onApplicationBootstrap(): Promise<void> {
+    if (!this.isEnabled) return;
+    const { relay, monitor } = await this.open();
+    if (this.stopping !== undefined || this.statusSubscription !== undefined || !this.setup.hasRelay) return;
+    this.statusSubscription = this.setup.client.status.subscribe((status) => relay.setStatus(status));
+    this.startContext.runInAsyncScope(() => {
+      relay.start();
+      void monitor.refresh();
+    });
+  }
+
+  /** Nest's hook: publishes for at most two more seconds. What is left stays in the outbox for other instances. */
+  onModuleDestroy(): Promise<void> {
+    this.stopping ??= this.stop();
+    return this.stopping;
+  }
+
+  /** Whether the option `outbox` is set. @internal */
+  get isEnabled(): boolean {
+    return this.setup.isEnabled;
+  }
+
+  /** For the test harness: waits until the relay is idle, and returns whether it has published since the last call. @internal */
+  async flush(): Promise<boolean> {
+    await this.opened?.relay.flush();
+    const { hasPublished } = this;
+    this.hasPublished = false;
+    return hasPublished;
+  }
+
+  /** For the test harness: moves the clock by which events become due. @internal */
+  advanceClock(ms: number): void {
+    this.clockOffsetMs += ms;
+  }
+
+  private now(): number {
+    return Math.round(Date.now() + this.clockOffsetMs);
+  }
+
+  private assertEnabled(): void {
+    if (!this.isEnabled)
+      throw new InvalidOptionError('outbox', 'true, in order to use StanOutbox', undefined, { owner });
+  }
+
+  private async encode(pattern: unknown, data: unknown, options: StanEmitOptions | undefined): Promise<NewOutboxEvent> {
+    const { publisher, getMaxDataBytes } = this.setup.client.outboxAccess;
+    const { subject, id, key, headerText, payload, atMs, ttlMs } = await publisher.encodeForOutbox(
+      pattern,
+      data,
+      options,
+    );
+    assertIndexable(subject, 'id', id);
+    assertIndexable(subject, 'key', key ?? '');
+    const limitBytes = getMaxDataBytes(subject, headerText.length) ?? Infinity;
+    if (payload.length > limitBytes) throw new PayloadTooLargeError(subject, payload.length, Math.max(0, limitBytes));
+    const event = { subject, id, headerText, payload, ttlMs: ttlMs === undefined ? undefined : Math.round(ttlMs) };
+    if (atMs === undefined) return { ...event, key, addedAtMs: this.now(), dueAtMs: undefined };
+    const dueAtMs = Math.round(atMs + this.clockOffsetMs);
+    return { ...event, key: undefined, addedAtMs: Math.max(dueAtMs, this.now()), dueAtMs };
+  }
+
+  /**
+   * Runs concurrent calls on one transaction one after the other, as in `Promise.all()`. Calls that are queued behind a failed
+   * one fail with it: the app is rolling back by then, and their statements could end up in the connection's next transaction.
+   */
+  private inCallOrder<T>(tx: Tx, work: () => Promise<T>): Promise<T> {
+    if (!isObject(tx)) return work();
+    const previous = this.lastCalls.get(tx);
+    const call: Promise<T> = (previous === undefined ? work() : previous.then(work)).finally(() => {
+      if (this.lastCalls.get(tx) === call) this.lastCalls.delete(tx);
+    });
+    this.lastCalls.set(tx, call);
+    return call;
+  }
+
+  private open(): Promise<OpenOutbox> {
+    this.opening ??= this.startContext
+      .runInAsyncScope(() => this.openStore())
+      .catch((error: unknown) => {
+        this.opening = undefined;
+        throw error;
+      });
+    return this.opening;
+  }
+
+  private async openStore(): Promise<OpenOutbox> {
+    const { service, client, store: given } = this.setup;
+    const eventStore: unknown = typeof given === 'function' ? given() : given;
+    if (!isEventStore(eventStore) || eventStore.openOutbox === undefined) {
+      const expected = 'a StanEventStore with openOutbox(), such as PostgresEventStore, which the option outbox needs';
+      throw new InvalidOptionError('store', expected, eventStore, { owner });
+    }
+    const store = eventStore.openOutbox(service, () => this.opened?.relay.onCommit());
+    await eventStore.prepare();
+    await store.prepare();
+    const { publisher, maxPendingBytes } = client.outboxAccess;
+    const relay: OutboxRelay = new OutboxRelay({
+      store,
+      sweepMs: eventStore.sweepMs,
+      // The app's own publishes share the client's buffer.
+      maxBytes: Math.min(maxBytesInMemory, Math.ceil(maxPendingBytes / 2)),
+      publish: (event, done) => {
+        this.hasPublished = true;
+        publisher.publishEncoded(event, { settle: done });
+      },
+      connect: () => client.connect(),
+      now: () => this.now(),
+      onTrouble: () => void monitor.refresh(),
+    });
+    const monitor = new OutboxMonitor({
+      readStats: () => store.stats(this.now()),
+      getFailure: () => relay.failure,
+      logger: this.logger,
+    });
+    this.opened = { store, relay, monitor };
+    return this.opened;
+  }
+
+  private async stop(): Promise<void> {
+    this.opened?.monitor.stop();
+    await this.opened?.relay.stop();
+    this.statusSubscription?.unsubscribe();
+  }
+}
+
+interface StanOutboxSetup {
+  readonly isEnabled: boolean;
+  readonly service: string;
+  readonly store: StanEventStore | (() => StanEventStore) | undefined;
+  readonly client: ClientStan;
+  /** False if a test has replaced the client with a mock. Events then stay in the store. */
+  readonly hasRelay: boolean;
+}
+
+interface OpenOutbox {
+  readonly store: OutboxStore;
+  readonly relay: OutboxRelay;
+  readonly monitor: OutboxMonitor;
+}
+
+const owner = 'StanModule.forRoot()';
+
+const maxBytesInMemory = 8_000_000;
+
+/** Together with the service and the subject, each has to fit into an index entry of Postgres (2704 bytes). */
+const maxIndexedBytes = { id: 512, key: 2_048 };
+
+function assertIndexable(subject: string, name: 'id' | 'key', value: string): void {
+  const bytes = Buffer.byteLength(value);
+  if (bytes > maxIndexedBytes[name])
+    throw new InvalidHeadersError(
+      subject,
+      `"${name}" has ${bytes} bytes, the outbox takes at most ${maxIndexedBytes[name]}`,
+    );
+  if (value.includes('\0'))
+    throw new InvalidHeadersError(subject, `"${name}" contains a NUL character, which the outbox cannot store`);
+}
