@@ -1,9 +1,9 @@
-/* A contract: one declaration ties subject and payload, for the compiler and at run time, over an embedded STAN server. */
+/* A contract: one declaration ties a subject to its payload, at compile time and at run time. */
 import 'reflect-metadata';
 import { Controller, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Payload } from '@nestjs/microservices';
-import { ClientStan, defineEvents, durableQueue, firstVersion, InvalidPayloadError, ServerStan } from 'nestjs-stan';
+import { ClientStan, defineEvents, firstVersion, InvalidPayloadError, StanModule, startService } from 'nestjs-stan';
 import { StanBroker } from 'nestjs-stan/broker';
 import { z } from 'zod';
 
@@ -21,16 +21,14 @@ class TicketsListener {
   }
 }
 
-@Module({ controllers: [TicketsListener] })
-class OrdersModule {}
-
 const broker = await StanBroker.start({ port: 0 });
 const connection = { clusterId: broker.clusterId, servers: broker.url };
-const orders = await NestFactory.createMicroservice(OrdersModule, {
-  strategy: new ServerStan({ ...connection, clientId: 'orders-0', subscription: durableQueue('orders') }),
-  logger: ['error', 'warn'],
-});
-await orders.listen();
+
+@Module({ imports: [StanModule.forRoot({ service: 'orders', ...connection })], controllers: [TicketsListener] })
+class OrdersModule {}
+
+const orders = await NestFactory.create(OrdersModule, { logger: ['error', 'warn'] });
+await startService(orders);
 
 const older = new ClientStan({ ...connection, clientId: 'tickets-old' });
 await older.emitAsync('ticket:created', { id: '1', title: 'opera' }); // a publisher without a contract: version 1

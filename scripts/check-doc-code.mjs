@@ -1,5 +1,6 @@
-// Compiles every TypeScript block of the README and the docs. A name that the block neither declares nor imports is imported
-// from the packages below; what belongs to the reader's own app (Ticket, save …) is declared in test/types/docs-globals.d.ts.
+// Compiles every TypeScript block of the README and the docs. The first block of a guide page must have its own imports;
+// later blocks get the missing ones from the packages below. Names from the reader's own app (Ticket, save …) are declared
+// in test/types/docs-globals.d.ts.
 // A block that is meant not to compile says `// @ts-expect-error`, as it would in a reader's editor.
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -60,11 +61,11 @@ host.getSourceFile = (path, target, ...rest) =>
 const probes = [...files.keys()];
 const known = readExports(ts.createProgram(probes, options, host));
 const blocks = pages.flatMap(readBlocks);
-for (const { path, text } of blocks) files.set(path, withImports(text));
+for (const block of blocks) files.set(block.path, toSource(block));
 const program = ts.createProgram([globals, ...blocks.map(({ path }) => path)], options, host);
 const problems = blocks.flatMap(({ path, page, line, text }) => {
   const file = program.getSourceFile(path);
-  const added = withImports(text).split('\n').length - text.split('\n').length;
+  const added = files.get(path).startsWith(text) ? 0 : 1;
   return [...program.getSyntacticDiagnostics(file), ...program.getSemanticDiagnostics(file)].map((found) => {
     const at = line + ts.getLineAndCharacterOfPosition(file, found.start ?? 0).line - added;
     return `${page}:${at}: ${ts.flattenDiagnosticMessageText(found.messageText, ' ')}`;
@@ -88,6 +89,7 @@ function readBlocks(page) {
   const text = readFileSync(join(root, page), 'utf8');
   return [...text.matchAll(/^( *)```(?:ts|typescript)\b[^\n]*\n([\s\S]*?)^\1```/gm)].map((match, index) => ({
     page,
+    isComplete: index === 0 && page !== 'docs/tutorial.md' && !page.startsWith('sample-app'),
     // Blocks that name their file, as `// orders.ts`, can import each other.
     path: join(root, `docs-${page.replaceAll(/\W/g, '-')}`, /^\/\/ (\S+\.ts)$/m.exec(match[2])?.[1] ?? `${index}.ts`),
     line: text.slice(0, match.index).split('\n').length + 1,
@@ -96,6 +98,10 @@ function readBlocks(page) {
       ? match[2].replace(/^/, 'class Listener { ').replace(/$/, '}')
       : match[2],
   }));
+}
+
+function toSource({ text, isComplete }) {
+  return isComplete ? `${text}\nexport {};\n` : withImports(text);
 }
 
 function withImports(text) {

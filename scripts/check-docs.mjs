@@ -1,5 +1,5 @@
-// Checks what prose cannot check itself: relative links lead somewhere, every `npm run x` exists, and every protocol rule
-// that code or tests cite is in docs/protocol.md.
+// Checks the Markdown: relative links resolve, in the installed package too; every `npm run x` exists; and every protocol
+// rule that code or tests cite is in docs/protocol.md.
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
@@ -10,11 +10,14 @@ const scripts = {
   'sample-app': JSON.parse(readFileSync(join(root, 'sample-app/package.json'), 'utf8')).scripts ?? {},
 };
 
+const { files } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+
 const pages = [
   'README.md',
   'CONTRIBUTING.md',
   'CHANGELOG.md',
   ...list('docs', '.md'),
+  ...list('infra', '.md'),
   ...list('sample-app', '.md'),
   ...list('bench', '.md'),
 ].filter((page) => existsSync(join(root, page)));
@@ -23,6 +26,8 @@ for (const page of pages) {
   for (const [, target, anchor] of text.matchAll(/\]\((?!https?:|mailto:)([^)#\s]*)(?:#([^)\s]*))?\)/g)) {
     const path = target === '' ? page : join(dirname(page), target);
     if (!existsSync(join(root, path))) problems.push(`${page}: link to ${target}, which is not there`);
+    else if (page !== 'CONTRIBUTING.md' && isShipped(page) && !isShipped(path))
+      problems.push(`${page}: link to ${target}, which is not in the package`);
     else if (anchor && path.endsWith('.md') && !anchorsOf(path).has(anchor))
       problems.push(`${page}: link to ${target}#${anchor}, and there is no such heading`);
   }
@@ -48,6 +53,12 @@ for (const problem of problems) console.error(problem);
 process.exitCode = problems.length === 0 ? 0 : 1;
 if (process.exitCode === 0)
   console.log(`${pages.length} pages, ${rules.size} protocol rules: no dead link, command or rule`);
+
+/** Whether `files` of package.json puts a path into the package. */
+function isShipped(path) {
+  const matches = (entry) => new RegExp(`^${entry.replaceAll('.', '\\.').replaceAll('*', '[^/]*')}(/|$)`).test(path);
+  return ['README.md', 'LICENSE', ...files].some(matches);
+}
 
 /** The anchors that GitHub and the site make of a page's headings. */
 function anchorsOf(page) {

@@ -11,11 +11,11 @@ export function nearestName(name: string, known: readonly string[]): string | un
   const folded = name.toLowerCase();
   const candidates = known.map((candidate) => {
     const other = candidate.toLowerCase();
-    return { candidate, other, letters: distance(folded, other) };
+    return { candidate, other, edits: distance(folded, other) };
   });
-  candidates.sort((a, b) => a.letters - b.letters);
+  candidates.sort((a, b) => a.edits - b.edits);
   const [nearest] = candidates;
-  if (nearest !== undefined && nearest.letters <= maxEdits(name)) return nearest.candidate;
+  if (nearest !== undefined && nearest.edits <= maxEdits(name)) return nearest.candidate;
   return candidates.find(({ other }) => isSubstring(folded, other) || isSubstring(other, folded))?.candidate;
 }
 

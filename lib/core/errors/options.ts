@@ -48,9 +48,9 @@ interface MessageParts {
 }
 
 function formatMessage({ option, expected, shown, nearest, owner }: MessageParts): string {
-  const of = owner === undefined ? '' : ` of ${owner}`;
+  const ownerText = owner === undefined ? '' : ` of ${owner}`;
   const hint = nearest === undefined ? '' : `; did you mean ${JSON.stringify(nearest)}?`;
-  return `option "${option}"${of}: expected ${expected}, got ${shown}${hint}`;
+  return `option "${option}"${ownerText}: expected ${expected}, got ${shown}${hint}`;
 }
 
 /**

@@ -120,8 +120,8 @@ function assertValidValues(
 ): void {
   for (const { option, expected, isRequired, accepts } of getRules(group)) {
     const value = candidate[option];
-    const isAsked = isRequired || value !== undefined;
-    if (isAsked && !accepts(value))
+    const mustCheck = isRequired || value !== undefined;
+    if (mustCheck && !accepts(value))
       throw createOptionError(location, optionName(location, option), { expected, received: value });
   }
 }
