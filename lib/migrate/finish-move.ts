@@ -18,25 +18,25 @@ import type { JetStreamEndpoint, Endpoints } from './endpoints/endpoints.js';
 import type { FoundConsumer } from './positions/moved-consumer.js';
 import { isOwnClient } from './endpoints/tool-names.js';
 
-/** How long STAN must have got nothing. */
+/** How long STAN must receive no events. */
 const quietMs = 2_000;
 
 export interface FinishedMove {
   readonly channels: number;
   readonly events: number;
-  /** Limits of STAN that a stream did not get, since a service has yet to read what they would drop. */
+  /** Channels whose limits were not applied, because they would drop events that a service has not read yet. */
   readonly withoutLimits: readonly string[];
   /**
-   * False if no stream got a limit of bytes: JetStream reserves that much storage for each, and has less. STAN's limit is a
-   * gigabyte for each channel by default.
+   * False if no stream got `max_bytes`, because JetStream reserves that much per stream and lacks the storage. STAN's
+   * default is 1 GB per channel.
    */
   readonly hasMaxBytes: boolean;
 }
 
 /**
- * Ends the move: the streams get the limits of their channels, and the copier ends.
- * @param leaving - client ids that may stay connected to STAN: they publish nothing
- * @throws MigrationError while clients are connected to STAN, or events still come from there
+ * Ends the migration: applies each channel's limits to its stream, which also stops the copier.
+ * @param leaving - client ids that may stay connected to STAN because they do not publish
+ * @throws MigrationError while clients are connected to STAN, or it still receives events
  */
 export async function finishMove(endpoints: Endpoints, leaving: readonly string[] = []): Promise<FinishedMove> {
   await assertLeader(endpoints.stan);
@@ -60,17 +60,17 @@ export async function finishMove(endpoints: Endpoints, leaving: readonly string[
     };
   } catch (error) {
     if (!(error instanceof JetStreamApiError) || !outOfStorage.includes(error.errorCode)) throw error;
-    // Also those that have got theirs: what they reserve would be missing for everybody else.
+    // Also reset the streams that already got their limit: their reservations would starve other streams.
     const limitsWithoutBytes = (state: ChannelState): ChannelLimits => ({ ...getLimits(state), max_bytes: 0 });
     const withoutLimits = await finishStreams(endpoints.jetstream, states, limitsWithoutBytes);
     return { ...finished, withoutLimits, hasMaxBytes: false };
   }
 }
 
-/** Of the server, and of an account: in all, and for one stream. */
+/** Insufficient storage: on the server, in the account, or for a single stream. */
 const outOfStorage = [10_047, 10_002, 10_122];
 
-/** Returns the channels whose streams go without their limits for now. */
+/** Returns the channels whose limits could not be applied yet. */
 async function finishStreams(
   jetstream: JetStreamEndpoint,
   states: readonly ChannelState[],
@@ -119,7 +119,7 @@ async function assertNoTraffic(
   throw await createLagError(stan, `${behind.behind} events of "${behind.channel.name}" have yet to be forwarded`);
 }
 
-/** Returns false if the stream goes without the limits of its channel for now. */
+/** Returns false if the channel's limits could not be applied yet. */
 async function finishStream(
   jetstream: JetStreamEndpoint,
   stream: CopiedStream,
@@ -159,7 +159,7 @@ function getLimits(
   };
 }
 
-/** Events differ in size: what is left to read is taken to be so much larger than the average. */
+/** Events differ in size, so assume that unread events are this many times the average. */
 const sizeMargin = 2;
 
 /** Whether every consumer has read beyond what the limits would drop. */
@@ -173,7 +173,7 @@ async function isReadBeyond(
   if (fits(messages, bytes)) return true;
   let readTo = lastSequence;
   for await (const { items, missing } of jetstream.api.listConsumers(name)) {
-    // The position of a service is unknown while its server is away.
+    // The position of a consumer is unknown while its server is down.
     if (missing.length > 0) return false;
     for (const consumer of items) readTo = Math.min(readTo, (consumer as FoundConsumer).ack_floor.stream_seq);
   }

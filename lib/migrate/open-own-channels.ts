@@ -8,16 +8,16 @@ import type { Endpoints } from './endpoints/endpoints.js';
 
 export interface OpenedChannel {
   readonly channel: string;
-  /** What a service writes to it. */
+  /** What a service writes to the channel. */
   readonly takes: 'dead letters' | 'pauses';
-  /** Why it is still closed. */
+  /** Why the channel could not be opened. */
   readonly refusal: MigrationError | undefined;
 }
 
 /**
- * Opens the channels to which a service that has moved writes itself. Until one is open, an event that the service gives up
- * on stays unacked, and its handler runs again; and a service that cannot write to its control channel may not start. Dead
- * letters are known by where the service listens for replayed events, pauses by its name.
+ * Opens the dead-letter and control channels of a migrated service. While they are closed, a failed event stays unacked
+ * and is retried, and the service may fail to start. The dead-letter channel is found through the service's replay
+ * subscription, the control channel through its name.
  */
 export async function openOwnChannels(endpoints: Endpoints, moved: readonly MovedPosition[]): Promise<OpenedChannel[]> {
   const listened = new Set(moved.map(({ channel }) => channel));

@@ -26,19 +26,19 @@ const catchUpTimeoutMs = 10_000;
 const forwardingWithinMs = 15_000;
 
 export interface OpenedChannels {
-  /** Opened now, and before. */
+  /** Includes channels that were already open. */
   readonly channels: number;
-  /** False if no copier forwards what STAN still gets. */
+  /** False if no copier is forwarding new STAN events. */
   readonly isForwarding: boolean;
-  /** True if the move is over, so that nothing has to be forwarded. */
+  /** True if the migration is finished, so that nothing needs forwarding. */
   readonly isFinished: boolean;
 }
 
 /**
- * Lets publishers write to the streams, under the names of the channels. What STAN gets from now on, the copier forwards.
- * @param only - a single channel, such as that of the dead letters of a service that has moved
- *   (a stream that such a service has made for it already gets the events of STAN too)
- * @param leaving - client ids of services without a durable that go on reading from STAN
+ * Lets publishers write to the streams under the channel names. From then on the copier forwards new STAN events.
+ * @param only - a single channel, such as the dead letters of a migrated service. If the service has already created
+ * its stream, that stream gets the STAN events too
+ * @param leaving - client ids of non-durable subscribers that stay on STAN
  * @throws MigrationError if a service has not moved, or a channel is not copied
  */
 export async function openStreams(
@@ -56,7 +56,7 @@ export async function openStreams(
   };
 }
 
-/** The same, without a wait for the copier to forward. */
+/** Like {@link openStreams}, without waiting for the copier to forward. */
 export async function openCaughtUpStreams(
   endpoints: Endpoints,
   only?: string,
@@ -75,14 +75,14 @@ export async function openCaughtUpStreams(
   return states;
 }
 
-/** Once its channel is open, a service cannot take its position along: it must neither stand on STAN nor read there. */
+/** A position cannot be moved once its channel is open, so every service must have moved and disconnected from STAN. */
 async function assertServicesMoved(
   endpoints: Endpoints,
   found: readonly ChannelState[],
   only: string | undefined,
   leaving: readonly string[],
 ): Promise<void> {
-  // No position can be taken to a stream that somebody else has made: it has numbers of its own.
+  // A foreign stream has its own sequences, so no position can move there.
   const closed = new Set(
     found
       .filter(({ stream, isTaken }) => !isTaken && (stream === undefined || stream.stage === 'copying'))
@@ -111,7 +111,7 @@ async function assertServicesMoved(
   });
 }
 
-/** A service without a durable keeps its position itself: it is worth nothing once events get numbers of their own. */
+/** A non-durable subscriber tracks its own position, which becomes meaningless once the sequences diverge. */
 async function assertNoLiveReaders(stan: StanEndpoint, readers: readonly Reader[]): Promise<void> {
   const ids = [...new Set(readers.map(({ clientId }) => clientId))];
   const clients = await Promise.all(ids.map((clientId) => stan.monitoring.clientz(clientId)));
@@ -162,7 +162,8 @@ async function waitUntilCaughtUp(
     const taken = states.find(({ isTaken }) => isTaken);
     const foreign = taken === undefined ? undefined : await findCopiedStream(endpoints.jetstream, taken.channel.name);
     if (foreign !== undefined) assertOwnStream(endpoints, foreign);
-    // In a stream that a killed run has closed nothing can be copied. What is missing is forwarded once it is open.
+    // Nothing can be copied to a stream that a killed run left closed. The missing events are forwarded once it is
+    // open.
     const behind = states.find(
       ({ stream, behind: count }) => stream === undefined || (stream.stage !== 'closing' && count > 0),
     );
@@ -177,11 +178,11 @@ async function waitUntilCaughtUp(
   }
 }
 
-/** Killed anywhere in it, it goes on from the stage that the stream has. */
+/** Safe to kill at any point: a rerun continues from the stream's stage. */
 async function openStream(jetstream: JetStreamEndpoint, found: CopiedStream): Promise<void> {
   const own = getPrivateSubjects(found.channel, found);
-  // No program can write now: the copier's subjects are gone, and those of the publishers do not exist yet. Events that still
-  // wait in the server get the channel's name when they are stored, so the transform stays until they are.
+  // Fence off all writers: remove the copier's subjects before adding the publishers'. The transform stays until the
+  // events queued in the server are stored, since it gives them the channel's subject.
   const widened = found.stage === 'closing' ? found : await widenWindow(jetstream, found);
   const closed = await updateCopiedStream(jetstream, widened, {
     subjects: [own.fence],
@@ -196,7 +197,8 @@ async function openStream(jetstream: JetStreamEndpoint, found: CopiedStream): Pr
       metadata: { [metadataNames.stage]: 'open', [metadataNames.copiedTo]: String(copiedTo) },
     });
   } catch (error) {
-    // Refused for good: the copy goes on as before. Otherwise the next run finishes it.
+    // After a permanent error, roll back so that the copy continues. After a transient one, the next run completes the
+    // step.
     if (error instanceof JetStreamApiError && !error.isTransient)
       await updateCopiedStream(jetstream, closed, {
         ...getClosedStreamConfig(found.channel, own),

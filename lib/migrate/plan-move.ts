@@ -22,24 +22,24 @@ import { isOwnClient } from './endpoints/tool-names.js';
 export interface MovePlan {
   readonly channels: readonly ChannelState[];
   readonly services: readonly Service[];
-  /** What keeps no position on the server, so that there is nothing to move. */
+  /** Non-durable subscribers, which have no position to move. */
   readonly readers: readonly Reader[];
   readonly warnings: readonly string[];
-  /** False if `migrate copy` would refuse. */
+  /** False if `migrate copy` would fail its preflight checks. */
   readonly canCopy: boolean;
-  /** Of the copy, estimated. */
+  /** The estimated duration of the copy. */
   readonly seconds: number;
 }
 
-/** What one ordinary machine copies: the smaller of the two decides. */
+/** The throughput of an ordinary machine. The estimate uses whichever limit is slower. */
 export const eventsPerSecond = 24_000;
 const bytesPerSecond = 50 * 1_024 * 1_024;
 
 const nearLimit = 0.9;
 
 /**
- * Looks at both servers and says what a move would do, and what would make a step of it fail. Only reads.
- * @param streams - what the copy would be told of the streams that it makes
+ * Inspects both servers and reports what a migration would do and which steps would fail. Read-only.
+ * @param streams - the settings that `migrate copy` would be given
  */
 export async function planMove(endpoints: Endpoints, streams: NewStreams = {}): Promise<MovePlan> {
   try {
@@ -50,7 +50,7 @@ export async function planMove(endpoints: Endpoints, streams: NewStreams = {}): 
   }
 }
 
-/** Says all that the user must not do, if that is too little even for a plan. */
+/** Lists all missing permissions when the user lacks even those for the plan. */
 async function forbiddenError({ stan, jetstream }: Endpoints): Promise<MigrationError | undefined> {
   const channels: { readonly name: string }[] = [];
   for await (const { name } of stan.monitoring.channels()) channels.push({ name });

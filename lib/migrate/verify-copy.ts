@@ -13,12 +13,12 @@ import type { JetStreamEndpoint, Endpoints } from './endpoints/endpoints.js';
 
 export interface VerifiedChannel {
   readonly channel: string;
-  /** Events that are equal on both sides. */
+  /** Events that are equal on STAN and JetStream. */
   readonly equal: number;
   /** Sequences on STAN that JetStream does not have: the first ones, if there are many. */
   readonly missing: readonly number[];
   readonly missingCount: number;
-  /** Events that JetStream had, until the limits of the stream dropped them: publishers write there since `migrate open`. */
+  /** Events that JetStream had until the stream's limits dropped them, after `migrate open`. */
   readonly droppedCount: number;
   /** Sequences whose payload or headers differ: the first ones, if there are many. */
   readonly different: readonly number[];
@@ -30,8 +30,8 @@ const silenceMs = 30_000;
 const maxShown = 20;
 
 /**
- * Compares every event that STAN still has with its copy, by sequence and content; those that were forwarded after
- * `migrate open` by their ids. What STAN has dropped meanwhile, JetStream may still have.
+ * Compares the content of every event still on STAN with its copy. Copied events are matched by sequence, forwarded
+ * ones by id. JetStream may also hold events that STAN has dropped.
  */
 export async function verifyCopy(endpoints: Endpoints, onChannel: (channel: VerifiedChannel) => void): Promise<void> {
   const driver = await endpoints.stan.open('nestjs-stan-migrate-verify');
@@ -77,8 +77,8 @@ async function verifyChannel(
 }
 
 /**
- * The first event of STAN that the limits of an open stream have not dropped.
- * @param firstForwarded - the first forwarded event that it has: what was forwarded before that one is gone
+ * The first STAN sequence that the limits of an open stream have not dropped.
+ * @param firstForwarded - the first forwarded event still in the stream
  */
 async function firstKept(
   jetstream: JetStreamEndpoint,
@@ -86,14 +86,14 @@ async function firstKept(
   firstForwarded: number,
 ): Promise<number> {
   const stream = await findCopiedStream(jetstream, channel);
-  // While only the copier writes, nothing pushes events out.
+  // While only the copier writes, the stream discards nothing.
   if (stream?.copiedTo === undefined) return 0;
   const { firstSequence, numbering, copiedTo } = stream;
   const hasCopied = firstSequence <= numbering.toStream(copiedTo);
   return hasCopied ? numbering.toStan(firstSequence) : Math.max(firstForwarded, copiedTo + 1);
 }
 
-/** Sequences in their order. */
+/** Ascending sequences, stored as ranges. */
 class SequenceRanges {
   private readonly ranges: { readonly from: number; to: number }[] = [];
 
@@ -111,7 +111,7 @@ class SequenceRanges {
     else this.ranges.push({ from: sequence, to: sequence });
   }
 
-  /** Those that are not below `least`: how many, and enough of them to see what is wrong. */
+  /** Counts the sequences from `min` on, and returns the first few. */
   from(min: number): { readonly first: readonly number[]; readonly count: number } {
     const first: number[] = [];
     let count = 0;
@@ -124,7 +124,7 @@ class SequenceRanges {
   }
 }
 
-/** Headers that did not fit beside the payload were left out of the copy, which said so. */
+/** The copier drops, with a warning, headers that do not fit next to the payload. */
 function isEqual({ data, headerText }: DriverMessage, copy: Copy): boolean {
   return data.equals(copy.data) && (copy.headerText === '' || copy.headerText === headerText);
 }
@@ -136,7 +136,7 @@ interface StanPart {
   readonly maxInFlight: number;
 }
 
-/** Reads a channel from one sequence to another, and no faster than `take` does. */
+/** Reads a range of a channel, with backpressure from `take`. */
 async function readStan(
   driver: Driver,
   { subject, first, last, maxInFlight }: StanPart,
@@ -166,13 +166,13 @@ async function readStan(
 }
 
 interface Copy {
-  /** On STAN. */
+  /** The STAN sequence. */
   readonly sequence: number;
   readonly data: Uint8Array;
   readonly headerText: string;
 }
 
-/** Goes through a stream as the channel is gone through: each event is asked for once, in order. */
+/** Reads a stream in step with its channel. Each sequence must be requested once, in order. */
 class CopyReader {
   private readonly ahead = new Map<number, Copy>();
   private readonly batches: AsyncGenerator<readonly StreamEvent[]>;

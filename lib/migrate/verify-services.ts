@@ -7,20 +7,22 @@ import type { Endpoints } from './endpoints/endpoints.js';
 export interface VerifiedPosition {
   readonly channel: string;
   readonly service: string;
-  /** Of a durable without a group. */
+  /** Set for a durable without a queue group. */
   readonly clientId?: string | undefined;
   /**
-   * `equal`: as on STAN, unacked events included. `went-on`: the service has read on JetStream since. `different`: something
-   * else has changed one of the two. `on-stan`: it has not moved.
+   * - `equal`: the same as on STAN, including unacked events.
+   * - `went-on`: the service has since read on JetStream.
+   * - `different`: something else has changed one of the positions.
+   * - `on-stan`: the service has not moved.
    */
   readonly state: 'equal' | 'went-on' | 'different' | 'on-stan';
-  /** Unacked on JetStream, or on STAN as long as the service is there. */
+  /** Unacked events on JetStream, or on STAN if the service has not moved. */
   readonly unacked: number;
 }
 
 /**
- * Compares the position of each service with the one that it had on STAN, by the last event sent and the number of unacked
- * ones. Changes nothing.
+ * Compares each service's position with the one it had on STAN, by last delivered sequence and unacked count.
+ * Read-only.
  */
 export async function verifyServices(endpoints: Endpoints): Promise<VerifiedPosition[]> {
   await assertLeader(endpoints.stan);

@@ -24,10 +24,13 @@ export interface CopyFlags extends EndpointFlags {
 }
 
 const lineEveryMs = 10_000;
-/** A copy that follows its channel is behind for a moment again and again: that is worth no bar. */
+/** A copier that follows live channels always lags a little. A backlog this small gets no progress bar. */
 const fewEvents = 1_000;
 
-/** `migrate copy`: runs until the move is finished, it is interrupted or, with `--once`, every channel is level. */
+/**
+ * `migrate copy`: runs until the migration is finished, it is interrupted or, with `--once`, every channel has caught
+ * up.
+ */
 export function runCopy(flags: CopyFlags, io: CliIo, steps: NextSteps): Promise<number> {
   const stop = createStopSignal(io);
   return connectEndpoints(flags, async (endpoints) => {
@@ -75,8 +78,8 @@ export function runCopy(flags: CopyFlags, io: CliIo, steps: NextSteps): Promise<
 }
 
 /**
- * Refuses to begin what could not be done to its end. A copy that is under way goes on as far as it can, since services may
- * read from it.
+ * Rejects a new copy that could not complete. A copy that has already started only warns and continues, because
+ * services may be reading from it.
  */
 async function checkPreflight(
   endpoints: Endpoints,

@@ -5,14 +5,14 @@ import { InterruptedError } from '../shared/cli-io.js';
 import { toConnectionOptions, resolveMonitoringUrl, readFlagFile } from '../shared/connection.js';
 import type { ConnectionFlags } from '../shared/connection.js';
 
-/** The flags that all commands of a migration have: how to reach both servers. */
+/** The connection flags that all `migrate` commands share. */
 export interface EndpointFlags extends Omit<ConnectionFlags, 'driver' | 'clientId'> {
   readonly to: string;
   readonly toCreds?: string;
   readonly json?: boolean;
 }
 
-/** Connects to both servers for the time of one command, which ends wherever it is if it is asked to stop. */
+/** Connects to both servers for one command. A stop signal aborts the command immediately. */
 export function withInterruptibleEndpoints<Result>(
   flags: EndpointFlags,
   io: CliIo,
@@ -21,7 +21,7 @@ export function withInterruptibleEndpoints<Result>(
   return connectEndpoints(flags, work, createStopSignal(io));
 }
 
-/** The same for work that ends by itself when it is asked to stop. */
+/** Connects to both servers. Without `stop`, `work` has to handle stop signals itself. */
 export async function connectEndpoints<Result>(
   flags: EndpointFlags,
   work: (endpoints: Endpoints) => Promise<Result>,
@@ -37,7 +37,7 @@ export async function connectEndpoints<Result>(
     ...(creds !== undefined && { creds }),
   });
   await readFlagFile('--to-creds', toCreds);
-  // Certificates are for both; a login is for one server.
+  // Certificates apply to both servers; credentials apply to one.
   const jetstream = await toConnectionOptions({
     ...others,
     driver: 'jetstream',
@@ -60,7 +60,7 @@ export async function connectEndpoints<Result>(
   );
 }
 
-/** Aborted with an {@link InterruptedError} once the command is asked to stop. */
+/** Returns a signal that aborts with an {@link InterruptedError} on SIGINT or SIGTERM. */
 export function createStopSignal(io: CliIo): AbortSignal {
   const stop = new AbortController();
   void io.untilStopped().then((signal) => stop.abort(new InterruptedError(signal)));

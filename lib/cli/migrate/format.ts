@@ -1,7 +1,6 @@
 import type { Service } from '../../migrate/positions/service.js';
 import type { NextSteps } from './next-steps.js';
 
-/** A service as a person names it on the command line. */
 export function formatServiceName({ name, clientId }: Pick<Service, 'name' | 'clientId'>): string {
   return clientId === undefined ? name : `${name} of ${clientId}`;
 }
@@ -10,7 +9,7 @@ export function listMembers({ positions }: Service): string[] {
   return [...new Set(positions.flatMap(({ members }) => members))].sort();
 }
 
-/** Where a service reads from. On STAN as long as one of its durables has not moved. */
+/** Where a service reads from. It counts as moved only when all of its durables have moved. */
 export function getLocation({ positions }: Service): 'stan' | 'moving' | 'moved' {
   if (positions.every(({ location }) => location === 'moved')) return 'moved';
   return positions.every(({ location }) => location === 'stan') ? 'stan' : 'moving';

@@ -3,7 +3,7 @@ import { formatShellCommand } from '../../core/errors/shell-command.js';
 import type { NextCommand } from '../../migrate/endpoints/migration.error.js';
 import { typedFlag } from '../shared/connection.js';
 
-/** Commands that work on the same thing, and the options that say which: what one of them was given holds for the others. */
+/** Options that carry over between related commands. */
 const sharedOptions: readonly { readonly commands: readonly string[]; readonly options: readonly string[] }[] = [
   { commands: ['plan', 'copy'], options: ['replicas', 'max-bytes'] },
   { commands: ['open', 'finish'], options: ['leave'] },
@@ -17,15 +17,15 @@ interface TypedOption {
 }
 
 /**
- * Names what to run next so that it works as it is typed: with the options that the command at work was given, as far as they
- * count there too. What the environment says holds for the next command by itself.
+ * Builds the next command so that it can be pasted: it repeats the options of the current command that also apply to
+ * the next. Environment variables need no repeating.
  */
 export class NextSteps {
   private readonly given: TypedOption[] = [];
   private commands: readonly Command[] = [];
   private current: Command | undefined;
 
-  /** Notes what is typed to the commands of a program, which have all their options. */
+  /** Records the options that are passed. Call it after all commands and options are registered. */
   watch(program: Command): void {
     this.commands = program.commands;
     program.hook('preAction', (_, command) => void (this.current = command));
@@ -38,7 +38,7 @@ export class NextSteps {
       }
   }
 
-  /** `command`: such as `migrate status --wait`; the remark follows in brackets. */
+  /** Formats a command such as `migrate status --wait`, with the remark in parentheses. */
   after(next: string | NextCommand, remark?: string): string {
     const { command, names }: NextCommand = typeof next === 'string' ? { command: next } : next;
     const [, name = ''] = command.split(' ');
@@ -48,18 +48,18 @@ export class NextSteps {
       name === current || shared?.options.includes(option.name) === true || this.isGlobal(option);
     const options = this.given.filter(isSelected).map(({ text }) => text);
     const missing = options.filter((text) => !` ${command} `.includes(` ${text} `));
-    // Only those that move a service take one: its name.
+    // Only `service` and `back` take an argument, the service name.
     const others = shared === undefined ? [] : (this.current?.args ?? []);
     const line = formatShellCommand(`nestjs-stan ${command}`, names ?? others, missing);
     return remark === undefined ? line : `${line} (${remark})`;
   }
 
-  /** What to run if a command has failed halfway. */
+  /** Suggestions after a command has failed halfway. */
   afterFailure(): string[] {
     return readingOnly.includes(this.current?.name() ?? '') ? [] : this.again();
   }
 
-  /** What to run if a command was ended halfway: the same, or its opposite. */
+  /** Suggestions after an interruption: repeat the command, or undo it. */
   again(): string[] {
     const name = this.current?.name() ?? '';
     const again = `next: ${this.after(`migrate ${name}`)}`;
@@ -68,7 +68,7 @@ export class NextSteps {
     return [again];
   }
 
-  /** Whether every command has it, such as those that say where the servers are. */
+  /** Whether every command has the option, as with the connection flags. */
   private isGlobal({ name }: TypedOption): boolean {
     return this.commands.every(({ options }) => options.some((option) => option.name() === name));
   }

@@ -17,7 +17,7 @@ export interface OpenFlags extends FinishFlags {
   readonly channel?: string;
 }
 
-/** `migrate open`: publishers may come. */
+/** `migrate open`: lets publishers write to JetStream. */
 export async function runOpen(flags: OpenFlags, io: CliIo, steps: NextSteps): Promise<number> {
   const opened = await withInterruptibleEndpoints(flags, io, (endpoints) =>
     openStreams(endpoints, flags.channel, flags.leave),
@@ -38,7 +38,7 @@ export async function runOpen(flags: OpenFlags, io: CliIo, steps: NextSteps): Pr
   return isForwarding || isFinished ? exitCodes.fine : exitCodes.found;
 }
 
-/** `migrate finish`: the end of the move. */
+/** `migrate finish`: ends the migration. */
 export async function runFinish(flags: FinishFlags, io: CliIo, steps: NextSteps): Promise<void> {
   const finished = await withInterruptibleEndpoints(flags, io, (endpoints) => finishMove(endpoints, flags.leave));
   if (flags.json === true) {

@@ -16,7 +16,7 @@ export interface PlanFlags extends EndpointFlags {
   readonly maxBytes?: number;
 }
 
-/** `migrate plan`: what is there, what moves and what does not. */
+/** `migrate plan`: lists channels and services, and reports what cannot be migrated. */
 export async function runPlan(flags: PlanFlags, io: CliIo, steps: NextSteps): Promise<void> {
   const { plan, next } = await withInterruptibleEndpoints(flags, io, async (endpoints) => {
     const plan = await planMove(endpoints, flags);
@@ -52,7 +52,7 @@ export async function runPlan(flags: PlanFlags, io: CliIo, steps: NextSteps): Pr
   printLine(io.stdout, next);
 }
 
-/** What a service has on one channel. */
+/** The durables of one service on one channel. */
 interface ChannelService {
   readonly name: string;
   readonly isMoved: boolean;

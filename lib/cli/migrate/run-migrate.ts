@@ -23,8 +23,8 @@ import { runStatus } from './status-command.js';
 import { runVerify } from './verify-command.js';
 
 /**
- * Runs `nestjs-stan migrate …` and resolves with the exit code; never rejects for what a person can cause.
- * @param argv - what follows `migrate` on the command line
+ * Runs `nestjs-stan migrate …` and resolves with the exit code; never rejects for a user error.
+ * @param argv - the arguments after `migrate`
  */
 export function runMigrate(argv: readonly string[], io: CliIo): Promise<number> {
   const program = createProgram('migrate', 'Moves channels and services to JetStream, while publishers go on.', io);
@@ -86,7 +86,7 @@ export function runMigrate(argv: readonly string[], io: CliIo): Promise<number> 
   return runProgram(program, argv, io);
 }
 
-/** What a service is known by, and what narrows it. */
+/** Adds the argument and options that select a service. */
 function addService(command: Command): Command {
   return command
     .argument('[service]', 'its queue group or durable name')
@@ -95,13 +95,16 @@ function addService(command: Command): Command {
     .option('--channel <name>', 'only this channel');
 }
 
-/** What a command without arguments gets from the command line. */
+/** The parsed options of a command without arguments. */
 type Flags<Run extends (flags: never, io: CliIo, steps: NextSteps) => Promise<unknown>> = Parameters<Run>[0];
 
-/** How long a command that is asked to stop may take to close its connections. */
+/** How long an interrupted command may take to close its connections. */
 const endsWithinMs = 5_000;
 
-/** A refusal is an answer, not a failure: it names what to do first. After a failure all that was done counts. */
+/**
+ * Runs a command and prints what to do next if it fails. An unmet precondition exits with 1 and names the step to take
+ * first; after any other failure the completed work is kept.
+ */
 async function withNextStep(io: CliIo, steps: NextSteps, work: () => Promise<unknown>): Promise<unknown> {
   const overdue = io.untilStopped().then(async (signal) => {
     await delay(endsWithinMs);
@@ -129,7 +132,7 @@ async function withNextStep(io: CliIo, steps: NextSteps, work: () => Promise<unk
   }
 }
 
-/** A cluster that has lost a member answers nothing until it has a new leader. */
+/** A cluster that has lost a member does not respond until it has elected a leader. */
 function describeFailure(error: JetStreamApiError): string {
   const advice =
     error.status === 503 && error.isTransient ? '; nothing is lost: run the command again once JetStream answers' : '';

@@ -20,7 +20,7 @@ export interface BackFlags extends ServiceFlags {
   readonly acceptLoss?: boolean;
 }
 
-/** `migrate service`: a stopped service goes on exactly where it was, on JetStream. */
+/** `migrate service`: moves the exact position of a stopped service to JetStream. */
 export async function runService(name: string | undefined, flags: ServiceFlags, io: CliIo): Promise<void> {
   const selection = toSelection(name, flags);
   const { moved, own } = await withProgress(io, (report) =>
@@ -43,7 +43,7 @@ export async function runService(name: string | undefined, flags: ServiceFlags, 
   printLine(io.stdout, `next: start ${name ?? String(flags.clientId)} with driver: jetstream()`);
 }
 
-/** `migrate back`: the same way back, as long as publishers are on STAN. */
+/** `migrate back`: moves the position back, which is possible while publishers are still on STAN. */
 export async function runBack(name: string | undefined, flags: BackFlags, io: CliIo): Promise<void> {
   const selection = toSelection(name, flags);
   const options = { acceptsLoss: flags.acceptLoss === true };
@@ -54,7 +54,7 @@ export async function runBack(name: string | undefined, flags: BackFlags, io: Cl
   if (flags.json !== true) printLine(io.stdout, `next: start ${name ?? String(flags.clientId)} with STAN, as before`);
 }
 
-/** Shows how far all durables of the service are together. */
+/** Shows one progress bar for all durables of the service. */
 async function withProgress<Result>(io: CliIo, work: (report: MoveReport) => Promise<Result>): Promise<Result> {
   const bar = new Progress(io.stderr);
   const parts = new Map<string, { readonly done: number; readonly total: number }>();

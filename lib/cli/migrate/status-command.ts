@@ -25,7 +25,7 @@ export interface StatusFlags extends EndpointFlags {
 const pollIntervalMs = 200;
 const lineEveryMs = 10_000;
 
-/** `migrate status`: how far each channel and service is. The exit code is 0 if every channel is level. */
+/** `migrate status`: reports the progress of each channel and service. Exits with 0 if every channel has caught up. */
 export function runStatus(flags: StatusFlags, io: CliIo, steps: NextSteps): Promise<number> {
   return withInterruptibleEndpoints(flags, io, async (endpoints) => {
     const channels = flags.wait === true ? await waitUntilCaughtUp(endpoints, io) : await readChannels(endpoints);
@@ -54,7 +54,7 @@ async function waitUntilCaughtUp(endpoints: Endpoints, io: CliIo): Promise<Chann
   let printedAt = io.now().getTime();
   for (;;) {
     const channels = await readChannels(endpoints).catch(ignoreUnavailable);
-    // Waiting does not help the others.
+    // Waiting does not help a channel that is stuck.
     if (channels?.every((state) => isStuck(state) || isCaughtUp(state)) === true) return channels;
     if (io.now().getTime() - printedAt >= lineEveryMs) {
       printedAt = io.now().getTime();
@@ -71,7 +71,7 @@ async function waitUntilCaughtUp(endpoints: Endpoints, io: CliIo): Promise<Chann
   }
 }
 
-/** A cluster that has lost a member answers again once it has a new leader. */
+/** A cluster that has lost a member responds again once it has elected a leader. */
 function ignoreUnavailable(error: unknown): undefined {
   if (!(error instanceof JetStreamApiError) || error.status !== 503) throw error;
 }

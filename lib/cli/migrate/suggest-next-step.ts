@@ -12,18 +12,18 @@ export const isCaughtUp = ({ stream, behind }: ChannelState): boolean => stream 
 
 export const isOpen = ({ stream }: ChannelState): boolean => stream?.stage === 'open' || stream?.stage === 'finished';
 
-/** A run of `migrate open` was killed: the next one finishes it. */
+/** `migrate open` was killed halfway; running it again completes it. */
 const isHalfOpen = ({ stream }: ChannelState): boolean => stream?.stage === 'closing';
 
-/** Whether the copier cannot go on with a channel until somebody does something about its stream. */
+/** Whether the copier cannot continue with a channel until an operator fixes its stream. */
 export const isStuck = (state: ChannelState): boolean =>
   state.isTaken || isHalfOpen(state) || (state.stream === undefined && state.owner !== undefined);
 
-/** Everything is on JetStream, also what publishers have sent to STAN since `migrate finish`. */
+/** Whether every event is on JetStream, including any that were published to STAN after `migrate finish`. */
 export const isMoveOver = (channels: readonly ChannelState[]): boolean =>
   channels.length > 0 && channels.every((state) => state.stream?.stage === 'finished' && isCaughtUp(state));
 
-/** The line that says what to do next, by how far the move is. */
+/** Returns the `next:` line for the current stage of the migration. */
 export async function suggestNextStep(
   { stan }: Endpoints,
   channels: readonly ChannelState[],

@@ -16,7 +16,7 @@ export interface VerifyFlags extends EndpointFlags {
   readonly deep?: boolean;
 }
 
-/** `migrate verify`: the exit code is 0 if both sides are equal. */
+/** `migrate verify`: exits with 0 if source and target are equal. */
 export async function runVerify(flags: VerifyFlags, io: CliIo, steps: NextSteps): Promise<number> {
   const channels: VerifiedChannel[] = [];
   const { services, isFinished } = await withInterruptibleEndpoints(flags, io, async (endpoints) => {

@@ -23,11 +23,11 @@ export async function readDocument(file: string): Promise<AsyncApiDocument> {
   throw new AsyncApiError(`${file} is not an AsyncAPI 3 document${got}`);
 }
 
-/** The text of a file as editors and shells write it: PowerShell's `>` makes UTF-16 with a byte order mark. */
+/** Decodes a file as editors and shells write it: PowerShell's `>` produces UTF-16 with a byte order mark. */
 function decodeText(bytes: Buffer): string {
   const [first, second] = bytes;
   const isUtf16 = (first === 0xff && second === 0xfe) || (first === 0xfe && second === 0xff);
-  // A TextDecoder leaves the mark out.
+  // TextDecoder strips the byte order mark.
   return new TextDecoder(!isUtf16 ? 'utf-8' : first === 0xff ? 'utf-16le' : 'utf-16be').decode(bytes);
 }
 
@@ -36,7 +36,7 @@ function parse(text: string): unknown {
     return JSON.parse(text);
   } catch (error) {
     if (text.trimStart().startsWith('{')) throw error;
-    // `<<` merges what an anchor names, as many of these documents do.
+    // Many AsyncAPI documents use YAML merge keys (`<<`).
     return parseYaml(text, { merge: true, logLevel: 'error' });
   }
 }

@@ -4,13 +4,13 @@ import { readEvents, ReadError } from '../../drivers/shared/read-events.js';
 import type { ReadTimeouts } from '../../drivers/shared/read-events.js';
 import type { StartAt } from '../../core/options/subscription.js';
 
-/** One message as the channel keeps it. */
+/** A message as it is stored in a channel. */
 export interface StoredMessage {
-  /** Its own, also if a pattern was read. */
+  /** The concrete subject, even if a wildcard was read. */
   readonly subject: string;
   readonly sequence: number;
   readonly storedAt: Date;
-  /** The same, as exact as the server says it. */
+  /** `storedAt` with the server's full precision. */
   readonly timestampNs: number;
   readonly data: Buffer;
   /** See `core/payload/headers`. */
@@ -19,21 +19,21 @@ export interface StoredMessage {
 
 export const readTimeouts = { emptyAfterMs: 1_000, stalledAfterMs: 30_000 } as const satisfies ReadTimeouts;
 
-/** How many channels a command reads at the same time: one with a thousand of them must not wait for each in turn. */
+/** How many channels a command reads concurrently. A server may have thousands. */
 export const readConcurrency = 32;
 
-/** Which messages of a channel to read. Left out: all. */
+/** Which messages of a channel to read; all by default. */
 export interface ChannelPart {
   readonly startAt?: StartAt;
-  /** What is not wanted is not kept: a channel may hold more than the memory of this process. */
+  /** Other messages are discarded as they arrive, since a channel may not fit in memory. */
   readonly isWanted?: (message: StoredMessage) => boolean;
   readonly patience?: ReadTimeouts;
 }
 
 /**
- * Reads a channel up to what was its last message when reading began, and changes nothing on the server but that a channel
- * which did not exist does now.
- * @throws ReadError when the server falls silent, or is another one, before the last message has come
+ * Reads a channel up to the message that was last when reading began. The only side effect is that STAN creates a
+ * missing channel.
+ * @throws ReadError if the server stops responding, or is replaced, before the last message arrives
  */
 export async function readChannel(
   driver: Driver,
@@ -48,7 +48,7 @@ export async function readChannel(
     startAt,
     patience,
     isLast: ({ sequence }) => sequence >= last.sequence,
-    // Since a later start there may be none.
+    // With a later start position an empty result is legitimate.
     ...(startAt === 'first' && { whenEmpty: sendsNone }),
   });
 }
@@ -67,11 +67,11 @@ interface Reading extends Omit<ChannelPart, 'patience'> {
   readonly startAt: StartAt;
   readonly isLast: (message: StoredMessage) => boolean;
   readonly patience?: ReadTimeouts | undefined;
-  /** What is wrong if nothing comes. */
+  /** The error to throw if no message arrives. */
   readonly whenEmpty?: () => ReadError;
 }
 
-/** Reads messages from a place on until one is the last. */
+/** Reads from `startAt` until `isLast` returns true. */
 export async function readMessages(
   driver: Driver,
   subject: string,
@@ -80,7 +80,7 @@ export async function readMessages(
   const messages: StoredMessage[] = [];
   let reached = 0;
   let maxInFlight = minInFlight;
-  // By a cast, since the compiler does not see that a callback changes it.
+  // The cast is needed because the compiler does not see the callback assign `next`.
   for (let next = startAt as StartAt | undefined; next !== undefined;) {
     const { emptyAfterMs, stalledAfterMs } = patience;
     const size = new InFlightEstimator(maxInFlight);
@@ -104,12 +104,12 @@ export async function readMessages(
   return messages;
 }
 
-/** The server ends a connection on which much more waits; a command reads several channels at a time. */
+/** The server disconnects a slow consumer with much more pending, and a command reads several channels at once. */
 const bytesInFlight = 8 * 1_024 * 1_024;
 const minInFlight = 8;
 const inFlightLimit = 1_024;
 
-/** How many events may be on their way, by the size of the last ones. STAN limits their number alone. */
+/** Derives `maxInFlight` from the size of recent events, since STAN limits only their count. */
 class InFlightEstimator {
   private count = 0;
   private bytes = 0;
@@ -121,9 +121,9 @@ class InFlightEstimator {
     return Math.min(inFlightLimit, Math.max(minInFlight, fitting));
   }
 
-  /** Counts an event; true if it is worth a new subscription to ask for more at a time, or for fewer. */
+  /** Records an event; true if a different `maxInFlight` is worth a new subscription. */
   shouldResubscribe(bytes: number): boolean {
-    // Each look is at as many as were on their way.
+    // Each sample covers one full window.
     if (this.count === this.maxInFlight) this.count = this.bytes = 0;
     this.count += 1;
     this.bytes += bytes;
@@ -132,10 +132,10 @@ class InFlightEstimator {
   }
 }
 
-/** What was sent in vain comes again after this time; acks go out at once, so no event needs longer. */
+/** A lost delivery is repeated after this time. Acks are sent immediately, so it can be short. */
 const ackWaitMs = 5_000;
 
-/** A subscription that leaves nothing behind. */
+/** An ephemeral subscription, which leaves no state on the server. */
 export function readRequest(
   subject: string,
   startAt: StartAt,

@@ -5,18 +5,18 @@ import { ReadError } from '../../drivers/shared/read-events.js';
 import { StanError } from '../../core/errors/base.js';
 import { printable, printableLines } from '../../core/errors/printable.js';
 
-/** What a command may touch of the process it runs in; a test gives its own. */
+/** A command's access to its process; tests pass a fake. */
 export interface CliIo {
   readonly env: Readonly<Record<string, string | undefined>>;
-  /** Results, and nothing else: what a pipe gets. `columns` is the width of a terminal. */
+  /** Results only, so that they can be piped. `columns` is the terminal width. */
   readonly stdout: NodeJS.WritableStream & { readonly columns?: number; readonly isTTY?: boolean };
-  /** Errors, progress and remarks. */
+  /** Errors, progress and warnings. */
   readonly stderr: NodeJS.WritableStream & { readonly isTTY?: boolean };
   /** The wall clock, for ages. */
   now(): Date;
-  /** Resolves with the name of the signal that asks a command to stop which runs until then. */
+  /** Resolves with the signal name when the process is asked to stop. */
   untilStopped(): Promise<string>;
-  /** Resolves with what the person at the terminal answers, or with `undefined` if there is none, as in a script. */
+  /** Prompts the user. Resolves with `undefined` if stdin is not a terminal. */
   ask(question: string): Promise<string | undefined>;
 }
 
@@ -32,24 +32,24 @@ export const processIo: CliIo = {
 async function promptUser(question: string): Promise<string | undefined> {
   if (!process.stdin.isTTY) return undefined;
   const terminal = createInterface({ input: process.stdin, output: process.stderr });
-  // Ctrl-C and Ctrl-D close it, and leave the question open.
+  // Ctrl-C and Ctrl-D close the interface without settling `question()`.
   const closed = new Promise<string>((resolve) => terminal.once('close', () => resolve('')));
   const reply = await Promise.race([terminal.question(question), closed]);
   terminal.close();
   return reply;
 }
 
-/** The command line cannot be understood; the message says what is wrong with it. */
+/** The command line is invalid. */
 export class UsageError extends Error {
   override readonly name = 'UsageError';
 }
 
-/** A command cannot do what it was asked to do. It prints as one line, without a stack. */
+/** A command failed. Printed as one line, without a stack. */
 export class CommandError extends Error {
   override readonly name = 'CommandError';
 }
 
-/** A command was asked to stop before its end. */
+/** A signal interrupted a command. */
 export class InterruptedError extends Error {
   override readonly name = 'InterruptedError';
 
@@ -61,30 +61,26 @@ export class InterruptedError extends Error {
   }
 }
 
-/** What a shell sees of a program that a signal has ended. */
+/** The exit code that a shell reports for a process killed by this signal. */
 export const interruptedBy = (signal: string): number => 128 + constants.signals[signal as NodeJS.Signals];
 
-/** Whether the message of an error says all that the person at the terminal needs; any other is a fault of this program. */
+/** Whether the error's message is all that the user needs. Any other error is a bug and is printed with its stack. */
 export function isUserFacing(error: unknown): error is Error {
   return error instanceof StanError || error instanceof CommandError || error instanceof ReadError;
 }
 
-/**
- * Writes a line, or several; names and payloads in it come from events, and none of their escape sequences may reach the
- * terminal.
- */
+/** Writes one or more lines. Names and payloads come from events, so terminal escape sequences are escaped. */
 export function printLine(stream: NodeJS.WritableStream, text: string): void {
   stream.write(`${printableLines(text)}\n`);
 }
 
-/** Writes one line: what stands in a message of an error, or in a name, cannot begin another. */
+/** Writes exactly one line: line breaks in an error message or a name are escaped. */
 export function printMessage(stream: NodeJS.WritableStream, text: string): void {
   stream.write(`${printable(text)}\n`);
 }
 
 /**
- * Resolves with the name of the signal that asks the process to stop, and then listens for none: a second one ends the
- * process the usual way.
+ * Resolves with the name of the first stop signal and removes its listeners, so that a second signal kills the process.
  */
 export function stopSignal(): Promise<string> {
   return new Promise((resolve) => {
@@ -96,7 +92,7 @@ export function stopSignal(): Promise<string> {
   });
 }
 
-/** The version in this package's package.json: from the sources, from `dist` and from a bundle. */
+/** Reads this package's version, whether it runs from source, from `dist` or from a bundle. */
 export async function readVersion(): Promise<string> {
   for (const path of ['../../package.json', '../../../package.json', '../../../../package.json']) {
     const text = await readFile(new URL(path, import.meta.url), 'utf8').catch(() => undefined);

@@ -22,7 +22,7 @@ import type { CliIo } from './cli-io.js';
 import { printMessage, UsageError } from './cli-io.js';
 import { toMilliseconds } from './program.js';
 
-/** Which server a command talks to, and as whom: what the flags of {@link addConnectionFlags} and the environment say. */
+/** The server address and credentials, from the flags of {@link addConnectionFlags} and the environment. */
 export interface ConnectionFlags {
   readonly driver: string;
   readonly servers: string;
@@ -32,26 +32,26 @@ export interface ConnectionFlags {
   readonly user?: string;
   readonly password?: string;
   readonly token?: string;
-  /** Files. */
+  /** This and the `tls…` flags are file paths. */
   readonly creds?: string;
   readonly tlsCa?: string;
   readonly tlsCert?: string;
   readonly tlsKey?: string;
   readonly clientId?: string;
-  /** How long the server may stay away, in milliseconds. */
+  /** How long the server may be unreachable, in milliseconds. */
   readonly timeout: number;
-  /** For a command that runs until it is stopped: once connected, it waits for the server for as long as it takes. */
+  /** For long-running commands: once connected, reconnect indefinitely. */
   readonly staysOn?: boolean;
 }
 
-/** A session with the server, for the time of one command. */
+/** A session that lasts for one command. */
 export interface BrokerConnection {
   readonly driver: Driver;
   /** Resolves once the server has stored the bytes; rejects with a StanError. */
   publish(subject: string, data: Buffer, headerText?: string): Promise<void>;
 }
 
-/** The flags of a login: what each is, and how its text is read. */
+/** The credential flags: syntax, `Login` key, help text and parser. */
 const loginFlags = [
   ['--user <name>', 'user', 'user name, if it is not in the URL', parseSecret],
   ['--password <text>', 'password', 'password, if it is not in the URL', parseSecret],
@@ -62,10 +62,10 @@ const loginFlags = [
   ['--tls-key <file>', 'key', 'key of that certificate', parsePath],
 ] as const;
 
-/** What help shows instead of a value that must not be seen. */
+/** Shown in `--help` instead of a default that may be a secret. */
 const shownDefault = 'from the environment';
 
-/** Adds the flags by which a command finds its server. An environment variable is what a flag is by default. */
+/** Adds the connection flags. Environment variables provide their defaults. */
 export function addConnectionFlags(command: Command, io: Pick<CliIo, 'env'>): Command {
   const driver = new Option('--driver <name>', 'which broker it is (NATS_DRIVER)')
     .choices(['stan', 'jetstream'])
@@ -80,13 +80,13 @@ export function addConnectionFlags(command: Command, io: Pick<CliIo, 'env'>): Co
 const urlFlags: readonly string[] = ['servers', 'monitoring', 'to'];
 const secretFlags: readonly string[] = ['password', 'token'];
 
-/** A flag as it is typed to another command, without secrets: a terminal keeps what was printed. */
+/** Formats a flag for a suggested command, with secrets redacted. */
 export function typedFlag(name: string, value: string): string {
   if (secretFlags.includes(name)) return formatShellOption(name, '***');
   return formatShellOption(name, urlFlags.includes(name) ? value.split(',').map(redactServerUrl).join() : value);
 }
 
-/** What a command was given that leads to its server, and some `others`: the next command needs the same. */
+/** The connection flags (and `others`) that were passed to a command, for repeating in a suggested command. */
 export function typedFlags(command: Command, others: readonly string[] = []): string[] {
   const names = [
     'driver',
@@ -102,7 +102,7 @@ export function typedFlags(command: Command, others: readonly string[] = []): st
   });
 }
 
-/** The same for a command that knows which broker it talks to, and as whom. */
+/** The connection flags without `--driver` and `--client-id`. */
 export function addServerFlags(command: Command, { env }: Pick<CliIo, 'env'>): Command {
   const given = readVariable(env, 'NATS_MONITORING_URL');
   const monitoring = given && readMonitoring(given);
@@ -135,15 +135,15 @@ export function addServerFlags(command: Command, { env }: Pick<CliIo, 'env'>): C
 }
 
 export function isJetStream({ driver }: Pick<ConnectionFlags, 'driver'>): boolean {
-  // The environment may say it, which no choice of a flag has checked.
+  // Commander does not check a default from the environment against the choices.
   if (driver !== 'stan' && driver !== 'jetstream')
     throw new UsageError(`there is no driver "${driver}": NATS_DRIVER takes stan or jetstream`);
   return driver === 'jetstream';
 }
 
 /**
- * Where to ask what the STAN servers know of themselves: the URLs that were given, or port 8222 of the first server.
- * @throws UsageError for a server that cannot be asked
+ * Returns the monitoring URLs that were given, or port 8222 of the first server.
+ * @throws UsageError for an invalid URL
  */
 export function resolveMonitoringUrl({ monitoring, servers }: Pick<ConnectionFlags, 'monitoring' | 'servers'>): string {
   if (monitoring !== undefined) {
@@ -165,7 +165,7 @@ function assertMonitoringUrl(url: string): void {
 }
 
 /**
- * The options of a client for these flags. Reads the files that they name.
+ * Converts the flags to client options, reading the files that they name.
  * @throws UsageError for a file that cannot be read
  */
 export async function toConnectionOptions(flags: ConnectionFlags): Promise<StanConnectionOptions> {
@@ -200,7 +200,7 @@ export async function readFlagFile(flag: string, path: string | undefined): Prom
   });
 }
 
-/** Opens a session, lets `work` use it and closes it in every case. Failed attempts are reported on stderr. */
+/** Opens a session for `work` and always closes it. Failed connection attempts are reported on stderr. */
 export function withBrokerConnection<T>(
   flags: ConnectionFlags,
   io: CliIo,
@@ -210,8 +210,8 @@ export function withBrokerConnection<T>(
 }
 
 /**
- * Lets `work` look at the server's channels: by its monitoring port, or in JetStream. Changes nothing there. For what only
- * a session can do, `connect` gives one, the same each time.
+ * Gives `work` read-only access to the server's channels, through the monitoring port or the JetStream API. `connect`
+ * opens a session on first use.
  */
 export function withChannels<T>(
   flags: ConnectionFlags,
@@ -224,7 +224,7 @@ export function withChannels<T>(
   });
 }
 
-/** Opens the session of a command when it is first asked for. */
+/** Opens the command's session on the first call, and returns the same session afterwards. */
 export type Connect = () => Promise<BrokerConnection>;
 
 async function withSession<T>(flags: ConnectionFlags, io: CliIo, work: (connect: Connect) => Promise<T>): Promise<T> {
@@ -260,17 +260,17 @@ function reportConnection(driver: Driver, { timeout, staysOn }: ConnectionFlags,
       printMessage(io.stderr, 'connected again');
     if (event.type !== 'connectAttemptFailed') return;
     const { error } = event;
-    // If a command gives up, its error says why.
+    // If the command gives up, its final error gives the reason.
     const why =
       wasOpen && staysOn === true ? error.message : `no session with the server yet; trying for ${timeout} ms`;
-    // The advice of this error is for services: a command with another client id goes without its lock.
+    // This error advises another client id, which would bypass the command's lock.
     const text = error instanceof DuplicateClientIdError ? 'another command is at work; waiting for its end' : why;
     if (text !== last) printMessage(io.stderr, text);
     last = text;
   });
 }
 
-/** All channels, by name. `onUnavailable` hears of what is there, and whose servers are away. */
+/** Lists all channels, sorted by name. `onUnavailable` is called for those whose servers are down. */
 export async function readChannels(
   source: ChannelSource,
   onUnavailable: (what: string) => void,
@@ -280,7 +280,7 @@ export async function readChannels(
   return found.sort((one, other) => (one.subject < other.subject ? -1 : 1));
 }
 
-/** Says on stderr what is left out of a list, once. */
+/** Returns a function that reports each unavailable item once on stderr. */
 export function createUnavailableReporter(io: CliIo): (what: string) => void {
   const reported = new Set<string>();
   return (what) => {
@@ -289,7 +289,6 @@ export function createUnavailableReporter(io: CliIo): (what: string) => void {
   };
 }
 
-/** What a STAN server says on its monitoring port. */
 export function createMonitoring(flags: ConnectionFlags): StanMonitoring {
   return new StanMonitoring({ url: resolveMonitoringUrl(flags), timeoutMs: flags.timeout });
 }

@@ -10,23 +10,22 @@ import { readEventRecords as readPostgres } from '../../stores/postgres/event-re
 import { isSchemaName } from '../../stores/postgres/postgres-event-store.options.js';
 import { CommandError, UsageError } from './cli-io.js';
 
-/** Where an event store is. */
 export interface EventStoreLocation {
   readonly url: string;
-  /** The schema of its tables; in MongoDB what the names of its collections begin with. */
+  /** The Postgres schema, or the MongoDB collection prefix. */
   readonly schema: string;
 }
 
-/** What the store says of an event, for one service. */
+/** The state of an event in the store, for one service. */
 export interface EventRecord {
-  /** Its name, or the one that the option `inbox.consumer` gives. */
+  /** The service name, or its `inbox.consumer` option. */
   readonly service: string;
   readonly state: string;
 }
 
 /**
- * Reads what the event store says of each event, and writes nothing.
- * @throws CommandError if there is none, or the database cannot be asked
+ * Looks up each event in the event store. Read-only.
+ * @throws CommandError if the database has no event store or cannot be queried
  */
 export async function readEventStore(
   location: EventStoreLocation,
@@ -39,7 +38,7 @@ export async function readEventStore(
 
 const noRecords: EventRecords = { inbox: [], parked: [], versions: [] };
 
-/** How long the database may take to let somebody in, or to answer. */
+/** Connection and query timeout. */
 const timeoutMs = 10_000;
 
 async function readFromPostgres(
@@ -49,7 +48,7 @@ async function readFromPostgres(
   if (!isSchemaName(schema))
     throw new UsageError('--schema takes the name that the event store was given: letters, digits, "_" and "-"');
   const client = await makePgClient(url);
-  // A connection that breaks says so here, and in the statement that it breaks.
+  // Without a listener a connection error would end the process. The running query rejects as well.
   client.on('error', () => undefined);
   const read = async (text: string, values: unknown[]) =>
     (await client.query<Record<string, unknown>>(text, values)).rows;
@@ -74,11 +73,11 @@ async function makePgClient(url: string): Promise<Client> {
   const { default: pg } = await import('pg').catch((cause: unknown) => {
     throw new CommandError('--database needs the package pg; run: npm install pg', { cause });
   });
-  // The password may have a comma as well.
+  // The password may contain a comma too.
   const [, authority = ''] = /^[a-z]+:\/\/([^/?]*)/i.exec(url) ?? [];
   if (authority.slice(authority.lastIndexOf('@') + 1).includes(','))
     throw new UsageError('--database takes one host, of the primary or a replica: it only reads; leave the others out');
-  // A path is that of a socket. pg takes any other text for the name of a host, and looks for it.
+  // A path names a Unix socket. pg would try to resolve any other string as a host name.
   if (!URL.canParse(url) && !url.startsWith('/'))
     throw new UsageError('--database takes a URL such as postgres://user@host:5432/orders');
   return new pg.Client({ connectionString: url, connectionTimeoutMillis: timeoutMs, query_timeout: timeoutMs });
@@ -117,7 +116,7 @@ type MongoClientClass = new (
   options: object,
 ) => MongoClientLike<unknown> & { readonly close: () => Promise<void> };
 
-/** The driver of the app in whose folder the command runs; mongoose brings its own. */
+/** Loads the driver of the app in the working directory; mongoose bundles its own. */
 function findMongoClient(): MongoClientClass {
   const require = createRequire(join(process.cwd(), 'package.json'));
   const sources = [
@@ -145,7 +144,7 @@ function describeRecords({ inbox, parked, versions }: EventRecords, event: Recor
   const ending = `/${subject}`;
   return [
     ...inbox.flatMap(({ consumer, id, handledAtMs }) => {
-      // By default a consumer is called "service/subject", and another subject may have the same ids.
+      // The default consumer name is "service/subject", and another subject may use the same ids.
       if (consumer.includes('/') && !consumer.endsWith(ending)) return [];
       const service = consumer.endsWith(ending) ? consumer.slice(0, -ending.length) : consumer;
       return [{ service, state: `handled ${new Date(handledAtMs).toISOString()}, recorded as ${id}` }];
@@ -162,7 +161,7 @@ function describeRecords({ inbox, parked, versions }: EventRecords, event: Recor
       const name = `${stream} ${entity?.key ?? ''}`;
       const version = entity?.version ?? stored;
       if (stored === version) return { service: consumer, state: `handled as version ${stored} of ${name}` };
-      // A later version alone does not tell whether this one ran: with mode "latest" it may have come too late.
+      // A later stored version does not prove that this one ran: mode "latest" skips late events.
       const outcome = stored > version ? 'is counted' : 'is not handled yet';
       return { service: consumer, state: `version ${version} ${outcome}: ${name} is at ${stored}` };
     }),

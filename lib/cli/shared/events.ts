@@ -11,7 +11,7 @@ import { addConnectionFlags, withChannels } from './connection.js';
 import { isTooDeepToPrint, parseExactly } from './exact-json.js';
 import { toHandledSubject } from './program.js';
 
-/** Adds the name of a channel, and the flags by which its server is found. */
+/** Adds the channel argument and the connection flags. */
 export function addChannelFlags(command: Command, io: Pick<CliIo, 'env'>): Command {
   return addConnectionFlags(command, io).argument(
     '<channel>',
@@ -21,8 +21,8 @@ export function addChannelFlags(command: Command, io: Pick<CliIo, 'env'>): Comma
 }
 
 /**
- * The channel of a name that somebody has typed.
- * @throws CommandError if the server has none
+ * Looks up a channel by the name that the user gave.
+ * @throws CommandError if it does not exist
  */
 export async function requireChannel(
   channels: ChannelSource,
@@ -35,8 +35,8 @@ export async function requireChannel(
 }
 
 /**
- * Opens a session to read an existing channel. Subscribing to another name would create a channel.
- * @throws CommandError for a name that the server does not have
+ * Opens a session to read an existing channel. Subscribing to an unknown name would create it.
+ * @throws CommandError if the channel does not exist
  */
 export function withExistingChannel<T>(
   flags: ConnectionFlags,
@@ -45,13 +45,13 @@ export function withExistingChannel<T>(
   work: (channel: ChannelInfo, driver: Driver, channels: ChannelSource) => Promise<T>,
 ): Promise<T> {
   return withChannels(flags, io, async (channels, connect) => {
-    // Its events are there all the same.
+    // The events can be read even if some consumers are unavailable.
     const channel = await requireChannel(channels, subject, () => undefined);
     return work(channel, (await connect()).driver, channels);
   });
 }
 
-/** An event as a program reads it; `data` is the value of JSON, a text, or bytes in base64. */
+/** An event in `--json` output. `data` is the parsed JSON or the text; a binary payload is in `base64`. */
 export interface EventJson {
   readonly sequence: number;
   readonly storedAt: string;
@@ -73,7 +73,7 @@ export function toEventJson({ sequence, storedAt, data, headerText }: StoredMess
   }
 }
 
-/** The same with its subject, which differs from event to event if a pattern is read. */
+/** Returns the JSON formatter for a channel. For a wildcard it adds each event's subject. */
 export function createEventFormatter(
   read: string,
 ): (event: StoredMessage) => EventJson & { readonly subject?: string } {

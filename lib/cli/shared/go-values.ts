@@ -3,7 +3,7 @@ import { parseText, parseKeyword } from '../../core/options/parse-settings.js';
 
 const unitBytes: Readonly<Record<string, number>> = { '': 1, K: 1_024, M: 1_024 ** 2, G: 1_024 ** 3, T: 1_024 ** 4 };
 
-/** Bytes of a size as the server writes it (`1024`, `64KB`, `1GB`) or people do (`64 MiB`); `undefined` for anything else. */
+/** Parses a size such as `1024`, `64KB` or `64 MiB` into bytes; `undefined` if invalid. */
 export function parseSize(text: string): number | undefined {
   const [, amount, unit = ''] = /^(\d+)\s*([KMGT]?)(?:i?B)?$/i.exec(parseText(text)) ?? [];
   return amount === undefined ? undefined : Number(amount) * (unitBytes[unit.toUpperCase()] ?? 1);
@@ -16,7 +16,7 @@ export function parseCount(text: string): number | undefined {
   return /^\d+$/.test(typed) && Number.isSafeInteger(count) ? count : undefined;
 }
 
-/** What Go's flag package takes for a boolean, and what people type for one. */
+/** Accepts the booleans of Go's flag package, plus yes/no and on/off. */
 export function parseBoolean(text: string): boolean | undefined {
   const word = parseKeyword(text);
   if (['1', 't', 'true', 'y', 'yes', 'on'].includes(word)) return true;
@@ -24,14 +24,14 @@ export function parseBoolean(text: string): boolean | undefined {
   return undefined;
 }
 
-/** Milliseconds of a duration as people type it: `90s`, `1h30m`, `1 h 30 m`, `2d`; `undefined` for anything else. */
+/** Parses a duration such as `90s`, `1h30m`, `1 h 30 m` or `2d` into milliseconds; `undefined` if invalid. */
 export function parseDuration(text: string): number | undefined {
   const [, days = '', rest = ''] = /^(?:(\d+(?:\.\d+)?)d)?(.*)$/.exec(parseKeyword(text).replaceAll(/\s+/g, '')) ?? [];
   const restMs = rest === '' && days !== '' ? 0 : parseGoDuration(rest);
   return restMs === undefined ? undefined : Number(days) * 86_400_000 + restMs;
 }
 
-/** A duration for people: `5s`, `1m30s`, `400ms`. */
+/** Formats a duration: `5s`, `1m30s`, `400ms`. */
 export function formatDuration(ms: number): string {
   if (ms === 0) return '0s';
   if (ms < 1_000) return `${ms}ms`;
@@ -42,8 +42,8 @@ export function formatDuration(ms: number): string {
 }
 
 /**
- * `1000000` -> `1,000,000`. Not `toLocaleString`, which loads its tables first: 13 ms, for which a server that listens
- * would keep its first client waiting.
+ * `1000000` -> `1,000,000`. Avoids `toLocaleString`, whose first call loads ICU data and would delay the server's first
+ * client by 13 ms.
  */
 export function formatCount(count: number): string {
   return String(count).replace(/\B(?=(?:\d{3})+$)/g, ',');

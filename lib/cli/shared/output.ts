@@ -5,7 +5,7 @@ import type { CliIo } from './cli-io.js';
 import { printLine } from './cli-io.js';
 import { stringifyExactly } from './exact-json.js';
 
-/** Of a terminal that says it has none. */
+/** Used when a terminal reports a width of 0. */
 const plainWidth = 80;
 const gap = '  ';
 
@@ -13,7 +13,7 @@ const gap = '  ';
 export interface Column {
   readonly title: string;
   readonly isNumber?: boolean;
-  /** Cuts what does not fit, for texts of which the beginning is enough. Other cells go on in the next line, whole. */
+  /** Truncates cells that do not fit. Other columns wrap. */
   readonly isCut?: boolean;
 }
 
@@ -35,7 +35,7 @@ export function formatTable(columns: readonly Column[], rows: readonly (readonly
   const cells = rows.map((row) => columns.map((_, index) => printable(row[index] ?? '')));
   const widths = fit(
     columns.map(({ title }, index) =>
-      // Not Math.max(...cells): a function takes some 100 000 arguments.
+      // Not Math.max(...cells): a call takes only about 100,000 arguments.
       cells.reduce((widest, row) => Math.max(widest, Math.min(row[index]?.length ?? 0, width)), title.length),
     ),
     columns.map(({ title }) => title.length),
@@ -45,7 +45,7 @@ export function formatTable(columns: readonly Column[], rows: readonly (readonly
   return [titles, ...cells].flatMap((row) => formatRow(row, columns, widths)).join('\n');
 }
 
-/** Takes room from the widest column, one character at a time, until all fit; none gets narrower than its title. */
+/** Shrinks the widest column one character at a time until the table fits, but never below the width of its title. */
 function fit(natural: readonly number[], minWidths: readonly number[], width: number): number[] {
   const widths = [...natural];
   for (let excess = widths.reduce((sum, one) => sum + one, 0) - width; excess > 0; excess -= 1) {
@@ -64,7 +64,7 @@ function formatRow(row: readonly string[], columns: readonly Column[], widths: r
     pieces
       .map((piece, index) => {
         const text = piece[line] ?? '';
-        // One long text must not lengthen every other line, even if only until it is trimmed.
+        // Do not pad the last column: one long cell would inflate every line before it is trimmed.
         const width = index === row.length - 1 && columns[index]?.isNumber !== true ? 0 : (widths[index] ?? 0);
         return columns[index]?.isNumber === true ? text.padStart(width) : text.padEnd(width);
       })
@@ -73,7 +73,7 @@ function formatRow(row: readonly string[], columns: readonly Column[], widths: r
   );
 }
 
-/** Breaks a cell at a blank if there is one in reach, else behind a separator within a name. */
+/** Wraps a cell at a space if possible, otherwise after a separator within a name. */
 function cellLines(cell: string, isCut: boolean, width: number): string[] {
   if (cell.length <= width) return [cell];
   if (isCut) return [`${cell.slice(0, width - 1)}…`];
@@ -84,32 +84,32 @@ function cellLines(cell: string, isCut: boolean, width: number): string[] {
 }
 
 /**
- * Prints a result for programs. Inside of JSON the escapes are the same text; what JSON itself leaves as it is must not
- * reach the terminal either.
+ * Prints a result as JSON. Control characters that JSON leaves unescaped become `\u` escapes, which parse to the same
+ * strings.
  */
 export function printJson(io: CliIo, value: unknown): void {
   printLine(io.stdout, stringifyExactly(value, 2));
 }
 
-/** The same for a list that is longer than memory allows: prints each part as it comes. */
+/** Streams a JSON array that may not fit in memory. */
 export async function printJsonList(io: CliIo, values: AsyncIterable<unknown>): Promise<void> {
   let isEmpty = true;
   for await (const value of values) {
     io.stdout.write(isEmpty ? '[\n' : ',\n');
     isEmpty = false;
     const isTaken = io.stdout.write(printableLines(stringifyExactly(value, 2).replace(/^/gm, '  ')));
-    // What a pipe has not taken stays in memory.
+    // Respect backpressure, or the output piles up in memory.
     if (!isTaken) await once(io.stdout, 'drain');
   }
   io.stdout.write(isEmpty ? '[]\n' : '\n]\n');
 }
 
-/** Prints one result of many that come one after the other: a line each. */
+/** Prints one line of newline-delimited JSON. */
 export function printJsonLine(io: CliIo, value: unknown): void {
   printLine(io.stdout, stringifyExactly(value));
 }
 
-/** A span of time in its two largest units, as `3d 4h`; a clock that runs behind the server's gives `0s`. */
+/** Formats an age in its two largest units, such as `3d 4h`. A negative age, from clock skew, is `0s`. */
 export function formatAge(ms: number): string {
   const seconds = Math.max(0, Math.floor(ms / 1_000));
   const units = [
@@ -124,12 +124,12 @@ export function formatAge(ms: number): string {
   return shown.map(([unit, count]) => `${count}${unit}`).join(' ');
 }
 
-/** A time of ISO 8601 without its milliseconds. */
+/** Drops the milliseconds of an ISO 8601 time. */
 export function formatTime(time: string): string {
   return time.replace(/\.\d+Z$/, 'Z');
 }
 
-/** A size for people: `400 B`, `1.0 GB`. */
+/** Formats a size: `400 B`, `1.0 GB`. */
 export function formatBytes(bytes: number): string {
   const units = ['B', 'KB', 'MB', 'GB', 'TB'];
   let value = bytes;

@@ -9,16 +9,16 @@ import { isUserFacing, printMessage, UsageError } from './cli-io.js';
 import { parseCount, parseDuration } from './go-values.js';
 
 /**
- * How every command ends: there was nothing to find, it found what it was asked to look for, or it could not do its work
- * (wrong use, or a server that is not reachable).
+ * The exit codes of all commands: success; the command found a problem that it checks for; the command could not run
+ * (usage error or unreachable server).
  */
 export const exitCodes = { fine: 0, found: 1, failed: 2 } as const;
 
 const outcomes = new WeakMap<Command, number>();
 
 /**
- * A command, or a group of them (`program.command('name')`), that prints to `io` and never ends the process.
- * @param name - as it is typed, without `nestjs-stan`
+ * Creates a Commander program that prints to `io` and never exits the process.
+ * @param name - the command name, without `nestjs-stan`
  */
 export function createProgram(name: string, description: string, io: CliIo): Command {
   return new Command(`nestjs-stan ${name}`)
@@ -34,8 +34,8 @@ export function createProgram(name: string, description: string, io: CliIo): Com
 }
 
 /**
- * Sets what a command does: `work` gets its arguments, then its options, and resolves with the exit code, or with nothing if
- * all is fine.
+ * Sets a command's action. `work` receives the arguments, then the options, and resolves with an exit code or with
+ * nothing for success.
  */
 export function onRun<Args extends unknown[]>(command: Command, work: (...args: Args) => Promise<unknown>): void {
   command.action(async (...args) => {
@@ -45,11 +45,9 @@ export function onRun<Args extends unknown[]>(command: Command, work: (...args: 
 }
 
 /**
- * Reads the command line, runs the command that it names and resolves with the exit code; never rejects for what a person
- * can cause.
- * @param argv - what follows the program's name on the command line
- * @param failed - the code for wrong use and for a command that could not do its work; `dead-letters` has had 1 from its
- * first release on, but for a command that it does not know
+ * Parses the command line, runs the command and resolves with the exit code; never rejects for a user error.
+ * @param argv - the arguments after the program name
+ * @param failed - the exit code for usage errors and failures. `dead-letters` uses 1, except for an unknown subcommand
  */
 export async function runProgram(
   program: Command,
@@ -61,7 +59,7 @@ export async function runProgram(
     await program.parseAsync(argv, { from: 'user' });
     return outcomes.get(program) ?? exitCodes.fine;
   } catch (error) {
-    // Commander has printed its own already: usage errors, and help, which is no error.
+    // Commander has already printed the usage error, or the help.
     if (error instanceof CommanderError) {
       if (error.code === 'commander.unknownCommand') return exitCodes.failed;
       if (/unknown option '-[^-]/.test(error.message))
@@ -91,7 +89,7 @@ export function toSequence(text: string): number {
   return sequence;
 }
 
-/** For the flags that have taken whole milliseconds from the first release on; a unit says otherwise, as in `10s`. */
+/** Parses a flag whose bare number means milliseconds; a duration with a unit, such as `10s`, works too. */
 export function toMilliseconds(text: string): number {
   const ms = parseCount(text) ?? parseDuration(text);
   if (ms === undefined || ms < 1 || ms > maxTimerMs)
@@ -101,10 +99,10 @@ export function toMilliseconds(text: string): number {
   return Math.round(ms);
 }
 
-/** Some three hundred years: no moment that is further away can be written down. */
+/** About three hundred years; times further out cannot be represented. */
 const maxDurationMs = 1e13;
 
-/** A duration as people type it, in milliseconds; a bare number is seconds. */
+/** Parses a duration into milliseconds; a bare number means seconds. */
 export function toDuration(text: string): number {
   const seconds = parseCount(text);
   const ms = Math.round(seconds === undefined ? (parseDuration(text) ?? 0) : seconds * 1_000);
@@ -112,14 +110,14 @@ export function toDuration(text: string): number {
   return ms;
 }
 
-/** A duration that is waited for. A timer that is set for longer is over at once. */
+/** Parses a duration for a timer. Node fires a longer timer immediately. */
 export function toInterval(text: string): number {
   const ms = toDuration(text);
   if (ms > maxTimerMs) throw new InvalidArgumentError('Expected 24 days at most.');
   return ms;
 }
 
-/** What a service reads: a subject, or on JetStream a pattern. */
+/** Parses a subject or, for JetStream, a wildcard pattern. */
 export function toHandledSubject(text: string): string {
   const problem = handledSubjectProblem(text, true);
   if (problem !== undefined) throw new InvalidArgumentError(new InvalidSubjectError(text, problem).message);

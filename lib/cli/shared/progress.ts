@@ -1,10 +1,10 @@
 import { SingleBar } from 'cli-progress';
 import type { CliIo } from './cli-io.js';
 
-/** Work that is over sooner shows no bar at all. */
+/** Work that finishes sooner shows no bar. */
 const showAfterMs = 500;
 
-/** Shows how far a long piece of work has come, on a terminal only. */
+/** A progress bar that is shown only on a terminal. */
 export class Progress {
   private bar: SingleBar | undefined;
   private startedAt = performance.now();
@@ -17,7 +17,7 @@ export class Progress {
     this.bar?.update(done);
   }
 
-  /** Takes the bar away; what is shown later is another piece of work. */
+  /** Removes the bar. The next `show()` starts a new one. */
   stop(): void {
     this.bar?.stop();
     this.bar = undefined;
@@ -30,7 +30,7 @@ export class Progress {
 
   private startBar(done: number, total: number): SingleBar {
     const format = '{bar} {value}/{total}  {eta_formatted} left';
-    // Cursor and line wrapping stay as they are: Ctrl-C would leave the terminal without them.
+    // Leave the cursor and line wrapping enabled: after Ctrl-C the terminal would not get them back.
     const bar = new SingleBar({ format, stream: this.stream, linewrap: true, clearOnComplete: true });
     bar.start(total, done);
     return bar;

@@ -4,12 +4,12 @@ import type { CliIo } from './cli-io.js';
 import { isUserFacing, printMessage } from './cli-io.js';
 import { exitCodes } from './program.js';
 
-/** Moves the cursor home and clears the terminal, so that each look replaces the one before. */
+/** Moves the cursor home and clears the terminal, so that each refresh replaces the previous one. */
 const clear = '\u001b[H\u001b[2J';
 
 /**
- * Looks once, or every `everyMs` until the command is asked to stop; resolves with the exit code of the last look. Only the
- * first look may fail: later the server may be gone for a while, which is when somebody watches it.
+ * Polls once, or every `everyMs` until the command is stopped, and resolves with the last exit code. Only the first
+ * poll may fail the command: users often watch a server while it is down.
  */
 export async function watch(io: CliIo, everyMs: number | undefined, poll: () => Promise<number>): Promise<number> {
   if (everyMs === undefined) return poll();
@@ -25,7 +25,7 @@ export async function watch(io: CliIo, everyMs: number | undefined, poll: () => 
   return code;
 }
 
-/** False if it was stopped before. */
+/** Resolves with false if the signal aborts first. */
 function sleep(ms: number, signal: AbortSignal): Promise<boolean> {
   return setTimeout(ms, true, { signal }).catch(() => false);
 }
@@ -37,9 +37,8 @@ function reportError(io: CliIo, error: unknown): number {
 }
 
 /**
- * Resolves when a command that runs until it is stopped should end: after a signal, or if its output is closed, as by
- * `| head`.
- * @throws StanError once the driver, if one is given, has given up
+ * Resolves when a long-running command should end: on a signal, or when its output is closed, as by `| head`.
+ * @throws StanError if the driver gives up reconnecting
  */
 export function untilStopped(io: CliIo, driver?: Pick<Driver, 'on'>): Promise<void> {
   return new Promise((resolve, reject) => {

@@ -19,7 +19,7 @@ const schemaExpected =
   'a Standard Schema (zod, valibot, arktype …), a class with class-validator decorators, payload<T>() or firstVersion(…)';
 
 /**
- * Makes the check of a schema.
+ * Creates the validator for a schema.
  * @throws InvalidOptionError (STAN_INVALID_OPTION), owner `defineEvents`
  */
 export function toChecker(schema: PayloadSchema, option: string): PayloadChecker {
@@ -42,7 +42,7 @@ export function isClass(value: unknown): value is PayloadClass {
 
 function checkStandard(schema: StandardSchema, value: unknown): CheckResult | Promise<CheckResult> {
   const result = schema['~standard'].validate(value);
-  // In Jest a promise of Node's own is no instance of the test's Promise.
+  // In Jest a native promise is not an instance of the test realm's Promise.
   return isPromise(result) ? Promise.resolve(result).then(toResult) : toResult(result);
 }
 
@@ -59,8 +59,8 @@ const validatorOptions: ValidatorOptions = { whitelist: true, forbidUnknownValue
 const owner = 'defineEvents';
 
 /**
- * Checks payloads by a class with class-validator's decorators. A handler gets an instance of it, without properties that
- * the class does not declare.
+ * Validates payloads with a class-validator DTO. The handler gets an instance of the class, stripped of undeclared
+ * properties.
  * @throws InvalidOptionError if the class has no decorators, or class-validator or class-transformer is not installed
  */
 export function dtoChecker(type: PayloadClass, option: string): PayloadChecker {
@@ -104,7 +104,7 @@ function notInstalled(name: string, option: string): (cause: unknown) => Invalid
     new InvalidOptionError(option, `${name} beside a class: npm i ${name}`, undefined, { owner, cause });
 }
 
-/** `validateSync` passes over asynchronous validators without a word. */
+/** `validateSync` silently skips asynchronous validators. */
 function hasAsyncConstraints(storage: MetadataStorage, type: PayloadClass, seen: Set<unknown>): boolean {
   if (seen.has(type)) return false;
   seen.add(type);
@@ -124,7 +124,7 @@ function hasAsyncConstraintsBelow(
   seen: Set<unknown>,
 ): boolean {
   const nested: unknown = Reflect.getMetadata('design:type', type.prototype as object, property);
-  // The class of an array's elements is known to class-transformer alone: better a promise too many.
+  // Only class-transformer knows the element type of an array, so assume that it is asynchronous.
   if (typeof nested !== 'function' || nested === Array || nested === Object) return true;
   return hasAsyncConstraints(storage, nested as PayloadClass, seen);
 }

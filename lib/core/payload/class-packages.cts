@@ -1,18 +1,18 @@
-// CommonJS, and in the package a file of its own: webpack follows no `require()` in an ES module.
+// CommonJS, and a separate file in the package: webpack does not follow `require()` in an ES module.
 
 type ToError = (cause: unknown) => Error;
 
-/** As much of class-transformer as is used. */
+/** The part of class-transformer that is used. */
 interface ClassTransformer {
   plainToInstance(type: new (...values: never[]) => object, value: unknown): unknown;
 }
 
 /**
- * The packages that check a payload by its class. They are loaded when a contract uses a class, since class-validator's 320
- * files would slow down every start. Each `require()` is in a `try`, or an app without the package could not be bundled.
+ * Lazy loaders for the DTO packages, since class-validator's 320 files would slow down every start. Each `require()` is
+ * inside a `try`, so that an app without the package can still be bundled.
  */
 const classPackages = {
-  /** A class with decorators has loaded the same one; if there are two copies, they share what the decorators have noted. */
+  /** The DTO has already loaded this package. Two copies of it share their decorator metadata. */
   classValidator(notInstalled: ToError): typeof import('class-validator') {
     try {
       return require('class-validator') as typeof import('class-validator');

@@ -12,42 +12,40 @@ import type { Loss } from './json-limits.js';
 import { stringifyLong } from './long-strings.js';
 
 /**
- * Data to bytes. Without a plugged-in serializer it is synchronous, and a caller that checks with {@link isPromise}
- * creates no promise per event.
+ * Encodes data to bytes. Synchronous without a custom serializer, so a caller that checks {@link isPromise} allocates
+ * no promise per event.
  */
 export interface Encoder {
   /**
-   * The payload of an event. A plugged-in serializer also gets `metadata`, which a dispatch hook of Nest has put beside the
-   * data; JSON holds the data alone.
-   * Throws, or rejects with, a SerializationFailedError.
+   * Encodes the payload of an event. A custom serializer also receives the `metadata` from Nest's dispatch hook; JSON
+   * holds only the data. Throws, or rejects with, a SerializationFailedError.
    */
   encode(subject: string, data: unknown, metadata?: unknown): EncodedData | Promise<EncodedData>;
 }
 
 /**
- * Bytes to data. Without a plugged-in deserializer it is synchronous, and a caller that checks with {@link isPromise}
- * creates no promise per event.
+ * Decodes bytes to data. Synchronous without a custom deserializer, so a caller that checks {@link isPromise} allocates
+ * no promise per event.
  */
 export interface Decoder {
   /**
-   * The data of an event, a {@link DecodedEvent} if it also has headers, or a promise of either. Throws or rejects with any
-   * error; the caller, which knows the sequence, makes it the cause of an UndecodablePayloadError. Does not change the bytes.
+   * Returns the data, a {@link DecodedEvent} if it also has headers, or a promise of either. May throw or reject with
+   * any error, which the caller wraps in an UndecodablePayloadError. Does not modify the bytes.
    */
   decode(subject: string, bytes: Buffer): unknown;
 }
 
-/** Both directions. */
 export interface Codec extends Encoder, Decoder {}
 
-/** JSON of the data alone, both ways, always synchronous. */
+/** The default codec: the JSON of the data without an envelope. Always synchronous. */
 export const jsonCodec: Codec = Object.freeze({
   encode: (_subject: string, data: unknown) => encodeJson(data),
   decode: (_subject: string, bytes: Buffer) => decodeJson(bytes),
 });
 
 /**
- * What a client encodes with: the user's serializer if there is one, else JSON. `warn` gets a line for each property that
- * JSON stores as `{}` although it is more than that, once per subject and property.
+ * Creates the client's encoder: the custom serializer, or JSON. `warn` is called once per subject and property whose
+ * contents JSON reduces to `{}`.
  */
 export function createEncoder(serializer: StanSerializer | undefined, warn?: (text: string) => void): Encoder {
   const onLoss = warn === undefined ? undefined : oncePerProperty(warn);
@@ -56,10 +54,10 @@ export function createEncoder(serializer: StanSerializer | undefined, warn?: (te
   return { encode: (subject, data) => encodeJson(data, onLoss, subject) };
 }
 
-/** Hears that JSON has made `{}` of a property. */
+/** Called when JSON has reduced a property to `{}`. */
 type OnLoss = (subject: string, property: string, reason: string) => void;
 
-/** A client that invents property names must not fill the memory with them. */
+/** Bounds memory when property names are dynamic. */
 const maxWarnedProperties = 200;
 
 function oncePerProperty(warn: (text: string) => void): OnLoss {
@@ -72,12 +70,12 @@ function oncePerProperty(warn: (text: string) => void): OnLoss {
   };
 }
 
-/** What a server decodes with: the user's deserializer if there is one, else JSON. */
+/** Creates the server's decoder: the custom deserializer, or JSON. */
 export function createDecoder(deserializer: StanDeserializer | undefined): Decoder {
   return deserializer === undefined ? jsonCodec : new CustomDecoder(deserializer);
 }
 
-/** Tells a promise (any thenable) from a value. Data decoded from JSON never is one, since JSON has no functions. */
+/** Whether a value is a thenable. Parsed JSON never is, since JSON has no functions. */
 export function isPromise(value: unknown): value is Promise<unknown> {
   return typeof value === 'object' && value !== null && typeof (value as { then?: unknown }).then === 'function';
 }
@@ -109,7 +107,7 @@ class CustomEncoder implements Encoder {
     return this.toBytes(subject, settled);
   }
 
-  /** Bytes and text are the payload itself; a packet, as Nest's own serializers return it, holds the data to send. */
+  /** Bytes and strings are the payload itself; a packet, as Nest's serializers return it, holds the data to encode. */
   private toBytes(subject: string, output: unknown): EncodedData {
     if (output instanceof Uint8Array) return output;
     if (typeof output === 'string') return encodeText(output);
@@ -126,7 +124,7 @@ class CustomDecoder implements Decoder {
   }
 }
 
-/** A packet is what Nest's own deserializers return; anything else is the data itself, bytes included. */
+/** Nest's deserializers return a packet; any other value, bytes included, is the data itself. */
 function unwrapPacket(output: unknown): unknown {
   if (!isPacket(output)) return output;
   const headers = headersInMetadata(output.metadata);
@@ -146,30 +144,30 @@ function serializerFailed(error: unknown): SerializationFailedError {
 
 /** A byte order mark, which some publishers put before their JSON. */
 const bom = 0xfeff;
-/** What a decoder puts in the place of bytes that are no UTF-8. */
+/** The character that a decoder substitutes for invalid UTF-8. */
 const replacement = '\uFFFD';
 
-/** From this length on the JSON may have a long string in it, and so may that of the next event. */
+/** JSON of this length may contain a long string, and so may that of the next event. */
 const longJson = 512;
 let lastLength = 0;
 /** From Node 24 on `JSON.stringify` copies long plain strings itself, faster than {@link stringifyLong}. */
 const escapesSlowly = Number.parseInt(process.versions.v8, 10) < 13;
 
-/** Returns nothing for what JSON cannot say, which TypeScript's own type leaves out. */
+/** Returns `undefined` for unserializable values, which TypeScript's declaration omits. */
 const toJson: (data: unknown) => string | undefined = JSON.stringify;
 
 /**
- * The JSON of data: the whole payload of an event, so that a client in any language can read it.
- * @throws SerializationFailedError (STAN_SERIALIZATION_FAILED) for what JSON cannot say: `undefined`, a function, a
- * symbol, a BigInt, a circle, and for data that is a Map, a Set, an Error or a promise. One of these inside the data becomes
- * `{}`, as JSON does it, and `onLoss` hears of it.
+ * Encodes data as plain JSON, so that a client in any language can read it.
+ * @throws SerializationFailedError (STAN_SERIALIZATION_FAILED) for `undefined`, a function, a symbol, a BigInt, a
+ * circular reference, and for data that is itself a Map, a Set, an Error or a promise. Nested inside the data, those
+ * four become `{}` and are reported to `onLoss`.
  */
 export function encodeJson(data: unknown, onLoss?: OnLoss, subject = ''): EncodedData {
   let text: string | undefined;
   let losses: readonly Loss[] = noLosses;
   try {
     text = (escapesSlowly && lastLength >= longJson ? stringifyLong(data) : undefined) ?? toJson(data);
-    // Most events have no `{}`, so looking into every value of the others costs little.
+    // Few events contain `{}`, so walking those is cheap overall.
     if (text?.includes('{}')) losses = findLosses(data);
   } catch (error) {
     throw toSerializationError(data, error);
@@ -193,21 +191,20 @@ function toSerializationError(data: unknown, error: unknown): SerializationFaile
   return new SerializationFailedError(prefix + firstLine(errorText(error)), { cause: error });
 }
 
-/** What a `toJSON` throws may be anything, a proxy that was revoked too. */
+/** A `toJSON` may throw anything, even a revoked proxy. */
 function isSerializationError(error: unknown): error is SerializationFailedError {
   return types.isNativeError(error) && error instanceof SerializationFailedError;
 }
 
-/** V8 draws the circle over several lines. */
+/** V8 describes a circular reference over several lines. */
 function firstLine(message: string): string {
   return message.split('\n', 1)[0] ?? message;
 }
 
 /**
- * The data that JSON bytes say. No bytes at all are `undefined`: an event may be its subject alone. A byte order mark is
- * skipped. Bytes that are not UTF-8 are refused rather than read with replacement characters, which would hand on
- * corrupted data.
- * @throws TypeError for what is not UTF-8, SyntaxError for what is not JSON: the cause of an UndecodablePayloadError
+ * Parses a JSON payload. An empty payload is `undefined`, and a byte order mark is skipped. Invalid UTF-8 is rejected,
+ * because replacement characters would silently corrupt the data.
+ * @throws TypeError for invalid UTF-8, SyntaxError for invalid JSON: the cause of an UndecodablePayloadError
  */
 export function decodeJson(bytes: Uint8Array): unknown {
   if (bytes.length === 0) return undefined;
@@ -215,10 +212,10 @@ export function decodeJson(bytes: Uint8Array): unknown {
   return parse(asBuffer(bytes).toString());
 }
 
-/** The same for a message whose driver has read the text already, which spares a buffer per event. */
+/** {@link decodeJson} for a message whose driver has already decoded the text, which saves a buffer per event. */
 export function decodeJsonMessage(message: { readonly data: Uint8Array; readonly text?: string | undefined }): unknown {
   const { text } = message;
-  // A replacement character may also be what the publisher meant.
+  // A replacement character may be invalid UTF-8 or may be intended, so check the bytes.
   if (text === undefined || text === '' || text.includes(replacement)) return decodeJson(message.data);
   return parse(text);
 }
@@ -232,10 +229,7 @@ function asBuffer(bytes: Uint8Array): Buffer {
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
-/**
- * The data of an event and the headers that a deserializer returned with it. Only events with such headers pay for this
- * object.
- */
+/** Decoded data with the headers that the deserializer returned. Allocated only for events that have such headers. */
 export class DecodedEvent {
   constructor(
     readonly data: unknown,
@@ -264,7 +258,7 @@ export function headersInMetadata(metadata: unknown): ReadonlyMap<string, string
   return all.size === 0 ? undefined : all;
 }
 
-/** All headers of an event: those beside its payload, and over them what its deserializer has read in it. */
+/** All headers of an event. Those from the deserializer override the transport's. */
 export function mergeHeaders(
   headerText: string,
   decoded: ReadonlyMap<string, string> | undefined,
@@ -308,7 +302,7 @@ export function outboxEnvelope(): StanDeserializer {
   return {
     deserialize(bytes, options) {
       const value = decodeJson(bytes);
-      // A packet in any case: data that looks like one is still data.
+      // Always return a packet, so that data shaped like one is not unwrapped.
       const pattern = options?.['channel'];
       if (!isEnvelope(value)) return { pattern, data: value };
       const { id, key, headers, payload } = value;

@@ -12,7 +12,10 @@ import { VersionedPayload } from './schemas.js';
 const defaultVersionField = 'schemaVersion';
 const owner = 'defineEvents';
 
-/** The rules of a contract, without a framework: what may be published, and what a handler gets. */
+/**
+ * The framework-independent rules of a contract: it validates published payloads, and validates and upcasts received
+ * ones.
+ */
 export class ContractRules {
   private constructor(
     private readonly events: ReadonlyMap<string, EventRules>,
@@ -40,20 +43,20 @@ export class ContractRules {
     return this.events.get(subject)?.versions ?? [];
   }
 
-  /** The same rules for the subjects that fit one, which may be a pattern. */
+  /** Narrows the contract to the subjects that match a subject or pattern. */
   pickFitting(subject: string): ContractRules {
     const fitting = this.subjects.filter((one) => covers(subject, one));
     return this.pick(fitting.length === 0 ? [subject] : fitting);
   }
 
-  /** The same rules for some of the subjects. */
+  /** Narrows the contract to the given subjects. */
   pick(subjects: readonly string[]): ContractRules {
     const picked = subjects.map((subject) => [subject, this.getRules(subject)] as const);
     return new ContractRules(new Map(picked), this.versionField);
   }
 
   /**
-   * What goes to the serializer: the caller's own data, checked, with its version if that is above 1.
+   * Validates outgoing data and adds the version field from version 2 on.
    * @throws InvalidPayloadError, SubjectNotInContractError; rejects with them if the schema is asynchronous
    */
   toWire(subject: string, data: unknown): unknown {
@@ -68,9 +71,9 @@ export class ContractRules {
   }
 
   /**
-   * What a handler gets: checked by the schema of the payload's version, then upcast to the newest, each step checked.
+   * Validates incoming data against the schema of its version, then upcasts it to the newest, validating each step.
    * @throws InvalidPayloadError, NewerEventVersionError; rejects with them if a schema is asynchronous
-   * @throws SubjectNotInContractError for an event that a handler by pattern gets
+   * @throws SubjectNotInContractError if a wildcard handler receives a subject that the contract lacks
    */
   read({ subject, sequence }: Received, data: unknown): unknown {
     const rules = this.getRules(subject, { isReceived: true });
@@ -126,7 +129,7 @@ export class ContractRules {
   }
 }
 
-/** What a contract is defined by: a schema, or a chain of versions, per subject. */
+/** A schema, or a chain of versions, per subject. */
 export type EventDefinitions = Readonly<Record<string, PayloadSchema | VersionedPayload>>;
 
 /**
@@ -148,9 +151,9 @@ interface Received {
   readonly sequence?: number | undefined;
 }
 
-/** One event, ready to be checked. */
+/** The compiled validators of one event. */
 interface EventRules {
-  /** As it was defined, for documents. */
+  /** The original definitions, for AsyncAPI documents. */
   readonly versions: readonly PayloadVersion[];
   readonly checkers: readonly PayloadChecker[];
 }
@@ -169,7 +172,7 @@ function toRules(subject: string, definition: PayloadSchema | VersionedPayload):
   return { versions, checkers };
 }
 
-/** A schema that throws, instead of saying what is wrong, refuses. */
+/** A schema that throws counts as a failed validation. */
 function run(checkers: readonly PayloadChecker[], version: number, data: unknown): CheckResult | Promise<CheckResult> {
   const checker = checkers[version - 1];
   if (checker === undefined) return { issues: [{ path: '', message: `there is no version ${version}` }] };
@@ -202,7 +205,7 @@ function createInvalidPayloadError(
   return new InvalidPayloadError({ subject, direction: 'receive', sequence, version, issues });
 }
 
-/** Goes on at once if nothing has to be awaited. */
+/** Continues synchronously unless the value is a promise. */
 function after<T>(value: T | Promise<T>, proceed: (value: T) => unknown): unknown {
   return value instanceof Promise ? value.then(proceed) : proceed(value);
 }

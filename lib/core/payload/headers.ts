@@ -2,32 +2,31 @@ import { describeValue } from '../errors/describe.js';
 import { InvalidHeadersError } from '../errors/publish.js';
 
 /**
- * Headers as a publisher gives them: names of lower case letters, digits, `-`, `_` and `.`, 1 to 64 characters, the first
- * a letter or a digit; values are any text. `id` and `key` are options of their own.
+ * Event headers. Names have 1 to 64 lower-case letters, digits, `-`, `_` and `.`, and begin with a letter or a digit;
+ * values are any string. `id` and `key` are separate options.
  * @publicApi
  */
 export type StanHeaders = Readonly<Record<string, string>> | ReadonlyMap<string, string>;
 
 /**
- * What a publisher says about an event besides its data. It travels beside the payload, which stays as it is.
+ * Per-event publish options. They are sent next to the payload, which is not changed.
  * @publicApi
  */
 export interface StanEmitOptions {
   /**
-   * The event's own id: the same wherever this very event goes, so that a consumer can tell a duplicate.
-   * Limits: text, not empty.
+   * The event id. It is the same for every copy of the event, so consumers can detect duplicates. Limits: a non-empty
+   * string.
    * @throws InvalidHeadersError (STAN_INVALID_HEADERS)
    */
   readonly id?: string | undefined;
   /**
-   * What the event is about, for consumers that keep the order of events of one key.
-   * Limits: text, not empty.
+   * The ordering key, for consumers that handle the events of one key in order. Limits: a non-empty string.
    * @throws InvalidHeadersError (STAN_INVALID_HEADERS)
    */
   readonly key?: string | undefined;
   /**
-   * Further headers, all together at most 4096 bytes as they are sent: a character outside of `A-Za-z0-9*-._` takes
-   * three bytes and more, a blank one.
+   * Further headers, at most 4096 bytes in total once URL-encoded: a space takes one byte, and any other character
+   * outside `A-Za-z0-9*-._` takes three or more.
    * @throws InvalidHeadersError (STAN_INVALID_HEADERS)
    */
   readonly headers?: StanHeaders | undefined;
@@ -52,12 +51,12 @@ export interface StanEmitOptions {
   readonly ttlMs?: number | undefined;
 }
 
-/** What the text form of headers begins with. Anything else in the field is not ours. */
+/** The prefix of encoded headers. A field without it was written by another client. */
 export const headersPrefix = 'stan-headers/1?';
 
 const newerPrefix = /^stan-headers\/\d+(?=\?)/;
 
-/** The longest text form, the prefix included. ASCII: a character is a byte. */
+/** The maximum length of encoded headers, prefix included. They are ASCII, so characters equal bytes. */
 export const maxHeadersBytes = 4_096;
 
 export const noHeaders: ReadonlyMap<string, string> = new Map();
@@ -92,7 +91,7 @@ function addHeaders(subject: string, all: Map<string, string>, headers: unknown)
 }
 
 /**
- * Sets headers over those of the same name; what is `undefined` is skipped.
+ * Sets headers, replacing those of the same name and skipping `undefined` values.
  * @throws InvalidHeadersError (STAN_INVALID_HEADERS)
  */
 export function setHeaders(
@@ -135,8 +134,7 @@ export function encodeHeaders(subject: string, headers: ReadonlyMap<string, stri
 }
 
 /**
- * Reads the text form. Empty for text that is not ours, as another client may put it there; what is not a header by the
- * rules above is left out. Never throws.
+ * Decodes headers, dropping invalid ones. Returns none for text that another client has put in the field. Never throws.
  */
 export function decodeHeaders(text: string): ReadonlyMap<string, string> {
   if (!text.startsWith(headersPrefix) || text.length > maxHeadersBytes) {
@@ -167,12 +165,12 @@ function checkedText(subject: string, name: 'id' | 'key', value: unknown): strin
   throw new InvalidHeadersError(subject, `expected a string as "${name}", not empty, got ${describeValue(value)}`);
 }
 
-/** Names that tracing adds, the first ones the least needed. */
+/** Tracing headers, in the order in which they are dropped. */
 const dispensable = ['baggage', 'tracestate', 'traceparent'];
 
 /**
- * The text form of headers after telemetry has added some. Those never keep an event from being sent: they are left out if
- * they are invalid or do not fit. `ownNames` are the publisher's.
+ * Encodes headers after telemetry has added its own. Added headers never block a publish: they are dropped if they are
+ * invalid or do not fit. `ownNames` are the publisher's.
  * @throws InvalidHeadersError (STAN_INVALID_HEADERS) if the publisher's own are too long
  */
 export function encodeWithAdded(
@@ -194,7 +192,7 @@ export function encodeWithAdded(
   }
 }
 
-/** Unknown names are left out before those of tracing. */
+/** Unknown headers are dropped before tracing headers. */
 function getDropOrder(name: string): number {
   return dispensable.indexOf(name);
 }

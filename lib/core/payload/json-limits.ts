@@ -42,8 +42,8 @@ export function findLosses(data: unknown): readonly Loss[] {
 }
 
 /**
- * The path of the property at which JSON.stringify threw: a BigInt, a circular reference, or one whose getter or `toJSON()` throws,
- * as an entity has whose relation is not loaded. Empty for the data itself.
+ * Finds the property on which JSON.stringify threw: a BigInt, a circular reference, or a throwing getter or `toJSON()`,
+ * such as an ORM relation that is not loaded. Empty for the data itself.
  */
 export function findUnserializablePath(data: unknown): string {
   let last = { path: '', isRefused: false };
@@ -59,7 +59,7 @@ export function findUnserializablePath(data: unknown): string {
   return last.isRefused ? last.path : '';
 }
 
-/** JSON.stringify does not come to such a property, so its object is asked. */
+/** JSON.stringify throws before it visits such a property, so probe its parent. */
 function unreadableIn(value: unknown): string | undefined {
   if (typeof value !== 'object' || value === null) return undefined;
   return Object.keys(value).find((name) => {
@@ -89,7 +89,7 @@ function joinPath(parent: string, name: string): string {
 }
 
 /**
- * Refuses promises, observables and iterators as the data of an event, whatever serializer is plugged in.
+ * Rejects promises, observables and iterators as event data, with any serializer.
  * @throws SerializationFailedError (STAN_SERIALIZATION_FAILED)
  */
 export function assertEmittable(data: unknown): void {
@@ -115,7 +115,7 @@ function emptyJsonReason(value: object): string | undefined {
 
 function pendingReason(value: object): string | undefined {
   if (types.isProxy(value)) return undefined;
-  // Read by name, which V8 caches per kind of object; a read by variable is slower.
+  // Named reads use V8's inline caches; computed reads are slower.
   const { then, subscribe, next } = value as { then?: unknown; subscribe?: unknown; next?: unknown };
   if (types.isPromise(value) || typeof then === 'function') {
     ignoreRejection(value);

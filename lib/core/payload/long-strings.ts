@@ -1,12 +1,12 @@
 import { types } from 'node:util';
 
-/** A shorter string is not worth a look; the other fields are copied, so it has to be longer if there are many. */
+/** Shorter strings are not worth checking. The other fields are copied, so the threshold grows with their number. */
 const longLength = 256;
 const longerPerField = 64;
 /** Events to skip after one without a long string. */
 const pauseEvents = 1_000;
 
-/** A piece of a string, which is looked at as words of four characters. */
+/** A chunk of a string, scanned four characters at a time. */
 const words = new Int32Array(4_096);
 const piece = Buffer.from(words.buffer);
 const space = 0x20;
@@ -16,9 +16,9 @@ const highBits = 0x80808080;
 let pause = 0;
 
 /**
- * The JSON of an event with long strings, byte for byte that of `JSON.stringify`; `undefined` if it has none or is no plain
- * object. For V8 up to 12, whose `JSON.stringify` escapes character by character: that takes four times as long as finding
- * out that a string needs no escapes.
+ * Serializes an event with long strings to exactly the output of `JSON.stringify`; `undefined` if the data is not a
+ * plain object. Up to V8 12, `JSON.stringify` escapes character by character, which takes four times as long as
+ * checking that no escapes are needed.
  */
 export function stringifyLong(data: unknown): string | undefined {
   if (pause > 0) {

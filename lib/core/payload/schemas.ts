@@ -5,7 +5,7 @@ declare const payloadType: unique symbol;
 declare const versionTypes: unique symbol;
 
 /**
- * A payload whose type is known to the compiler alone; made by {@link payload}.
+ * A payload that is typed at compile time only; created by {@link payload}.
  * @publicApi
  */
 export class TypeOnlyPayload<T> {
@@ -13,7 +13,7 @@ export class TypeOnlyPayload<T> {
 }
 
 /**
- * Says what type an event's payload has, without a check at run time.
+ * Declares the type of an event's payload, without runtime validation.
  * @publicApi
  */
 export function payload<T>(): TypeOnlyPayload<T> {
@@ -27,8 +27,8 @@ export function payload<T>(): TypeOnlyPayload<T> {
 export type PayloadClass<T extends object = object> = new (...values: never[]) => T;
 
 /**
- * Whatever can say what a payload is: a schema of a Standard Schema library (zod, valibot, arktype …), a class with
- * class-validator's decorators, or `payload<T>()`.
+ * A payload description: a Standard Schema (zod, valibot, arktype …), a class with class-validator's decorators, or
+ * `payload<T>()`.
  * @publicApi
  */
 export type PayloadSchema = StandardSchema | PayloadClass | TypeOnlyPayload<unknown>;
@@ -67,7 +67,7 @@ export type OutputOf<Schema> =
           ? T
           : never;
 
-/** One version: its schema, and how a payload of the version before becomes one. */
+/** One version: its schema, and the upcast from the previous version. */
 export interface PayloadVersion {
   readonly schema: PayloadSchema;
   readonly upcast?: (old: never) => unknown;
@@ -85,8 +85,8 @@ export class VersionedPayload<Input = unknown, Output = unknown> {
 
   /**
    * Adds the next version.
-   * @param schema - what a payload of it is
-   * @param upcast - makes one from a valid payload of the version before
+   * @param schema - the schema of the new version
+   * @param upcast - converts a valid payload of the previous version
    */
   next<Schema extends PayloadSchema>(
     schema: InputOf<Schema> extends object ? Schema : never,
@@ -97,7 +97,7 @@ export class VersionedPayload<Input = unknown, Output = unknown> {
 }
 
 /**
- * Begins the versions of an event: the position in the chain is the version.
+ * Starts an event's chain of versions. The version number is the position in the chain.
  * @publicApi
  */
 export function firstVersion<Schema extends PayloadSchema>(
@@ -131,14 +131,14 @@ export interface StandardSchema<Input = unknown, Output = Input> {
 }
 
 /**
- * What a {@link StandardSchema} answers.
+ * The validation result of a {@link StandardSchema}.
  * @publicApi
  */
 export type StandardResult<Output> =
   { readonly value: Output; readonly issues?: undefined } | { readonly issues: readonly StandardIssue[] };
 
 /**
- * One problem, as a {@link StandardSchema} tells it.
+ * One validation issue of a {@link StandardSchema}.
  * @publicApi
  */
 export interface StandardIssue {
@@ -146,17 +146,17 @@ export interface StandardIssue {
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }
 
-/** What a check found: the schema's output, or what is wrong. */
+/** The schema's output, or the validation issues. */
 export type CheckResult =
   { readonly value: unknown; readonly issues?: undefined } | { readonly issues: readonly PayloadIssue[] };
 
-/** Checks one payload; only schemas that work asynchronously answer with a promise. */
+/** Validates one payload. Returns a promise only for asynchronous schemas. */
 export type PayloadChecker = (value: unknown) => CheckResult | Promise<CheckResult>;
 
 const maxIssues = 20;
 const maxTextLength = 300;
 
-/** Cuts what a schema says to what may be kept and printed. */
+/** Truncates validation issues, so that they are safe to store and print. */
 export function boundIssues(issues: readonly PayloadIssue[]): readonly PayloadIssue[] {
   return issues.slice(0, maxIssues).map(({ path, message }) => ({ path: cut(path), message: cut(message) }));
 }

@@ -29,41 +29,43 @@ export interface ChannelCopyOptions {
   readonly writer: StreamWriter;
   readonly clock: StanClock;
   readonly wanted: NewCopy;
-  /** Events that may be on their way at a time. */
+  /** The maximum number of unacked events. */
   readonly maxInFlight: number;
-  /** Waits until this channel may catch up: few do at a time. The answer gives the place back. */
+  /**
+   * Waits for a catch-up slot, since only a few channels catch up at once. Resolves with the function that releases it.
+   */
   readonly acquireSlot: () => Promise<() => void>;
   readonly signal: AbortSignal;
   readonly report: (message: string) => void;
 }
 
-/** A channel that is this far behind waits for its turn to catch up. */
+/** A channel that is this many events behind needs a catch-up slot. */
 const largeBacklog = 1_000;
 const inFlightToCluster = 16;
 const retryDelays = { delayMs: 50, maxDelayMs: 5_000, jitter: 0.2 };
 
 /**
- * Keeps the copy of one channel level with it: with its sequence numbers as long as only this writes to the stream, by
- * forwarding once publishers may.
+ * Keeps a stream in sync with one channel. While only the copier can write, it preserves sequence numbers; once the
+ * stream is open to publishers, it forwards events.
  */
 export class ChannelCopy {
-  /** The last event of the channel that JetStream has, by its sequence on STAN. */
+  /** The STAN sequence of the last event that JetStream has. */
   copiedTo: number;
-  /** The last event that STAN has, as far as it is known. */
+  /** The last known sequence on STAN. */
   lastOnStan: number;
   /** Events written by this process. */
   copiedCount = 0;
   stage: CopiedStream['stage'];
-  /** Why it does not go on at the moment. */
+  /** Why the copy is stalled, if it is. */
   problem: Error | undefined;
   private run: ChannelRun | undefined;
   private readonly backoff = new Backoff(retryDelays);
-  /** Seen once; a second reading has to agree before it counts. */
+  /** A gap that was seen once. It is filled only if a second read confirms it. */
   private suspectedGap: Gap | undefined;
   private releaseSlot: (() => void) | undefined;
-  /** What the stream holds of events that come again, if that had to be looked up for the run. */
+  /** The redelivered events that the stream already has, if this run had to look them up. */
   private forwarded: Forwarded | undefined;
-  /** Whether the STAN of this session was seen to have the events that were copied. */
+  /** Whether this session's STAN server is confirmed to have the events that were copied. */
   private isSameStan = false;
 
   constructor(private readonly options: ChannelCopyOptions) {
@@ -80,13 +82,13 @@ export class ChannelCopy {
     return this.copiedTo >= this.lastOnStan;
   }
 
-  /** Resolves once the signal is aborted. Rejects with what no later attempt can mend. */
+  /** Resolves when the signal aborts. Rejects with errors that a retry cannot fix. */
   async follow(): Promise<void> {
     const { signal, endpoints, wanted, writer } = this.options;
     const isStopped = (): boolean => signal.aborted;
     while (!isStopped()) {
       try {
-        // A request would wait for its answer for long after the server is back.
+        // A request sent while disconnected would time out long after the server is back.
         await writer.untilConnected(signal);
         if (isStopped()) return;
         const stream = await openClosedStream(endpoints, wanted);
@@ -109,19 +111,22 @@ export class ChannelCopy {
     this.isSameStan = false;
   }
 
-  /** Takes in what STAN says of the channel. */
+  /** Updates the channel's state from monitoring. */
   update({ msgs, last_seq: last }: Channelz): void {
     this.lastOnStan = last;
-    // No event will come that shows the gap.
+    // The channel is empty, so no event will reveal the gap.
     if (msgs === 0 && this.stage === 'copying' && !this.isCaughtUp) this.run?.end({ type: 'emptied' });
   }
 
-  /** The stream's stage may have changed: looks again. */
+  /** Ends the current run, so that the stream's stage is read again. */
   restartRun(): void {
     this.run?.end({ type: 'stopped' });
   }
 
-  /** Goes on behind what the stream has if STAN has begun with 1 again: new events have the numbers of old ones. */
+  /**
+   * Detects that STAN has restarted its sequences at 1, and continues after the stream's last event. Returns true if
+   * the numbering changed.
+   */
   private async handleStanRestart(stream: CopiedStream): Promise<boolean> {
     const { endpoints, driver, clock, report } = this.options;
     const { stage, numbering, lastSequence } = stream;
@@ -129,7 +134,8 @@ export class ChannelCopy {
     if (this.isSameStan || stage === 'closing') return false;
     if (last <= 0) {
       this.isSameStan = true;
-      // Nothing tells but the forwarder's durable. Without one, nothing was forwarded from there, so new ids do no harm.
+      // The forwarder's durable is the only evidence. Without it nothing was forwarded from this server, so new ids are
+      // harmless.
       const channel =
         stage === 'open' && (await endpoints.stan.monitoring.channelz(this.channel, { subscriptions: true }));
       if (typeof channel !== 'object' || findForwarder(channel) !== undefined) return false;
@@ -194,7 +200,8 @@ export class ChannelCopy {
   private forward(stream: CopiedStream): ChannelRun {
     const { driver, writer, clock } = this.options;
     const { copiedTo = stream.lastSequence } = stream;
-    // A cluster without a leader may refuse one event and take the next: few then change their order.
+    // During a leader election a cluster may reject one event and accept the next. A small window limits the
+    // reordering.
     const isReplicated = stream.config['num_replicas'] !== 1;
     const maxInFlight = isReplicated ? Math.min(this.options.maxInFlight, inFlightToCluster) : this.options.maxInFlight;
     this.copiedTo = Math.max(this.copiedTo, copiedTo);
@@ -235,7 +242,7 @@ export class ChannelCopy {
     const { text, leftOut } = buildHeaders(message, {
       first,
       maxBytes: writer.maxBytes,
-      // A stream that a service or publisher has made keeps its events for as long as that wants.
+      // A stream created by a service or publisher keeps its own retention.
       ttlSeconds: config['allow_msg_ttl'] === true ? this.remainingSeconds(message, wanted.limits.max_age) : undefined,
     });
     const isWritten = text.length + message.data.length <= writer.maxBytes;
@@ -246,11 +253,11 @@ export class ChannelCopy {
     return text;
   }
 
-  /** How long an event has yet to live; `undefined` if the channel keeps its events. */
+  /** The event's remaining TTL; `undefined` if the channel has no max age. */
   private remainingSeconds(message: DriverMessage, maxAgeNs: number): number | undefined {
     if (maxAgeNs === 0) return undefined;
     const leftMs = maxAgeNs / nsPerMs - this.options.clock.getAgeMs(message);
-    // The shortest that the server takes.
+    // The server's minimum TTL is one second.
     return Math.max(1, Math.ceil(leftMs / 1_000));
   }
 
@@ -260,8 +267,8 @@ export class ChannelCopy {
   }
 
   /**
-   * Uses up the numbers of events that STAN has dropped; ends the run if it may still have them. An event that is lost on its
-   * way leaves a gap too, which the next reading closes.
+   * Skips the sequences of events that STAN has dropped, or ends the run if STAN may still have them. A delivery lost
+   * in transit also leaves a gap, which the next run closes.
    */
   private async closeGap(stream: CopiedStream, run: ChannelRun, gap: Gap): Promise<boolean> {
     try {
@@ -279,7 +286,7 @@ export class ChannelCopy {
     return false;
   }
 
-  /** All that was not copied is gone. */
+  /** Skips to the end of a channel whose uncopied events have all been dropped. */
   private async fillToEnd(): Promise<void> {
     const { endpoints, wanted } = this.options;
     const channel = await endpoints.stan.monitoring.channelz(this.channel);

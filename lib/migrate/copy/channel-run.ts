@@ -6,9 +6,10 @@ import { createNoReplyError, silenceMs } from './stream-writer.js';
 import type { StreamWriter } from './stream-writer.js';
 
 /**
- * Why a run has ended. `doubt`: a write was refused or not answered, so the stream has to be read to know what it holds.
- * `emptied`: STAN has dropped all that was still to come. `old`: an event that may have been forwarded so long ago that
- * JetStream would not know it again.
+ * Why a run ended.
+ * - `doubt`: a write was rejected or not acked, so the stream has to be read to learn its state.
+ * - `emptied`: STAN has dropped all remaining events.
+ * - `old`: an event may have been forwarded before the start of the duplicate window.
  */
 export type RunEnd =
   | { readonly type: 'stopped' }
@@ -20,16 +21,16 @@ export interface RunOptions {
   readonly driver: Driver;
   readonly writer: StreamWriter;
   readonly request: Omit<DriverSubscriptionRequest, 'queueGroup' | 'ackWaitMs' | 'manualAck' | 'resumeAt'>;
-  /** Where to go on if the session is lost; a durable knows by itself. */
+  /** Where to resume after a lost session. A durable resumes from its own position. */
   readonly resumeAt: DriverSubscriptionRequest['resumeAt'];
-  /** Takes one event in the order of the channel: writes it with {@link ChannelRun.write}, or ends the run. */
+  /** Receives each event in channel order, and writes it with {@link ChannelRun.write} or ends the run. */
   readonly take: (message: DriverMessage) => void;
   readonly onStored: (message: DriverMessage) => void;
 }
 
 /**
- * One subscription to a channel whose events are written to a stream, until something is in doubt. An event is acked to STAN
- * once JetStream has it, so that the server's own limit bounds what is under way.
+ * One subscription whose events are written to a stream until a write fails. Each event is acked to STAN only once
+ * JetStream has stored it, so STAN's `maxInFlight` provides backpressure.
  */
 export class ChannelRun {
   private readonly ended: Promise<RunEnd>;
@@ -44,7 +45,7 @@ export class ChannelRun {
     this.ended = new Promise((resolve) => (this.resolve = resolve));
   }
 
-  /** Reads until the run ends, and says why; the subscription is closed then. Never rejects. */
+  /** Reads until the run ends, closes the subscription and returns the reason. Never rejects. */
   async read(): Promise<RunEnd> {
     const { driver, request, resumeAt, take } = this.options;
     const complete = { ...request, queueGroup: undefined, ackWaitMs: 30_000, manualAck: true, resumeAt };
@@ -86,7 +87,7 @@ export class ChannelRun {
   private written(message: DriverMessage, index: number, error: JetStreamApiError | undefined): void {
     this.replyCount += 1;
     this.lastReplyAtMs = systemClock.nowMs();
-    // It is refused since the one before is missing, for which there is no answer.
+    // This write was rejected only because the previous one got no ack.
     const isConsequence = error?.errorCode === wrongLastSequence && this.replyCount < index;
     if (error !== undefined) this.end({ type: 'doubt', error: isConsequence ? createNoReplyError() : error });
     if (this.isOver) return;

@@ -16,7 +16,7 @@ import { estimateMaxBytes } from '../endpoints/stream-size.js';
 import { readLastSequenceAfterFence } from '../endpoints/fence.js';
 import type { JetStreamEndpoint, Endpoints } from '../endpoints/endpoints.js';
 
-/** The shortest that the server takes. */
+/** The server's minimum TTL is one second. */
 const minAgeNs = 100_000_000;
 const maxBytesRequired = 10_113;
 
@@ -24,35 +24,35 @@ export interface NewCopy {
   readonly channel: Channelz;
   readonly limits: ChannelLimits;
   readonly replicas: number;
-  /** Of the stream, if the account wants that for each. */
+  /** The stream's `max_bytes`, for accounts that require it. */
   readonly maxBytes?: number | undefined;
-  /** True for a channel that appears once publishers may write to the streams: then its events are forwarded at once. */
+  /** True for a channel that appears after `migrate open`: its events are forwarded from the start. */
   readonly isOpen: boolean;
 }
 
 /**
- * The stream that a channel is copied to; made if it is not there, empty, with the channel's first sequence as its first.
- * @throws MigrationError if somebody else's stream has its name or its subject
+ * Finds the stream for a channel, or creates an empty one that starts at the channel's first sequence.
+ * @throws MigrationError if a foreign stream has its name or its subject
  */
 export async function openClosedStream(endpoints: Endpoints, wanted: NewCopy): Promise<CopiedStream> {
   const { jetstream } = endpoints;
   const { name: channel } = wanted.channel;
   const found = await findCopiedStream(jetstream, channel);
-  // A publisher that has moved was first.
+  // A migrated publisher created the stream first.
   if (found?.stage === undefined && found !== undefined && wanted.isOpen) return joinStream(endpoints, found);
   const stream = found ?? (await create(endpoints, wanted));
   assertOwnStream(endpoints, stream);
   return stream;
 }
 
-/** Has the copier forward a channel to a stream that publishers on JetStream have made. */
+/** Marks a stream that JetStream publishers created, so that the copier forwards the channel to it. */
 export function joinStream(endpoints: Endpoints, stream: CopiedStream): Promise<CopiedStream> {
   return updateCopiedStream(endpoints.jetstream, stream, { metadata: buildMetadata(endpoints, stream.channel, true) });
 }
 
 /**
- * Has the copy go on although STAN begins with 1 again, at the event `first`: it gets the next number of the stream, or, once
- * events are forwarded, another id than the event that had its number.
+ * Lets the copy continue after STAN has restarted its sequences. The event `first` gets the stream's next sequence or,
+ * when forwarding, an id that differs from that of the old event with its number.
  */
 export async function restartNumbering(
   jetstream: JetStreamEndpoint,
@@ -65,7 +65,7 @@ export async function restartNumbering(
     const metadata = { [metadataNames.copiedTo]: String(Math.min(copiedTo, first - 1)) };
     return updateCopiedStream(jetstream, stream, { metadata: { ...metadata, [metadataNames.numbering]: restarted } });
   }
-  // What was sent before the restart may still be on its way, and takes the next numbers.
+  // Writes from before the restart may still be in flight and take the next sequences.
   const last = await readLastSequenceAfterFence(jetstream, stream, getPrivateSubjects(stream.channel, stream).events);
   const restarted = numbering.restartedAt(first, last + 1).toString();
   return updateCopiedStream(jetstream, stream, { metadata: { [metadataNames.numbering]: restarted } });
@@ -120,11 +120,11 @@ async function create(endpoints: Endpoints, wanted: NewCopy): Promise<CopiedStre
       : getClosedStreamConfig(channel.name, getPrivateSubjects(channel.name, undefined))),
     storage: 'file',
     retention: 'limits',
-    // A full stream takes no more events, unless it only drops what STAN drops too.
+    // A full stream rejects new events, unless it would only discard events that STAN drops too.
     discard: maxBytes === undefined || estimateMaxBytes(channel.msgs, limits) <= maxBytes ? 'old' : 'new',
     ...(maxBytes !== undefined && { max_bytes: maxBytes }),
     num_replicas: replicas,
-    // An empty channel goes on behind its last event.
+    // An empty channel continues after its last sequence.
     first_seq: isOpen ? 1 : channel.msgs === 0 ? channel.last_seq + 1 : channel.first_seq,
     max_age: maxAge,
     allow_msg_ttl: maxAge > 0,

@@ -16,23 +16,23 @@ import { computeMaxInFlight } from '../endpoints/in-flight.js';
 import { StreamWriter } from './stream-writer.js';
 
 export interface CopyOptions {
-  /** Ends once every channel is level, instead of following them. */
+  /** Ends once every channel has caught up, instead of following them. */
   readonly once: boolean;
-  /** Of the streams that are made. */
+  /** Replicas of new streams. */
   readonly replicas: number;
-  /** Of each of them; none if `undefined`. */
+  /** `max_bytes` of each new stream; unlimited if `undefined`. */
   readonly maxBytes?: number | undefined;
-  /** Ends the copy; everything that was written stays. */
+  /** Stops the copy. Events that were written are kept. */
   readonly signal: AbortSignal;
   /** Called every second or so, and at the end. */
   readonly onProgress: (progress: CopyProgress) => void;
-  /** Something that a person should know. */
+  /** Called with messages for the operator. */
   readonly onWarning: (message: string) => void;
 }
 
 export interface CopyProgress {
   readonly channels: number;
-  /** Events that STAN has and JetStream has not. */
+  /** Events that are on STAN but not yet on JetStream. */
   readonly behind: number;
   /** Written by this process. */
   readonly copied: number;
@@ -46,8 +46,8 @@ const closeWithinMs = 2_000;
 const channelsCatchingUp = 4;
 
 /**
- * Copies every channel, those that appear meanwhile too, until the move is finished, the signal is aborted or, with `once`,
- * all are level. May be killed at any moment and run again.
+ * Copies every channel, including new ones, until the migration is finished, the signal aborts or, with `once`, all
+ * have caught up. Safe to kill and rerun at any time.
  */
 export async function copyChannels(endpoints: Endpoints, options: CopyOptions): Promise<CopyProgress> {
   return new Copier(endpoints, options, await openSession(endpoints)).run();
@@ -79,7 +79,7 @@ class Copier {
   ) {
     this.writer = new StreamWriter(endpoints.jetstream.connection);
     this.clock = new StanClock(endpoints.stan.monitoring);
-    // Every channel listens to it: not a leak.
+    // Every channel adds a listener, which is not a leak.
     setMaxListeners(0, this.stopped.signal);
     serveProblems(driver, endpoints.stan.clusterId, () =>
       this.progress().problems.map(({ channel, error }) => ({ channel, problem: describeWithAdvice(error) })),
@@ -110,7 +110,7 @@ class Copier {
       signal.removeEventListener('abort', stop);
       this.stopped.abort();
       this.turns.end();
-      // A subscription that waits for a server that is away ends with its session.
+      // A subscription that is waiting for an unreachable server ends only when its session closes.
       await Promise.race([Promise.all(this.running), delay(closeWithinMs, undefined, { ref: false })]);
       await this.driver.close();
       await Promise.all(this.running);
@@ -119,7 +119,10 @@ class Copier {
     return this.progress();
   }
 
-  /** Finds new channels, and what `migrate open` and `migrate finish` have changed. A server that is away is asked again. */
+  /**
+   * Discovers new channels and the stage changes of `migrate open` and `migrate finish`. A failure is retried at the
+   * next poll.
+   */
   private async poll(store: Storez): Promise<void> {
     try {
       await this.clock.sync();
@@ -127,11 +130,11 @@ class Copier {
       const stages = states.flatMap(({ stream }) => stream?.stage ?? []);
       const isOpen = stages.length > 0 && stages.every((stage) => stage === 'open' || stage === 'finished');
       for (const { channel, stream, behind } of states) {
-        // "migrate open --channel" has joined the stream of somebody else.
+        // "migrate open --channel" has adopted a foreign stream.
         if (stream?.cluster === this.endpoints.stan.clusterId && this.failed.delete(channel.name))
           this.copies.delete(channel.name);
         const copy = this.copies.get(channel.name) ?? this.start(channel, { store, isOpen, count: states.length });
-        // What an earlier process has copied; what it has forwarded only STAN knows.
+        // Account for the progress of an earlier process. Only STAN knows how far it has forwarded.
         if (stream !== undefined) copy.copiedTo = Math.max(copy.copiedTo, channel.last_seq - behind);
         copy.update(channel);
         if (copy.stage !== undefined && stream?.stage !== undefined && copy.stage !== stream.stage) copy.restartRun();
@@ -183,7 +186,7 @@ class Copier {
   }
 }
 
-/** What a new channel has to know of the others. */
+/** The state of the whole migration that a new channel copy depends on. */
 interface ChannelContext {
   readonly store: Storez;
   /** Whether publishers may write to the other streams already. */

@@ -5,14 +5,17 @@ import { toBytes } from './stream-writer.js';
 
 export interface HeaderBlock {
   readonly text: string;
-  /** What did not fit beside the payload, or cannot stand in a header. */
+  /** Headers that did not fit next to the payload, or whose value is not legal in a header. */
   readonly leftOut: readonly string[];
 }
 
-/** Text that another client has put into the field can hold anything. */
+/** Another client may have put arbitrary text in the header field. */
 const isHeaderValue = /^[\x21-\x7e]*$/;
 
-/** The headers of an event as it is written to a stream, with a character per byte: `first` always, the others as far as the server's limit allows. */
+/**
+ * Builds the Latin-1 header block for a copied event. `first` is always included; the others only if they fit in
+ * `max_payload`.
+ */
 export function buildHeaders(
   message: DriverMessage,
   { first, ttlSeconds, maxBytes }: { first: string; ttlSeconds: number | undefined; maxBytes: number },
@@ -20,7 +23,7 @@ export function buildHeaders(
   const start = `NATS/1.0\r\n${toBytes(first)}\r\n`;
   const { headerText } = message;
   const lines = [
-    // The most important first: what does not fit is left out from the end.
+    // In order of importance, since headers that do not fit are dropped from the end.
     ...(ttlSeconds === undefined ? [] : [['Nats-TTL', String(ttlSeconds)] as const]),
     ...(headerText === '' ? [] : [[headersName, headerText] as const]),
     [timestampName, String(message.timestampNs)] as const,

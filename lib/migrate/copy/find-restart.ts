@@ -4,7 +4,7 @@ import { readFirst, readTimestamp } from '../endpoints/first-event.js';
 import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
 import type { StanClock } from '../endpoints/stan-clock.js';
 
-/** Covers what passes between the questions. */
+/** Covers the time between the requests. */
 const marginMs = 1_000;
 
 interface Sources {
@@ -14,10 +14,10 @@ interface Sources {
 }
 
 /**
- * Whether STAN has lost events that were copied, and begins with 1 again: it kept them in memory, or was started with an empty disk.
- * Then the numbers of new events are those of old ones.
- * @param last - the last event that was copied, by its sequence on STAN
- * @returns the first event since then, by its sequence; `undefined` if STAN still is the one that was copied
+ * Detects that STAN has lost copied events and restarted its sequences at 1, because of a memory store or an empty
+ * disk.
+ * @param last - the STAN sequence of the last copied event
+ * @returns the sequence of the first event since the restart; `undefined` if there was no restart
  */
 export async function findRestart(
   { jetstream, driver, clock }: Sources,
@@ -26,7 +26,7 @@ export async function findRestart(
 ): Promise<number | undefined> {
   const timestampNs = await readTimestamp(jetstream, stream, stream.numbering.toStream(last));
   if (timestampNs === undefined) {
-    // It has expired, or had no room for the time: then only a lower number tells.
+    // The event has expired or has no timestamp header, so only a lower last sequence reveals a restart.
     const highest = await readFirst(driver, stream.channel, 'lastReceived');
     if (highest === undefined || highest.sequence >= last) return undefined;
     return (await readFirst(driver, stream.channel, 'first'))?.sequence;

@@ -16,8 +16,8 @@ const writesAtOnce = 1_024;
 const nothing = Buffer.alloc(0);
 
 /**
- * Uses up the sequence numbers from `from` up to, not including, `to`: with placeholders, which are removed at once.
- * Rejects with a `JetStreamApiError`; what was done by then counts.
+ * Skips the sequences from `from` up to, but excluding, `to` by writing placeholders and purging them. Rejects with a
+ * `JetStreamApiError`; partial progress is kept.
  */
 export async function fillGap(
   { jetstream, writer, signal }: GapTools,

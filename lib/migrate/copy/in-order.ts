@@ -1,23 +1,23 @@
 import type { DriverMessage } from '../../core/driver/driver.js';
 
-/** Sequences that have not come: from `from` up to, not including, `to`. */
+/** Missing sequences, from `from` up to, but excluding, `to`. */
 export interface Gap {
   readonly from: number;
   readonly to: number;
 }
 
 /**
- * Hands the events of a channel on in the order of their sequences, without a gap. What comes behind one waits until it is
- * closed: in a busy channel at its limit, more would be gone after a new subscription.
+ * Passes on a channel's events in sequence order. Events after a gap are buffered until it is closed: resubscribing
+ * instead would lose more events on a busy channel at its limit.
  */
 export class InOrder {
   private waiting: DriverMessage[] | undefined;
 
   constructor(
-    /** The sequence that is handed on next. */
+    /** The next sequence to pass on. */
     public next: number,
     private readonly pass: (message: DriverMessage) => void,
-    /** Resolves with false if the gap cannot be closed; then nothing more is handed on. */
+    /** Resolves with false if the gap cannot be closed, which stops all further events. */
     private readonly closeGap: (gap: Gap) => Promise<boolean>,
   ) {}
 

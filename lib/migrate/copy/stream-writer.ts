@@ -9,11 +9,14 @@ import type { NatsConnection, NatsMessage } from '../../drivers/jetstream/connec
 import { rawHeaders, getProtocol } from '../../drivers/jetstream/connection/vendor-internals.js';
 import { watchForbidden } from '../preflight/forbidden-subjects.js';
 
-/** Called once with what became of a write: no error if it is stored (or had been, by its id). */
+/** Called once per write, without an error if the event is stored or is a duplicate. */
 export type Written = (error: JetStreamApiError | undefined) => void;
 
 const zero = 0x30;
-/** An answer with an error begins with that. Source: nats-server 2.15.2 server/stream.go (processJetStreamMsg). */
+/**
+ * A successful pub ack begins with this; one with an error does not. Source: nats-server 2.15.2 server/stream.go
+ * (processJetStreamMsg).
+ */
 const storedStart = Buffer.from('{"stream":');
 
 interface PubAck {
@@ -22,18 +25,17 @@ interface PubAck {
 }
 
 /**
- * Writes to streams over one connection, any number of writes at a time, in the order of the calls. Knows no stream and
- * repeats nothing: the caller decides what an error means.
+ * Pipelines ordered writes to any number of streams over one connection. It never retries: the caller handles errors.
  */
 export class StreamWriter {
   private readonly inFlight = new Map<number, Written>();
   private readonly inbox = `_INBOX.${randomUUID().replaceAll('-', '')}.`;
   private readonly wire: JetStreamWire | undefined;
-  /** When a write was refused, by subject. */
+  /** The time of the last permission violation, by subject. */
   private readonly forbidden = new Map<string, number>();
   private count = 0;
   private knownMaxBytes = Infinity;
-  /** Pending while the server is away. */
+  /** Pending while the connection is down. */
   private reconnected: Promise<void> | undefined;
   private endWait: () => void = () => undefined;
 
@@ -50,28 +52,30 @@ export class StreamWriter {
     void watchForbidden(connection, (subject) => this.forbidden.set(subject, systemClock.nowMs()));
   }
 
-  /** Whether the server has said since then that the user must not write to a subject: such a write gets no answer. */
+  /**
+   * Whether the server has reported a permission violation for the subject since `sinceMs`. Such a write gets no ack.
+   */
   isForbidden(subject: string, sinceMs: number): boolean {
     return (this.forbidden.get(subject) ?? -Infinity) >= sinceMs;
   }
 
-  /** The most bytes that an event may have, headers included. While the connection is lost, the last server's limit counts. */
+  /** The server's `max_payload`, which includes headers. While disconnected it is the last known value. */
   get maxBytes(): number {
     this.knownMaxBytes = this.connection.info?.max_payload ?? this.knownMaxBytes;
     return this.knownMaxBytes;
   }
 
-  /** Resolves at once, or when a lost connection is there again; also if it is closed, or the signal aborted. */
+  /** Resolves when the connection is up or closed, or when the signal aborts. */
   async untilConnected(signal: AbortSignal): Promise<void> {
     if (this.reconnected === undefined || signal.aborted) return;
     const aborted = new Promise((resolve) => signal.addEventListener('abort', resolve, { once: true }));
     await Promise.race([this.reconnected, aborted]);
   }
 
-  /** `subject` as it is; `headers`: the whole block, from its first line to the empty one, with a character per byte. */
+  /** `headers` is the complete header block as a Latin-1 string, including the final empty line. */
   write(subject: string, headers: string, data: Uint8Array, done: Written): void {
     if (this.reconnected !== undefined) {
-      // The client would drop it when it reconnects, and there would be no answer.
+      // The client would silently drop the write when it reconnects.
       queueMicrotask(() => done(connectionLost()));
       return;
     }
@@ -95,7 +99,7 @@ export class StreamWriter {
     }
   }
 
-  /** Takes the answer that says that an event is stored straight from its bytes; any other is parsed. */
+  /** Fast path: recognizes a successful pub ack from its bytes. Returns false for replies that need parsing. */
   private onStored({ bytes, subjectFrom, subjectTo, headersFrom, dataFrom }: InboundMessage): boolean {
     if (headersFrom !== dataFrom || !startsWith(bytes, dataFrom, storedStart)) return false;
     let key = 0;
@@ -114,7 +118,7 @@ export class StreamWriter {
     done(parsePubAckError(message));
   }
 
-  /** What was on its way when the connection was lost gets no answer. */
+  /** Tracks the connection. Writes that were in flight when it was lost never get an ack. */
   private async watch(): Promise<void> {
     for await (const { type } of this.connection.status()) {
       if (type === 'disconnect') {
@@ -138,7 +142,7 @@ export class StreamWriter {
   }
 }
 
-/** A stream without a leader answers nothing at all, and neither does one that cannot write to its disk. */
+/** The pub ack timeout. A stream without a leader, or with a full disk, does not reply at all. */
 export const silenceMs = 10_000;
 
 export const createNoReplyError = (): JetStreamApiError =>
@@ -149,7 +153,7 @@ export const createNoReplyError = (): JetStreamApiError =>
 
 const connectionLost = (): JetStreamApiError => new JetStreamApiError('the connection was lost', 503);
 
-/** A character per byte. */
+/** Returns the UTF-8 bytes of a string as a Latin-1 string. */
 export const toBytes = (text: string): string => Buffer.from(text).toString('latin1');
 
 function startsWith(bytes: Uint8Array, from: number, start: Uint8Array): boolean {
@@ -158,7 +162,7 @@ function startsWith(bytes: Uint8Array, from: number, start: Uint8Array): boolean
 }
 
 function parsePubAckError(message: NatsMessage): JetStreamApiError | undefined {
-  // Without a stream that takes the subject the server itself answers, with no data.
+  // An empty reply is the server's "no responders": no stream has the subject.
   if (message.data.length === 0) return new JetStreamApiError('no stream takes it', 503);
   const { seq, error } = message.json<PubAck>();
   if (error === undefined && seq !== undefined) return undefined;

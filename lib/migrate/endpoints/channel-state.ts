@@ -6,20 +6,26 @@ import { listStreams } from './copied-stream.js';
 import type { Endpoints } from './endpoints.js';
 import { copierClientId, forwarderDurable } from './tool-names.js';
 
-/** One channel of STAN beside its copy. */
+/** A STAN channel and the state of its copy. */
 export interface ChannelState {
   readonly channel: Channelz;
   /** `undefined` if it has not been copied yet. */
   readonly stream: CopiedStream | undefined;
-  /** True if a stream that is no copy has the name that the copy would have: a moved service or publisher was first. */
+  /**
+   * True if a foreign stream has the name that the copy needs, because a migrated service or publisher created it
+   * first.
+   */
   readonly isTaken: boolean;
-  /** Another stream that has the channel's name among its subjects already. */
+  /** Another stream whose subjects already cover the channel. */
   readonly owner: string | undefined;
-  /** Events that STAN had when it was asked, and JetStream has not. */
+  /** Events that STAN had when it was queried and that JetStream does not have. */
   readonly behind: number;
 }
 
-/** Every channel and how far its copy is. STAN is asked first, so a channel that grows meanwhile is not behind for that. */
+/**
+ * Reads every channel and the progress of its copy. STAN is queried first, so events published in between do not count
+ * as lag.
+ */
 export async function readChannels({ stan, jetstream }: Endpoints): Promise<ChannelState[]> {
   const channels: Channelz[] = [];
   for await (const channel of stan.monitoring.channels()) channels.push(channel);
@@ -34,7 +40,7 @@ export async function readChannels({ stan, jetstream }: Endpoints): Promise<Chan
   });
 }
 
-/** There may be thousands of channels, and of streams; few of those have wildcards. */
+/** There may be thousands of channels and streams, but few wildcard subjects. */
 function createOwnerLookup(streams: readonly StreamConfig[]): (channel: string) => string | undefined {
   const subjects = streams.flatMap((stream) =>
     (stream.subjects ?? []).map((subject) => [subject, stream.name] as const),
@@ -47,7 +53,7 @@ function createOwnerLookup(streams: readonly StreamConfig[]): (channel: string) 
 function computeLag(channel: Channelz, stream: CopiedStream | undefined): number {
   const { msgs, first_seq: first, last_seq: last } = channel;
   if (stream === undefined) return msgs;
-  // The copy may have more by now than STAN had when it was asked.
+  // By now the stream may be ahead of the STAN snapshot.
   if (stream.copiedTo === undefined) return Math.max(0, last + 1 - stream.numbering.toStan(stream.lastSequence + 1));
   const forwarded = findForwarder(channel);
   if (forwarded === undefined) return Math.max(0, last - stream.copiedTo);
@@ -56,7 +62,7 @@ function computeLag(channel: Channelz, stream: CopiedStream | undefined): number
   return Math.max(0, last - Math.max(forwarded.last_sent, dropped)) + forwarded.pending_count;
 }
 
-/** The durable by which the copier forwards what an open channel still gets; `undefined` before its first event. */
+/** The copier's durable on an open channel; `undefined` until it has subscribed. */
 export function findForwarder({
   subscriptions = [],
 }: Channelz): NonNullable<Channelz['subscriptions']>[number] | undefined {

@@ -4,49 +4,55 @@ import { Numbering } from './numbering.js';
 import type { JetStreamEndpoint } from './endpoints.js';
 
 const nsPerSecond = 1_000_000_000;
-/** Among others for a duplicate window above the limit of the server, which the server does not report. */
+/**
+ * The server returns this for a duplicate window above its limit, among other causes, and does not report the limit.
+ */
 const invalidConfig = 10_052;
 
-/** The metadata by which a migration remembers where it stands; there is no other state. */
+/** The metadata keys that hold the migration's state. There is no other state. */
 export const metadataNames = {
-  /** Of a stream: {@link StreamStage}. Of a consumer: {@link ConsumerStage}. */
+  /** On a stream: {@link StreamStage}. On a consumer: {@link ConsumerStage}. */
   stage: stageKey,
-  /** Of a stream: the channel that it is a copy of. */
+  /** The source channel. */
   channel: copiedChannelKey,
-  /** Of a stream: the cluster id of the STAN server. */
+  /** The cluster id of the source STAN server. */
   cluster: 'nestjs-stan.cluster',
-  /** Of an open stream: the last event that was copied with its sequence number; later ones were forwarded. */
+  /** On an open stream: the last event copied with its own sequence number. Later events were forwarded. */
   copiedTo: 'nestjs-stan.copied-to',
-  /** Of a stream: {@link Numbering}, if STAN was restarted without its events. */
+  /** The {@link Numbering}, if STAN was restarted without its events. */
   numbering: 'nestjs-stan.numbering',
-  /** Of a stream: `copy` until `migrate finish` has set the limits of its channel, if it began with `--max-bytes`. */
+  /** `copy` for a stream created with `--max-bytes`, until `migrate finish` applies the channel's limits. */
   limits: 'nestjs-stan.limits',
 } as const;
 
 /**
- * `copying`: only the copier can write, and sequences are those of STAN. `closing`: no program can write, for a moment.
- * `open`: publishers may write, and what STAN still gets is forwarded. `finished`: the copier has stopped for good.
+ * - `copying`: only the copier can write, and sequences match STAN's.
+ * - `closing`: briefly, no client can write.
+ * - `open`: publishers may write, and new STAN events are forwarded.
+ * - `finished`: the migration has ended.
  */
 export type StreamStage = 'copying' | 'closing' | 'open' | 'finished';
 
 /**
- * `preparing`: its position is being taken over from STAN. `ready`: the service goes on from here. `returning`: its position
- * is being taken back to STAN. `back`: the service is on STAN again. A service may read from it in the stage `ready` alone.
+ * - `preparing`: the position is being transferred from STAN.
+ * - `ready`: the service can read. It cannot in any other stage.
+ * - `returning`: the position is being transferred back to STAN.
+ * - `back`: the service is on STAN again.
  */
 export type ConsumerStage = 'preparing' | 'ready' | 'returning' | 'back';
 
-/** The copy of a channel as it stands on JetStream. */
+/** The JetStream stream of a channel. */
 export interface CopiedStream {
   readonly name: string;
   readonly channel: string;
-  /** `undefined` if no migration has made the stream. */
+  /** `undefined` if the stream was not created by a migration. */
   readonly stage: StreamStage | undefined;
   /** The cluster id of the STAN server that it was copied from. */
   readonly cluster: string | undefined;
   readonly firstSequence: number;
-  /** As far as the channel is copied while the stage is `copying`; `numbering` says which event of STAN that is. */
+  /** In the stage `copying`, the last copied event; `numbering` maps it to its STAN sequence. */
   readonly lastSequence: number;
-  /** The last event that was copied and not forwarded, once the stage is `open`, by its sequence on STAN. */
+  /** Once the stream is open: the STAN sequence of the last event that was copied rather than forwarded. */
   readonly copiedTo: number | undefined;
   readonly numbering: Numbering;
   readonly messages: number;
@@ -54,7 +60,7 @@ export interface CopiedStream {
   readonly config: StreamConfig;
 }
 
-/** As the server spells it; durations in nanoseconds. */
+/** In the server's format; durations are in nanoseconds. */
 export interface StreamConfig {
   readonly name: string;
   readonly subjects?: readonly string[];
@@ -72,7 +78,7 @@ interface StreamInfo {
   };
 }
 
-/** Looks a channel's copy up; `undefined` if there is no stream of its name. */
+/** Returns `undefined` if the channel has no stream. */
 export async function findCopiedStream(
   jetstream: JetStreamEndpoint,
   channel: string,
@@ -81,14 +87,14 @@ export async function findCopiedStream(
   return found === undefined ? undefined : toCopiedStream(channel, found);
 }
 
-/** All streams that are copies of channels, by channel, and the others. */
+/** Lists all streams: the copies by channel, and the others. */
 export async function listStreams(
   jetstream: JetStreamEndpoint,
 ): Promise<{ readonly copies: Map<string, CopiedStream>; readonly others: readonly StreamConfig[] }> {
   const copies = new Map<string, CopiedStream>();
   const others: StreamConfig[] = [];
   for await (const { items, missing } of jetstream.api.listStreams()) {
-    // One whose server is away looks as if it was not there.
+    // A stream whose server is down must not be mistaken for a missing one.
     if (missing.length > 0) throw new JetStreamApiError(`no leader for ${missing.join(', ')}`, 503);
     for (const info of items as unknown as readonly StreamInfo[]) {
       const channel = info.config.metadata?.[metadataNames.channel];
@@ -100,18 +106,18 @@ export async function listStreams(
 }
 
 /**
- * How long a stream knows an event again that is written twice, in nanoseconds. While events are forwarded it is two hours,
- * for a copier that was away; the server has to remember the id of every event of that time, so it is its default otherwise.
+ * The duplicate window in nanoseconds. While forwarding it is two hours, to cover copier outages. Otherwise it is the
+ * server's default, since the server keeps every id in the window in memory.
  */
 export function getDuplicateWindow({ max_age: maxAge }: Partial<StreamConfig>, isForwarding: boolean): number {
   const windowNs = (isForwarding ? 7_200 : 120) * nsPerSecond;
-  // No longer than the stream keeps its events.
+  // The window cannot exceed `max_age`.
   return Math.min(windowNs, Number(maxAge ?? 0) || Infinity);
 }
 
 /**
- * Has a stream know a forwarded event again for two hours, if the server allows that: the copier looks up older ones itself.
- * It is a step of its own, since the refusal of another would leave the stream half open.
+ * Widens the duplicate window to two hours if the server allows it; the copier looks up older events itself. This is a
+ * separate update, so that a rejection cannot leave the stream half open.
  */
 export async function widenWindow(jetstream: JetStreamEndpoint, stream: CopiedStream): Promise<CopiedStream> {
   const windowNs = getDuplicateWindow(stream.config, true);
@@ -123,10 +129,10 @@ export async function widenWindow(jetstream: JetStreamEndpoint, stream: CopiedSt
   }
 }
 
-/** Whether it has the `max_bytes` of `migrate copy`, for an account that wants that for each stream. */
+/** Whether the stream still has the `--max-bytes` of `migrate copy`. */
 export const hasCopyLimits = ({ config }: CopiedStream): boolean => config.metadata?.[metadataNames.limits] === 'copy';
 
-/** Changes a copy's configuration, in one step, and returns it as it is then. */
+/** Updates a stream's configuration atomically and returns its new state. */
 export async function updateCopiedStream(
   jetstream: JetStreamEndpoint,
   { name, channel, config }: CopiedStream,

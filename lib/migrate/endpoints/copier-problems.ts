@@ -4,13 +4,13 @@ import { getNativeClient } from './native-client.js';
 import { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
 import type { StanEndpoint } from './endpoints.js';
 
-/** Why a channel is not copied at the moment, as the copier knows it. */
+/** Why the copier is stalled on a channel. */
 export interface ChannelProblem {
   readonly channel: string;
   readonly problem: string;
 }
 
-/** The message of an error, and what JetStream's advice is if it has one. */
+/** The error message, followed by the advice for JetStream errors that have one. */
 export function describeWithAdvice(error: Error): string {
   const advice = error instanceof JetStreamApiError ? error.classification.advice : undefined;
   return advice === undefined ? error.message : `${error.message}: ${advice}`;
@@ -20,10 +20,12 @@ const replyTimeoutMs = 2_000;
 /** Enough to see what is wrong. */
 const maxReportedProblems = 20;
 
-/** All users of the commands may use inboxes. */
+/** Every user of these commands has permission for inbox subjects. */
 const getStatusSubject = (clusterId: string): string => `_INBOX.nestjs-stan-migrate-copy.${clusterId}`;
 
-/** Has the copier answer other commands, which may run on other machines, for as long as its session lasts. */
+/**
+ * Replies to status requests from other commands, which may run on other machines, for as long as the session lasts.
+ */
 export function serveProblems(driver: Driver, clusterId: string, problems: () => readonly ChannelProblem[]): void {
   const listen = (): void => {
     const { nc } = getNativeClient(driver);
@@ -37,7 +39,7 @@ export function serveProblems(driver: Driver, clusterId: string, problems: () =>
   });
 }
 
-/** Asks the copier; `undefined` if none answers. */
+/** Requests the copier's problems; `undefined` if no copier replies. */
 export async function requestProblems(stan: StanEndpoint): Promise<readonly ChannelProblem[] | undefined> {
   const session = await stan.open(uniqueClientId('nestjs-stan-migrate-look')());
   try {

@@ -3,31 +3,31 @@ import type { JetStreamApi } from '../../drivers/jetstream/jetstream-api.js';
 import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-internals.js';
 import type { StanMonitoring } from '../../monitoring/index.js';
 
-/** Both servers of a migration, connected. */
+/** The source and target of a migration. */
 export interface Endpoints {
   readonly stan: StanEndpoint;
   readonly jetstream: JetStreamEndpoint;
 }
 
-/** The server that is left. */
+/** The source: NATS Streaming. */
 export interface StanEndpoint {
-  /** As the user gave them; they may hold credentials. */
+  /** As the user gave them; they may contain credentials. */
   readonly servers: string;
   readonly clusterId: string;
-  /** Of a cluster it asks the leader, if that was named. */
+  /** In a cluster it queries the leader, if its URL was given. */
   readonly monitoring: StanMonitoring;
   /**
-   * Opens a session under a client id, through the project's own driver, and resolves once it is up; the caller closes it.
-   * A dead process's session is taken over; a live one's is refused with a `DuplicateClientIdError`.
+   * Opens a session, which the caller closes. It takes over the session of a dead process, and rejects with a
+   * `DuplicateClientIdError` if the process is alive.
    */
   open(clientId: string): Promise<Driver>;
 }
 
-/** The server that is moved to. */
+/** The target: a nats-server with JetStream. */
 export interface JetStreamEndpoint {
   /** One connection for the whole command. */
   readonly connection: NatsConnection;
-  /** The requests that the driver makes too. */
+  /** The JetStream API requests that the driver uses too. */
   readonly api: JetStreamApi;
   /** Any other request to JetStream's API: `request('STREAM.PURGE.name', {…})`. Rejects with a `JetStreamApiError`. */
   request<Reply>(subject: string, body?: unknown): Promise<Reply>;

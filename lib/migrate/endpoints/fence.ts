@@ -5,13 +5,13 @@ import { findCopiedStream } from './copied-stream.js';
 import type { CopiedStream } from './copied-stream.js';
 import type { JetStreamEndpoint } from './endpoints.js';
 
-/** More events than any stream has: a write that expects it is refused, with the number of the last event. */
+/** No stream reaches this sequence, so a write that expects it is rejected with the actual last sequence. */
 const impossibleSequence = Number.MAX_SAFE_INTEGER;
 export const wrongLastSequence = 10_071;
 
 /**
- * The number of the last event once everything that the copier had sent is stored or refused: a write that goes the same way
- * is answered after it.
+ * Returns the last sequence after all of the copier's in-flight writes are stored or rejected. The fence write takes
+ * the same path, so its reply comes after theirs.
  */
 export async function readLastSequenceAfterFence(
   jetstream: JetStreamEndpoint,
@@ -23,7 +23,7 @@ export async function readLastSequenceAfterFence(
     for (let attempt = 0; attempt < 20; attempt += 1) {
       const stream = await findCopiedStream(jetstream, channel);
       if (last !== undefined && stream?.lastSequence === last) return last;
-      // The members of a cluster store it a moment later.
+      // Replicas store the events a moment later.
       await pause(25);
     }
   }

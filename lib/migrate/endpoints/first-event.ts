@@ -6,22 +6,25 @@ import { readEvents } from '../../drivers/shared/read-events.js';
 import type { CopiedStream } from './copied-stream.js';
 import type { JetStreamEndpoint } from './endpoints.js';
 
-/** When STAN has stored an event, in nanoseconds since 1970: JetStream's own time stamp is that of the copy. */
+/**
+ * The header with the time at which STAN stored an event, in nanoseconds since 1970. JetStream's own timestamp is the
+ * time of the copy.
+ */
 export const timestampName = 'Stan-Timestamp';
 
-/** STAN has no word for "nothing there". */
+/** STAN does not signal that there are no events, so a timeout has to. */
 const silenceMs = 1_000;
 
 /**
- * When STAN had stored a copied event, in nanoseconds; `undefined` if the stream does not have it, or it had no room for the
- * time.
+ * Reads the STAN timestamp of a copied event in nanoseconds; `undefined` if the event or its timestamp header is
+ * missing.
  */
 export async function readTimestamp(
   jetstream: JetStreamEndpoint,
   { name }: CopiedStream,
   sequence: number,
 ): Promise<number | undefined> {
-  // An empty channel has come to the number 0, which the server refuses.
+  // An empty channel is at sequence 0, which the server rejects.
   if (sequence < 1) return undefined;
   const event = await unlessMissing(jetstream.request<StoredEvent>(`STREAM.MSG.GET.${name}`, { seq: sequence }));
   const found =
@@ -29,7 +32,7 @@ export async function readTimestamp(
   return found === undefined ? undefined : Number(found);
 }
 
-/** The first event of STAN from a place on that is meant, if there is one now. */
+/** Reads the first matching STAN event from `startAt`, if there is one. */
 export async function readFirst(
   driver: Driver,
   subject: string,

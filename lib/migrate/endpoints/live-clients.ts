@@ -4,12 +4,12 @@ import { getNativeClient } from './native-client.js';
 import type { StanEndpoint } from './endpoints.js';
 import { copierClientId } from './tool-names.js';
 
-/** A busy process may need a while; the server itself gives it half a second before it lets its client id be taken over. */
+/** Allows for a busy process. The server itself waits only 500 ms before it lets a client id be taken over. */
 const replyTimeoutMs = 3_000;
 
 /**
- * Which clients of STAN live, by id. A killed process stays in the server's list for minutes; asked by the heartbeat that
- * every client answers, it is silent.
+ * Returns the ids of the clients that reply to a heartbeat. A killed process stays in the server's client list for
+ * minutes.
  */
 export async function findLiveClients(
   stan: StanEndpoint,
@@ -29,7 +29,6 @@ export async function findLiveClients(
   return clients.flatMap(({ id }, index) => (replies[index] === true ? [id] : []));
 }
 
-/** Whether a `migrate copy` is at work. */
 export async function isCopierRunning(stan: StanEndpoint): Promise<boolean> {
   const copier = await stan.monitoring.clientz(copierClientId);
   return copier !== undefined && (await findLiveClients(stan, [copier])).length > 0;

@@ -1,39 +1,39 @@
-/** Why a step of a migration was refused or ended. Tests and callers branch on it; the message is for people. */
+/** Why a migration step was rejected or failed. Branch on this, not on the message. */
 export type MigrationProblem =
   /** Members of the service are connected. */
   | 'service-runs'
-  /** No durable of STAN is meant by the selection. */
+  /** No durable matches the selection. */
   | 'no-such-service'
-  /** The selection leaves open which of several is meant. */
+  /** The selection is ambiguous. */
   | 'unclear-service'
-  /** The stream does not hold yet what the step needs of it. */
+  /** The copy has not caught up. */
   | 'channel-behind'
-  /** There is no stream for the channel: `migrate copy` has not begun with it. */
+  /** `migrate copy` has not created the channel's stream yet. */
   | 'not-copied'
-  /** Somebody else has made the stream, or written to it. */
+  /** Another client created the stream or wrote to it. */
   | 'foreign-stream'
-  /** It is too late for this step, or for taking it back: the move is further on. */
+  /** The migration has passed the point where this step can be done or undone. */
   | 'too-late'
-  /** Events would be lost that a service has not handled. */
+  /** Events that a service has not handled would be lost. */
   | 'would-lose'
-  /** The step needs another one first. */
+  /** Another step has to run first. */
   | 'too-early'
-  /** What the servers say does not agree; nothing was changed. */
+  /** The servers report inconsistent state; nothing was changed. */
   | 'does-not-agree'
-  /** A server, its version or its configuration cannot do what is needed. */
+  /** A server's version or configuration does not meet the requirements. */
   | 'server-unfit'
-  /** Another process copies. */
+  /** Another copier is running. */
   | 'already-copying'
-  /** Somebody still uses STAN. */
+  /** STAN still has clients or receives events. */
   | 'still-used';
 
-/** What to run next, without connection flags: a command such as `migrate status --wait`, and the names that it takes. */
+/** The command to run next, such as `migrate status --wait`, with its arguments but without connection flags. */
 export interface NextCommand {
   readonly command: string;
   readonly names?: readonly string[];
 }
 
-/** A step of a migration refuses, or cannot end. */
+/** A migration step was rejected or could not complete. */
 export class MigrationError extends Error {
   override readonly name = 'MigrationError';
 

@@ -1,6 +1,6 @@
 import type { Driver } from '../../core/driver/driver.js';
 
-/** The connection of the vendor's client, as far as a migration needs it; its texts have a character per byte. */
+/** The parts of the STAN client's NATS connection that the migration uses. Its messages are Latin-1 strings. */
 interface NativeConnection {
   readonly info?: { readonly max_payload?: number } | null;
   subscribe(subject: string, callback: (message: string, reply: string) => void): number;
@@ -9,9 +9,9 @@ interface NativeConnection {
   requestOne(subject: string, data: string, options: object, timeoutMs: number, done: (reply: unknown) => void): void;
 }
 
-/** The most bytes that an event may have on STAN, headers included. */
+/** STAN's `max_payload`, which includes headers. */
 export const getMaxPayload = (session: Driver): number => getNativeClient(session).nc.info?.max_payload ?? 0;
 
-/** What questions are sent by that STAN's own protocol does not have. */
+/** The underlying NATS connection, for requests outside the STAN protocol. */
 export const getNativeClient = (session: Driver): { readonly nc: NativeConnection } =>
   session.native() as { readonly nc: NativeConnection };

@@ -1,13 +1,10 @@
-/** From an event of STAN on, how much higher its number is in the stream. */
+/** From STAN sequence `from` on, stream sequences are higher by `by`. */
 interface Shift {
   readonly from: number;
   readonly by: number;
 }
 
-/**
- * Which number an event of STAN has in the copy: the same, unless STAN was restarted without its events, and has begun to
- * count anew.
- */
+/** Maps STAN sequences to stream sequences. They are equal unless STAN was restarted without its events. */
 export class Numbering {
   constructor(private readonly shifts: readonly Shift[] = []) {}
 
@@ -15,7 +12,7 @@ export class Numbering {
     return new Numbering(text === undefined ? [] : (JSON.parse(text) as Shift[]));
   }
 
-  /** How often STAN has begun again with 1. */
+  /** How many times STAN has restarted its sequences. */
   get restarts(): number {
     return this.shifts.length;
   }
@@ -24,7 +21,7 @@ export class Numbering {
     return sequence + (this.shifts.findLast(({ from }) => sequence >= from)?.by ?? 0);
   }
 
-  /** 0 for an event that STAN has lost. */
+  /** Returns 0 for an event that STAN has lost. */
   toStan(streamSequence: number): number {
     const index = this.shifts.findLastIndex(({ from, by }) => streamSequence >= from + by);
     const sequence = streamSequence - (this.shifts[index]?.by ?? 0);
@@ -32,7 +29,7 @@ export class Numbering {
     return next !== undefined && sequence >= next.from ? 0 : sequence;
   }
 
-  /** The event `from` of STAN gets the number `streamSequence`, and those behind it go on from there. */
+  /** Maps STAN sequence `from` to `streamSequence`, and later events accordingly. */
   restartedAt(from: number, streamSequence: number): Numbering {
     return new Numbering([...this.shifts, { from, by: streamSequence - from }]);
   }

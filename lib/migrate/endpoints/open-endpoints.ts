@@ -12,26 +12,26 @@ import { StanMonitoring } from '../../monitoring/index.js';
 import { assertSameSystem } from './same-system.js';
 import type { JetStreamEndpoint, Endpoints, StanEndpoint } from './endpoints.js';
 
-/** How to reach both servers; user, password and token may stand in the URLs. */
+/** How to reach both servers. The URLs may contain credentials. */
 export interface EndpointOptions {
   readonly servers: string;
   readonly cluster: string;
-  /** The monitoring URLs of all its servers, joined by commas. */
+  /** The comma-separated monitoring URLs of all STAN servers. */
   readonly monitoring: string;
-  /** Options of the STAN server's client, such as `tls`. */
+  /** Options for the STAN client, such as `tls`. */
   readonly connection?: object | undefined;
-  /** The server with JetStream. */
+  /** The JetStream server URLs. */
   readonly to: string;
-  /** Options of its client, such as `tls` and `authenticator`. */
+  /** Options for the JetStream client, such as `tls` and `authenticator`. */
   readonly toConnection?: object | undefined;
-  /** How long either server may stay away at first, in milliseconds. */
+  /** The timeout for the first connection to either server, in milliseconds. */
   readonly timeoutMs: number;
 }
 
 /**
- * Connects to both sides, lets `work` use them, and closes what it has opened.
- * @param stop - ends the work wherever it is, and rejects with its reason
- * @throws StanError if one cannot be reached
+ * Connects to source and target, runs `work`, and closes all connections.
+ * @param stop - aborts the work immediately and rejects with the signal's reason
+ * @throws StanError if a server cannot be reached
  */
 export async function withEndpoints<Result>(
   options: EndpointOptions,
@@ -55,8 +55,8 @@ export async function withEndpoints<Result>(
 }
 
 /**
- * Rejects once the work is stopped. JetStream's connection ends first: to work that goes on for a moment, a session with STAN
- * that is closed looks like a durable without unacked events, and nothing must be written for that.
+ * Rejects when the signal aborts. The JetStream connection is closed first: to work that is still running, a closed
+ * STAN session is indistinguishable from a durable without unacked events, and that position must not be written.
  */
 async function rejectOnAbort(connection: NatsConnection, stop: AbortSignal): Promise<never> {
   await untilAborted(stop);
@@ -68,7 +68,7 @@ async function untilAborted(stop: AbortSignal): Promise<void> {
   if (!stop.aborted) await new Promise((resolve) => stop.addEventListener('abort', resolve, { once: true }));
 }
 
-/** Thrown by the client of the nats-server itself, whatever was under way. Source: @nats-io/nats-core 3.3.1 lib/errors.js. */
+/** The NATS client's errors for a lost connection. Source: @nats-io/nats-core 3.3.1 lib/errors.js. */
 const connectionErrors: readonly string[] = [
   'ClosedConnectionError',
   'ConnectionError',
@@ -100,10 +100,12 @@ function createStanEndpoint(options: EndpointOptions, drivers: Set<Driver>): Sta
   };
 }
 
-/** A refusal may come from a question to a dead process that is still open; after this time the question is over. */
+/**
+ * The server also rejects a client id while it is still probing the previous, dead owner. The probe takes this long.
+ */
 const duplicateIdProbeMs = 500;
 
-/** A server that is away is tried again until its time is over, a client id that a live process has is not. */
+/** Retries an unreachable server until the timeout, but fails early if a live process has the client id. */
 async function connect(driver: Driver): Promise<void> {
   let firstRefusedAtMs = Infinity;
   let stopListening: () => void = () => undefined;
@@ -145,8 +147,8 @@ async function connectJetStream(
 }
 
 /**
- * The same error for somebody at a terminal: if a server is away, the drivers advise on the options of a service. What a
- * server has refused has its own advice.
+ * Replaces the driver's advice for an unreachable server, which names service options, with advice about flags.
+ * Rejections keep their own advice.
  */
 function withAdvice(error: unknown, advice: string): unknown {
   const hasNoJetStream =

@@ -1,25 +1,25 @@
 import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
 import type { CopiedStream, StreamConfig } from './copied-stream.js';
 
-/** The subjects by which alone a copy can be written. */
+/** The only subjects that write to a stream while it is being copied. */
 export interface PrivateSubjects {
-  /** Takes events, which are stored under the channel's name. */
+  /** For events, which are stored under the channel's name. */
   readonly events: string;
-  /** Takes what stands in for events that STAN has dropped. */
+  /** For the placeholders of events that STAN has dropped. */
   readonly gaps: string;
-  /** Takes nothing: an answer from there says that all that was sent before has arrived. */
+  /** Stores nothing: a reply proves that all earlier writes have arrived. */
   readonly fence: string;
 }
 
-/** Of a channel's copy, or of the one that it will have. */
+/** Returns the subjects of a channel's existing or future stream. */
 export function getPrivateSubjects(channel: string, copy: Pick<CopiedStream, 'config'> | undefined): PrivateSubjects {
   const { src = '' } = (copy?.config['subject_transform'] ?? {}) as { readonly src?: string };
-  // STAN takes no "/" in the name of a channel, so only the copier writes there. Copies that older versions began have a ".".
+  // A channel name cannot contain "/", so only the copier writes here. Streams created by older releases lack the "/".
   const start = /^(_migrate\..*)m$/.exec(src)?.[1] ?? `_migrate.${toStreamName(channel)}./`;
   return { events: `${start}m`, gaps: `${start}gap`, fence: `${start}fence` };
 }
 
-/** What makes a stream a copy that only the copier can write to. */
+/** The configuration that lets only the copier write to a stream. */
 export function getClosedStreamConfig(
   channel: string,
   { events, gaps }: PrivateSubjects,

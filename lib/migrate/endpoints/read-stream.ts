@@ -6,13 +6,13 @@ import type { JetStreamEndpoint } from './endpoints.js';
 
 export interface StreamEvent {
   readonly sequence: number;
-  /** What the copier has named it by, or its publisher; empty if it has no id. */
+  /** The `Nats-Msg-Id` from the copier or the publisher; empty if there is none. */
   readonly id: string;
   readonly data: Uint8Array;
   readonly headers: NatsMessage['headers'];
 }
 
-/** Where to begin; `opt_start_time` as ISO 8601 has it. */
+/** The start position; `opt_start_time` is in ISO 8601. */
 type Start =
   | { readonly deliver_policy: 'by_start_sequence'; readonly opt_start_seq: number }
   | { readonly deliver_policy: 'by_start_time'; readonly opt_start_time: string };
@@ -21,8 +21,8 @@ const batchSize = 512;
 const replyTimeoutMs = 30_000;
 
 /**
- * All events of a copied channel from a place on, in batches, until there are no more. Changes nothing. A caller that
- * stops earlier calls `return()`, as `for await` does; the server keeps a consumer until then.
+ * Reads a copied channel in batches, from `start` to the end, with an ephemeral consumer. A caller that stops early
+ * must call `return()`, as `for await` does, to delete the consumer.
  */
 export async function* readStream(
   jetstream: JetStreamEndpoint,
@@ -43,7 +43,7 @@ export async function* readStream(
   try {
     yield* readBatches(jetstream, stream, consumer);
   } finally {
-    // If the connection is lost, the server removes it after `inactive_threshold`.
+    // If the connection is lost, the server removes the consumer after `inactive_threshold`.
     await api.deleteConsumer(stream, consumer).catch(() => undefined);
   }
 }
@@ -66,7 +66,7 @@ async function* readBatches(
     const batch: StreamEvent[] = [];
     for await (const { reply = '', data, headers } of replies) {
       const bytes = Buffer.from(reply);
-      // Anything else says that there are no more.
+      // A status message ends the batch.
       if (!ackSubject.read(bytes, 0, bytes.length)) break;
       batch.push({ sequence: ackSubject.sequence, id: headers?.get('Nats-Msg-Id') ?? '', data, headers });
     }
@@ -75,15 +75,15 @@ async function* readBatches(
   }
 }
 
-/** Each restart without the events before has its own ids: the numbers begin with 1 again. */
+/** Each restart of STAN's sequences gets its own id prefix, because the numbers repeat. */
 const getIdPrefix = ({ channel, numbering: { restarts } }: Pick<CopiedStream, 'channel' | 'numbering'>): string =>
   `stan:${channel}:${restarts === 0 ? '' : `restart-${restarts}:`}`;
 
-/** The id of an event that is forwarded: by it JetStream knows it again. */
+/** The `Nats-Msg-Id` by which JetStream deduplicates a forwarded event. */
 export const forwardedId = (stream: Pick<CopiedStream, 'channel' | 'numbering'>, sequence: number): string =>
   getIdPrefix(stream) + String(sequence);
 
-/** The sequence that a forwarded event has on STAN; `undefined` if its publisher has written it to JetStream. */
+/** The STAN sequence of a forwarded event; `undefined` if the event was published directly to JetStream. */
 export function forwardedSequence(
   stream: Pick<CopiedStream, 'channel' | 'numbering'>,
   { id }: Pick<StreamEvent, 'id'>,

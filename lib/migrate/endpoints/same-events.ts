@@ -9,14 +9,14 @@ import { readFirst, readTimestamp } from './first-event.js';
 import { MigrationError } from './migration.error.js';
 import type { JetStreamEndpoint, Endpoints } from './endpoints.js';
 
-/** How long the copier may need to see that STAN was restarted without its events. */
+/** How long the copier may take to detect that STAN was restarted without its events. */
 const restartDetectionMs = 5_000;
 
 const lookupConcurrency = 8;
-/** A whole system is another one, or none of its channels. */
+/** A different system differs in all channels, so a few are enough. */
 const sampleSize = 3;
 
-/** Some channels by which {@link assertSameEvents} can tell whether STAN is the one that was copied. */
+/** Picks the channels that {@link assertSameEvents} compares. */
 export const sampleChannels = (states: readonly ChannelState[]): string[] =>
   states
     .filter(({ channel, stream }) => stream !== undefined && channel.msgs > 0)
@@ -24,9 +24,9 @@ export const sampleChannels = (states: readonly ChannelState[]): string[] =>
     .map(({ channel }) => channel.name);
 
 /**
- * Refuses a STAN whose events are not those of the copy. Another system may have the same cluster id and the same channels,
- * as a staging system has: its positions mean nothing here.
- * @throws MigrationError if one of the channels has other events
+ * Checks that STAN has the events that were copied. Another system, such as staging, may have the same cluster id and
+ * channels, but its positions do not apply here.
+ * @throws MigrationError if a channel has different events
  */
 export async function assertSameEvents(endpoints: Endpoints, channels: readonly string[]): Promise<void> {
   if (channels.length === 0) return;
@@ -38,7 +38,7 @@ export async function assertSameEvents(endpoints: Endpoints, channels: readonly 
   }
 }
 
-/** The same for commands that only read. */
+/** The same check as warnings, for read-only commands. */
 export async function getEventMismatchWarnings(
   endpoints: Endpoints,
   states: readonly ChannelState[],
@@ -66,8 +66,8 @@ async function waitUntilSame({ stan, jetstream }: Endpoints, session: Driver, na
 }
 
 /**
- * Refuses to go on with a copy from a STAN that has other events than the one before, and has had them all the time: one
- * that was restarted without its events has only later ones.
+ * Checks that a resumed copy reads from the same system. Different events that predate the last copied one reveal
+ * another system; a server that restarted without its events has only newer ones.
  * @throws MigrationError if it is another system
  */
 export async function assertSameSource({ stan, jetstream }: Endpoints, states: readonly ChannelState[]): Promise<void> {
@@ -88,7 +88,7 @@ export async function assertSameSource({ stan, jetstream }: Endpoints, states: r
   }
 }
 
-/** Whether an event of STAN is the one that was copied under its number; true if that cannot be told. */
+/** Whether a STAN event is the one that was copied under its sequence; true if that cannot be determined. */
 async function isSame(
   jetstream: JetStreamEndpoint,
   session: Driver,

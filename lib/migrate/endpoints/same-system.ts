@@ -6,18 +6,18 @@ import { MigrationError } from './migration.error.js';
 import { getNativeClient } from './native-client.js';
 import type { StanEndpoint } from './endpoints.js';
 
-/** A follower hears of a new session a moment later. */
+/** A follower learns of a new session with a short delay. */
 const replicationTimeoutMs = 3_000;
 
-/** How long the other servers of a partitioned system may take to answer. */
+/** How long the servers of a partitioned system may take to reply. */
 const partitionReplyMs = 500;
 
 const allAddresses =
   'name the monitoring addresses of all servers, joined by commas: --monitoring http://a:8222,http://b:8222';
 
 /**
- * Refuses monitoring addresses that do not tell the state of the system that `--servers` leads to. Positions that are read
- * there and moved here would lose events.
+ * Checks that the monitoring URLs describe the system behind `--servers`. Moving positions read from another system
+ * would lose events.
  * @throws MigrationError that says what to change
  */
 export async function assertSameSystem(stan: StanEndpoint): Promise<void> {
@@ -38,8 +38,8 @@ export async function assertSameSystem(stan: StanEndpoint): Promise<void> {
 }
 
 /**
- * Refuses to read positions from a follower: only the server in charge knows them.
- * @throws MigrationError if no address of that one was given
+ * Checks that monitoring reaches the cluster leader, since followers do not know the positions.
+ * @throws MigrationError if the leader's URL was not given
  */
 export async function assertLeader({ monitoring }: Pick<StanEndpoint, 'monitoring'>): Promise<void> {
   const { role } = await monitoring.serverz();
@@ -49,7 +49,7 @@ export async function assertLeader({ monitoring }: Pick<StanEndpoint, 'monitorin
   );
 }
 
-/** Another system may have the same cluster id, and a server that is cut off from its cluster still answers. */
+/** Another system may have the same cluster id, and a server that is cut off from its cluster still responds. */
 async function assertClientIsMonitored({ monitoring }: StanEndpoint, clientId: string): Promise<void> {
   const deadline = systemClock.nowMs() + replicationTimeoutMs;
   while ((await monitoring.clientz(clientId)) === undefined) {
@@ -63,11 +63,11 @@ async function assertClientIsMonitored({ monitoring }: StanEndpoint, clientId: s
 }
 
 /**
- * Servers with `partitioning` have a part of the channels each. They answer one another by name, and every client that asks as
- * they do. Source: nats-streaming-server 0.25.6 server/partitions.go (processChannelsListRequests).
+ * With `partitioning`, each server has only some channels. All of them reply with their id to the request that
+ * partitions send each other. Source: nats-streaming-server 0.25.6 server/partitions.go (processChannelsListRequests).
  */
 async function assertAllPartitionsMonitored({ monitoring, clusterId }: StanEndpoint, session: Driver): Promise<void> {
-  // They need a list of their channels; a server without one has them all.
+  // Partitioning requires a channel list, so a server without one has all channels.
   if (Object.keys((await monitoring.storez()).limits.channels ?? {}).length === 0) return;
   const { nc } = getNativeClient(session);
   const inbox = `_INBOX.${uniqueClientId('partitions')()}`;

@@ -1,14 +1,14 @@
 import { nsPerMs, systemClock } from '../../core/clock.js';
 import type { StanMonitoring } from '../../monitoring/index.js';
 
-/** The clock of the STAN server, by which it has dated its events: this machine's may be wrong by hours. */
+/** The STAN server's clock, which stamped its events. The local clock may be off by hours. */
 export class StanClock {
-  /** What the server's clock is ahead of this process's own count of milliseconds. */
+  /** The offset from this process's monotonic clock to the server's time. */
   private aheadMs = 0;
 
   constructor(private readonly monitoring: StanMonitoring) {}
 
-  /** Asks the server what time it is; the answer counts until the next one. */
+  /** Synchronizes the offset with the server. */
   async sync(): Promise<void> {
     const { now } = await this.monitoring.serverz();
     this.aheadMs = Date.parse(now) - systemClock.nowMs();

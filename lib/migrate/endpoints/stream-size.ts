@@ -1,12 +1,12 @@
 import type { ChannelLimits } from '../../monitoring/index.js';
 
-/** JetStream counts what it keeps beside the payload, STAN too, but less. */
+/** JetStream counts more overhead per event than STAN. */
 const overheadPerEvent = 128;
 
-/** What events take on JetStream that have so many bytes on STAN. */
+/** Estimates the size on JetStream of events with this size on STAN. */
 export const bytesInStream = (bytes: number, events: number): number => bytes + events * overheadPerEvent;
 
-/** The most that a channel may take on JetStream; Infinity if it has no limit of bytes. */
+/** The maximum size of a channel on JetStream; Infinity if it has no byte limit. */
 export const estimateMaxBytes = (
   events: number,
   { max_msgs: maxEvents, max_bytes: maxBytes }: ChannelLimits,

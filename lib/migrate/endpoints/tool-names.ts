@@ -1,11 +1,11 @@
 /**
- * The client id of the copier: fixed, so that a new process takes over the session of one that was killed, and a second
- * copier is refused.
+ * The copier's client id. It is fixed, so that a restarted copier takes over the old session and a second copier is
+ * rejected.
  */
 export const copierClientId = 'nestjs-stan-migrate-copy';
 
-/** The durable by which STAN remembers what was forwarded after `migrate open`; it belongs to the copier's client id. */
+/** The copier's durable, which tracks the events forwarded after `migrate open`. */
 export const forwarderDurable = 'nestjs-stan-migrate';
 
-/** Whether a client of the STAN server is one of this command, and no service or publisher. */
+/** Whether a STAN client belongs to the migration commands. */
 export const isOwnClient = (clientId: string): boolean => clientId.startsWith('nestjs-stan-migrate');

@@ -15,8 +15,8 @@ interface PlannedServices {
 }
 
 /**
- * Which services will get fewer events at a time than on STAN, since JetStream limits how many a consumer may have unacked.
- * That of a queue group has no such limit: each member keeps its own.
+ * Warns about services whose `maxInFlight` exceeds JetStream's limit on `max_ack_pending`. Queue groups are exempt,
+ * because each member enforces its own limit.
  */
 export async function inFlightWarnings(
   jetstream: JetStreamEndpoint,
@@ -47,7 +47,9 @@ async function readAccountLimit(jetstream: JetStreamEndpoint, replicas: number):
   return limit > 0 ? limit : Infinity;
 }
 
-/** The server tells its own limit only by a refusal. There is no such consumer, so nothing can be changed. */
+/**
+ * The server reveals its limit only in an error. This updates a consumer that does not exist, so it changes nothing.
+ */
 async function probeServerLimit(
   { api }: JetStreamEndpoint,
   { name, channel }: CopiedStream,

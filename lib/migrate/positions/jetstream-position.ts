@@ -9,21 +9,21 @@ import type { ConsumerRef, FoundConsumer, MovedConsumer, MoveRecord } from './mo
 import { describeDurable } from './stan-durable.js';
 import type { Position, StanPositionSummary } from './stan-position.js';
 
-/** How many events are asked for at a time. */
+/** Events per pull request. */
 const batchSize = 4_096;
 
-/** How long the server may take for a batch, or to count the acks. */
+/** How long the server may take to send a batch, or to process acks. */
 const replyTimeoutMs = 10_000;
 /** The server writes acks to disk every 100 ms. Source: nats-server 2.15.2 server/filestore.go (flushLoop). */
 const acksStoredWithinMs = 250;
 const ackText = '+ACK';
-/** Ack wait is over at once, and still is after a restart of the server, which forgets a plain NAK. */
+/** Expires the ack wait immediately. Unlike a plain NAK, this survives a server restart. */
 const nakText = '-NAK {"delay":1}';
 
 /**
- * Makes the consumer that stands exactly at a position. JetStream makes none with unacked events, so it is given all events
- * from the first unacked one on, without their data, and then acks those that STAN has acked. It is closed to readers until it
- * is finished; if the command dies halfway, the next run replaces it.
+ * Creates a consumer at an exact position. JetStream cannot create one with pending events, so this pulls the headers
+ * of all events from the first unacked one, and acks those that were acked on STAN. Services cannot read from the
+ * consumer until it is complete; after a crash the next run replaces it.
  * @returns how many of the unacked events the stream does not have
  */
 export async function writeJetStreamPosition(
@@ -43,18 +43,17 @@ export async function writeJetStreamPosition(
   return missingCount;
 }
 
-/** What a service has done with STAN since its move; all sequences but those of `onStan` are the stream's. */
+/** A service's progress on STAN since it was moved. Except in `onStan`, sequences are those of the stream. */
 interface StanSince {
   readonly onStan: StanPositionSummary;
   readonly lastSent: number;
-  /** Whether the service has handled an event with STAN. */
+  /** Whether the service has handled the event on STAN. */
   readonly isHandled: (sequence: number) => boolean;
 }
 
 /**
- * Adds what a service has handled with STAN since its move to the position that it has on JetStream: afterwards it goes on
- * with what it has handled on neither side. The consumer is closed to readers meanwhile. Killed halfway, it can be run
- * again.
+ * Merges a service's later progress on STAN into its JetStream position, so that it resumes with the events it has
+ * handled on neither. Services cannot read from the consumer meanwhile. Safe to kill and rerun.
  */
 export async function addStanPosition(
   jetstream: JetStreamEndpoint,
@@ -88,16 +87,16 @@ async function openToService(
   found: FoundConsumer,
   memory: MoveRecord,
 ): Promise<void> {
-  // A server that is killed before would have the stage, and not the acks.
+  // Otherwise a server crash could persist the stage but not the acks.
   await pause(acksStoredWithinMs);
   await setStage(jetstream, ref, found, 'ready', memory);
-  // Then the unacked events come first, even to a service that starts at once.
+  // Wait, so that unacked events are delivered first even if the service starts immediately.
   if ((memory.taken?.unacked ?? 0) > 0) await pause(shortAckWaitTakesMs);
 }
 
 /**
- * Reads the exact position of a consumer without readers, and leaves it closed to readers.
- * @throws MigrationError if the server's count does not agree with what it sends
+ * Reads the exact position of an idle consumer, and leaves it closed to services.
+ * @throws MigrationError if the server's pending count differs from what it delivers
  */
 export async function readJetStreamPosition(
   jetstream: JetStreamEndpoint,
@@ -122,7 +121,10 @@ export async function readJetStreamPosition(
   return { lastSent: delivered.stream_seq, unacked: [...unacked].sort((one, other) => one - other) };
 }
 
-/** The server sends an event that was put off only when its time has come, but the first unacked one ends what is acked. */
+/**
+ * The server does not redeliver an event before its nak delay ends, but the first unacked event directly follows the
+ * ack floor.
+ */
 async function firstUnacked({ api }: JetStreamEndpoint, ref: ConsumerRef, consumer: FoundConsumer): Promise<number> {
   const from = consumer.ack_floor.stream_seq + 1;
   const { message } = await api.request<{ readonly message: { readonly seq: number } }>(
@@ -135,7 +137,7 @@ async function firstUnacked({ api }: JetStreamEndpoint, ref: ConsumerRef, consum
   return message.seq;
 }
 
-/** Takes all events up to the last one that was sent, and acks those that are not kept. */
+/** Pulls all events up to `lastSent` and acks those that must not stay pending. */
 async function deliver(
   jetstream: JetStreamEndpoint,
   ref: ConsumerRef,
@@ -150,19 +152,19 @@ async function deliver(
   const total = left;
   while (left > 0) {
     const count = await pull(jetstream, ref, Math.min(batchSize, left), ({ sequence, reply }) => {
-      // One behind the position can come if the copy of a gap is not finished; it is new to the service.
+      // An event beyond the position can arrive while a gap is being filled. It is new to the service.
       const isKept = missing.delete(sequence) || sequence > lastSent;
       last = sequence;
       if (isKept) kept.push(reply);
       else connection.publish(reply, ackText);
     });
     const leftThere = count > 0 ? left - count : await countEvents(jetstream, ref, last + 1, lastSent);
-    // Some may have expired meanwhile, but not none.
+    // Events may have expired meanwhile, but each round must make progress.
     if (leftThere === left) throw createMismatchError(ref, 0, left);
     left = leftThere;
     onProgress(total - left, total);
   }
-  // Not before the last event has come: what is given back is sent again with the next ones.
+  // Nak only after the last pull, or these events would be redelivered with the next batch.
   for (const reply of kept) connection.publish(reply, nakText);
   await connection.flush();
   return { keptCount: kept.length, missingCount: missing.size };
@@ -189,7 +191,7 @@ async function countEvents(
   return Math.max(0, last - first + 1 - deletedCount);
 }
 
-/** Waits until the server has counted the acks; fewer are left than wanted if an event has just expired. */
+/** Waits until the server has processed the acks. Fewer events than expected are pending if one has just expired. */
 async function waitForPendingCount(
   jetstream: JetStreamEndpoint,
   ref: ConsumerRef,
@@ -213,14 +215,14 @@ function createMismatchError(ref: ConsumerRef, actualCount: number, wantedCount:
   );
 }
 
-/** An event as it comes from a consumer, without its data. */
+/** A pulled event, without its payload. */
 interface PulledEvent {
   readonly sequence: number;
-  /** The subject that takes its ack. */
+  /** The ack subject. */
   readonly reply: string;
 }
 
-/** Takes up to `count` events that are there, and returns how many came. */
+/** Pulls up to `count` available events and returns how many arrived. */
 async function pull(
   { api, connection }: JetStreamEndpoint,
   { stream, consumer }: ConsumerRef,
@@ -242,7 +244,7 @@ async function pull(
   let receivedCount = 0;
   for await (const { reply = '' } of events) {
     const bytes = Buffer.from(reply);
-    // Anything else says that there are no more.
+    // A status message ends the batch.
     if (!ackSubject.read(bytes, 0, bytes.length)) break;
     receivedCount += 1;
     onEvent({ sequence: ackSubject.sequence, reply });

@@ -11,8 +11,8 @@ import type { StanDurable } from './stan-durable.js';
 const lookupConcurrency = 32;
 
 /**
- * Which services there are on STAN, where each of them stands, and which readers have no position to move. Only reads.
- * @throws StanError if a server cannot be asked
+ * Lists the services on STAN with their migration state, and the non-durable subscribers. Read-only.
+ * @throws StanError if a server cannot be queried
  */
 export async function listServices({ stan, jetstream }: Endpoints): Promise<Services> {
   const { durables, readers } = await readSubscriptions(stan.monitoring);
@@ -26,12 +26,12 @@ export async function listServices({ stan, jetstream }: Endpoints): Promise<Serv
     return { ...durable, location: isMoved ? 'moved' : isMoving ? 'moving' : 'stan' };
   });
   const services = toServices(positions);
-  // Each instance of a service reads its control channel from the last event on: there is no position to lose.
+  // Each instance reads its control channel from the last event, so there is no position to lose.
   const controls = new Set(services.map(({ name }) => getControlSubject(name)));
   return { services, readers: readers.filter(({ channel }) => !controls.has(channel)) };
 }
 
-/** All subscriptions of STAN: those that keep a position, and those that do not. */
+/** Lists the durable and the non-durable subscriptions on STAN. */
 export async function readSubscriptions(
   monitoring: StanMonitoring,
 ): Promise<{ readonly durables: readonly StanDurable[]; readonly readers: readonly Reader[] }> {
@@ -54,7 +54,7 @@ function listReaders({ name, subscriptions = [] }: Channelz): Reader[] {
     }));
 }
 
-/** By queue group, or by durable name and client id. */
+/** Groups durables by queue group, or by durable name and client id. */
 function toServices(positions: readonly DurablePosition[]): Service[] {
   const services = new Map<string, DurablePosition[]>();
   for (const position of positions) {

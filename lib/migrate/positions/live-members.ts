@@ -5,9 +5,8 @@ import type { StanEndpoint } from '../endpoints/endpoints.js';
 import type { StanDurable } from './stan-durable.js';
 
 /**
- * Refuses a service that still runs. The server holds a process that was killed to be connected for some minutes: its
- * session is ended here.
- * @throws MigrationError that names the client ids that answer
+ * Checks that a service is stopped. STAN keeps a killed process registered for minutes, so its session is closed here.
+ * @throws MigrationError that names the client ids that are alive
  */
 export async function assertNoLiveMembers(
   stan: StanEndpoint,
@@ -24,6 +23,6 @@ export async function assertNoLiveMembers(
     throw new MigrationError('service-runs', `the service still runs: stop ${listed(liveClientIds)} first`, {
       next: 'migrate status',
     });
-  // A client that takes the id over ends the session of the one before.
+  // Connecting with the same client id replaces the dead session.
   for (const clientId of members) await (await stan.open(clientId)).close();
 }

@@ -36,16 +36,16 @@ import type { StanDurable } from './stan-durable.js';
 import { readStanPosition, writeStanPosition } from './stan-position.js';
 import type { Position } from './stan-position.js';
 
-/** How many durables are moved at a time. */
+/** How many durables are moved concurrently. */
 const concurrency = 8;
 
 /** How long a copy that follows its channel may need for the newest event. */
 const catchUpTimeoutMs = 5_000;
 
 /**
- * Moves a stopped service to JetStream, exactly where it stands, unacked events included. Its durables stay on STAN as they
- * are. Killed at any moment, it can be run again.
- * @throws MigrationError if the service still runs, or a channel of it is not copied so far
+ * Moves a stopped service to JetStream at its exact position, including unacked events. Its durables on STAN are
+ * unchanged. Safe to kill and rerun.
+ * @throws MigrationError if the service is running, or one of its channels is not copied that far
  */
 export async function moveService(
   endpoints: Endpoints,
@@ -53,7 +53,7 @@ export async function moveService(
   report: MoveReport,
 ): Promise<readonly MovedPosition[]> {
   const durables = await selectStopped(endpoints, selection);
-  // All of them before anything is moved.
+  // Check all durables before moving any.
   const left = await withoutMoved(endpoints.jetstream, durables);
   await inParallel(left, concurrency, ({ channel }) => waitUntilCaughtUp(endpoints, channel));
   await assertSameEvents(endpoints, listChannels(left));
@@ -62,8 +62,8 @@ export async function moveService(
 }
 
 /**
- * Takes a service that was moved back to STAN, exactly where it stands on JetStream.
- * @throws MigrationError if the service still runs, or publishers may already be on JetStream
+ * Moves a migrated service back to STAN at its exact JetStream position.
+ * @throws MigrationError if the service is running, or publishers may already be on JetStream
  */
 export async function moveServiceBack(
   endpoints: Endpoints,
@@ -74,12 +74,12 @@ export async function moveServiceBack(
   const durables = await selectStopped(endpoints, selection);
   await inParallel(durables, concurrency, ({ channel }) => findOwnStream(endpoints.jetstream, channel));
   await assertSameEvents(endpoints, listChannels(durables));
-  // A single one is looked at when it is moved.
+  // A single durable is checked while it is moved.
   if (durables.length > 1) await assertAllCanMoveBack(endpoints, durables, acceptsLoss);
   return withSessions(endpoints.stan, durables, (move) => moveDurableBack(endpoints, move, { report, acceptsLoss }));
 }
 
-/** Those for which there is something to do; of the others the command can be repeated at any time. */
+/** Filters out durables that have already moved, which makes the command idempotent. */
 async function withoutMoved(jetstream: JetStreamEndpoint, durables: readonly StanDurable[]): Promise<StanDurable[]> {
   const found = await inParallel(durables, concurrency, async (durable) => {
     const ref = toConsumerRef(durable);
@@ -94,7 +94,10 @@ const listChannels = (durables: readonly StanDurable[]): string[] => [
   ...new Set(durables.map(({ channel }) => channel)),
 ];
 
-/** Throws before anything is moved if one of the durables cannot go back: half a service on each side could run on neither. */
+/**
+ * Throws before anything is moved if any durable cannot move back: a service split across both brokers could run on
+ * neither.
+ */
 async function assertAllCanMoveBack(
   { jetstream, stan }: Endpoints,
   durables: readonly StanDurable[],
@@ -114,13 +117,13 @@ async function assertAllCanMoveBack(
       if (lostCount > 0 && !acceptsLoss) throw createLossError(durable, lostCount);
     }
   } finally {
-    // Also if all can go: what comes next may still be refused by STAN.
+    // Reopen on success too, since STAN may still reject the next step.
     for (const [ref, moved] of closed) await reopen(jetstream, ref, moved);
   }
 }
 
 export interface BackOptions {
-  /** Goes back even if the channel's limits have dropped events on STAN that the service has not handled. */
+  /** Moves back even if STAN's channel limits have dropped events that the service has not handled. */
   readonly acceptsLoss?: boolean;
 }
 
@@ -147,7 +150,7 @@ async function moveDurable(
     return joinPositions({ jetstream, stan }, { durable, driver }, moved);
   const { numbering } = await findOwnStream(jetstream, channel);
   const limits = moved?.memory.limits ?? getConsumerLimits(durable);
-  // It remembers the limits of the service, which the next step changes on STAN.
+  // The consumer records the service's limits first, because the next step overwrites them on STAN.
   await createClosedConsumer(jetstream, ref, { limits }, numbering.toStream(durable.lastSent + 1));
   const onStan = await readStanPosition({ monitoring: stan.monitoring, driver }, durable);
   const position = { ...onStan, ...toStream(numbering, onStan) };
@@ -165,7 +168,7 @@ async function moveDurable(
   };
 }
 
-/** Moves a service that has gone on with STAN after it had handled events on JetStream. */
+/** Moves a service that was restarted on STAN after it had handled events on JetStream. */
 async function joinPositions(
   { jetstream, stan }: Endpoints,
   { durable, driver }: Move,
@@ -178,7 +181,7 @@ async function joinPositions(
   const { mark, ...onStan } = await readStanPosition({ monitoring: stan.monitoring, driver }, durable);
   const { lastSent, unacked } = toStream(numbering, onStan);
   await waitUntilCopied({ jetstream, stan }, channel, lastSent);
-  // STAN forgets which events were unacked once the channel's limits have dropped them: those are not taken for handled.
+  // STAN forgets unacked events once the channel's limits drop them, so dropped events do not count as handled.
   const first = (await stan.monitoring.channelz(channel))?.first_seq ?? 0;
   const open = new Set(unacked);
   const { unackedCount, ...position } = await addStanPosition(jetstream, ref, moved, {
@@ -204,7 +207,7 @@ async function moveDurableBack(
   const isThere = { ...ref, lastSent: durable.lastSent, unacked: durable.pendingCount, dropped: 0, wasDone: true };
   if (moved === undefined || moved.stage === 'back') return isThere;
   if (moved.stage === 'preparing') {
-    // Its move was killed halfway: the durable is where it was.
+    // The move was killed halfway, so the durable is unchanged.
     await setStage(jetstream, ref, moved.found, 'back', moved.memory);
     return isThere;
   }
@@ -227,14 +230,14 @@ async function moveDurableBack(
   );
   const left = await findMoved(jetstream, ref);
   if (left?.found.num_ack_pending !== unacked.length) throw runsOnJetStream(durable);
-  // The service may have handled more with STAN, without having been moved back.
+  // The service may have handled more events on STAN without being moved back.
   const reached = { lastSent: Math.max(lastSent, durable.lastSent), unacked: unacked.length };
   const taken = { ...reached, deliveries: left.found.delivered.consumer_seq };
   await setStage(jetstream, ref, left.found, 'back', { ...left.memory, taken });
   return { ...ref, ...reached, dropped: lostCount, wasDone: false };
 }
 
-/** The event behind the last one counts: between the two the numbers may begin with 1 again. */
+/** Maps the next sequence rather than the last, since STAN may have restarted its sequences between the two. */
 function toStream(numbering: Numbering, { lastSent, unacked }: Position): Position {
   return {
     lastSent: numbering.toStream(lastSent + 1) - 1,
@@ -242,12 +245,12 @@ function toStream(numbering: Numbering, { lastSent, unacked }: Position): Positi
   };
 }
 
-/** Events that STAN has lost have the sequence 0 there. */
+/** Events that STAN has lost map to sequence 0. */
 function toStan(numbering: Numbering, { lastSent, unacked }: Position): Position {
   return { lastSent: numbering.toStan(lastSent), unacked: unacked.map((sequence) => numbering.toStan(sequence)) };
 }
 
-/** Lets a service read on from a consumer that was closed to take its position back. */
+/** Reopens a consumer that was closed to read its position. */
 async function reopen(jetstream: JetStreamEndpoint, ref: ConsumerRef, { memory }: MovedConsumer): Promise<void> {
   const moved = await findMoved(jetstream, ref);
   if (moved === undefined) return;
@@ -270,7 +273,7 @@ async function countLost(
   return unacked.filter((sequence) => sequence < first).length + Math.max(0, first - 1 - lastSent);
 }
 
-/** Waits until the copy has all that the channel has at this moment. */
+/** Waits until the stream has every event that the channel has now. */
 async function waitUntilCaughtUp(endpoints: Endpoints, channel: string): Promise<void> {
   const last = (await endpoints.stan.monitoring.channelz(channel))?.last_seq ?? 0;
   const { numbering } = await findOwnStream(endpoints.jetstream, channel);
@@ -289,7 +292,7 @@ async function waitUntilCopied({ stan, jetstream }: Endpoints, channel: string, 
   }
 }
 
-/** The copy of a channel, as long as services can be moved. */
+/** Returns a channel's stream, provided that positions can still be moved to it. */
 async function findOwnStream(jetstream: JetStreamEndpoint, channel: string): Promise<CopiedStream> {
   const stream = await findCopiedStream(jetstream, channel);
   if (stream === undefined)
@@ -317,7 +320,7 @@ async function selectStopped({ stan }: Endpoints, selection: ServiceSelection): 
   return selected;
 }
 
-/** Does `work` for each durable, under a client id of its own for each service, and closes the sessions. */
+/** Runs `work` for each durable with one session per service, then closes the sessions. */
 async function withSessions<Result>(
   stan: StanEndpoint,
   durables: readonly StanDurable[],

@@ -16,13 +16,13 @@ import { describeDurable } from './stan-durable.js';
 import type { StanDurable } from './stan-durable.js';
 import type { StanPositionSummary } from './stan-position.js';
 
-/** The consumer that a service reads from once a durable of it is moved: the one that the driver looks for. */
+/** Names the JetStream consumer of a durable, as the driver will look it up. */
 export interface ConsumerRef extends DurableIdentity {
   readonly stream: string;
   readonly consumer: string;
 }
 
-/** A consumer as it stands on the server. */
+/** Consumer info as the server returns it. */
 export interface FoundConsumer extends ConsumerInfo {
   readonly config: ConsumerConfig & {
     readonly priority_policy?: string | undefined;
@@ -32,17 +32,17 @@ export interface FoundConsumer extends ConsumerInfo {
   readonly ack_floor: { readonly stream_seq: number };
 }
 
-/** What a consumer remembers of its move. */
+/** The migration record, stored in the consumer's metadata. */
 export interface MoveRecord {
-  /** The limits that the service has chosen: reading a position changes those that count, on both sides. */
+  /** The service's own limits. Reading a position overwrites the effective limits on both brokers. */
   readonly limits: ConsumerLimits;
-  /** The position that it has taken over. */
+  /** The position that was transferred. */
   readonly taken?: {
     readonly lastSent: number;
     readonly unacked: number;
-    /** How many deliveries that took: with more, a service has read from it. */
+    /** The deliveries that the transfer took. A higher count means that a service has read from the consumer. */
     readonly deliveries: number;
-    /** Where the durable stood on STAN then. Moves of older versions have not noted it: it was the same position. */
+    /** The durable's position on STAN at that time. Older releases omit it; it then equals the transferred position. */
     readonly onStan?: StanPositionSummary;
   };
 }
@@ -57,18 +57,17 @@ const recordKey = 'nestjs-stan.move';
 const pauseKey = 'nestjs-stan.paused-until';
 
 /**
- * Who may ask a consumer for events whose position is being taken over: the server refuses a request without this name, so a
- * client that knows nothing of stages gets nothing.
+ * The priority group of a consumer during a transfer. The server rejects pull requests without it, so clients that
+ * ignore stages receive nothing.
  */
 export const moverGroup = 'stan-migrate';
 
-/** A time after every possible move. */
 const farFuture = '2200-01-01T00:00:00Z';
 
-/** Longer than any position takes to be read or written. */
+/** Longer than any transfer takes. */
 const closedAckWaitMs = 3_600_000;
 
-/** How long the server counts what a service has asked for that has gone: until the next heartbeat of its requests. */
+/** How long the server still counts the pull requests of a disconnected service: until their next heartbeat. */
 const requestsOutliveMs = 4_000;
 
 export function toConsumerRef(durable: DurableIdentity): ConsumerRef {
@@ -89,7 +88,7 @@ export async function findConsumer(
   return (await unlessMissing(api.consumerInfo(stream, consumer))) as FoundConsumer | undefined;
 }
 
-/** `undefined` if no migration has made the consumer. */
+/** Returns `undefined` if the consumer was not created by a migration. */
 export function toMoved(found: FoundConsumer): MovedConsumer | undefined {
   const { [metadataNames.stage]: stage, [recordKey]: memory } = found.config.metadata ?? {};
   if (stage === undefined || memory === undefined) return undefined;
@@ -97,8 +96,8 @@ export function toMoved(found: FoundConsumer): MovedConsumer | undefined {
 }
 
 /**
- * Which side says where a moved service stands. `both`: it has handled events on JetStream, and was then started with STAN
- * again without `migrate back`, so each side has handled what the other has not.
+ * Determines which broker has a service's current position. `both` means that it handled events on JetStream and was
+ * then restarted on STAN without `migrate back`.
  */
 export async function findCurrentBroker(
   jetstream: JetStreamEndpoint,
@@ -115,8 +114,8 @@ export async function findCurrentBroker(
 }
 
 /**
- * The consumer of a durable whose move has begun; `undefined` if there is none.
- * @throws MigrationError if something else has made it
+ * Finds the consumer of a durable whose move has begun.
+ * @throws MigrationError if it was not created by a migration
  */
 export async function findMoved(jetstream: JetStreamEndpoint, ref: ConsumerRef): Promise<MovedConsumer | undefined> {
   const found = await findConsumer(jetstream, ref);
@@ -132,8 +131,8 @@ export async function findMoved(jetstream: JetStreamEndpoint, ref: ConsumerRef):
 }
 
 /**
- * Whether a service is connected that reads from a consumer. Members of a group that have all they can hold ask for
- * nothing, and are not seen.
+ * Whether a service is reading from the consumer. Group members at their `maxInFlight` send no pull requests and go
+ * undetected.
  */
 export async function isBeingRead(jetstream: JetStreamEndpoint, ref: ConsumerRef): Promise<boolean> {
   const deadline = Date.now() + requestsOutliveMs;
@@ -148,7 +147,7 @@ export async function isBeingRead(jetstream: JetStreamEndpoint, ref: ConsumerRef
   }
 }
 
-/** Replaces a consumer by one that begins with a sequence and is closed to readers for now. */
+/** Replaces the consumer with one that starts at a sequence and is closed to services. */
 export async function createClosedConsumer(
   { api }: JetStreamEndpoint,
   ref: ConsumerRef,
@@ -166,8 +165,8 @@ export async function createClosedConsumer(
 }
 
 /**
- * Takes a consumer to a stage. In `ready` it has the limits of its service; while
- * a position is taken over it sends events to the migration alone, without their data; in `back` it sends none.
+ * Sets a consumer's stage. In `ready` it has the service's limits; during a transfer it sends headers only, and only to
+ * the migration; in `back` it sends nothing.
  */
 export async function setStage(
   { api }: JetStreamEndpoint,
@@ -185,8 +184,8 @@ export async function setStage(
     if (pause !== undefined) await api.pauseConsumer(stream, consumer, undefined);
     return found;
   }
-  // A service that is started there by mistake after it has gone back waits, in any language. The next move makes the
-  // consumer anew.
+  // After `migrate back` the consumer is paused, so that a service started on JetStream by mistake waits, whatever its
+  // client library. The next move recreates the consumer.
   const until = stage === 'back' ? farFuture : pause;
   if (until !== undefined) await api.pauseConsumer(stream, consumer, new Date(until));
   return set();
@@ -194,12 +193,12 @@ export async function setStage(
 
 const isInTransfer = (stage: ConsumerStage): boolean => stage === 'preparing' || stage === 'returning';
 
-/** Until when somebody has paused the service, also while its position is taken over. */
+/** The end of an operator's pause, which is kept in metadata during a transfer. */
 const getPausedUntil = ({ pause_until: until, metadata }: ConsumerConfig): string | undefined =>
   until ?? metadata?.[pauseKey];
 
 function inStage(config: ConsumerConfig, stage: ConsumerStage, memory: MoveRecord): FoundConsumer['config'] {
-  // To take a position over it is sent everything; afterwards nothing new.
+  // While preparing, the consumer must deliver everything; in the other closed stages, nothing new.
   const closed = { ack_wait: closedAckWaitMs * nsPerMs, max_ack_pending: stage === 'preparing' ? -1 : 1 };
   const metadata: Record<string, string> = { ...config.metadata };
   // eslint-disable-next-line @typescript-eslint/no-dynamic-delete -- a fixed key

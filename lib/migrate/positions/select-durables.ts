@@ -3,7 +3,7 @@ import { MigrationError } from '../endpoints/migration.error.js';
 import type { DurableIdentity, ServiceSelection } from './service.js';
 
 /**
- * The durables that are meant.
+ * Returns the durables that match the selection.
  * @throws MigrationError if there are none
  */
 export function selectDurables<Durable extends DurableIdentity>(
@@ -16,7 +16,7 @@ export function selectDurables<Durable extends DurableIdentity>(
       'unclear-service',
       'say which service, or give the client id of a durable without a group',
     );
-  // A group may have a durable that is called like another service.
+  // A group's durable may have the same name as another service.
   const isName = durables.some((one) => getServiceName(one) === name)
     ? (one: DurableIdentity): boolean => getServiceName(one) === name
     : (one: DurableIdentity): boolean => one.durableName === name;

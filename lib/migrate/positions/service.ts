@@ -2,8 +2,9 @@ import { formatShellOption } from '../../core/errors/shell-command.js';
 import type { NextCommand } from '../endpoints/migration.error.js';
 
 /**
- * Which service is meant: all durables with the queue group `name`, and those without a group that are called so, over all
- * channels; if there are none, the groups with a durable of that name. The others narrow it. A durable without a group belongs to its client id: `{ clientId: 'billing-0' }` means all of that client.
+ * Selects a service across all channels. `name` matches the queue group or, for durables without a group, the durable
+ * name; failing that, the durable name of groups. The other fields narrow the selection. `{ clientId: 'billing-0' }`
+ * alone selects all of that client's durables without a group.
  */
 export interface ServiceSelection {
   readonly name?: string | undefined;
@@ -12,32 +13,31 @@ export interface ServiceSelection {
   readonly channel?: string | undefined;
 }
 
-/** What a durable is known by. */
 export interface DurableIdentity {
   readonly channel: string;
   readonly durableName: string;
   readonly queueGroup: string | undefined;
-  /** Of a durable without a group: the client id that it belongs to. */
+  /** Set for a durable without a queue group, which belongs to one client id. */
   readonly clientId: string | undefined;
 }
 
-/** One durable of a service on one channel, as STAN keeps it and as far as it is moved. */
+/** One durable of a service on one channel, with its STAN position and migration state. */
 export interface DurablePosition extends DurableIdentity {
   /** Sent and not acked. */
   readonly pendingCount: number;
   readonly lastSent: number;
-  /** The most events that a member may have unacked. */
+  /** The maximum number of unacked events per member. */
   readonly maxInFlight: number;
   /** Client ids that are subscribed now. */
   readonly members: readonly string[];
-  /** Where the service is to read from: decided by the stage of its consumer. */
+  /** Where the service should read from, according to the stage of its consumer. */
   readonly location: 'stan' | 'moving' | 'moved';
 }
 
 export interface Service {
   /** The queue group, or the durable name of one without a group. */
   readonly name: string;
-  /** Of durables without a group: their client id, which is part of what the service is. */
+  /** Set for durables without a queue group, whose client id is part of the service's identity. */
   readonly clientId: string | undefined;
   readonly positions: readonly DurablePosition[];
 }
@@ -60,21 +60,21 @@ export interface Services {
   readonly readers: readonly Reader[];
 }
 
-/** What became of one durable. */
+/** The result of moving one durable. */
 export interface MovedPosition extends DurableIdentity {
   readonly stream: string;
   readonly consumer: string;
-  /** The service goes on behind this sequence … */
+  /** The service resumes after this sequence. */
   readonly lastSent: number;
-  /** … after so many that it had not acked. */
+  /** The number of unacked events, which are redelivered first. */
   readonly unacked: number;
-  /** Unacked ones that the channel's limits have dropped. */
+  /** Unacked events that the channel's limits have dropped. */
   readonly dropped: number;
-  /** True if an earlier run had done it. */
+  /** True if an earlier run had already moved the durable. */
   readonly wasDone: boolean;
 }
 
-/** Called as a move goes on: `done` of `total` events of one durable. */
+/** Progress callback: `done` of `total` events of one durable. */
 export type MoveReport = (progress: {
   readonly channel: string;
   readonly durableName: string;

@@ -5,11 +5,11 @@ import { MigrationError } from '../endpoints/migration.error.js';
 import { isOwnClient } from '../endpoints/tool-names.js';
 import type { DurableIdentity } from './service.js';
 
-/** A durable as the server's monitoring shows it; all members of a queue group are one. */
+/** A durable as monitoring reports it, with all members of a queue group merged. */
 export interface StanDurable extends DurableIdentity {
   readonly lastSent: number;
   readonly pendingCount: number;
-  /** The client ids that are subscribed, without those of a migration. */
+  /** The subscribed client ids, excluding those of the migration itself. */
   readonly members: readonly string[];
   readonly ackWaitMs: number;
   readonly maxInFlight: number;
@@ -35,7 +35,7 @@ export async function lookUpDurable(monitoring: StanMonitoring, identity: Durabl
   );
 }
 
-/** @throws MigrationError if somebody is subscribed to the durable */
+/** @throws MigrationError if the durable has subscribers */
 export function assertStopped(durable: StanDurable): void {
   const { members } = durable;
   if (members.length === 0) return;
@@ -47,13 +47,13 @@ export function assertStopped(durable: StanDurable): void {
 }
 
 /**
- * The client id under which a durable is read. It is the same each time, so that the server hands the session of a killed
- * run over at once, and lets only one run at a time work on it.
+ * The client id used to read a durable. It is stable, so that a rerun takes over the session of a killed run, and two
+ * runs exclude each other.
  */
 export function getToolClientId({ queueGroup, clientId }: DurableIdentity): string {
   if (clientId !== undefined) return clientId;
   const name = (queueGroup ?? '').replace(/[^\w-]/g, '_');
-  // Groups whose names differ only in what a client id cannot have.
+  // The hash separates groups whose names differ only in characters that a client id cannot contain.
   const mark =
     name === queueGroup
       ? ''
@@ -79,7 +79,7 @@ function toDurable(channel: string, rows: readonly Subscriptionz[]): StanDurable
   const [row] = rows;
   if (row?.is_durable !== true) return undefined;
   const { queue_name: queueName = '', durable_name: plainName = '', client_id: clientId } = row;
-  // The durable name has no ":", the name of the group may have some.
+  // The durable name cannot contain ":", but the group name can.
   const colon = queueName.indexOf(':');
   const isGroup = queueName !== '';
   if (!isGroup && isOwnClient(clientId)) return undefined;

@@ -6,15 +6,15 @@ import { assertLeader } from '../endpoints/same-system.js';
 import { describeDurable, lookUpDurable, assertStopped } from './stan-durable.js';
 import type { StanDurable } from './stan-durable.js';
 
-/** Exactly where a durable stands: it goes on behind `lastSent`, after the events of `unacked`. */
+/** The exact position of a durable: it receives the `unacked` events again, then resumes after `lastSent`. */
 export interface Position {
-  /** The last event that was sent to it; 0 for none. */
+  /** The last sequence delivered; 0 for none. */
   readonly lastSent: number;
-  /** The sequences of those that it was sent and has not acked, in order. */
+  /** The delivered but unacked sequences, in order. */
   readonly unacked: readonly number[];
 }
 
-/** As much of a position as the monitoring of STAN shows. */
+/** The part of a position that STAN's monitoring shows. */
 export interface StanPositionSummary {
   readonly lastSent: number;
   readonly unacked: number;
@@ -27,28 +27,28 @@ export interface StanAccess {
   readonly driver: Driver;
 }
 
-/** How long the server may pause between two events that it sends in one go. */
+/** The longest pause expected within one burst of deliveries. */
 const silenceMs = 1_500;
 
-/** How often a durable is resumed until the server's count agrees with what it sends. */
+/** How many times to resume a durable until the server's pending count matches what it delivers. */
 const maxAttempts = 5;
 
-/** How many events are under way while a durable is taken forward. */
+/** The in-flight window while a durable is advanced. */
 const windowSize = 1_024;
 
 /**
- * Reads the exact position of a durable without subscribers, and changes nothing: it subscribes with room for one
- * event and acks none, so the server sends again all that is unacked and nothing new. A durable with nothing unacked would
- * be sent a new event, so it is left alone.
- * @returns the position, what monitoring shows of it, and how many unacked events the channel's limits have dropped
- * @throws MigrationError if somebody else is subscribed, or the server's count does not come to agree with what it sends
+ * Reads the exact position of an offline durable without changing it. It subscribes with `maxInFlight` 1 and acks
+ * nothing, so the server redelivers all unacked events and no new ones. A durable with no unacked events would be sent
+ * a new one, so it is not resumed.
+ * @returns the position, its summary from monitoring, and how many unacked events the channel's limits have dropped
+ * @throws MigrationError if the durable has a subscriber, or the pending count never matches what is delivered
  */
 export async function readStanPosition(
   { monitoring, driver }: StanAccess,
   durable: StanDurable,
 ): Promise<Position & { readonly droppedCount: number; readonly mark: StanPositionSummary }> {
-  // What is unacked stays unacked, since there is no other subscriber. An event that the limits drop meanwhile was copied
-  // before, and is still to be handled.
+  // With no other subscriber, unacked events stay unacked. An event that the limits drop meanwhile was already copied
+  // and still needs handling.
   const unacked = new Set<number>();
   let found = durable;
   let sentCount = 0;
@@ -65,9 +65,10 @@ export async function readStanPosition(
     found = await lookUpDurable(monitoring, durable);
     assertStopped(found);
   }
-  // The cluster may have another leader since.
+  // The leader may have changed meanwhile.
   await assertLeader({ monitoring });
-  // The server forgets what it cannot send again. With nothing left it has sent a new event, which belongs to the position.
+  // The server forgets events that it cannot redeliver. If none are left it sends a new event, which becomes part of
+  // the position.
   const oldCount = [...unacked].filter((sequence) => sequence <= durable.lastSent).length;
   return {
     lastSent: found.lastSent,
@@ -78,9 +79,9 @@ export async function readStanPosition(
 }
 
 /**
- * Takes a durable without subscribers forward to a position: it is sent all events up to there, and those that
- * are not to stay unacked are acked. Killed halfway, it goes on from where it is.
- * @throws MigrationError if somebody else is subscribed, or the server's count does not come to agree with what it sends
+ * Advances an offline durable to a position by receiving all events up to it and acking those that must not stay
+ * pending. Safe to kill and rerun.
+ * @throws MigrationError if the durable has a subscriber, or the pending count never matches what is delivered
  */
 export async function writeStanPosition(
   { monitoring, driver }: StanAccess,
@@ -96,8 +97,8 @@ export async function writeStanPosition(
   };
   let found = durable;
   if (found.lastSent < lastSent) {
-    // An ack makes room for another event. So the last events stay unacked for the moment: the room is full with the very
-    // last of them, and nothing new is sent.
+    // Each ack lets the server send another event. Hold back the last acks, so that the window is full exactly at
+    // `lastSent` and nothing beyond it is sent.
     const heldFrom = Math.max(found.lastSent, lastSent - windowSize) + 1;
     const heldCount = lastSent - heldFrom + 1 - unacked.filter((sequence) => sequence >= heldFrom).length;
     await resume(driver, found, kept.size + heldCount, (sequence) => {
@@ -117,17 +118,20 @@ export async function writeStanPosition(
       return { isAcked, isLast: sent.size >= pendingCount };
     });
     found = await lookUp();
-    // With everything acked the server has sent one new event, which may have come too late to be seen.
+    // If everything was acked, the server has sent one new event, possibly too late to be seen here.
     isDone = found.pendingCount <= Math.max(1, left.size);
   }
 }
 
-/** What to do about an event that has come. */
+/** Decides whether to ack a delivered event and whether to stop. */
 type Take = (sequence: number) => { readonly isAcked: boolean; readonly isLast: boolean };
 
-/** Subscribes to a durable until the last event has come, or none for a while; then closes, so that the durable stays. */
+/**
+ * Subscribes to a durable until the last event arrives or deliveries stop, then closes the subscription, which keeps
+ * the durable.
+ */
 async function resume(driver: Driver, durable: StanDurable, maxInFlight: number, take: Take): Promise<void> {
-  // The server stores the limits of the last request, so ack wait stays what it is.
+  // The server stores the options of the latest subscribe request, so pass the existing ack wait.
   const { channel, durableName, queueGroup, ackWaitMs } = durable;
   await readEvents(driver, {
     request: {
@@ -137,7 +141,7 @@ async function resume(driver: Driver, durable: StanDurable, maxInFlight: number,
       ackWaitMs,
       maxInFlight,
       manualAck: true,
-      // The server ignores it for a durable that it has.
+      // Ignored for an existing durable.
       startAt: 'first',
     },
     patience: { emptyAfterMs: silenceMs, stalledAfterMs: silenceMs },

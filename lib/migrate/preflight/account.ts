@@ -1,4 +1,4 @@
-/** What an account has, and may have; -1 is no limit. */
+/** An account's usage and limits; -1 means unlimited. */
 export interface Usage {
   readonly storage: number;
   /** The sum of all `max_bytes`. */
@@ -14,12 +14,12 @@ export interface Usage {
   };
 }
 
-/** An account may have limits of their own for streams with one replica, with three and so on: `R1`, `R3`. */
+/** An account may have tiered limits per replica count: `R1`, `R3`. */
 export interface Account extends Usage {
   readonly tiers?: Readonly<Record<string, Usage>>;
 }
 
-/** What counts for streams with so many replicas; `undefined` if the account may have none. */
+/** The usage and limits for a replica count; `undefined` if the account has no such tier. */
 export function getUsage({ tiers, ...account }: Account, replicas: number): Usage | undefined {
   return tiers === undefined ? account : tiers[`R${replicas}`];
 }

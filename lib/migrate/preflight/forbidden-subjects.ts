@@ -3,14 +3,14 @@ import { rawHeaders } from '../../drivers/jetstream/connection/vendor-internals.
 import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-internals.js';
 
 /**
- * Where the server reports on a message that is only traced. The first ones have no listener. The last one every user of the
- * commands has, and JetStream answers no request without a reply subject.
+ * Candidate destinations for trace reports. The first three have no subscriber. Every user of these commands may
+ * publish to the last, and JetStream ignores a request without a reply subject.
  */
 const reportSubjects = ['_migrate./report', '$JS.ACK.report', '$JS.API.report', '$JS.API.INFO'];
 
 /**
- * Which of these subjects the user must not publish to. Nothing is delivered or stored: the server only says where a
- * message would go. It is 2.11 or later; older ones would deliver it.
+ * Returns the subjects that the user may not publish to, using trace-only messages that are neither delivered nor
+ * stored. Requires nats-server 2.11: older servers would deliver them.
  */
 export async function findForbidden(connection: NatsConnection, subjects: readonly string[]): Promise<string[]> {
   const forbidden = new Set<string>();
@@ -19,7 +19,7 @@ export async function findForbidden(connection: NatsConnection, subjects: readon
     const text = `NATS/1.0\r\nNats-Trace-Only: true\r\nNats-Trace-Dest: ${reportTo}\r\n\r\n`;
     for (const subject of traced) connection.publish(subject, '', { headers: rawHeaders(text) });
     await connection.flush();
-    // What has come is passed on a moment later.
+    // The client dispatches received errors on a later tick.
     await new Promise((resolve) => setImmediate(resolve));
   };
   for (const reportTo of reportSubjects) {
@@ -31,7 +31,7 @@ export async function findForbidden(connection: NatsConnection, subjects: readon
   return [...subjects];
 }
 
-/** Calls back for each subject that the user must not publish to, until the connection ends: such a write gets no answer. */
+/** Reports each publish permission violation until the connection closes. Such a write gets no reply. */
 export async function watchForbidden(
   connection: NatsConnection,
   onForbidden: (subject: string) => void,

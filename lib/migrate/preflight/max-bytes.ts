@@ -3,8 +3,8 @@ import { bytesInStream } from '../endpoints/stream-size.js';
 import type { Usage } from './account.js';
 
 /**
- * Whether the account takes new streams with this `max_bytes`, and their channels have room in them.
- * @param copies - how often the account counts what a stream reserves
+ * Checks that the account allows new streams with this `max_bytes`, and that their channels fit.
+ * @param copies - how many times the account counts each reservation
  */
 export function maxBytesProblems(
   { limits, reserved_storage: reserved = 0 }: Usage,
@@ -22,7 +22,7 @@ export function maxBytesProblems(
   const { max_storage: maxStorage, storage_max_stream_bytes: maxStreamBytes = -1 } = limits;
   if (maxStreamBytes > 0 && maxBytes > maxStreamBytes)
     return [`the account allows ${maxStreamBytes} bytes for a stream: use --max-bytes ${maxStreamBytes}`];
-  // Some servers report a stream without a limit as one byte less than nothing, which is a very large number there.
+  // Some servers report an unlimited stream as -1 in an unsigned field, which is a huge number.
   const left = maxStorage - (Number.isSafeInteger(reserved) ? reserved : 0);
   const wanted = maxBytes * channels.length * copies;
   if (maxStorage < 0 || wanted <= left) return [];
@@ -31,5 +31,5 @@ export function maxBytesProblems(
   ];
 }
 
-/** As `--max-bytes` takes it. */
+/** In the format of `--max-bytes`. */
 const inMegabytes = (bytes: number): string => `${Math.ceil(bytes / 1_024 ** 2)}MB`;

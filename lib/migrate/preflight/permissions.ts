@@ -11,7 +11,7 @@ interface ChannelScope {
   readonly copy?: CopiedStream | undefined;
 }
 
-/** What the steps would publish that the user must not. */
+/** Finds the subjects that the steps need and that the user may not publish to. */
 export async function permissionProblems(
   { connection }: JetStreamEndpoint,
   steps: readonly Step[],
@@ -37,7 +37,7 @@ export async function permissionProblems(
   });
 }
 
-/** What a permission has to say, if the subject that was looked at is one of many. */
+/** Converts a probed sample subject to the wildcard that the permission needs. */
 const toPermissionPattern = (subject: string): string =>
   subject.replace(/\.any$/, '.*').replace(/^(\$JS\.ACK\.[^.]+\.[^.]+)\..*$/, '$1.>');
 
@@ -53,7 +53,7 @@ const channelSubjects: Readonly<Record<Step, (channel: ChannelScope, stream: str
   open: ({ name, copy }, stream) => [
     ...['UPDATE', 'PURGE'].map((request) => `$JS.API.STREAM.${request}.${stream}`),
     getPrivateSubjects(name, copy).fence,
-    // What STAN still gets is forwarded.
+    // The copier forwards new STAN events to this subject.
     name,
   ],
   finish: (_, stream) => [`$JS.API.STREAM.UPDATE.${stream}`, `$JS.API.CONSUMER.LIST.${stream}`],
@@ -68,6 +68,6 @@ const consumerSubjects = ({ stream, channel, consumer }: ConsumerScope): readonl
   `$JS.API.STREAM.INFO.${stream}`,
   ...['INFO', 'DELETE', 'MSG.NEXT', 'PAUSE'].map((request) => `$JS.API.CONSUMER.${request}.${stream}.${consumer}`),
   `$JS.API.CONSUMER.CREATE.${stream}.${consumer}.${channel}`,
-  // Consumers take even an ack that is only traced, so it is one of the event 0, which no stream has.
+  // A consumer processes even a trace-only ack, so ack sequence 0, which no stream has.
   `$JS.ACK.${stream}.${consumer}.1.0.0.0.0`,
 ];

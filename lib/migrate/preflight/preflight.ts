@@ -11,19 +11,19 @@ import { permissionProblems } from './permissions.js';
 import type { ConsumerScope, PreflightFailure, Step } from './step.js';
 import { isOlder } from '../../drivers/jetstream/connection/server-version.js';
 
-/** What a step works on. */
+/** The channels and consumers that a step affects. */
 interface StepScope extends NewStreams {
   readonly channels?: readonly ChannelState[];
-  /** Those that services have, or get. */
+  /** The existing or planned consumers of services. */
   readonly consumers?: readonly ConsumerScope[];
 }
 
-/** The oldest server that has time to live for single events, consumers with a pause, and traces. */
+/** The first version with per-message TTL, consumer pause and message tracing. */
 const minServerVersion = [2, 11] as const;
 
 /**
- * The needs of every step, in one place: what the versions, limits and permissions of the server with JetStream would not
- * let it do. Only reads.
+ * Checks the version, limits and permissions of the JetStream server against the requirements of the given steps.
+ * Read-only.
  */
 export async function runPreflight(
   jetstream: JetStreamEndpoint,
@@ -33,7 +33,7 @@ export async function runPreflight(
   const { version = '' } = jetstream.connection.info ?? {};
   if (isOlder(version, minServerVersion)) {
     const text = `nats-server ${version} is too old: ${minServerVersion.join('.')} or later is needed`;
-    // A move that was begun there all the same goes on.
+    // A migration that has already started on this server may continue.
     return steps.includes('copy') ? [{ step: 'copy', text }] : [];
   }
   const { channels = [], consumers = [] } = work;
@@ -52,28 +52,28 @@ export async function runPreflight(
   ];
 }
 
-/** What the copy may be told of the streams that it makes. */
+/** Settings for the streams that the copier creates. */
 export interface NewStreams {
   readonly replicas?: number | undefined;
-  /** Of each of them; JetStream reserves that much. */
+  /** Per stream. JetStream reserves this much storage. */
   readonly maxBytes?: number | undefined;
 }
 
-/** What is not said counts as it did for the streams that an earlier run has made. */
+/** Fills in missing settings from the streams that an earlier run created. */
 export function completeNewStreams(
   { connection }: JetStreamEndpoint,
   channels: readonly ChannelState[],
   { replicas, maxBytes }: NewStreams,
 ): NewStreams & { readonly replicas: number } {
   const copies = channels.flatMap(({ stream }) => (stream === undefined ? [] : [stream]));
-  // Later the stream may be one that a publisher has made.
+  // In later stages the stream may have been created by a publisher.
   const known = copies.find(({ stage }) => stage === 'copying')?.config['num_replicas'] as number | undefined;
   const usual = connection.info?.cluster === undefined ? 1 : 3;
   const limited = copies.find(hasCopyLimits)?.config['max_bytes'] as number | undefined;
   return { replicas: replicas ?? known ?? usual, maxBytes: maxBytes ?? limited };
 }
 
-/** @throws MigrationError if the step could not be done to its end; nothing has been changed then */
+/** @throws MigrationError if the step could not complete; nothing has been changed */
 export async function assertPreflight(jetstream: JetStreamEndpoint, step: Step, work: StepScope): Promise<void> {
   const found = await runPreflight(jetstream, [step], work);
   if (found.length > 0) throw createPreflightError(found);
@@ -88,7 +88,7 @@ function replicaProblems({ connection }: JetStreamEndpoint, { replicas = 1 }: St
     readonly cluster?: string;
     readonly connect_urls?: readonly string[];
   };
-  // A cluster may not tell its addresses; a server may have several.
+  // A cluster may not advertise its URLs, and one server may have several.
   const max = cluster === undefined ? 1 : urls.length < 2 ? Infinity : urls.length;
   if (replicas <= max) return [];
   return [
@@ -106,9 +106,9 @@ function accountProblems(account: Account, { channels = [], replicas = 1, maxByt
   const { max_streams: maxStreams, max_storage: maxStorage } = usage.limits;
   const newChannels = channels.filter(({ stream, isTaken }) => stream === undefined && !isTaken);
   const newCount = newChannels.length;
-  // JetStream needs a little more for each event than STAN.
+  // A lower bound: JetStream has slightly more overhead per event than STAN.
   const bytes = Math.ceil(bytesBehind(channels) * replicas);
-  // The limits of a tier are those of one replica.
+  // A tier's limits are per replica.
   const left = Math.max(0, maxStorage * (account.tiers === undefined ? 1 : replicas) - usage.storage);
   const problems: string[] = [];
   if (newCount > 0 && maxStreams > 0 && usage.streams + newCount > maxStreams)
@@ -124,7 +124,7 @@ function accountProblems(account: Account, { channels = [], replicas = 1, maxByt
   return problems;
 }
 
-/** What has yet to be copied, as STAN counts it. */
+/** The bytes left to copy, as STAN counts them. */
 export function bytesBehind(channels: readonly ChannelState[]): number {
   return channels.reduce(
     (sum, { channel, behind }) => sum + (behind === 0 ? 0 : (channel.bytes / channel.msgs) * behind),
@@ -134,7 +134,7 @@ export function bytesBehind(channels: readonly ChannelState[]): number {
 
 const lookupConcurrency = 32;
 
-/** A stream has a consumer for each service, and one more while its events are compared. */
+/** A stream needs one consumer per service, plus one for `migrate verify`. */
 async function consumerProblems(
   jetstream: JetStreamEndpoint,
   account: Account,
@@ -153,7 +153,7 @@ async function consumerProblems(
   return problems.flat();
 }
 
-/** How many a stream has once the wanted ones are there. The user of the commands may not be allowed to list them. */
+/** Counts a stream's consumers, including the planned ones. The user may not have permission to list them. */
 async function countConsumers(
   jetStream: JetStreamEndpoint,
   stream: string,

@@ -1,4 +1,4 @@
-/** A step that changes something on JetStream, as its command is called. */
+/** A command that needs permissions on JetStream. */
 export type Step = 'copy' | 'service' | 'open' | 'finish' | 'verify';
 
 export const allSteps: readonly Step[] = ['copy', 'service', 'open', 'finish', 'verify'];
@@ -9,7 +9,7 @@ export interface ConsumerScope {
   readonly consumer: string;
 }
 
-/** Something that would make a step fail, and what to do about it. */
+/** A reason why a step would fail, with the remedy. */
 export interface PreflightFailure {
   readonly step: Step;
   readonly text: string;
