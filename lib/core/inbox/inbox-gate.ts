@@ -2,6 +2,7 @@ import type { InboxOptions } from '../options/exactly-once.js';
 import type { HandlerDelivery } from '../delivery/delivery.js';
 import type { GatedHandler, GateSetup } from './gated-handler.js';
 import { getMessageId, inTransaction } from './gated-handler.js';
+import { checkForRoundedKey } from './rounded-keys.js';
 
 /**
  * Applies each event id exactly once, in any order. The id is recorded in the same transaction as the handler's writes.
@@ -27,6 +28,11 @@ export class InboxGate {
       return true;
     });
     if (isNew) return undefined;
+    const { id: derive } = this.options;
+    if (typeof derive === 'function') {
+      const rounded = checkForRoundedKey({ option: 'inbox.id', derive, key: id }, data, delivery.message);
+      if (rounded !== undefined) throw rounded;
+    }
     const { subject, sequence, redeliveryCount } = delivery.message;
     const attributes = { subject, sequence, handler: this.handler.name, deliveries: redeliveryCount + 1 };
     this.setup.emit({ type: 'deliverySkipped', ...attributes, reason: 'duplicate' });

@@ -1,3 +1,5 @@
+import type { UnusableKeyError } from '../errors/delivery.js';
+import { EventStoreError } from '../errors/stores-and-tools.js';
 import type { ResolvedVersionOptions } from '../options/exactly-once.js';
 import type { HandlerDelivery } from '../delivery/delivery.js';
 import type { GatedHandler, GateSetup, EarlyEvents } from './gated-handler.js';
@@ -5,6 +7,7 @@ import { getEntity, inTransaction } from './gated-handler.js';
 import type { Advance, ParkedEvent, VersionedEntity } from '../event-store.js';
 import { ParkedOrigin } from './parked-events.js';
 import type { ParkedEvents } from './parked-events.js';
+import { checkForRoundedKey } from './rounded-keys.js';
 
 /**
  * Applies each version of an entity exactly once, in order. The new version is stored in the same transaction as the
@@ -29,6 +32,8 @@ export class VersionGate {
     const outcome = await this.applyOrPark(entity, data, delivery);
     if (outcome === 'parked') return 'skipped';
     if (outcome === 'stale') {
+      const rounded = this.checkKey(entity, data, delivery);
+      if (rounded !== undefined) throw rounded;
       this.skipStale(entity, delivery.message);
       return 'skipped';
     }
@@ -71,6 +76,9 @@ export class VersionGate {
         found.isEarly = outcome === 'early';
         if (found.isEarly) throw new StillEarly();
         if (isNext(outcome)) await run(() => this.handler.run(data, ackedBefore(delivery), tx));
+        const rounded = outcome === 'stale' ? this.checkKey(entity, data, delivery) : undefined;
+        // Through `run`, so that it counts as a failure of the event, not of the store.
+        if (rounded !== undefined) await run(() => Promise.reject(rounded));
         return outcome;
       });
     } catch (error) {
@@ -105,7 +113,7 @@ export class VersionGate {
         nextPollMs = Math.min(nextPollMs * 2, maxPollMs);
         isRefused = false;
       } else {
-        if (await this.park(entity, delivery.message)) return 'parked';
+        if (await this.park(entity, data, delivery)) return 'parked';
         isRefused = true;
       }
     }
@@ -120,15 +128,32 @@ export class VersionGate {
     });
   }
 
-  private async park(entity: VersionedEntity, message: HandlerDelivery['message']): Promise<boolean> {
+  private async park(entity: VersionedEntity, data: unknown, delivery: HandlerDelivery): Promise<boolean> {
+    const { message } = delivery;
     const { store, emit } = this.setup;
     const event = this.toParked(entity, message);
     const isParked = await inTransaction(store, 'park an early event', (tx) => store.park(tx, event, entity.first));
     if (!isParked) return false;
+    const rounded = this.checkKey(entity, data, delivery);
+    if (rounded !== undefined && !(await this.isStored(event))) throw rounded;
     const { subject, sequence } = message;
     const { stream, key, version } = entity;
     emit({ type: 'parked', subject, sequence, handler: this.handler.name, stream, key, version });
     return true;
+  }
+
+  private checkKey({ key }: VersionedEntity, data: unknown, delivery: HandlerDelivery): UnusableKeyError | undefined {
+    return checkForRoundedKey({ option: 'version.key', derive: this.options.key, key }, data, delivery.message);
+  }
+
+  /** The store keeps one parked event per key and version, and drops later ones as duplicates. */
+  private async isStored({ consumer, stream, key, version, subject, sequence }: ParkedEvent): Promise<boolean> {
+    // Sorted by version, so at most `version` events come before this one.
+    const query = { stream, key, limit: Math.min(version + 1, 2 ** 31 - 1) };
+    const stored = await this.setup.store.listParked(consumer, query).catch((cause: unknown) => {
+      throw new EventStoreError('park an early event', { cause });
+    });
+    return stored.some((event) => event.version === version && event.subject === subject && event.sequence === sequence);
   }
 
   private toParked(

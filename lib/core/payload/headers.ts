@@ -161,6 +161,9 @@ function warnOfNewerHeaders(text: string): void {
 }
 
 function checkedText(subject: string, name: 'id' | 'key', value: unknown): string {
+  // Encoding turns every lone surrogate into U+FFFD, which would make distinct ids equal.
+  if (name === 'id' && typeof value === 'string' && !value.isWellFormed())
+    throw new InvalidHeadersError(subject, `expected well-formed Unicode as "id", got ${describeValue(value)}`);
   if (typeof value === 'string' && value !== '') return value;
   throw new InvalidHeadersError(subject, `expected a string as "${name}", not empty, got ${describeValue(value)}`);
 }

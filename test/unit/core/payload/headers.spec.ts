@@ -81,6 +81,7 @@ describe('what a publisher gives as headers', () => {
     expect(() => headersOf({ headers: { id: '1' } })).toThrow(/use the option of that name/);
     expect(() => headersOf({ headers: { key: '1' } })).toThrow(InvalidHeadersError);
     for (const id of ['', 7, null]) expect(() => headersOf({ id })).toThrow(/expected a string as "id", not empty/);
+    expect(() => headersOf({ id: 'a\ud800' })).toThrow(/expected well-formed Unicode as "id"/);
     expect(() => headersOf({ key: '' })).toThrow(/expected a string as "key"/);
   });
 });

@@ -1,0 +1,75 @@
+import { durableQueue, parseDeadLetter } from 'nestjs-stan';
+import type { StanDeserializer, StanSubscriptionOptions } from 'nestjs-stan';
+import { MemoryEventStore } from 'nestjs-stan/testing';
+import { expect, it } from 'vitest';
+import { contract, listenerFor } from '../../support/contract.js';
+import { fresh } from '../../support/fresh.js';
+import { eventually } from '../../support/wait.js';
+
+interface Payment {
+  readonly id: number | string;
+  readonly version: number;
+}
+
+const key = ({ id }: Payment) => String(id);
+const inbox = { id: key };
+const version = { stream: 'payment', key, version: (payment: Payment) => payment.version, waitMs: 0 };
+
+/** The deserializer that the manual recommends. */
+const longIntegersAsStrings: StanDeserializer = {
+  deserialize(bytes) {
+    const json = new TextDecoder('utf-8', { fatal: true })
+      .decode(bytes)
+      .replace(/"[^"\\]*(?:\\.[^"\\]*)*"?|-?\d[\d.eE+-]*/g, (token) =>
+        /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${token}"` : token,
+      );
+    return JSON.parse(json) as unknown;
+  },
+};
+
+contract('64-bit ids that are published as JSON numbers', (t) => {
+  async function run(options: StanSubscriptionOptions, events: [string, number][], deserializer?: StanDeserializer) {
+    const [subject, dead] = [fresh('payment'), fresh('dead')];
+    const outcomes: string[] = [];
+    const errors: string[] = [];
+    const controllers = [
+      listenerFor(subject, { ...options, concurrency: 1, deadLetter: { subject: dead } }, ({ id }: Payment) => {
+        outcomes.push(`handled ${id}`);
+      }),
+      listenerFor(dead, {}, (deadLetter: unknown) => {
+        errors.push(parseDeadLetter(Buffer.from(JSON.stringify(deadLetter)))!.error.message);
+      }),
+    ];
+    const subscription = durableQueue(fresh('billing'));
+    const { server } = await t.app({ controllers, server: { store: new MemoryEventStore(), subscription, deserializer } });
+    server.on('deliverySkipped', () => outcomes.push('skipped'));
+    server.on('parked', () => outcomes.push('parked'));
+    const client = await t.client({ serializer: { serialize: ({ data }) => data } });
+    for (const [id, number] of events) await client.emitAsync(subject, `{"id":${id},"version":${number}}`);
+    await eventually(() => expect(outcomes.length + errors.length).toBe(events.length));
+    return { outcomes, errors };
+  }
+
+  const [first, second] = ['1790000000000000001', '1790000000000000002'];
+
+  it.each([
+    ['a duplicate in the inbox', { inbox }, 'inbox.id'],
+    ['a stale version', { version }, 'version.key'],
+    
+  ])('become a dead letter instead of %s', async (_, options,  option) => {
+    const { outcomes, errors } = await run(options, [[first, 0], [second, 0]]);
+    expect(outcomes).toEqual(['handled 1790000000000000000']);
+    expect(errors).toEqual([expect.stringMatching(new RegExp(`${option}.*JSON.parse rounds.*deserializer`))]);
+  });
+
+  it('are parked, but become a dead letter instead of being merged with another parked event', async () => {
+    const { outcomes, errors } = await run({ version }, [[first, 5], [second, 5]]);
+    expect(outcomes).toEqual(['parked']);
+    expect(errors).toEqual([expect.stringContaining('JSON.parse rounds')]);
+  });
+
+  it('stay distinct with a deserializer that keeps their digits, and true duplicates are skipped', async () => {
+    const result = await run({ inbox }, [[first, 0], [second, 0], [first, 0]], longIntegersAsStrings);
+    expect(result).toEqual({ outcomes: [`handled ${first}`, `handled ${second}`, 'skipped'], errors: [] });
+  });
+});
