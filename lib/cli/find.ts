@@ -5,6 +5,7 @@ import { getServiceName } from '../core/channel-info.js';
 import { isFromSubscription, parseDeadLetter, parseDoneMarker } from '../core/delivery/dead-letter.js';
 import type { DeadLetter } from '../core/delivery/dead-letter.js';
 import { getDeliveryId } from '../core/inbox/gated-handler.js';
+import { decodeHeaders } from '../core/payload/headers.js';
 import { parseText } from '../core/options/parse-settings.js';
 import type { RecordedEvent } from '../core/event-records.js';
 import type { EventRecord } from './shared/event-store.js';
@@ -20,8 +21,9 @@ import { CommandError, printLine, printMessage, UsageError } from './shared/cli-
 import type { ConnectionFlags } from './shared/connection.js';
 import { addConnectionFlags, readChannels, createUnavailableReporter, withChannels } from './shared/connection.js';
 import type { EventJson } from './shared/events.js';
-import { requireChannel, payloadText, toEventJson } from './shared/events.js';
-import { stringifyExactly } from './shared/exact-json.js';
+import { requireChannel,  toEventJson } from './shared/events.js';
+import { createFieldMatcher, getField, toKey, toNumber } from './shared/payload-fields.js';
+import { describeUnreadableEvents, formatPayload, isUnreadable, readPayload } from './shared/payload.js';
 import { formatAge, printJson } from './shared/output.js';
 import { exitCodes, createProgram, onRun, runProgram, toDuration, toSequence, toSubject } from './shared/program.js';
 
@@ -51,7 +53,8 @@ export function runFind(argv: readonly string[], io: CliIo): Promise<number> {
     .option('--entity <key,version>', 'the fields with the key and the version of what it is about', 'id,version')
     .option('--json', 'print JSON');
   onRun(program, async (subject: string, options: FindOptions) => {
-    const matches = toPredicate(options);
+    const searched = { total: 0, unreadable: 0 };
+    const matches = toPredicate(options, searched);
     return withChannels(options, io, async (channels, connect) => {
       const onUnavailable = createUnavailableReporter(io);
       const existing = await channels.channel(subject, onUnavailable);
@@ -60,8 +63,14 @@ export function runFind(argv: readonly string[], io: CliIo): Promise<number> {
       // Scripts rely on exit code 0 meaning that the event is in its stream.
       if (events.length === 0 && (await printDelayedEvent(connect, subject, options, io))) return exitCodes.failed;
       const channel = existing ?? (await requireChannel(channels, subject));
+      const notSearched = searched.unreadable === 0 ? undefined : `${describeUnreadableEvents(searched.unreadable, searched.total)} and could not be searched`;
       if (events.length === 0)
-        throw new CommandError(`"${subject}" has no such event: it was never stored, or is gone`);
+        throw new CommandError(
+          notSearched === undefined
+            ? `"${subject}" has no such event: it was never stored, or is gone`
+            : `no readable event of "${subject}" matches: ${notSearched}; see them with peek or --sequence`,
+        );
+      if (notSearched !== undefined) printMessage(io.stderr, notSearched);
       const { driver } = await connect();
       const dead = await readDeadLetters(
         driver,
@@ -83,7 +92,7 @@ export function runFind(argv: readonly string[], io: CliIo): Promise<number> {
   function print(trace: EventTrace, event: StoredMessage): void {
     const age = formatAge(io.now().getTime() - event.storedAt.getTime());
     printMessage(io.stdout, `${trace.subject} #${event.sequence}, stored ${trace.storedAt} (${age} ago)`);
-    printMessage(io.stdout, `  ${payloadText(event)}`);
+    printMessage(io.stdout, `  ${formatPayload(event.data)}`);
     for (const { service, pattern, state } of trace.services)
       printMessage(io.stdout, `  ${service}: ${state}${pattern === undefined ? '' : ` (by ${pattern})`}`);
     for (const one of trace.deadLetters)
@@ -98,22 +107,21 @@ export function runFind(argv: readonly string[], io: CliIo): Promise<number> {
   }
 }
 
-function toPredicate({ id, sequence, where }: FindOptions): (event: StoredMessage) => boolean {
+/** The predicate counts the payloads that it searches in `searched`. */
+function toPredicate({ id, sequence, where }: FindOptions, searched: { total: number; unreadable: number }): (event: StoredMessage) => boolean {
   if ([id, sequence, where].filter((one) => one !== undefined).length !== 1)
     throw new UsageError('say which event with exactly one of: --id, --sequence, --where');
   if (sequence !== undefined) return (event) => event.sequence === sequence;
   const [, path = 'id', value = id] = /^([^=]+)=(.*)$/s.exec(where ?? '') ?? [];
   if (value === undefined) throw new UsageError(`--where takes field=value, got "${where ?? ''}"`);
-  return (event) => {
-    const { headers, data } = toEventJson(event);
-    if (id !== undefined && headers['id'] === id) return true;
-    const found = getField(data, path);
-    return found !== undefined && (typeof found === 'string' ? found : stringifyExactly(found)) === value;
+  const matchesField = createFieldMatcher(value);
+  return ({ data, headerText }) => {
+    searched.total += 1;
+    if (id !== undefined && decodeHeaders(headerText).get('id') === id) return true;
+    const payload = readPayload(data);
+    if (isUnreadable(payload)) searched.unreadable += 1;
+    return payload.kind === 'json' && matchesField(getField(payload.value, path));
   };
-}
-
-function getField(data: unknown, path: string): unknown {
-  return path.split('.').reduce((at, name) => (at as Record<string, unknown> | null | undefined)?.[name], data);
 }
 
 function search(
@@ -168,23 +176,21 @@ async function readRecords(
   const services = [...new Set(subscriptions.map(getServiceName))];
   const wanted = events.map((event): RecordedEvent => {
     const { headers, data } = toEventJson(event);
-    const key = toText(getField(data, keyPath));
-    const version = getField(data, versionPath);
-    const ids = [headers['id'], toText(getField(data, 'id')), getDeliveryId({ ...event, subject })];
+    const key = toKey(getField(data, keyPath));
+    const version = toNumber(getField(data, versionPath));
+    const ids = [headers['id'], toKey(getField(data, 'id')), getDeliveryId({ ...event, subject })];
     return {
       subject,
       sequence: event.sequence,
       services,
       ids: ids.filter((id) => id !== undefined),
-      ...(key !== undefined && typeof version === 'number' && { entity: { key, version } }),
+      ...(key !== undefined && version !== undefined && { entity: { key, version } }),
     };
   });
   return readEventStore({ url: database, schema }, wanted);
 }
 
-function toText(value: unknown): string | undefined {
-  return ['string', 'number', 'bigint'].includes(typeof value) ? String(value) : undefined;
-}
+
 
 interface EventTrace extends EventJson {
   readonly subject: string;

@@ -6,8 +6,9 @@ import { readLast, readMessages } from './shared/channel-reader.js';
 import type { CliIo } from './shared/cli-io.js';
 import { printMessage } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
-import { addChannelFlags, payloadText, createEventFormatter, withExistingChannel } from './shared/events.js';
+import { addChannelFlags,  createEventFormatter, withExistingChannel } from './shared/events.js';
 import { formatAge, printJson, printTable } from './shared/output.js';
+import { describeUnreadableEvents, formatPayload, isUnreadable, readPayload } from './shared/payload.js';
 import { createProgram, onRun, runProgram, toSequence } from './shared/program.js';
 
 interface PeekOptions extends ConnectionFlags {
@@ -26,6 +27,8 @@ export function runPeek(argv: readonly string[], io: CliIo): Promise<number> {
       if (options.json === true) printJson(io, found.map(createEventFormatter(subject)));
       else if (found.length > 0) printTable(io, getColumns(subject), found.map(toRow(subject)));
       else printMessage(io.stderr, `"${subject}" is empty`);
+      const unreadable = found.filter(({ data }) => isUnreadable(readPayload(data))).length;
+      if (unreadable > 0) printMessage(io.stderr, describeUnreadableEvents(unreadable, found.length));
     }),
   );
   return runProgram(program, argv, io);
@@ -33,7 +36,7 @@ export function runPeek(argv: readonly string[], io: CliIo): Promise<number> {
   function toRow(read: string): (event: StoredMessage) => string[] {
     return (event) => {
       const age = formatAge(io.now().getTime() - event.storedAt.getTime());
-      return [String(event.sequence), age, ...(isPattern(read) ? [event.subject] : []), payloadText(event)];
+      return [String(event.sequence), age, ...(isPattern(read) ? [event.subject] : []), formatPayload(event.data)];
     };
   }
 }

@@ -6,8 +6,9 @@ import { readRequest, toStored } from './shared/channel-reader.js';
 import type { CliIo } from './shared/cli-io.js';
 import { printMessage } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
-import { addChannelFlags, payloadText, createEventFormatter, withExistingChannel } from './shared/events.js';
+import { addChannelFlags,  createEventFormatter, withExistingChannel } from './shared/events.js';
 import { printJsonLine } from './shared/output.js';
+import { describeUnreadableEvents, formatPayload, isUnreadable, readPayload } from './shared/payload.js';
 import { createProgram, onRun, runProgram } from './shared/program.js';
 import { untilStopped } from './shared/watch.js';
 
@@ -23,16 +24,20 @@ export function runTail(argv: readonly string[], io: CliIo): Promise<number> {
       const position = new TailPosition(lastSequence, io);
       const resumeAt = (serverChanged: boolean): StartAt => position.resumeAt(serverChanged);
       const request = { ...readRequest(subject, 'new', maxInFlight), resumeAt };
+      let [total, unreadable] = [0, 0];
       await driver.subscribe(request, (message) => {
         if (!position.take(message)) return;
         const event = toStored(message);
+ total += 1;
+ if (isUnreadable(readPayload(event.data))) unreadable += 1;
         const where = isPattern(subject) ? `  ${event.subject}` : '';
         if (options.json === true) printJsonLine(io, createEventFormatter(subject)(event));
         else
-          printMessage(io.stdout, `${event.sequence}  ${event.storedAt.toISOString()}${where}  ${payloadText(event)}`);
+          printMessage(io.stdout, `${event.sequence}  ${event.storedAt.toISOString()}${where}  ${formatPayload(event.data)}`);
       });
       printMessage(io.stderr, `waiting for events of "${subject}"`);
       await untilStopped(io, driver);
+ if (unreadable > 0) printMessage(io.stderr, describeUnreadableEvents(unreadable, total));
     }),
   );
   return runProgram(program, argv, io);

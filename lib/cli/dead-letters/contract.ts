@@ -1,4 +1,5 @@
 import type { AsyncApiDocument } from '../../asyncapi/create-document.js';
+import { decodeUtf8 } from '../../core/payload/codec.js';
 import { readDocument } from '../shared/asyncapi-document.js';
 import { CommandError } from '../shared/cli-io.js';
 
@@ -57,7 +58,7 @@ const root = 'contract';
 
 function parsePayload(payload: Buffer): unknown {
   try {
-    return JSON.parse(payload.toString('utf8'));
+    return JSON.parse(decodeUtf8(payload));
   } catch (cause) {
     throw new CommandError('the payload is no JSON, which is all that --contract can check; nothing was sent', {
       cause,

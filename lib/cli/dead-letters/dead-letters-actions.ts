@@ -64,6 +64,8 @@ export async function listDeadLetters(options: ListOptions, io: CliIo): Promise<
       if (rows.length > 0) printTable(io, entryColumns, rows);
     }
     printLine(io.stderr, `${open.length} open, ${entries.length - open.length} done on "${subject}"`);
+    const unreadable = (all ? entries : open).filter(({ isReadable }) => !isReadable).length;
+    if (unreadable > 0) printLine(io.stderr, `${unreadable} of the listed entries cannot be read as dead letters`);
     if (entries.length === 0 && monitoring === undefined) printLine(io.stderr, emptyChannel);
   });
 }

@@ -3,44 +3,55 @@ import { once } from 'node:events';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { readVariable } from '../../core/environment/environment.js';
 import { errorText } from '../../core/errors/describe.js';
+import { decodeUtf8 } from '../../core/payload/codec.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { CommandError, UsageError } from '../shared/cli-io.js';
-import { readVariable } from '../../core/environment/environment.js';
+import { isTooDeepToPrint, replaceWhitespace, stringifyExactly } from '../shared/exact-json.js';
+import { readPayload } from '../shared/payload.js';
+import { decodeTextFile } from '../shared/text-file.js';
 
-/** An edited payload. Its file is kept until `discard()`, so a failed replay does not lose the user's edits. */
+/** The result of an edit. Its file is kept until `discard()`, so that a failed replay does not lose the user's work. */
 export interface EditedPayload {
   readonly file: string;
   /**
    * The new payload.
-   * @throws CommandError if the payload was JSON and the edited text is not
+   * @throws CommandError if the file is not valid Unicode, or the payload was JSON and the edited text is not
    */
   toBytes(): Buffer;
   discard(): Promise<void>;
 }
 
 /**
- * Opens a payload in the user's editor and resolves when the editor exits. JSON is pretty-printed for editing, must
- * still be valid afterwards, and is sent compact.
+ * Opens a payload in the user's editor and resolves when the editor exits. JSON is indented for editing, must still be
+ * JSON afterwards, and is sent compact.
  * @throws CommandError if nothing was changed
  */
-export async function editPayload(payload: Buffer, { env }: Pick<CliIo, 'env'>): Promise<EditedPayload> {
+export async function editPayload(bytes: Buffer, { env }: Pick<CliIo, 'env'>): Promise<EditedPayload> {
   const editor = readVariable(env, 'VISUAL') ?? readVariable(env, 'EDITOR');
   if (editor === undefined || editor.trim() === '')
-    throw new UsageError('--edit needs an editor: set EDITOR, as to "vi"');
-  const text = payload.toString('utf8');
-  if (!Buffer.from(text).equals(payload)) throw new CommandError('the payload is no text, so it cannot be edited');
-  const value = parse(text);
-  // Editors append a trailing newline.
-  const shown = `${value === undefined ? text : layOut(text, value)}\n`;
+    throw new UsageError('--edit needs an editor: set EDITOR, for example to "vi"');
+  const payload = readPayload(bytes);
+  if (payload.kind === 'binary') throw new CommandError('the payload is not UTF-8 text, so it cannot be edited');
+  const isJson = payload.kind === 'json';
+  // Editors add a final newline if it is missing.
+  const shown = `${isJson ? indent(payload.text, payload.value) : decodeUtf8(bytes)}\n`;
+  const byteOrderMark = bytes.toString('utf8', 0, 3) === '\uFEFF' ? '\uFEFF' : '';
   const folder = await mkdtemp(join(tmpdir(), 'nestjs-stan-'));
   const discard = (): Promise<void> => rm(folder, { recursive: true, force: true });
   try {
-    const file = join(folder, value === undefined ? 'payload.txt' : 'payload.json');
+    const file = join(folder, isJson ? 'payload.json' : 'payload.txt');
     await writeFile(file, shown, { mode: 0o600 });
-    const saved = await savedBy(editor, file);
-    if (saved === shown) throw new CommandError('nothing was changed, so nothing was sent; replay it without --edit');
-    const toBytes = (): Buffer => Buffer.from(value === undefined ? saved.replace(/\n$/, '') : compactJson(saved));
+    await runEditor(editor, file);
+    const saved = await readFile(file);
+    const text = decodeSaved(saved);
+    if (text === shown) throw new CommandError('nothing was changed, so nothing was sent; replay it without --edit');
+    const toBytes = (): Buffer => {
+      if (text === undefined)
+        throw new CommandError('the edited file is not valid UTF-8: set the encoding of your editor to UTF-8; nothing was sent');
+      return Buffer.from(byteOrderMark + (isJson ? compactJson(text) : text.replace(/\n$/, '')));
+    };
     return { file, toBytes, discard };
   } catch (error) {
     await discard();
@@ -48,40 +59,34 @@ export async function editPayload(payload: Buffer, { env }: Pick<CliIo, 'env'>):
   }
 }
 
-async function savedBy(editor: string, file: string): Promise<string> {
-  // EDITOR may include arguments ("code --wait"), so run it through a shell, as git does.
+async function runEditor(editor: string, file: string): Promise<void> {
+  // EDITOR may have arguments, such as "code --wait", so a shell runs it, as git does.
   const child = spawn('/bin/sh', ['-c', `${editor} "$1"`, editor, file], { stdio: 'inherit' });
   const [code] = (await once(child, 'exit')) as [number | null];
   if (code !== 0) throw new CommandError(`the editor ended with ${String(code)}; nothing was sent`);
-  // Some editors prepend a byte order mark.
-  return (await readFile(file, 'utf8')).replace(/^\uFEFF/, '');
 }
 
-function compactJson(saved: string): string {
+function decodeSaved(saved: Buffer): string | undefined {
   try {
-    JSON.parse(saved);
+    return decodeTextFile(saved, { fatal: true });
+  } catch {
+    return undefined;
+  }
+}
+
+function compactJson(text: string): string {
+  try {
+    JSON.parse(text);
   } catch (cause) {
     throw new CommandError(`what was saved is no JSON, as the payload was: ${errorText(cause)}; nothing was sent`, {
       cause,
     });
   }
-  return compact(saved);
+  return replaceWhitespace(text, '');
 }
 
-/** Pretty-prints only if that is lossless: JavaScript cannot distinguish 1.0 from 1, or large 64-bit integers. */
-function layOut(text: string, value: unknown): string {
-  return JSON.stringify(value) === compact(text) ? JSON.stringify(value, undefined, 2) : text;
-}
-
-/** Removes insignificant whitespace from JSON. */
-function compact(json: string): string {
-  return json.replace(/("(?:[^"\\]+|\\.)*")|\s+/g, '$1');
-}
-
-function parse(text: string): unknown {
-  try {
-    return JSON.parse(text) as unknown;
-  } catch {
-    return undefined;
-  }
+/** Leaves the text as it is if serializing it again would change more than whitespace, such as escapes or key order. */
+function indent(text: string, value: unknown): string {
+  if (isTooDeepToPrint(value)) return text;
+  return stringifyExactly(value) === replaceWhitespace(text, '') ? stringifyExactly(value, 2) : text;
 }

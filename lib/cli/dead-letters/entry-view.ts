@@ -3,6 +3,7 @@ import { decodePayload } from '../../core/delivery/dead-letter.js';
 import { printable, printableLines, printableStack } from '../../core/errors/printable.js';
 import type { Column } from '../shared/output.js';
 import { formatAge } from '../shared/output.js';
+import { formatPayload } from '../shared/payload.js';
 import { describeUnreadable } from './dead-letter-entry.js';
 import type { DeadLetterEntry } from './dead-letter-entry.js';
 import type { Step } from './settle-entries.js';
@@ -41,7 +42,7 @@ export function describeEntry(entry: DeadLetterEntry, now: Date): string {
   ];
   if (letter === undefined) {
     rows.push(['bytes', `${bytes.length}, ${describeUnreadable(bytes)}`]);
-    return `${toTable(rows)}\n\n${printableLines(bytes.toString('utf8'))}`;
+    return `${toTable(rows)}\n\n${printableLines(formatPayload(bytes))}`;
   }
   rows.push(
     ['event', `${letter.subject} #${letter.sequence}, published ${letter.timestamp}`],

@@ -3,13 +3,14 @@ import { parse as parseYaml } from 'yaml';
 import { errorText } from '../../core/errors/describe.js';
 import type { AsyncApiDocument } from '../../asyncapi/create-document.js';
 import { AsyncApiError } from '../../core/errors/stores-and-tools.js';
+import { decodeTextFile } from './text-file.js';
 
 /**
  * Reads an AsyncAPI 3 document, as JSON or YAML.
  * @throws AsyncApiError (STAN_ASYNCAPI)
  */
 export async function readDocument(file: string): Promise<AsyncApiDocument> {
-  const text = decodeText(await readFile(file).catch(failedTo(`read ${file}`)));
+  const text = decodeTextFile(await readFile(file).catch(failedTo(`read ${file}`)), { fatal: false });
   let parsed: unknown;
   try {
     parsed = parse(text);
@@ -23,13 +24,7 @@ export async function readDocument(file: string): Promise<AsyncApiDocument> {
   throw new AsyncApiError(`${file} is not an AsyncAPI 3 document${got}`);
 }
 
-/** Decodes a file as editors and shells write it: PowerShell's `>` produces UTF-16 with a byte order mark. */
-function decodeText(bytes: Buffer): string {
-  const [first, second] = bytes;
-  const isUtf16 = (first === 0xff && second === 0xfe) || (first === 0xfe && second === 0xff);
-  // TextDecoder strips the byte order mark.
-  return new TextDecoder(!isUtf16 ? 'utf-8' : first === 0xff ? 'utf-16le' : 'utf-16be').decode(bytes);
-}
+
 
 function parse(text: string): unknown {
   try {

@@ -8,7 +8,8 @@ import type { CliIo } from './cli-io.js';
 import { CommandError } from './cli-io.js';
 import type { ConnectionFlags } from './connection.js';
 import { addConnectionFlags, withChannels } from './connection.js';
-import { isTooDeepToPrint, parseExactly } from './exact-json.js';
+import { isTooDeepToPrint } from './exact-json.js';
+import { readPayload } from './payload.js';
 import { toHandledSubject } from './program.js';
 
 /** Adds the channel argument and the connection flags. */
@@ -61,16 +62,12 @@ export interface EventJson {
 }
 
 export function toEventJson({ sequence, storedAt, data, headerText }: StoredMessage): EventJson {
-  const text = data.toString('utf8');
+  
   const headers = Object.fromEntries(decodeHeaders(headerText));
   const event = { sequence, storedAt: storedAt.toISOString(), headers };
-  if (!Buffer.from(text).equals(data)) return { ...event, base64: data.toString('base64') };
-  try {
-    const value = parseExactly(text);
-    return { ...event, data: isTooDeepToPrint(value) ? text : value };
-  } catch {
-    return { ...event, data: text };
-  }
+  const payload = readPayload(data);
+  if (payload.kind === 'binary') return { ...event, base64: data.toString('base64') };
+  return { ...event, data: payload.kind === 'json' && !isTooDeepToPrint(payload.value) ? payload.value : payload.text };
 }
 
 /** Returns the JSON formatter for a channel. For a wildcard it adds each event's subject. */
@@ -80,7 +77,4 @@ export function createEventFormatter(
   return isPattern(read) ? (event) => ({ subject: event.subject, ...toEventJson(event) }) : toEventJson;
 }
 
-/** The payload on one line. */
-export function payloadText({ data }: StoredMessage): string {
-  return data.toString('utf8').replace(/\s+/g, ' ');
-}
+

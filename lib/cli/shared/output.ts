@@ -97,7 +97,7 @@ export async function printJsonList(io: CliIo, values: AsyncIterable<unknown>): 
   for await (const value of values) {
     io.stdout.write(isEmpty ? '[\n' : ',\n');
     isEmpty = false;
-    const isTaken = io.stdout.write(printableLines(stringifyExactly(value, 2).replace(/^/gm, '  ')));
+    const isTaken = io.stdout.write(printableLines(stringifyExactly(value, 2).replace(/(?<=^|\n)/g, '  ')));
     // Respect backpressure, or the output piles up in memory.
     if (!isTaken) await once(io.stdout, 'drain');
   }

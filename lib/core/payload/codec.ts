@@ -208,8 +208,16 @@ function firstLine(message: string): string {
  */
 export function decodeJson(bytes: Uint8Array): unknown {
   if (bytes.length === 0) return undefined;
+  return JSON.parse(decodeUtf8(bytes));
+}
+
+/**
+ * The text of a payload without its byte order mark. Handlers and commands both read payloads through this.
+ * @throws TypeError for invalid UTF-8
+ */
+export function decodeUtf8(bytes: Uint8Array): string {
   if (!isUtf8(bytes)) throw new TypeError('the payload is not valid UTF-8');
-  return parse(asBuffer(bytes).toString());
+  return stripBom(asBuffer(bytes).toString());
 }
 
 /** {@link decodeJson} for a message whose driver has already decoded the text, which saves a buffer per event. */
@@ -217,11 +225,11 @@ export function decodeJsonMessage(message: { readonly data: Uint8Array; readonly
   const { text } = message;
   // A replacement character may be invalid UTF-8 or may be intended, so check the bytes.
   if (text === undefined || text === '' || text.includes(replacement)) return decodeJson(message.data);
-  return parse(text);
+  return JSON.parse(stripBom(text));
 }
 
-function parse(text: string): unknown {
-  return JSON.parse(text.charCodeAt(0) === bom ? text.slice(1) : text);
+function stripBom(text: string): string {
+  return text.charCodeAt(0) === bom ? text.slice(1) : text;
 }
 
 /** The same bytes as a Buffer, without a copy. */

@@ -16,7 +16,7 @@ import { estimateMaxBytes } from '../endpoints/stream-size.js';
 import { readLastSequenceAfterFence } from '../endpoints/fence.js';
 import type { JetStreamEndpoint, Endpoints } from '../endpoints/endpoints.js';
 
-/** The server's minimum TTL is one second. */
+/** The server's minimum `max_age`. */
 const minAgeNs = 100_000_000;
 const maxBytesRequired = 10_113;
 

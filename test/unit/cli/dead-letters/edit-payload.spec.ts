@@ -16,7 +16,8 @@ describe('an edited payload', () => {
     ['{"name":"a b","seats":[1,2]}', '{"name":"c","seats":[1,2]}'],
     ['{"name":"a b","id":9007199254740993,"price":1.0}', '{"name":"c","id":9007199254740993,"price":1.0}'],
     ['{ "name": "a b", "say": "\\"  \\\\" }', '{"name":"c","say":"\\"  \\\\"}'],
-    ['a b', 'c'],
+    ['\uFEFF{"name":"a b"}', '\uFEFF{"name":"c"}'],
+['a b', 'c'],
     ['a b\n', 'c\n'],
   ])('is changed only where somebody has changed it: %j', async (payload, edited) => {
     expect(await edit(payload, 'sed -i s/a.b/c/')).toBe(edited);
@@ -28,6 +29,18 @@ describe('an edited payload', () => {
       await expect(edit(payload, "sed -i -e '$a\\'")).rejects.toThrow('nothing was changed');
     },
   );
+
+  it('is rejected if it was saved as Latin-1, and stays in its file', async () => {
+    const editor = String.raw`printf '{"name":"M\374ller"}' >`;
+    const edited = await editPayload(Buffer.from('{"id":1}'), { env: { EDITOR: editor } });
+    expect(() => edited.toBytes()).toThrow('not valid UTF-8');
+    await expect(readFile(edited.file, 'latin1')).resolves.toBe('{"name":"Müller"}');
+    await edited.discard();
+  });
+
+  it('may be saved as UTF-16', async () => {
+    expect(await edit('{"id":1}', String.raw`printf '\377\376"\0\374\0"\0' >`)).toBe('"ü"');
+  });
 
   it('shows JSON in lines', async () => {
     await expect(edit('{"id":1,"name":"a"}', 'grep -q \'^  "id": 1,$\'')).rejects.toThrow('nothing was changed');

@@ -2,14 +2,14 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { toEventJson } from '../../../../lib/cli/shared/events.js';
-import { parseExactly, stringifyExactly } from '../../../../lib/cli/shared/exact-json.js';
+import { ExactNumber, parseExactly, stringifyExactly } from '../../../../lib/cli/shared/exact-json.js';
 
 describe('JSON with numbers of 64 bits', () => {
   it('is printed as it was read', () => {
     const text =
-      '{"id":9007199254740993,"list":[-18446744073709551615,1.5,1e+21],"text":"9007199254740993 \\"9007199254740993\\\\"}';
+      '{"id":9007199254740993,"list":[-18446744073709551615,1.5,19.90,-0,1E2,1e+21],"text":"9007199254740993 \\"9007199254740993\\\\"}';
     expect(stringifyExactly(parseExactly(text))).toBe(text);
-    expect(parseExactly('9007199254740993')).toBe(9007199254740993n);
+    expect(parseExactly('9007199254740993')).toEqual(new ExactNumber('9007199254740993'));
   });
 
   it('is otherwise what JSON.parse and JSON.stringify make of it', () => {
