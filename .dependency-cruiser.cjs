@@ -93,7 +93,8 @@ module.exports = {
       name: 'stores-load-no-package-of-a-database',
       severity: 'error',
       from: { path: '^lib/stores/' },
-      to: { path: 'node_modules/', pathNot: 'node_modules/(class-validator|@types/node)/' },
+      // @nestjs/common is for its Logger: a store also runs without a ServerStan.
+      to: { path: 'node_modules/', pathNot: 'node_modules/(class-validator|@types/node|@nestjs/common)/' },
     },
     only('observe', { path: folder('core/observe') }, [
       clock,

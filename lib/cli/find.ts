@@ -21,7 +21,7 @@ import { CommandError, printLine, printMessage, UsageError } from './shared/cli-
 import type { ConnectionFlags } from './shared/connection.js';
 import { addConnectionFlags, readChannels, createUnavailableReporter, withChannels } from './shared/connection.js';
 import type { EventJson } from './shared/events.js';
-import { requireChannel,  toEventJson } from './shared/events.js';
+import { requireChannel, toEventJson } from './shared/events.js';
 import { createFieldMatcher, getField, toKey, toNumber } from './shared/payload-fields.js';
 import { describeUnreadableEvents, formatPayload, isUnreadable, readPayload } from './shared/payload.js';
 import { formatAge, printJson } from './shared/output.js';
@@ -63,7 +63,10 @@ export function runFind(argv: readonly string[], io: CliIo): Promise<number> {
       // Scripts rely on exit code 0 meaning that the event is in its stream.
       if (events.length === 0 && (await printDelayedEvent(connect, subject, options, io))) return exitCodes.failed;
       const channel = existing ?? (await requireChannel(channels, subject));
-      const notSearched = searched.unreadable === 0 ? undefined : `${describeUnreadableEvents(searched.unreadable, searched.total)} and could not be searched`;
+      const notSearched =
+        searched.unreadable === 0
+          ? undefined
+          : `${describeUnreadableEvents(searched.unreadable, searched.total)} and could not be searched`;
       if (events.length === 0)
         throw new CommandError(
           notSearched === undefined
@@ -108,7 +111,10 @@ export function runFind(argv: readonly string[], io: CliIo): Promise<number> {
 }
 
 /** The predicate counts the payloads that it searches in `searched`. */
-function toPredicate({ id, sequence, where }: FindOptions, searched: { total: number; unreadable: number }): (event: StoredMessage) => boolean {
+function toPredicate(
+  { id, sequence, where }: FindOptions,
+  searched: { total: number; unreadable: number },
+): (event: StoredMessage) => boolean {
   if ([id, sequence, where].filter((one) => one !== undefined).length !== 1)
     throw new UsageError('say which event with exactly one of: --id, --sequence, --where');
   if (sequence !== undefined) return (event) => event.sequence === sequence;
@@ -189,8 +195,6 @@ async function readRecords(
   });
   return readEventStore({ url: database, schema }, wanted);
 }
-
-
 
 interface EventTrace extends EventJson {
   readonly subject: string;

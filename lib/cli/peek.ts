@@ -6,7 +6,7 @@ import { readLast, readMessages } from './shared/channel-reader.js';
 import type { CliIo } from './shared/cli-io.js';
 import { printMessage } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
-import { addChannelFlags,  createEventFormatter, withExistingChannel } from './shared/events.js';
+import { addChannelFlags, createEventFormatter, withExistingChannel } from './shared/events.js';
 import { formatAge, printJson, printTable } from './shared/output.js';
 import { describeUnreadableEvents, formatPayload, isUnreadable, readPayload } from './shared/payload.js';
 import { createProgram, onRun, runProgram, toSequence } from './shared/program.js';

@@ -6,7 +6,7 @@ import { readRequest, toStored } from './shared/channel-reader.js';
 import type { CliIo } from './shared/cli-io.js';
 import { printMessage } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
-import { addChannelFlags,  createEventFormatter, withExistingChannel } from './shared/events.js';
+import { addChannelFlags, createEventFormatter, withExistingChannel } from './shared/events.js';
 import { printJsonLine } from './shared/output.js';
 import { describeUnreadableEvents, formatPayload, isUnreadable, readPayload } from './shared/payload.js';
 import { createProgram, onRun, runProgram } from './shared/program.js';
@@ -28,16 +28,19 @@ export function runTail(argv: readonly string[], io: CliIo): Promise<number> {
       await driver.subscribe(request, (message) => {
         if (!position.take(message)) return;
         const event = toStored(message);
- total += 1;
- if (isUnreadable(readPayload(event.data))) unreadable += 1;
+        total += 1;
+        if (isUnreadable(readPayload(event.data))) unreadable += 1;
         const where = isPattern(subject) ? `  ${event.subject}` : '';
         if (options.json === true) printJsonLine(io, createEventFormatter(subject)(event));
         else
-          printMessage(io.stdout, `${event.sequence}  ${event.storedAt.toISOString()}${where}  ${formatPayload(event.data)}`);
+          printMessage(
+            io.stdout,
+            `${event.sequence}  ${event.storedAt.toISOString()}${where}  ${formatPayload(event.data)}`,
+          );
       });
       printMessage(io.stderr, `waiting for events of "${subject}"`);
       await untilStopped(io, driver);
- if (unreadable > 0) printMessage(io.stderr, describeUnreadableEvents(unreadable, total));
+      if (unreadable > 0) printMessage(io.stderr, describeUnreadableEvents(unreadable, total));
     }),
   );
   return runProgram(program, argv, io);

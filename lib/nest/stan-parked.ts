@@ -1,6 +1,7 @@
 import { InvalidOptionError } from '../core/errors/options.js';
-import type { ParkedEvent, StanEventStore } from '../core/event-store.js';
+import type { EntityVersion, ParkedEvent, StanEventStore } from '../core/event-store.js';
 import { inTransaction } from '../core/inbox/gated-handler.js';
+import { toStoreKey } from '../core/store-keys.js';
 
 /**
  * Lists the events of one service that are parked because an earlier version is missing, and ends gaps that do not
@@ -18,9 +19,19 @@ export class StanParked {
     private readonly consumer: string,
   ) {}
 
-  /** The parked events, in order of stream, key and version. */
-  list({ stream, key, limit = defaultLimit }: StanParkedQuery = {}): Promise<ParkedEvent[]> {
-    return this.store.listParked(this.consumer, { stream, key, limit });
+  /**
+   * The parked events, in order of stream, key and version.
+   * @throws InvalidOptionError (STAN_INVALID_OPTION)
+   */
+  async list({ stream, key, limit = defaultLimit }: StanParkedQuery = {}): Promise<ParkedEvent[]> {
+    const owner = 'StanParked.list()';
+    const query = {
+      stream: stream === undefined ? undefined : toStoreKey(stream, 'stream', owner),
+      key: key === undefined ? undefined : toStoreKey(key, 'key', owner),
+      limit: toLimit(limit, owner),
+    };
+    // MongoDB reads a limit of 0 as no limit.
+    return query.limit === 0 ? [] : this.store.listParked(toStoreKey(this.consumer, 'consumer', owner), query);
   }
 
   /**
@@ -32,18 +43,33 @@ export class StanParked {
     if (!Number.isSafeInteger(upTo)) {
       throw new InvalidOptionError('upTo', 'a safe integer', upTo, { owner: 'StanParked.skip()' });
     }
-    const entity = { consumer: this.consumer, stream, key, version: upTo };
+    const entity = { ...this.toEntity(stream, key, 'StanParked.skip()'), version: upTo };
     await inTransaction(this.store, 'skip versions', (tx) => this.store.skip(tx, entity));
   }
 
   /**
    * Makes the parked events of an entity due at once, if their last run has failed; returns how many are parked.
-   * @throws EventStoreError (STAN_EVENT_STORE_FAILED)
+   * @throws InvalidOptionError (STAN_INVALID_OPTION), EventStoreError (STAN_EVENT_STORE_FAILED)
    */
-  retry(stream: string, key: string): Promise<number> {
-    const entity = { consumer: this.consumer, stream, key };
+  async retry(stream: string, key: string): Promise<number> {
+    const entity = this.toEntity(stream, key, 'StanParked.retry()');
     return inTransaction(this.store, 'retry parked events', (tx) => this.store.retryParked(tx, entity));
   }
+
+  /** The arguments often come straight from an HTTP request, whatever their declared types. */
+  private toEntity(stream: unknown, key: unknown, owner: string): Omit<EntityVersion, 'version'> {
+    return {
+      consumer: toStoreKey(this.consumer, 'consumer', owner),
+      stream: toStoreKey(stream, 'stream', owner),
+      key: toStoreKey(key, 'key', owner),
+    };
+  }
+}
+
+function toLimit(limit: unknown, owner: string): number {
+  const count = typeof limit === 'string' && /^\d+$/.test(limit) ? Number(limit) : limit;
+  if (typeof count === 'number' && count >= 0 && Math.floor(count) === count) return Math.min(count, 2 ** 31 - 1);
+  throw new InvalidOptionError('limit', 'a whole number from 0', limit, { owner });
 }
 
 /** How many events `list()` returns by default. */

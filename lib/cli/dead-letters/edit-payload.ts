@@ -49,7 +49,9 @@ export async function editPayload(bytes: Buffer, { env }: Pick<CliIo, 'env'>): P
     if (text === shown) throw new CommandError('nothing was changed, so nothing was sent; replay it without --edit');
     const toBytes = (): Buffer => {
       if (text === undefined)
-        throw new CommandError('the edited file is not valid UTF-8: set the encoding of your editor to UTF-8; nothing was sent');
+        throw new CommandError(
+          'the edited file is not valid UTF-8: set the encoding of your editor to UTF-8; nothing was sent',
+        );
       return Buffer.from(byteOrderMark + (isJson ? compactJson(text) : text.replace(/\n$/, '')));
     };
     return { file, toBytes, discard };

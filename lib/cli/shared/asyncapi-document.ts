@@ -24,8 +24,6 @@ export async function readDocument(file: string): Promise<AsyncApiDocument> {
   throw new AsyncApiError(`${file} is not an AsyncAPI 3 document${got}`);
 }
 
-
-
 function parse(text: string): unknown {
   try {
     return JSON.parse(text);

@@ -62,7 +62,6 @@ export interface EventJson {
 }
 
 export function toEventJson({ sequence, storedAt, data, headerText }: StoredMessage): EventJson {
-  
   const headers = Object.fromEntries(decodeHeaders(headerText));
   const event = { sequence, storedAt: storedAt.toISOString(), headers };
   const payload = readPayload(data);
@@ -76,5 +75,3 @@ export function createEventFormatter(
 ): (event: StoredMessage) => EventJson & { readonly subject?: string } {
   return isPattern(read) ? (event) => ({ subject: event.subject, ...toEventJson(event) }) : toEventJson;
 }
-
-

@@ -4,7 +4,8 @@ import { ExactNumber, isTooDeepToPrint, parseExactly, toCanonicalJson } from './
 export function getField(data: unknown, path: string): unknown {
   let value = data;
   for (const name of path.split('.')) {
-    if (value === undefined || value === null || value instanceof ExactNumber || !Object.hasOwn(value, name)) return undefined;
+    if (value === undefined || value === null || value instanceof ExactNumber || !Object.hasOwn(value, name))
+      return undefined;
     value = (value as Record<string, unknown>)[name];
   }
   return value;
@@ -18,7 +19,10 @@ export function createFieldMatcher(expected: string): (field: unknown) => boolea
   } catch {
     // Only a string can match.
   }
-  return (field) => (typeof field === 'string' ? field === expected : field !== undefined && !isTooDeepToPrint(field) && toCanonicalJson(field) === json);
+  return (field) =>
+    typeof field === 'string'
+      ? field === expected
+      : field !== undefined && !isTooDeepToPrint(field) && toCanonicalJson(field) === json;
 }
 
 /** The field as a handler would turn it into an id or a key, except that a long integer keeps its digits. */

@@ -27,7 +27,9 @@ export function formatPayload(bytes: Buffer): string {
   const payload = readPayload(bytes);
   if (payload.kind === 'json') return replaceWhitespace(payload.text, ' ');
   if (payload.kind !== 'binary') return payload.text;
-  return bytes.toString('latin1').replace(/[^ -~]/g, (byte) => `\\x${byte.charCodeAt(0).toString(16).padStart(2, '0')}`);
+  return bytes
+    .toString('latin1')
+    .replace(/[^ -~]/g, (byte) => `\\x${byte.charCodeAt(0).toString(16).padStart(2, '0')}`);
 }
 
 /** "2 of 10 events are not JSON in UTF-8" */

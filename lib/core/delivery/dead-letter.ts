@@ -5,6 +5,7 @@ import { describeCauses } from '../errors/cause-chain.js';
 import { describeError } from '../errors/describe.js';
 import type { ResolvedPublishOptions } from '../options/publish.js';
 import { PublishLedger } from '../publishing/publish-ledger.js';
+import { decodeJson } from '../payload/codec.js';
 import { decodeHeaders, encodeHeaders, isHeaderName } from '../payload/headers.js';
 
 /**
@@ -135,7 +136,7 @@ export function encodeDeadLetter(deadLetter: DeadLetter): Buffer {
  */
 export function parseDeadLetter(bytes: Uint8Array): DeadLetter | undefined {
   try {
-    const value: unknown = JSON.parse(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('utf8'));
+    const value: unknown = decodeJson(bytes);
     return isDeadLetter(value) ? value : undefined;
   } catch {
     return undefined;
@@ -145,7 +146,7 @@ export function parseDeadLetter(bytes: Uint8Array): DeadLetter | undefined {
 /** Returns the format version of a dead letter written by a newer release; otherwise `undefined`. */
 export function newerDeadLetterVersion(bytes: Uint8Array): number | undefined {
   try {
-    const value = JSON.parse(Buffer.from(bytes).toString('utf8')) as Partial<Record<keyof DeadLetter, unknown>> | null;
+    const value = decodeJson(bytes) as Partial<Record<keyof DeadLetter, unknown>> | null | undefined;
     const version = value?.version;
     return typeof version === 'number' && version > 1 && typeof value?.subject === 'string' ? version : undefined;
   } catch {
@@ -271,7 +272,7 @@ export function encodeDoneMarker(marker: DoneMarker): Buffer {
 /** Reads a marker; returns undefined for other bytes. */
 export function parseDoneMarker(bytes: Uint8Array): DoneMarker | undefined {
   try {
-    const value: unknown = JSON.parse(Buffer.from(bytes).toString('utf8'));
+    const value: unknown = decodeJson(bytes);
     return isDoneMarker(value) ? value : undefined;
   } catch {
     // Not JSON, so not a marker. The command lists such messages as unreadable.

@@ -67,5 +67,7 @@ function shallowCopy(value: object): object {
 function containsRoundedNumber(key: string, bytes: Buffer): boolean {
   if (!/\d{16}/.test(key)) return false;
   const published = new Set(bytes.toString('latin1').match(/\d{16,}/g));
-  return [...published].map((digits) => String(Number(digits))).some((rounded) => !published.has(rounded) && key.includes(rounded));
+  return [...published]
+    .map((digits) => String(Number(digits)))
+    .some((rounded) => !published.has(rounded) && key.includes(rounded));
 }

@@ -153,7 +153,9 @@ export class VersionGate {
     const stored = await this.setup.store.listParked(consumer, query).catch((cause: unknown) => {
       throw new EventStoreError('park an early event', { cause });
     });
-    return stored.some((event) => event.version === version && event.subject === subject && event.sequence === sequence);
+    return stored.some(
+      (event) => event.version === version && event.subject === subject && event.sequence === sequence,
+    );
   }
 
   private toParked(

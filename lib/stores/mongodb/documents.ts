@@ -1,14 +1,18 @@
 import type { EntityVersion, ParkedEvent } from '../../core/event-store.js';
+import { toStoreKey } from '../../core/store-keys.js';
 import type { MongoDocument } from './driver.js';
 
-/** How an entity is found among the versions; the order of the fields counts. */
-export function entityId({ consumer, stream, key }: Omit<EntityVersion, 'version'>): object {
-  return { consumer, stream, key };
+/** Checks a value before it enters a filter, where an object would be an operator. Apps call the store directly too. */
+export const toKey = (value: unknown, name: string): string => toStoreKey(value, name, 'MongoEventStore');
+
+/** The `_id` of an entity's version document. MongoDB compares it field by field, in this order. */
+export function entityId({ consumer, stream, key }: Omit<EntityVersion, 'version'>): Omit<EntityVersion, 'version'> {
+  return { consumer: toKey(consumer, 'consumer'), stream: toKey(stream, 'stream'), key: toKey(key, 'key') };
 }
 
-/** How an event is found among the parked ones. */
-export function toVersionFilter({ consumer, stream, key, version }: EntityVersion): EntityVersion {
-  return { consumer, stream, key, version };
+/** The filter for one parked event. */
+export function toVersionFilter(entity: EntityVersion): EntityVersion {
+  return { ...entityId(entity), version: Number(entity.version as unknown) };
 }
 
 /** What is stored of a parked event besides its version. `due` is set once its predecessor has counted. */

@@ -1,3 +1,4 @@
+import { Logger } from '@nestjs/common';
 import { NoReplicaSetError, StoreReadOnlyError, StoreSchemaError } from '../../core/errors/stores-and-tools.js';
 import { StanEventStore } from '../../core/event-store.js';
 import type {
@@ -15,7 +16,7 @@ import { getDefaults, readOptionGroup } from '../../core/options/rules.js';
 import type { OutboxStore } from '../../core/outbox-store.js';
 import { CommitListeners } from '../../core/outbox/commit-listeners.js';
 import type { StanMongo } from './adapters.js';
-import { entityId, foundDocument, toDocument, toParkedEvent, toVersionFilter } from './documents.js';
+import { entityId, foundDocument, toDocument, toKey, toParkedEvent, toVersionFilter } from './documents.js';
 import { duplicateKey, ignoreCode, loseRace, namespaceExists, readAs } from './driver.js';
 import type { MongoCollection, MongoDatabase, MongoDocument } from './driver.js';
 import { MongoEventStoreOptions } from './mongo-event-store.options.js';
@@ -222,7 +223,11 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
 
   override async listParked(consumer: string, { stream, key, limit }: ParkedQuery): Promise<ParkedEvent[]> {
     const events = await this.collection('parked');
-    const filter = { consumer, ...(stream !== undefined && { stream }), ...(key !== undefined && { key }) };
+    const filter = {
+      consumer: toKey(consumer, 'consumer'),
+      ...(stream !== undefined && { stream: toKey(stream, 'stream') }),
+      ...(key !== undefined && { key: toKey(key, 'key') }),
+    };
     const found = await events.find(filter).sort({ stream: 1, key: 1, version: 1 }).limit(limit).toArray();
     return found.map(toParkedEvent);
   }
@@ -280,19 +285,18 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
 
   override async skip(session: Session, entity: EntityVersion): Promise<void> {
     const [versions, events] = [await this.collection('versions'), await this.collection('parked')];
-    const { consumer, stream, key, version } = entity;
+    const { version } = entity;
     const _id = entityId(entity);
     const stored = await versions.findOne({ _id }, { session });
     if (stored === null) await insert(versions, { _id, version, parkedTo: -1, parks: 0 }, session);
     else await versions.updateOne({ _id }, { $max: { version }, $inc: { parks: 1 } }, { session });
-    await events.deleteMany({ consumer, stream, key, version: { $lte: version } }, { session });
+    await events.deleteMany({ ..._id, version: { $lte: version } }, { session });
     await this.markDue(session, { ...entity, version: Math.max(version, Number(stored?.['version'] ?? version)) });
   }
 
   override async retryParked(session: Session, entity: Omit<EntityVersion, 'version'>): Promise<number> {
-    const { consumer, stream, key } = entity;
     const events = await this.collection('parked');
-    return (await events.updateMany({ consumer, stream, key }, { $set: { notBeforeMs: 0 } }, { session })).matchedCount;
+    return (await events.updateMany(entityId(entity), { $set: { notBeforeMs: 0 } }, { session })).matchedCount;
   }
 
   override async prune(handledBefore: number): Promise<number> {
@@ -321,9 +325,9 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
   }
 
   /** What follows the version may run now: an index has these events, and the sweep looks at nothing else. */
-  private async markDue(session: Session, { consumer, stream, key, version }: EntityVersion): Promise<void> {
+  private async markDue(session: Session, entity: EntityVersion): Promise<void> {
     const events = await this.collection('parked');
-    const following = { consumer, stream, key, version: { $lte: version + 1 } };
+    const following = { ...entityId(entity), version: { $lte: entity.version + 1 } };
     await events.updateMany(following, { $set: { due: true } }, { session });
   }
 
@@ -343,6 +347,8 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     // One that an administrator has dropped, or that is new. The store works without it, only slower, as for a user who may make none.
     else await this.createIndexes().catch(() => undefined);
     await this.transactions.readElection();
+    const limitation = await this.transactions.checkCleanup();
+    if (limitation !== undefined) new Logger('MongoEventStore').warn(limitation);
   }
 
   private async createCollections(database: MongoDatabase): Promise<void> {

@@ -1,10 +1,11 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
+import { errorText } from '../../core/errors/describe.js';
 import { EarlyCommitError, TransactionTimeoutError } from '../../core/errors/stores-and-tools.js';
 import type { TransactionLimit } from '../../core/event-store.js';
 import type { StanMongo } from './adapters.js';
 import { duplicateKey, hasCode, hasLabel, isUnreachable, readAs } from './driver.js';
-import type { MongoDatabase, MongoSession } from './driver.js';
+import type { MongoDatabase, MongoDocument, MongoSession } from './driver.js';
 
 /**
  * Runs the store's transactions. In MongoDB a transaction does not wait for another one that has changed a document: it fails.
@@ -87,6 +88,30 @@ export class Transactions<Session> {
       : undefined;
   }
 
+  /** Explains why the server does not let the store end abandoned transactions; `undefined` if it does. Never rejects. */
+  async checkCleanup(): Promise<string | undefined> {
+    try {
+      await this.listSessions();
+      return undefined;
+    } catch (error) {
+      const consequence =
+        'so the store cannot end the transactions of a killed process: their events are blocked for ' +
+        `${lifetimeLimit} (60 s by default) or longer`;
+      if (hasCode(error, apiStrictError))
+        return `the client sets serverApi.strict, which forbids $currentOp and killSessions, ${consequence}. Nor can it read that limit to warn about slow handlers. Set strict: false`;
+      return hasCode(error, unauthorized, atlasError)
+        ? `the server does not allow $currentOp (${errorText(error)}), ${consequence}`
+        : undefined;
+    }
+  }
+
+  private async listSessions(): Promise<MongoDocument[]> {
+    const { client } = await this.mongo.connect();
+    const admin = client.db('admin') as MongoDatabase;
+    // The id of a session is a UUID, which a plain buffer is not.
+    return admin.aggregate(operationsOfClients, { ...readAs, promoteBuffers: false }).toArray();
+  }
+
   private async canRetry(error: unknown, election: string): Promise<boolean> {
     if (error instanceof EarlyCommitError) return false;
     if (!isUnreachable(error) && !hasLabel(error, 'TransientTransactionError')) return false;
@@ -147,8 +172,7 @@ export class Transactions<Session> {
     try {
       const { client } = await this.mongo.connect();
       const admin = client.db('admin') as MongoDatabase;
-      // The id of a session is a UUID, which a plain buffer is not.
-      const sessions = await admin.aggregate(operationsOfClients, { ...readAs, promoteBuffers: false }).toArray();
+      const sessions = await this.listSessions();
       const isOpen = new Set(
         sessions.filter(({ type }) => type !== idleSession).map(({ connectionId }) => connectionId),
       );
@@ -252,7 +276,11 @@ const endedByServer =
 /** The server's parameter. */
 const lifetimeLimit = 'transactionLifetimeLimitSeconds';
 
+const unauthorized = 13;
 const writeConflict = 112;
+const apiStrictError = 323;
+/** Atlas rejects commands that its tier does not support with this code. */
+const atlasError = 8_000;
 const noSuchTransaction = 251;
 
 /** How often this process looks for abandoned transactions at most. Unit: milliseconds. */

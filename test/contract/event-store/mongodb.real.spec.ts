@@ -1,5 +1,5 @@
 import type { Type } from '@nestjs/common';
-import { Controller } from '@nestjs/common';
+import { Controller, Logger } from '@nestjs/common';
 import { Payload } from '@nestjs/microservices';
 import { MongoClient } from 'mongodb';
 import type { ClientSession } from 'mongodb';
@@ -12,7 +12,7 @@ import { eventStoreContract, outboxContract } from 'nestjs-stan/testing';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { runInNewContext } from 'node:vm';
-import { afterAll, describe, expect, it } from 'vitest';
+import { afterAll, describe, expect, it, vi } from 'vitest';
 import { runCli } from '../../../lib/cli/run-cli.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract } from '../../support/contract.js';
@@ -74,6 +74,29 @@ describeWithMongo('MongoEventStore', () => {
       for (const { title, run } of outboxContract(() => (made ??= storeOn(adapter())))) it(`outbox: ${title}`, run);
     });
   }
+
+  it.each([true, false])('warns at start only if the strict server API limits it (strict: %s)', async (strict) => {
+    const warn = vi.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
+    cleanUpAfterTest(() => warn.mockRestore());
+    await storeOn(fromMongo(await connect({ serverApi: { version: '1', strict } }), mongo.database()));
+    expect(warn.mock.calls).toEqual(strict ? [[expect.stringMatching(/serverApi\.strict.*killed process/)]] : []);
+  });
+
+  it('never reads a key as a query operator', async () => {
+    const { store } = await makeWorld();
+    const entity = { consumer: 'orders', stream: 'ticket', key: '17', version: 2 };
+    await store.transaction((session) => store.park(session, { ...entity, ...parkedFacts }, 0));
+    const hostile = { ...entity, key: { $ne: '' } as never };
+    const calls = [
+      () => store.listParked('orders', { key: hostile.key, limit: 10 }),
+      () => store.listParked(hostile.key, { limit: 10 }),
+      () => store.transaction((session) => store.skip(session, hostile)),
+      () => store.transaction((session) => store.retryParked(session, hostile)),
+      () => store.transaction((session) => store.takeParked(session, hostile)),
+    ];
+    for (const call of calls) await expect(call()).rejects.toMatchObject({ code: 'STAN_INVALID_OPTION' });
+    expect(await new StanParked(store, 'orders').list({ key: 17 as never })).toHaveLength(1);
+  });
 
   it('refuses a server without transactions, and says how to get them', async () => {
     const standalone = await MongoServer.start({ as: 'standalone' });

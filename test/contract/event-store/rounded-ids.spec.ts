@@ -41,7 +41,10 @@ contract('64-bit ids that are published as JSON numbers', (t) => {
       }),
     ];
     const subscription = durableQueue(fresh('billing'));
-    const { server } = await t.app({ controllers, server: { store: new MemoryEventStore(), subscription, deserializer } });
+    const { server } = await t.app({
+      controllers,
+      server: { store: new MemoryEventStore(), subscription, deserializer },
+    });
     server.on('deliverySkipped', () => outcomes.push('skipped'));
     server.on('parked', () => outcomes.push('parked'));
     const client = await t.client({ serializer: { serialize: ({ data }) => data } });
@@ -55,21 +58,34 @@ contract('64-bit ids that are published as JSON numbers', (t) => {
   it.each([
     ['a duplicate in the inbox', { inbox }, 'inbox.id'],
     ['a stale version', { version }, 'version.key'],
-    
-  ])('become a dead letter instead of %s', async (_, options,  option) => {
-    const { outcomes, errors } = await run(options, [[first, 0], [second, 0]]);
+  ])('become a dead letter instead of %s', async (_, options, option) => {
+    const { outcomes, errors } = await run(options, [
+      [first, 0],
+      [second, 0],
+    ]);
     expect(outcomes).toEqual(['handled 1790000000000000000']);
     expect(errors).toEqual([expect.stringMatching(new RegExp(`${option}.*JSON.parse rounds.*deserializer`))]);
   });
 
   it('are parked, but become a dead letter instead of being merged with another parked event', async () => {
-    const { outcomes, errors } = await run({ version }, [[first, 5], [second, 5]]);
+    const { outcomes, errors } = await run({ version }, [
+      [first, 5],
+      [second, 5],
+    ]);
     expect(outcomes).toEqual(['parked']);
     expect(errors).toEqual([expect.stringContaining('JSON.parse rounds')]);
   });
 
   it('stay distinct with a deserializer that keeps their digits, and true duplicates are skipped', async () => {
-    const result = await run({ inbox }, [[first, 0], [second, 0], [first, 0]], longIntegersAsStrings);
+    const result = await run(
+      { inbox },
+      [
+        [first, 0],
+        [second, 0],
+        [first, 0],
+      ],
+      longIntegersAsStrings,
+    );
     expect(result).toEqual({ outcomes: [`handled ${first}`, `handled ${second}`, 'skipped'], errors: [] });
   });
 });

@@ -17,7 +17,7 @@ describe('an edited payload', () => {
     ['{"name":"a b","id":9007199254740993,"price":1.0}', '{"name":"c","id":9007199254740993,"price":1.0}'],
     ['{ "name": "a b", "say": "\\"  \\\\" }', '{"name":"c","say":"\\"  \\\\"}'],
     ['\uFEFF{"name":"a b"}', '\uFEFF{"name":"c"}'],
-['a b', 'c'],
+    ['a b', 'c'],
     ['a b\n', 'c\n'],
   ])('is changed only where somebody has changed it: %j', async (payload, edited) => {
     expect(await edit(payload, 'sed -i s/a.b/c/')).toBe(edited);

@@ -13,7 +13,9 @@ describe('the payload reader of the commands', () => {
     const json = fc.tuple(fc.constantFrom('', '\uFEFF', '\uFEFF\uFEFF'), fc.json(), fc.constantFrom('', '\n', ','));
     const payloads = fc.oneof(
       fc.uint8Array().map((bytes) => Buffer.from(bytes)),
-      fc.tuple(json, fc.constantFrom('utf8', 'latin1')).map(([parts, encoding]) => Buffer.from(parts.join(''), encoding)),
+      fc
+        .tuple(json, fc.constantFrom('utf8', 'latin1'))
+        .map(([parts, encoding]) => Buffer.from(parts.join(''), encoding)),
     );
     const property = fc.property(payloads, (bytes) => {
       const payload = readPayload(bytes);
@@ -42,13 +44,22 @@ describe('the payload reader of the commands', () => {
 
   it('finds only fields that the payload has', () => {
     const data = parseExactly('{"price":1.0,"user":{"name":"Ann"}}');
-    expect(['user.name', 'price.text', 'constructor'].map((path) => getField(data, path))).toEqual(['Ann', undefined, undefined]);
+    expect(['user.name', 'price.text', 'constructor'].map((path) => getField(data, path))).toEqual([
+      'Ann',
+      undefined,
+      undefined,
+    ]);
   });
 
   it('leaves line separators in a streamed JSON list unchanged', async () => {
     const io = testIo();
     const values = [{ text: 'a\u2028b\u2029c\r\nd' }];
-    await printJsonList(io, (async function* () { yield* values; })());
+    await printJsonList(
+      io,
+      (async function* () {
+        yield* values;
+      })(),
+    );
     expect(JSON.parse(io.out())).toEqual(values);
   });
 });
