@@ -9,7 +9,7 @@ COPY nest-cli.json tsconfig.json tsconfig.build.json ./
 COPY lib lib
 COPY sample-app sample-app
 COPY scripts scripts
-# As it is published: the command brings along what it needs.
+# The published build, which inlines the dependencies of the CLI.
 RUN npm run build:package
 RUN npm ci --omit=dev --omit=optional --ignore-scripts
 

@@ -1,12 +1,12 @@
 # The real server, Postgres and both services on one machine:
 #   docker compose -f infra/docker-compose.yml up --build
 
-# What both services have in common.
+# Shared by both services.
 x-service: &service
   build: { context: .., dockerfile: infra/Dockerfile }
   image: nestjs-stan-sample:0.1.0
   depends_on:
-    # It has no shell to be asked for its health; a service waits for it by itself.
+    # The broker's image has no shell for a health check; the services wait for it themselves.
     nats-streaming: { condition: service_started }
     postgres: { condition: service_healthy }
   init: true
@@ -31,7 +31,7 @@ x-service: &service
 services:
   nats-streaming:
     image: nats-streaming:0.25.6
-    # Heartbeats, store and channels as in infra/k8s/nats-streaming.yaml, which says why.
+    # infra/k8s/nats-streaming.yaml explains these flags.
     command: -p 4222 -m 8222 -cid ticketing -hbi 5s -hbt 5s -hbf 2 -st FILE --dir /data/stan -mc 500
     ports: ['127.0.0.1:4222:4222', '127.0.0.1:8222:8222']
     volumes: ['stan:/data']
@@ -49,7 +49,7 @@ services:
       - postgres:/var/lib/postgresql
       - ./postgres/create-databases.sql:/docker-entrypoint-initdb.d/create-databases.sql:ro
     healthcheck:
-      # Over TCP: while the databases are being made the server listens on its socket alone.
+      # Over TCP, because the server listens only on its Unix socket while it creates the databases.
       test: [CMD, pg_isready, '-h', '127.0.0.1', '-U', postgres]
       interval: 2s
       timeout: 3s

@@ -1,5 +1,5 @@
-# The STAN server. One replica and never more: two servers on one store are a fault tolerance group, which needs other
-# flags, and two servers without a common store are two different event buses.
+# The STAN server. Keep it at one replica: two servers on one store are a fault tolerance group, which needs other
+# flags, and two servers with separate stores are two separate brokers.
 apiVersion: v1
 kind: Service
 metadata:
@@ -26,7 +26,7 @@ spec:
       labels: { app.kubernetes.io/name: nats-streaming, app.kubernetes.io/part-of: ticket-shop }
     spec:
       automountServiceAccountToken: false
-      # It writes its state at once; what it needs this time for is to close its files.
+      # Time to close its files; its state is already on disk.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -44,14 +44,14 @@ spec:
             - '8222'
             - '-cid'
             - ticketing
-            # A killed service is noticed within 15 s, one that is cut off within 30 s; by default it takes 330 and 440 s.
+            # Detects a killed service within 15 s and an unreachable one within 30 s. The defaults take 330 and 440 s.
             - '-hbi'
             - 5s
             - '-hbt'
             - 5s
             - '-hbf'
             - '2'
-            # Without it everything is in memory, and gone with the pod.
+            # The default memory store is lost with the pod.
             - '-st'
             - FILE
             - '--dir'
@@ -62,7 +62,7 @@ spec:
           ports:
             - { name: client, containerPort: 4222 }
             - { name: monitoring, containerPort: 8222 }
-          # Reading a large store takes its time: a minute and a half before anybody may find it dead.
+          # Allows 90 s for loading a large store before the liveness probe starts.
           startupProbe:
             httpGet: { path: /streaming/serverz, port: monitoring }
             periodSeconds: 3

@@ -1,6 +1,6 @@
-# The service that sells tickets, with a copy of them that it makes from their events.
-# A StatefulSet although it keeps nothing on disk: its pods have names that stay. The client id is the pod's name, so a pod
-# that was killed and comes back replaces its dead self at the STAN server at once, before any heartbeat has noticed.
+# Sells tickets, and keeps a copy of them that it builds from their events.
+# A StatefulSet for its stable pod names: the name is the client id, so a restarted pod takes over its old session at
+# once.
 apiVersion: v1
 kind: Service
 metadata:
@@ -37,8 +37,8 @@ spec:
       labels: { app.kubernetes.io/name: orders, app.kubernetes.io/part-of: ticket-shop }
     spec:
       automountServiceAccountToken: false
-      # Above preStop (3 s) and nestjs-stan's drainTimeoutMs (10 s): SIGKILL in the middle of a drain loses nothing, but its
-      # events wait until their ack wait is over.
+      # Above preStop (3 s) plus drainTimeoutMs (10 s). A SIGKILL during the drain loses nothing, but delays its events
+      # by an ack wait.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -63,18 +63,18 @@ spec:
             tcpSocket: { port: http }
             periodSeconds: 2
             failureThreshold: 60
-          # 503 while it cannot reach the STAN server or the database: it gets no requests then.
+          # Returns 503, and gets no traffic, while it cannot serve requests.
           readinessProbe:
             httpGet: { path: /health, port: http }
             periodSeconds: 5
             timeoutSeconds: 3
-          # Not /health: a restart brings neither the STAN server nor the database back.
+          # Not /health: a restart fixes neither the broker nor the database.
           livenessProbe:
             tcpSocket: { port: http }
             periodSeconds: 10
             failureThreshold: 6
           lifecycle:
-            # Requests that are on their way to this pod still find it.
+            # Lets requests that are already routed to this pod arrive.
             preStop: { exec: { command: [sleep, '3'] } }
           resources:
             requests: { cpu: 100m, memory: 128Mi }

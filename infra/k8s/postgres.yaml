@@ -1,12 +1,12 @@
-# A Postgres to try the shop with: one pod, one volume, no backup. In production take the one you run already, and put
-# its two URLs into the secret `shop-databases`.
+# A Postgres for trying out the shop: one pod, one volume, no backup. In production, put the URLs of your own databases
+# into the secret `shop-databases`.
 apiVersion: v1
 kind: Secret
 metadata:
   name: shop-databases
   labels: { app.kubernetes.io/part-of: ticket-shop }
 type: Opaque
-# Everybody knows these: replace them before anything but a first try.
+# These credentials are public: replace them for any real use.
 stringData:
   postgres-password: change-me
   tickets-url: postgres://postgres:change-me@postgres:5432/tickets
@@ -62,7 +62,7 @@ spec:
               valueFrom: { secretKeyRef: { name: shop-databases, key: postgres-password } }
           ports:
             - { name: postgres, containerPort: 5432 }
-          # Over TCP: while the databases are being made the server listens on its socket alone.
+          # Over TCP, because the server listens only on its Unix socket while it creates the databases.
           startupProbe:
             exec: { command: [pg_isready, '-h', '127.0.0.1', '-U', postgres] }
             periodSeconds: 3

@@ -8,7 +8,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }} has no session ({{ $labels.client }})'
-          description: 'It neither gets nor publishes events. Is the server up, and reachable from there?'
+          description: 'It can neither receive nor publish events. Check that the broker is up and reachable.'
       - alert: StanLagGrows
         expr: >-
           max by (job, subject, queue_group, durable) (stan_lag_events) > 1000
@@ -17,14 +17,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.queue_group }} falls behind on {{ $labels.subject }}: {{ $value }} events'
-          description: 'More events come than are handled. Look at handler duration and concurrency; add instances.'
+          description: 'Events arrive faster than they are handled. Check handler duration and concurrency, or add instances.'
       - alert: StanDurableOffline
         expr: max by (job, subject, queue_group, durable) (stan_durable_offline) == 1
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: 'nobody is subscribed to {{ $labels.subject }} as {{ $labels.durable }}'
-          description: 'Its events wait at the server until somebody is, or until the limits of the channel drop them.'
+          summary: 'the durable {{ $labels.durable }} on {{ $labels.subject }} is offline'
+          description: 'Its events wait on the server until the service starts, or until retention limits drop them.'
       - alert: StanEventsLost
         expr: max by (job, subject, queue_group, durable) (increase(stan_lost_events_total[10m])) > 0
         labels: { severity: critical }
@@ -32,7 +32,7 @@ groups:
           summary: '{{ $value }} events of {{ $labels.subject }} were dropped before {{ $labels.queue_group }} got them'
           description: 'The limits of the channel dropped them. Raise max_msgs, max_bytes or max_age, or handle faster.'
       - alert: StanDeadLetters
-        # The second part is for what a new instance gave up on before its first scrape: increase() needs two values.
+        # The second part catches dead letters from before a new instance's first scrape: increase() needs two samples.
         expr: >-
           sum by (job, subject, handler) (increase(stan_handled_total{outcome="dead_lettered"}[10m])) > 0
           or sum by (job, subject, handler) (
@@ -40,8 +40,8 @@ groups:
           ) > 0
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.handler }} gave up on {{ $value }} events of {{ $labels.subject }}'
-          description: 'nestjs-stan dead-letters list shows why; replay them once the cause is mended.'
+          summary: '{{ $labels.handler }} dead-lettered {{ $value }} events of {{ $labels.subject }}'
+          description: 'nestjs-stan dead-letters list shows why; replay them once the cause is fixed.'
       - alert: StanHandlersFail
         expr: >-
           sum by (job, subject, handler) (rate(stan_handled_total{outcome="failed"}[5m]))
@@ -52,7 +52,7 @@ groups:
           summary: '{{ $labels.handler }} fails on more than a tenth of its runs'
           description: 'The log of the service names the error and the trace.'
       - alert: StanPublishesFail
-        # The second part is for a series that begins with 1: increase() needs two values.
+        # The second part catches a series that starts at 1: increase() needs two samples.
         expr: >-
           sum by (job) (increase(stan_published_total{outcome="failed"}[5m])) > 0
           or sum by (job) (
@@ -62,18 +62,18 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.job }} cannot publish: {{ $value }} events are not known to be stored'
-          description: 'What is published without an outbox is lost for others when the process ends.'
+          description: 'Events published without the outbox are lost when the process exits.'
       - alert: StanVersionMissing
         expr: max by (job, stream) (stan_oldest_parked_seconds) > 300
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: 'an event of {{ $labels.stream }} has waited {{ $value }} s for an earlier version'
-          description: 'Replay the dead letter of the version that is missing, or give it up with StanParked.skip().'
+          description: 'Replay the dead letter of the missing version, or skip it with StanParked.skip().'
       - alert: StanMonitoringDown
         expr: min by (job) (stan_monitoring_up) == 0
         for: 10m
         labels: { severity: info }
         annotations:
-          summary: 'the monitoring port does not answer {{ $labels.job }}: lag is not known'
+          summary: '{{ $labels.job }} cannot reach the monitoring port, so its lag is unknown'
           description: 'Health stays degraded meanwhile; events are handled as before.'

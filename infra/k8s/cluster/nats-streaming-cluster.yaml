@@ -1,14 +1,13 @@
-# Three STAN servers as a raft cluster, to apply in the place of ../nats-streaming.yaml. It
-# goes on while one of three is away. Clients reach all of them by the service `nats-streaming-cluster`; only the leader
-# serves them, wherever they are connected.
+# A Raft cluster of three STAN servers, which survives the loss of one. Apply it instead of ../nats-streaming.yaml.
+# Clients can connect to any server through the service `nats-streaming-cluster`; the leader serves them all.
 apiVersion: v1
 kind: Service
 metadata:
   name: nats-streaming-cluster
   labels: { app.kubernetes.io/name: nats-streaming-cluster, app.kubernetes.io/part-of: ticket-shop }
 spec:
-  # Headless: each server has a name of its own, by which the others find it; also before it is ready, since none is ready
-  # without the others.
+  # Headless, so that each server has its own DNS name. The names must resolve before the pods are ready, since
+  # readiness needs a quorum.
   clusterIP: None
   publishNotReadyAddresses: true
   selector: { app.kubernetes.io/name: nats-streaming-cluster }
@@ -17,7 +16,7 @@ spec:
     - { name: routes, port: 6222, targetPort: routes }
     - { name: monitoring, port: 8222, targetPort: monitoring }
 ---
-# A drain of nodes takes one server at a time: two of three must stay, or nothing can be stored.
+# A node drain may evict one server at a time: publishing needs two of three.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -36,8 +35,7 @@ metadata:
 spec:
   serviceName: nats-streaming-cluster
   replicas: 3
-  # All three at once at the first start: one alone waits for a leader, and would never be ready. An update still goes one
-  # by one.
+  # Start all three at once, since a single server never becomes ready. Updates still roll one pod at a time.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app.kubernetes.io/name: nats-streaming-cluster }
@@ -55,7 +53,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       affinity:
         podAntiAffinity:
-          # Two on one machine are lost together.
+          # Two servers on one node would fail together.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
@@ -86,12 +84,12 @@ spec:
             - /data/stan
             - '-mc'
             - '500'
-            # The NATS servers inside of the three, as one.
+            # Clusters the three embedded NATS servers.
             - '--cluster'
             - nats://0.0.0.0:6222
             - '--routes'
             - nats://nats-streaming-cluster-0.nats-streaming-cluster:6222,nats://nats-streaming-cluster-1.nats-streaming-cluster:6222,nats://nats-streaming-cluster-2.nats-streaming-cluster:6222
-            # The raft group. The server leaves its own id out of its peers.
+            # The Raft group. Each server ignores its own id in the list of peers.
             - '--clustered'
             - '--cluster_node_id'
             - $(POD_NAME)
@@ -107,9 +105,8 @@ spec:
             httpGet: { path: /streaming/serverz, port: monitoring }
             periodSeconds: 3
             failureThreshold: 30
-          # Says what it is, for `kubectl describe pod`, and is ready as the leader and as a follower: clients may be connected
-          # to either. A candidate has no majority. An answer of another kind of group is told too: a standby of a fault
-          # tolerance group answers 204, without a body.
+          # Prints the role for `kubectl describe pod`. Leaders and followers are ready, since clients may connect to
+          # either; a candidate has no quorum. The standby of a fault tolerance group responds with an empty 204.
           readinessProbe:
             exec:
               command:

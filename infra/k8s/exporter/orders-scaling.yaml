@@ -1,5 +1,5 @@
-# Needs KEDA in the cluster: one more instance of "orders" for each 500 events that wait for it. An unknown durable is no lag
-# of 0 but an error, so a misspelt name does not scale the service down.
+# Needs KEDA. Runs one instance of "orders" per 500 waiting events. An unknown durable is an error rather than a lag of
+# 0, so a misspelled name does not scale the service down.
 apiVersion: keda.sh/v1alpha1
 kind: ScaledObject
 metadata:

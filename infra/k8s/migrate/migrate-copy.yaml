@@ -1,5 +1,5 @@
-# While a team leaves NATS Streaming (docs/migrating-to-jetstream.md): copies every channel to JetStream and follows it until
-# "migrate finish": delete it then. One replica; a pod that was killed goes on where the last one stopped.
+# The copy step of docs/migrating-to-jetstream.md. Delete it after "migrate finish". A restarted pod resumes where the
+# last one stopped.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -7,7 +7,7 @@ metadata:
   labels: { app.kubernetes.io/name: migrate-copy, app.kubernetes.io/part-of: ticket-shop }
 spec:
   replicas: 1
-  # Two at a time would refuse each other.
+  # Only one copier can run at a time.
   strategy: { type: Recreate }
   selector:
     matchLabels: { app.kubernetes.io/name: migrate-copy }
