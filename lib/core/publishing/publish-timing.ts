@@ -7,6 +7,7 @@ import { assertSubject } from '../options/subscription.js';
 import type { StanEmitOptions } from '../payload/headers.js';
 
 /** The server counts nanoseconds since 1970 in 64 bits. */
+const minDueTimeMs = Date.UTC(1678, 0);
 const maxDueTimeMs = Date.UTC(2262, 0);
 const minTtlMs = 1_000;
 /** The server counts nanoseconds in 64 bits. */
@@ -73,11 +74,14 @@ function resolveDueTime(delayMs: unknown, at: unknown, owner: string): number | 
   if (delayMs !== undefined && at !== undefined)
     throw new InvalidOptionError('delayMs', 'to be left out beside at', delayMs, { owner });
   if (at !== undefined) {
-    if (isDate(at) && at.getTime() < maxDueTimeMs) return at.getTime();
-    throw new InvalidOptionError('at', 'a valid Date before the year 2262', at, { owner });
+    if (isDate(at) && at.getTime() >= minDueTimeMs && at.getTime() < maxDueTimeMs) return Math.max(0, at.getTime());
+    throw new InvalidOptionError('at', 'a valid Date from the year 1678 and before the year 2262', at, { owner });
   }
   if (delayMs === undefined) return undefined;
-  const atMs = typeof delayMs === 'number' && delayMs >= 0 ? Date.now() + delayMs : NaN;
+  // Like a time in the past, a delay that is already over means now.
+  const atMs = typeof delayMs === 'number' && Number.isFinite(delayMs) ? Date.now() + Math.max(0, delayMs) : NaN;
   if (atMs < maxDueTimeMs) return Math.ceil(atMs);
-  throw new InvalidOptionError('delayMs', 'milliseconds from 0, to a time before the year 2262', delayMs, { owner });
+  throw new InvalidOptionError('delayMs', 'a number of milliseconds that ends before the year 2262', delayMs, {
+    owner,
+  });
 }

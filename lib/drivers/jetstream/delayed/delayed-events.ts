@@ -20,8 +20,6 @@ import {
 } from './schedule-stream.js';
 import { assertDeliversDelayed, getDelaySupport, toUnsupportedError } from './server-support.js';
 
-export { createScheduleHeaders, formatTtl, toScheduleSubject } from './schedule.js';
-
 export interface DelayedEventsHost {
   readonly reconnector: Reconnector;
   readonly timeoutMs: number;
@@ -126,14 +124,13 @@ export class DelayedEvents {
       );
     }
     const { usage } = this;
-    if (usage.bytes > usage.maxBytes * maxFillRatio) {
-      // The estimate does not know what was delivered or cancelled. The next attempt asks the server.
-      this.expireRoutes();
-      throw new JetStreamApiError(`the stream "${route.stream.name}" may be nearly full`, 503);
-    }
+    const isNearlyFull = (): boolean => usage.bytes > usage.maxBytes * maxFillRatio;
+    if (isNearlyFull()) throw new JetStreamApiError(`the stream "${route.stream.name}" may be nearly full`, 503);
     const storedBytes = ownBytes + scheduleOverheadBytes;
     if (usage.bytes + storedBytes > usage.maxBytes) throw toFullError(route.stream.name, 'max_bytes');
     usage.bytes += storedBytes;
+    // The estimate ignores what was delivered or cancelled, so the next event asks the server.
+    if (isNearlyFull()) this.expireRoutes();
   }
 
   /** Call it after {@link find} for an event with an id, which may replace another. Rejects with a `JetStreamApiError`. */
@@ -173,8 +170,13 @@ export class DelayedEvents {
     const { name, max_bytes: maxBytes = -1, max_msgs: maxMessages = -1 } = later.config;
     // `connect` has purged what was delivered.
     if (maxBytes > 0 || maxMessages > 0) later = await this.api.streamInfo(name);
-    assertCapacity(later);
     this.usage = { bytes: later.state.bytes, maxBytes: maxBytes > 0 ? maxBytes : Infinity };
+    try {
+      assertCapacity(later);
+    } catch (error) {
+      this.expireRoutes();
+      throw error;
+    }
     if ((target.config.duplicate_window ?? 0) === 0) {
       const reason = `the stream "${targetName}" has no duplicate window, so it stores events with the same id twice`;
       this.warnOnce(pattern, configurationError(reason, 'set its duplicate_window'));

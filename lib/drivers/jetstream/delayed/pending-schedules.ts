@@ -1,3 +1,5 @@
+import pLimit from 'p-limit';
+
 import { pauseFor } from '../../../core/clock.js';
 import type { Clock } from '../../../core/clock.js';
 import { PublishRefusedError } from '../../../core/errors/publish.js';
@@ -11,10 +13,12 @@ export interface Replacement {
   /** Extra header lines. */
   readonly headers: string;
   /** Call it after the ack. False: the old schedule fell due in the meantime, and may have purged the new one. */
-  isInTime(): boolean;
+  readonly isInTime: () => boolean;
 }
 
 const pollMs = 20;
+/** A cluster drops the API requests of all clients when its queue overflows. */
+const maxConcurrentReads = 32;
 
 /**
  * Replaces and cancels schedules. A schedule that fires purges its subject, including a replacement that was stored after the
@@ -23,6 +27,7 @@ const pollMs = 20;
 export class PendingSchedules {
   /** Without the permission to read schedules, they are replaced and cancelled unchecked. */
   private mayRead = true;
+  private readonly limit = pLimit(maxConcurrentReads);
 
   constructor(
     private readonly api: JetStreamApi,
@@ -41,7 +46,7 @@ export class PendingSchedules {
     const { clock } = this;
     const deadline = clock.nowMs() + this.timeoutMs;
     for (;;) {
-      const old = await this.read(stream, subject);
+      const old = await this.limit(() => this.read(stream, subject));
       if (old === 'forbidden') return { headers: '', isInTime: () => true };
       if (old !== 'due') {
         const headers = `Nats-Expected-Last-Subject-Sequence: ${old?.sequence ?? 0}\r\n`;
@@ -57,7 +62,7 @@ export class PendingSchedules {
   async cancel(stream: string, subject: string): Promise<boolean> {
     let sequence: number | undefined;
     for (;;) {
-      const old = await this.read(stream, subject);
+      const old = await this.limit(() => this.read(stream, subject));
       if (old === 'forbidden') return this.purge(stream, { filter: subject });
       if (old === undefined || old === 'due') return false;
       if (old.sequence === sequence) throw new JetStreamApiError(`the stream "${stream}" did not purge it`, 503);

@@ -12,7 +12,8 @@ import type { JetStreamWire } from '../connection/outbound-commands.js';
 import { rawHeaders } from '../connection/vendor-internals.js';
 import type { NatsConnection, NatsMessage } from '../connection/vendor-internals.js';
 import type { DelayedEvents } from '../delayed/delayed-events.js';
-import { createScheduleHeaders, formatTtl, toScheduleSubject } from '../delayed/delayed-events.js';
+import { toLateReplacementError } from '../delayed/pending-schedules.js';
+import { createScheduleHeaders, formatTtl, toScheduleSubject } from '../delayed/schedule.js';
 import { parseJsonObject } from '../jetstream-api.js';
 import type { JetStreamStreams } from '../jetstream-streams.js';
 import type { KnownStream } from '../stream-cache.js';
@@ -206,6 +207,7 @@ export class JetStreamPublisher implements StreamRouter {
 
   private send(publish: Publish, stream: KnownStream): void {
     const { subject, data, headerText, options } = publish;
+    if (options?.isDelayed === true && !this.admit(publish, options)) return;
     const messageId = publish.eventId === '' ? publish.messageId : this.applyEventId(publish, stream);
     publish.stream = stream;
     // The attempt may stay open long after the ledger has released the event.
@@ -230,6 +232,17 @@ export class JetStreamPublisher implements StreamRouter {
       this.open.take(key);
       const cause = new PublishRefusedError(subject, errorText(error), { retryable: true });
       queueMicrotask(() => publish.done({ outcome: 'not-sent', cause }, publish.messageId));
+    }
+  }
+
+  /** Fails a delayed event that could be stored, but not delivered. */
+  private admit({ subject, data, headerText, done, messageId }: Publish, { address }: SendOptions): boolean {
+    try {
+      this.host.later.assertAdmitted(subject, address, data.length + headerText.length);
+      return true;
+    } catch (error) {
+      queueMicrotask(() => done({ outcome: 'not-sent', cause: toLookupError(subject, error) }, messageId));
+      return false;
     }
   }
 
@@ -258,11 +271,13 @@ export class JetStreamPublisher implements StreamRouter {
     if (stream?.acks.hasSent(ack) === true && this.open.at(key) === publish) this.settle(key, publish, ack);
   }
 
-  private settle(key: number, { subject, messageId, done }: Publish, ack: PubAck): void {
+  private settle(key: number, { subject, messageId, done, options }: Publish, ack: PubAck): void {
     this.open.take(key);
     // `{"seq":0,"duplicate":true}` means that the event is known, but not stored by a majority.
-    if (ack.error === undefined && ack.seq !== undefined && ack.seq > 0) done(undefined, messageId, ack.duplicate);
-    else done(toPublishError(subject, ack), messageId);
+    if (ack.error !== undefined || ack.seq === undefined || ack.seq === 0)
+      done(toPublishError(subject, ack), messageId);
+    else if (ack.duplicate === true || options?.isInTime?.() !== false) done(undefined, messageId, ack.duplicate);
+    else done({ outcome: 'refused', cause: toLateReplacementError(subject) }, messageId);
   }
 }
 

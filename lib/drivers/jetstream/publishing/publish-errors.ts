@@ -9,6 +9,9 @@ import type { PubAck } from './ack-source.js';
 /** The status while an earlier attempt to publish the same event is being stored. */
 const inProgress = 409;
 
+/** The schedule that a delayed event replaces has just fired or changed; the next attempt reads it again. */
+const wrongLastSequence: ReadonlySet<number> = new Set([10_071, 10_164]);
+
 /** The failure of a publish that the stream did not store. */
 export function toPublishError(subject: string, { error }: PubAck): PublishAttemptError {
   const {
@@ -18,7 +21,7 @@ export function toPublishError(subject: string, { error }: PubAck): PublishAttem
   } = error ?? {};
   const { kind, advice } = classifyApiError(errorCode, code, description);
   const isInProgress = code === inProgress;
-  const retryable = isInProgress || kind === 'passes' || kind === 'missing';
+  const retryable = isInProgress || kind === 'passes' || kind === 'missing' || wrongLastSequence.has(errorCode);
   const cause = new PublishRefusedError(subject, description, { retryable, mayBeStored: isInProgress, advice });
   return { outcome: isInProgress ? 'unknown' : 'refused', cause };
 }

@@ -27,4 +27,6 @@ export interface SendOptions {
   readonly expires: boolean;
   /** Complete header lines. */
   headers: string;
+  /** For a replacement: false once the schedule that it replaces is due. */
+  isInTime?: () => boolean;
 }

@@ -100,7 +100,9 @@ export class WaitingPublishes {
 
   private async prepareReplacement({ subject, options }: Publish): Promise<void> {
     if (options?.scheduleId === undefined) return;
-    options.headers += (await this.later.prepareSend(subject, options.scheduleId)).headers;
+    const { headers, isInTime } = await this.later.prepareSend(subject, options.scheduleId);
+    options.headers += headers;
+    options.isInTime = isInTime;
   }
 
   /**

@@ -13,6 +13,8 @@ describe('the terms of an event', () => {
     vi.useFakeTimers({ now: 1_000 });
     try {
       expect(parseTiming({ id: '1', delayMs: 0.5 }, false)).toEqual({ atMs: 1_001, id: '1' });
+      expect(parseTiming({ delayMs: -60_000 }, false)).toEqual({ atMs: 1_000 });
+      expect(parseTiming({ at: new Date('1900-01-01') }, false)).toEqual({ atMs: 0 });
       expect(parseTiming({ at: new Date(5), ttlMs: 1_000 }, false)).toEqual({ atMs: 5, ttlMs: 1_000 });
       expect(parseTiming({ id: '1', ttlMs: 2_500 }, false)).toEqual({ ttlMs: 2_500 });
     } finally {
@@ -25,9 +27,10 @@ describe('the terms of an event', () => {
     ['an invalid date', { at: new Date('soon') }, /"at".*valid Date/],
     ['a date as text', { at: '2030-01-01T00:00:00Z' }, /"at".*valid Date/],
     ['a date that the server cannot count to', { at: new Date('3000-01-01') }, /"at".*2262/],
-    ['a delay below 0', { delayMs: -1 }, /"delayMs".*from 0.*got -1/],
-    ['a delay as text', { delayMs: '5' }, /"delayMs".*from 0/],
-    ['no number', { delayMs: NaN }, /"delayMs".*from 0/],
+    ['a date before the server can count', { at: new Date('0001-01-01') }, /"at".*1678/],
+    ['an endless negative delay', { delayMs: -Infinity }, /"delayMs".*number of milliseconds/],
+    ['a delay as text', { delayMs: '5' }, /"delayMs".*number of milliseconds/],
+    ['no number', { delayMs: NaN }, /"delayMs".*number of milliseconds/],
     ['a delay without end', { delayMs: Infinity }, /"delayMs".*2262/],
     ['a life below a second', { ttlMs: 999 }, /"ttlMs".*from 1000 .*got 999/],
     ['a life beyond what the server counts', { ttlMs: 1e13 }, /"ttlMs".*to 9000000000000/],
