@@ -29,22 +29,27 @@ export interface ClientInfo {
 export interface AppMetadata {
   readonly handlers: readonly HandlerInfo[];
   readonly clients: readonly ClientInfo[];
+  /** Clients whose options come from a factory that has not run, so that a contract in its result is unknown. */
+  readonly unreadClients: number;
 }
 
 /** Reads the handlers and the clients' contracts of an app, also of one that was made with `preview: true`. */
 export function readAppMetadata(app: INestApplicationContext, defaults: StanSubscriptionOptions): AppMetadata {
   const handlers: HandlerInfo[] = [];
   const clients: ClientInfo[] = [];
+  let unreadClients = 0;
   const modules = [...getModules(app).values()];
   const server = getHandlerDefaults(modules, defaults);
   for (const module of modules) {
     for (const { metatype } of module.controllers.values())
       if (typeof metatype === 'function') handlers.push(...findHandlers(metatype as ControllerClass, server));
-    const provided: unknown = module.providers.get(clientContractToken)?.instance;
+    const provider = module.providers.get(clientContractToken);
+    const provided: unknown = provider?.instance ?? undefined;
+    if (provider !== undefined && provided === undefined) unreadClients += 1;
     const client = toClientInfo(provided as ClientContract | undefined);
     if (client !== undefined) clients.push(client);
   }
-  return { handlers, clients };
+  return { handlers, clients, unreadClients };
 }
 
 /** In a document of several services it is not known to which of them a handler belongs. */

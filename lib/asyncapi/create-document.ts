@@ -91,12 +91,16 @@ export interface OpenPayload {
 export async function describeApp(
   app: INestApplicationContext,
   options: AsyncApiOptions,
-): Promise<{ readonly document: AsyncApiDocument; readonly open: readonly OpenPayload[] }> {
+): Promise<{
+  readonly document: AsyncApiDocument;
+  readonly open: readonly OpenPayload[];
+  readonly unreadClients: number;
+}> {
   const metadata = withClients(readAppMetadata(app, options.defaults ?? {}), options.clients ?? {});
   const writer = new DocumentWriter(hasClasses(metadata) ? await loadClassSchemas() : undefined);
   for (const handler of metadata.handlers) writer.addHandler(handler);
   for (const client of metadata.clients) writer.addClient(client);
-  return { document: writer.write(options), open: writer.open };
+  return { document: writer.write(options), open: writer.open, unreadClients: metadata.unreadClients };
 }
 
 function withClients(metadata: AppMetadata, clients: NonNullable<AsyncApiOptions['clients']>): AppMetadata {

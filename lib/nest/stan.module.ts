@@ -83,7 +83,7 @@ export interface StanServiceAsyncOptions extends Pick<DynamicModule, 'imports'> 
   readonly inject?: FactoryProvider['inject'];
   /** The name of the service, here or from `useFactory`. Only from here it is in documents of an app that is not started. */
   readonly service?: string | undefined;
-  /** What the service may publish. It stands beside `useFactory`, so that documents can be made without starting the app. */
+  /** What the service may publish. `useFactory` may return it instead, but then `nestjs-stan asyncapi` cannot see it. */
   readonly contract?: StanPublishContract | undefined;
   readonly useFactory: (...injected: never[]) => Partial<StanServiceOptions> | Promise<Partial<StanServiceOptions>>;
 }

@@ -10,6 +10,11 @@ import { ServiceWatch } from './diagnostics/service-watch.js';
 import { SseConnections } from './shutdown/sse-connections.js';
 
 /**
+ * Like `startService(app, port, hostname)`, with further options.
+ * @publicApi
+ */
+export function startService(app: INestApplication, options: StartServiceOptions): Promise<void>;
+/**
  * Starts an app whose module imports `StanModule.forRoot()`: HTTP first, if there is a port, so that health checks work
  * from the start, then the event handlers. On SIGTERM running handlers finish, and Server-Sent Events connections are
  * ended. Set global pipes, guards and filters before calling it. Rejects with a `StanError` if the server is unreachable
@@ -18,11 +23,6 @@ import { SseConnections } from './shutdown/sse-connections.js';
  * @publicApi
  */
 export function startService(app: INestApplication, port?: number | string, hostname?: string): Promise<void>;
-/**
- * The same, with options.
- * @publicApi
- */
-export function startService(app: INestApplication, options: StartServiceOptions): Promise<void>;
 export async function startService(
   app: INestApplication,
   portOrOptions?: number | string | StartServiceOptions,

@@ -56,7 +56,10 @@ interface PrintOptions {
 
 async function print(file: string, options: PrintOptions, io: CliIo): Promise<number> {
   const { name, module } = await loadModule(file, options.export);
-  const { document, open } = await describeModule(module, { title: options.title ?? name, version: options.version });
+  const { document, open, unreadClients } = await describeModule(module, {
+    title: options.title ?? name,
+    version: options.version,
+  });
   const text = `${JSON.stringify(document, undefined, 2)}\n`;
   if (options.out === undefined) io.stdout.write(text);
   else await writeFile(options.out, text).catch(failedTo(`write ${options.out}`));
@@ -66,6 +69,12 @@ async function print(file: string, options: PrintOptions, io: CliIo): Promise<nu
       `"${name}" of ${file} handles and emits no events; name the module of the app with --export`,
     );
   for (const { subject, reason } of open) printMessage(io.stderr, `"${subject}" is not described: ${reason}`);
+  if (unreadClients > 0)
+    printMessage(
+      io.stderr,
+      'this command does not run the factories of forRootAsync() and registerAsync(); if one returns a contract, move ' +
+        '"contract" next to useFactory, useClass or useExisting, or the events that it publishes are not described',
+    );
   return options.strict === true && open.length > 0 ? exitCodes.found : exitCodes.fine;
 }
 

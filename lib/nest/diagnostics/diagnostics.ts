@@ -5,7 +5,7 @@ import { checkTransactionLimit } from '../../core/inbox/transaction-limit.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import type { CheckedHandlers } from '../handlers/handlers.js';
 import { nestPatches } from '../patches/patch-table.js';
-import type { AttachedApp, NestModules } from '../patches/registration.js';
+import type { AttachedApp } from '../patches/registration.js';
 import { findEmptiedClasses } from './emptied-classes.js';
 import { checkHandlerOptions } from './handler-options.js';
 import { findIgnoredMethods, findNatsHandlers, findOtherTransportHandlers } from './ignored-methods.js';
@@ -51,7 +51,7 @@ const checks: { readonly beforeConnect: readonly Check[]; readonly afterSubscrib
       if (warning !== undefined) warn(warning);
     },
     async function natsTransport({ app, driver, warn }) {
-      if (app !== undefined && listTransportIds(app.modules)?.has(Transport.NATS) === true)
+      if (app?.listTransportIds().has(Transport.NATS) === true)
         await checkNatsTransport(findNatsHandlers(app.modules), driver, warn);
     },
   ],
@@ -108,10 +108,9 @@ export class Diagnostics {
     if (app === undefined) return [];
     const { modules, registeredModules } = app;
     if (ignored?.app === app && ignored.moduleCount === modules.size) return ignored.problems;
-    const running = hasHandlers ? undefined : listTransportIds(modules);
     const problems = [
       ...findIgnoredMethods(modules, registeredModules, transportId),
-      ...(running === undefined ? [] : findOtherTransportHandlers(modules, transportId, running)),
+      ...(hasHandlers ? [] : findOtherTransportHandlers(modules, transportId, app.listTransportIds())),
     ].map(({ name, reason }) => `${name} is not subscribed: ${reason}`);
     this.ignored = { app, moduleCount: modules.size, problems };
     return problems;
@@ -137,12 +136,3 @@ const unpatchedNest =
   'this app runs on another copy of @nestjs/microservices than nestjs-stan: a failure of a handler arrives as "Internal ' +
   'server error", so NonRetriableException and RetryLaterException have no effect; install nestjs-stan beside the Nest ' +
   'of this app, or one version of Nest for all';
-
-/** The transport ids of all servers of an app; undefined if this version of Nest does not list them. */
-function listTransportIds(modules: NestModules): ReadonlySet<unknown> | undefined {
-  const servers = modules.getRpcTargetRegistry?.();
-  if (servers === undefined) return undefined;
-  const ids = new Set<unknown>();
-  servers.subscribe((server) => ids.add((server as { readonly transportId?: unknown }).transportId)).unsubscribe();
-  return ids;
-}

@@ -1,9 +1,9 @@
 import type { FactoryProvider, InjectionToken } from '@nestjs/common';
 import { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
-import { Observable, isObservable } from 'rxjs';
 
 import { MissingLag, StanLag } from '../../monitoring/index.js';
 import { ClientStan } from '../client-stan.js';
+import { hasStatus, isRealClient } from '../client/mock-client.js';
 import { ServiceWatch } from '../diagnostics/service-watch.js';
 import { StanHealthIndicator } from '../health/stan-health.indicator.js';
 import { ServerStan } from '../server-stan.js';
@@ -87,13 +87,3 @@ const instancesByApp = new WeakMap<
   ModulesContainer,
   { readonly service: string | undefined; readonly provide: InjectionToken; readonly instance: object }[]
 >();
-
-/** An automatic mock may inherit from the class, but has no status. */
-function isRealClient(client: unknown): boolean {
-  return client instanceof ClientStan && isObservable(client.status);
-}
-
-/** Health leaves a mock out, unless the test has given it a `status`. */
-function hasStatus(client: Partial<ClientStan> | undefined): boolean {
-  return isRealClient(client) || client?.status instanceof Observable;
-}

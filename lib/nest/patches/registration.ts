@@ -29,6 +29,7 @@ export function patchNest(): void {
       'registerListeners',
       (original) =>
         function () {
+          recordServer(this);
           const hooks = this.serverInstance?.[serverHooksKey];
           const register = (): unknown => original.call(this);
           return hooks === undefined ? register() : registerWithHooks(this, hooks, register);
@@ -59,6 +60,8 @@ export interface AttachedApp {
   readonly registeredModules: ReadonlySet<NestModule>;
   /** Patches that could not be applied, and whose absence changes how events are handled. */
   readonly missingPatches: readonly PatchName[];
+  /** The transport ids of all servers of the app. */
+  listTransportIds(): ReadonlySet<unknown>;
   registerAgain(): void;
 }
 
@@ -94,6 +97,7 @@ function registerWithHooks(nest: Microservice, hooks: ServerHooks, register: () 
     modules,
     registeredModules: new Set(modules.values()),
     missingPatches: (Object.keys(applied) as PatchName[]).filter((name) => applied[name] === false),
+    listTransportIds: () => listTransportIds(modules),
     registerAgain: () => void nest.registerListeners?.(),
   });
   if (listeners === undefined || registerPatternHandlers === undefined) return register();
@@ -124,6 +128,23 @@ function registerWithHooks(nest: Microservice, hooks: ServerHooks, register: () 
     listeners.registerPatternHandlers = registerPatternHandlers;
     if (contextCreator !== undefined) listeners.contextCreator = contextCreator;
   }
+}
+
+/** For versions of Nest without `getRpcTargetRegistry()`. Misses servers that were connected before the first `ServerStan` was created. */
+const serversByApp = new WeakMap<NestModules, ReadonlySet<unknown>>();
+
+function recordServer({ container, serverInstance }: Microservice): void {
+  const modules = container?.getModules?.();
+  if (modules !== undefined) serversByApp.set(modules, new Set(serversByApp.get(modules)).add(serverInstance));
+}
+
+function listTransportIds(modules: NestModules): ReadonlySet<unknown> {
+  const servers = new Set(serversByApp.get(modules));
+  modules
+    .getRpcTargetRegistry?.()
+    .subscribe((server) => servers.add(server))
+    .unsubscribe();
+  return new Set([...servers].map((server) => (server as { readonly transportId?: unknown } | undefined)?.transportId));
 }
 
 /** The part of NestMicroservice that is used here. Everything is optional, since none of it is public. */

@@ -3,6 +3,7 @@ import type { DynamicModule, FactoryProvider, OnApplicationShutdown } from '@nes
 
 import { MissingLag, StanLag } from '../../monitoring/index.js';
 import { ClientStan } from '../../nest/client-stan.js';
+import { hasStatus } from '../../nest/client/mock-client.js';
 import { ServerStan } from '../../nest/server-stan.js';
 import { StanMetrics } from './stan-metrics.js';
 import type { StanMetricsOptions } from './stan-metrics-options.js';
@@ -25,7 +26,7 @@ export class StanMetricsModule implements OnApplicationShutdown {
       inject: [ServerStan, ClientStan, StanLag].map((token) => ({ token, optional: true })),
       useFactory: (server?: ServerStan, client?: ClientStan, lag?: StanLag) => ({
         ...(server !== undefined && { server }),
-        ...(client !== undefined && { client }),
+        ...(client !== undefined && hasStatus(client) && { client }),
         // A scrape would count it as a monitoring port that does not answer.
         ...(lag !== undefined && !(lag instanceof MissingLag) && { lag }),
         ...options,

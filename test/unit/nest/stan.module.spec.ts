@@ -2,8 +2,21 @@ import { Inject, Injectable, Module } from '@nestjs/common';
 import type { DynamicModule } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import type { StanClientOptions, StanOptionsFactory } from 'nestjs-stan';
-import { ClientStan, InjectStanClient, InvalidOptionError, StanModule, getStanClientToken } from 'nestjs-stan';
+import {
+  ClientStan,
+  InjectStanClient,
+  InvalidOptionError,
+  StanHealthIndicator,
+  StanModule,
+  defineEvents,
+  getStanClientToken,
+} from 'nestjs-stan';
+import { createAsyncApiDocument } from 'nestjs-stan/asyncapi';
+import { StanMetricsModule } from 'nestjs-stan/prometheus';
+import { Registry } from 'prom-client';
+import { of } from 'rxjs';
 import { describe, expect, it } from 'vitest';
+import { z } from 'zod';
 
 const options: StanClientOptions = { clusterId: 'test-cluster', clientId: 'tickets-0' };
 
@@ -87,5 +100,48 @@ describe('StanModule', () => {
     await expect(compile(module)).rejects.toThrow(InvalidOptionError);
     const nothing = StanModule.registerAsync({ useFactory: () => undefined as unknown as StanClientOptions });
     await expect(compile(nothing)).rejects.toThrow(InvalidOptionError);
+  });
+});
+
+describe('a contract that a factory returns', () => {
+  const contract = defineEvents({ placed: z.object({ id: z.string() }) });
+
+  it.each([
+    ['forRootAsync', () => StanModule.forRootAsync({ useFactory: () => ({ service: 'orders', contract }) })],
+    ['registerAsync', () => StanModule.registerAsync({ useFactory: () => ({ ...options, contract }) })],
+  ])('checks publishes, and is in the document of a created app: %s', async (_, makeModule) => {
+    const app = await compile(makeModule());
+    await expect(app.get(ClientStan).emitAsync('placed', { id: 17 })).rejects.toMatchObject({
+      code: 'STAN_INVALID_PAYLOAD',
+    });
+    const { operations } = await createAsyncApiDocument(app, { info: { title: 'shop', version: '1' } });
+    expect(Object.keys(operations)).toEqual(['send.default.placed']);
+    await app.close();
+  });
+
+  it('is rejected if another one is set next to the factory', async () => {
+    const useFactory = () => ({ service: 'orders', contract });
+    await expect(compile(StanModule.forRootAsync({ contract: contract.pick('placed'), useFactory }))).rejects.toThrow(
+      'expected one contract',
+    );
+  });
+});
+
+describe('overrideProvider(ClientStan)', () => {
+  it.each([
+    ['a plain mock', { emitAsync: () => Promise.resolve() }, {}],
+    ['an automatic mock', Object.create(ClientStan.prototype, { status: {}, onApplicationBootstrap: {} }), {}],
+    [
+      'a mock with a status',
+      { status: of('connected'), on: () => undefined, off: () => undefined },
+      { client: 'connected' },
+    ],
+  ])('replaces the client of health and metrics with %s', async (_, mock, connections) => {
+    const imports = [
+      StanModule.forRoot({ service: 'orders' }),
+      StanMetricsModule.register({ registry: new Registry() }),
+    ];
+    const app = await Test.createTestingModule({ imports }).overrideProvider(ClientStan).useValue(mock).compile();
+    expect(await app.get(StanHealthIndicator).check()).toEqual({ stan: { status: 'up', ...connections } });
   });
 });

@@ -3,7 +3,8 @@ import type { AddressInfo } from 'node:net';
 import type { INestApplication } from '@nestjs/common';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { StanHealthIndicator, StanModule, startService } from 'nestjs-stan';
+import { Test } from '@nestjs/testing';
+import { ClientStan, StanHealthIndicator, StanModule, startService } from 'nestjs-stan';
 import { describe, expect, it } from 'vitest';
 import { testEnvironment } from '../../../lib/nest/module/test-environment.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
@@ -26,6 +27,28 @@ describe('startService', () => {
     expect(
       logger.lines.filter(({ text }) => text.includes('not set in the environment: NATS_CLUSTER_ID')),
     ).toHaveLength(1);
+  });
+
+  it.each([
+    [{}, 1],
+    [{ enableShutdownHooks: false }, 0],
+  ])('with %o adds %i listeners for SIGTERM', async (options, added) => {
+    const module = await Test.createTestingModule({ imports: [StanModule.forRoot({ service: 'orders' })] })
+      .overrideProvider(ClientStan)
+      .useValue({})
+      .compile();
+    const app = module.createNestApplication({ logger: false });
+    cleanUpAfterTest(() => app.close());
+    const before = process.listenerCount('SIGTERM');
+    await startService(app, options);
+    expect(process.listenerCount('SIGTERM') - before).toBe(added);
+  });
+
+  it.each([
+    [{ enableShutdownHook: false }, /did you mean "enableShutdownHooks"/],
+    [{ enableShutdownHooks: 'false' }, /"enableShutdownHooks" of startService\(\): expected true or false/],
+  ])('rejects the options %o', async (options, message) => {
+    await expect(startService({} as INestApplication, options as never)).rejects.toThrow(message);
   });
 
   it('says what the app needs', async () => {

@@ -70,6 +70,22 @@ describe('nestjs-stan asyncapi print', () => {
     expect([code, err]).toEqual([2, expect.stringContaining('it exports Shop, dynamic, make, makeLater')]);
   });
 
+  it.each([
+    ['useFactory: () => ({ contract })', true],
+    ['contract, useFactory: () => ({})', false],
+  ])('asks for a contract to be moved out of a factory: %s', async (options, isAsked) => {
+    const app = `
+      import { Module } from '@nestjs/common';
+      import { StanModule, defineEvents } from '${join(project, 'lib', 'index.ts')}';
+      import { z } from 'zod';
+      const contract = defineEvents({ placed: z.object({}) });
+      export class AppModule {}
+      Module({ imports: [StanModule.forRootAsync({ ${options} })] })(AppModule);
+    `;
+    const { code, err } = await run('print', fileWith(app, 'app.mjs'), '--strict');
+    expect([code, err.includes('move "contract" next to useFactory')]).toEqual([0, isAsked]);
+  });
+
   it('says so if the export has no events', async () => {
     const { code, err } = await run('print', fileWith('export class Contract {}', 'contract.mjs'));
     expect([code, err]).toEqual([0, expect.stringContaining('handles and emits no events; name the module')]);
