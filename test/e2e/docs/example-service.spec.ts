@@ -1,53 +1,66 @@
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterAll, describe, expect, it, vi } from 'vitest';
+import { NestFactory } from '@nestjs/core';
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { parse } from 'yaml';
-import { ClientStan } from 'nestjs-stan';
-import { StanBroker } from 'nestjs-stan/broker';
+import { startService } from 'nestjs-stan';
+import { StanTestHarness } from 'nestjs-stan/testing';
 import { violationsOf } from '../infra/kubernetes-schema.js';
+import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
-import { eventually } from '../../support/wait.js';
 
 const root = join(import.meta.dirname, '../../..');
-// Inside the project, where its packages are found.
-const folder = join(root, '.cache', `complete-service-${process.pid}`);
+// Inside the project, so that its packages resolve.
+const folder = join(root, '.cache', `example-service-${process.pid}`);
 const page = await readFile(join(root, 'docs/example-service.md'), 'utf8');
 
 await mkdir(folder, { recursive: true });
-// Without it the compiler would take the decorators for none.
+// Without a tsconfig, the files would be compiled without decorator support.
 await writeFile(join(folder, 'tsconfig.json'), '{ "extends": "../../tsconfig.json", "include": ["."] }');
 for (const [, file, code] of page.matchAll(/```ts\n\/\/ (\S+)\n(.*?)```/gs)) await writeFile(join(folder, file), code);
 afterAll(() => rm(folder, { recursive: true, force: true }));
 
-describe('the service on the page "One complete service"', () => {
+describe('docs/example-service.md', () => {
   const postgres = usePostgres();
+  beforeAll(() => void vi.stubEnv('DATABASE_URL', postgres.url));
+  afterAll(() => void vi.unstubAllEnvs());
 
   describe('its own test', async () => {
-    await import(join(folder, 'revenue.spec.ts'));
+    await import(join(folder, 'orders.spec.ts'));
   });
 
-  it('starts, counts an event that comes twice once, and answers for health and metrics', async () => {
-    const broker = await StanBroker.start({ port: 0 });
-    vi.stubEnv('DATABASE_URL', postgres.url);
-    vi.stubEnv('NATS_URL', broker.url);
-    vi.resetModules();
-    const { start } = await import(join(folder, 'revenue.ts'));
-    const app = await start(0);
-    const client = new ClientStan({ servers: broker.url, clusterId: broker.clusterId, clientId: 'shop' });
-    const ask = async (path) => fetch(`${await app.getUrl()}/${path}`.replace('[::1]', '127.0.0.1'));
-    try {
-      for (const id of ['1', '1', '2']) await client.emitAsync('ticket:sold', { ticketId: '7', price: 20 }, { id });
-      await eventually(async () => {
-        expect((await postgres.pool.query('SELECT total FROM revenue')).rows).toEqual([{ total: 40 }]);
-        expect(await (await ask('metrics')).text()).toMatch(/stan_handled_total\{[^}]*outcome="duplicate"\} 1/);
-      });
-      expect(await (await ask('health')).json()).toMatchObject({ status: 'ok' });
-    } finally {
-      vi.unstubAllEnvs();
-      await client.close();
-      await app.close();
-      await broker.close();
-    }
+  it('runs on JetStream: it is healthy, and a payment cancels the expiry', async () => {
+    const { AppModule } = await import(join(folder, 'app.module.ts'));
+    let url;
+    const harness = await StanTestHarness.start({
+      broker: 'jetstream',
+      app: async () => {
+        const app = await NestFactory.create(AppModule, { logger: false });
+        await startService(app, 0, '127.0.0.1');
+        url = await app.getUrl();
+        return app;
+      },
+    });
+    cleanUpAfterTest(() => harness.close());
+    const createOrder = async () => {
+      const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{"price":20}' };
+      return (await (await fetch(`${url}/orders`, request)).json()).id;
+    };
+    const [paid, unpaid] = [await createOrder(), await createOrder()];
+    await harness.emitted('order:created', ({ id }) => id === paid);
+    expect(await (await fetch(`${url}/health`)).json()).toMatchObject({ status: 'ok' });
+
+    await harness.emit('payment:received', { orderId: paid, amount: 20 }, { id: paid });
+    await harness.acked('payment:received');
+    await harness.advance('15m');
+    await harness.acked('order:expired', ({ id }) => id === unpaid);
+
+    expect(harness.facts('emitted', 'order:expired').map(({ data }) => data.id)).toEqual([unpaid]);
+  });
+
+  it('has a Dockerfile that copies the tarball of the README before it installs', async () => {
+    const [, tarball] = /^npm i \.\/(\S+\.tgz)/m.exec(await readFile(join(root, 'README.md'), 'utf8'));
+    expect(page).toContain(`COPY package*.json ${tarball} ./\nRUN npm ci\n`);
   });
 
   it('has a manifest that fits the schema of Kubernetes', () => {
