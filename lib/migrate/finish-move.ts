@@ -8,7 +8,8 @@ import { getChannelLimits } from '../monitoring/channel-limits.js';
 import type { CopiedStream, StreamConfig } from './endpoints/copied-stream.js';
 import { getDuplicateWindow, hasCopyLimits, metadataNames, updateCopiedStream } from './endpoints/copied-stream.js';
 import { assertPreflight } from './preflight/preflight.js';
-import { createLagError } from './endpoints/catch-up.js';
+import { createLagError } from './endpoints/lag-error.js';
+import { readAfterCatchUp } from './endpoints/catch-up.js';
 import { findLiveClients } from './endpoints/live-clients.js';
 import { MigrationError } from './endpoints/migration.error.js';
 import { assertSameEvents, sampleChannels } from './endpoints/same-events.js';
@@ -45,6 +46,8 @@ export async function finishMove(endpoints: Endpoints, leaving: readonly string[
   await assertSameEvents(endpoints, sampleChannels(before));
   await assertNoClients(endpoints, leaving);
   await pause(quietMs);
+  await readAfterCatchUp(endpoints);
+  // Read again: events that arrived during the wait count as traffic.
   const states = await readChannels(endpoints);
   await assertNoTraffic(endpoints, before, states);
   await assertPreflight(endpoints.jetstream, 'finish', { channels: states });

@@ -1,5 +1,5 @@
 import { listed } from '../core/errors/describe.js';
-import { setTimeout as pause } from 'node:timers/promises';
+
 import { JetStreamApiError } from '../drivers/jetstream/jetstream-api.js';
 import { nearestName } from '../core/errors/nearest-name.js';
 import { formatShellOption } from '../core/errors/shell-command.js';
@@ -8,7 +8,8 @@ import { getMoveCommand } from './positions/service.js';
 import type { DurablePosition, Reader } from './positions/service.js';
 import { listServices } from './positions/list-services.js';
 import { assertNoLiveMembers } from './positions/live-members.js';
-import { createLagError } from './endpoints/catch-up.js';
+import { createLagError } from './endpoints/lag-error.js';
+import { waitForCatchUp } from './endpoints/catch-up.js';
 import { assertPreflight } from './preflight/preflight.js';
 import type { ChannelState } from './endpoints/channel-state.js';
 import { findForwarder, readChannels } from './endpoints/channel-state.js';
@@ -22,8 +23,9 @@ import { assertSameEvents, sampleChannels } from './endpoints/same-events.js';
 import { assertLeader } from './endpoints/same-system.js';
 import type { JetStreamEndpoint, Endpoints, StanEndpoint } from './endpoints/endpoints.js';
 
-const catchUpTimeoutMs = 10_000;
-const forwardingWithinMs = 15_000;
+/** How long the copier may make no progress, before and after the streams are opened. */
+const copyStallTimeoutMs = 10_000;
+const forwardStallTimeoutMs = 15_000;
 
 export interface OpenedChannels {
   /** Includes channels that were already open. */
@@ -32,6 +34,8 @@ export interface OpenedChannels {
   readonly isForwarding: boolean;
   /** True if the migration is finished, so that nothing needs forwarding. */
   readonly isFinished: boolean;
+  /** Why new STAN events are not being forwarded. */
+  readonly notForwarding?: MigrationError;
 }
 
 /**
@@ -49,11 +53,9 @@ export async function openStreams(
   const isSelected = ({ channel }: ChannelState): boolean => only === undefined || channel.name === only;
   const states = await openCaughtUpStreams(endpoints, only, leaving);
   const isFinished = states.every(({ stream }) => stream?.stage === 'finished');
-  return {
-    channels: states.length,
-    isFinished,
-    isForwarding: !isFinished && (await isForwarded(endpoints, isSelected)),
-  };
+  if (isFinished) return { channels: states.length, isFinished, isForwarding: false };
+  const notForwarding = await checkForwarding(endpoints, isSelected);
+  return { channels: states.length, isFinished, isForwarding: notForwarding === undefined, ...(notForwarding !== undefined && { notForwarding }) };
 }
 
 /** Like {@link openStreams}, without waiting for the copier to forward. */
@@ -156,26 +158,21 @@ async function waitUntilCaughtUp(
   endpoints: Endpoints,
   isSelected: (state: ChannelState) => boolean,
 ): Promise<ChannelState[]> {
-  const deadline = Date.now() + catchUpTimeoutMs;
-  for (;;) {
+  const read = async (): Promise<ChannelState[]> => {
     const states = (await readChannels(endpoints)).filter(isSelected);
     const taken = states.find(({ isTaken }) => isTaken);
     const foreign = taken === undefined ? undefined : await findCopiedStream(endpoints.jetstream, taken.channel.name);
     if (foreign !== undefined) assertOwnStream(endpoints, foreign);
-    // Nothing can be copied to a stream that a killed run left closed. The missing events are forwarded once it is
-    // open.
-    const behind = states.find(
-      ({ stream, behind: count }) => stream === undefined || (stream.stage !== 'closing' && count > 0),
-    );
     if (states.length === 0) throw new MigrationError('not-copied', 'STAN has no channels', { next: 'migrate plan' });
-    if (behind === undefined) return states;
-    if (Date.now() > deadline) {
-      const { channel, stream, behind: count } = behind;
-      const what = stream === undefined ? 'has not been copied' : `is ${count} events behind`;
-      throw await createLagError(endpoints.stan, `"${channel.name}" ${what}`);
-    }
-    await pause(100);
-  }
+    return states;
+  };
+  // Nothing can be copied to a stream that a killed run left closed. The missing events are forwarded once it is open.
+  const isExempt = ({ stream }: ChannelState): boolean => stream?.stage === 'closing';
+  const { states } = await waitForCatchUp(read, { stallTimeoutMs: copyStallTimeoutMs, isExempt });
+  const lagging = states.find((state) => !isExempt(state) && (state.stream === undefined || state.behind > 0));
+  if (lagging === undefined) return states;
+  const what = lagging.stream === undefined ? 'has not been copied' : `is ${lagging.behind} events behind`;
+  throw await createLagError(endpoints.stan, `"${lagging.channel.name}" ${what}`);
 }
 
 /** Safe to kill at any point: a rerun continues from the stream's stage. */
@@ -208,12 +205,12 @@ async function openStream(jetstream: JetStreamEndpoint, found: CopiedStream): Pr
   }
 }
 
-async function isForwarded(endpoints: Endpoints, isSelected: (state: ChannelState) => boolean): Promise<boolean> {
-  const deadline = Date.now() + forwardingWithinMs;
-  for (;;) {
-    const states = (await readChannels(endpoints)).filter(isSelected);
-    const isOn = states.every(({ channel, behind }) => findForwarder(channel)?.is_offline === false && behind === 0);
-    if (isOn || Date.now() > deadline) return isOn;
-    await pause(200);
-  }
+/** Returns the reason if the copier does not forward. A copier that lags but makes progress does forward. */
+async function checkForwarding(endpoints: Endpoints, isSelected: (state: ChannelState) => boolean): Promise<MigrationError | undefined> {
+  const read = async (): Promise<ChannelState[]> => (await readChannels(endpoints)).filter(isSelected);
+  const isReady = ({ channel }: ChannelState): boolean => findForwarder(channel)?.is_offline === false;
+  const { outcome, states } = await waitForCatchUp(read, { stallTimeoutMs: forwardStallTimeoutMs, isReady });
+  const stalled = outcome === 'stalled' ? states.find((state) => !isReady(state) || state.behind > 0) : undefined;
+  if (stalled === undefined) return undefined;
+  return createLagError(endpoints.stan, `new STAN events of "${stalled.channel.name}" are not being forwarded`);
 }

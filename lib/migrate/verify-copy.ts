@@ -2,7 +2,7 @@ import { headersName } from '../drivers/jetstream/publishing/jetstream-publisher
 import type { Driver, DriverMessage } from '../core/driver/driver.js';
 import { readEvents, ReadError } from '../drivers/shared/read-events.js';
 import type { ChannelState } from './endpoints/channel-state.js';
-import { readChannels } from './endpoints/channel-state.js';
+import { readAfterCatchUp } from './endpoints/catch-up.js';
 import type { CopiedStream } from './endpoints/copied-stream.js';
 import { findCopiedStream } from './endpoints/copied-stream.js';
 import { computeMaxInFlight } from './endpoints/in-flight.js';
@@ -36,7 +36,7 @@ const maxShown = 20;
 export async function verifyCopy(endpoints: Endpoints, onChannel: (channel: VerifiedChannel) => void): Promise<void> {
   const driver = await endpoints.stan.open('nestjs-stan-migrate-verify');
   try {
-    for (const state of await readChannels(endpoints)) onChannel(await verifyChannel(endpoints, driver, state));
+    for (const state of await readAfterCatchUp(endpoints)) onChannel(await verifyChannel(endpoints, driver, state));
   } finally {
     await driver.close();
   }

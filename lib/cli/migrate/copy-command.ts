@@ -3,7 +3,7 @@ import type { CopyOptions, CopyProgress } from '../../migrate/copy/copy-channels
 import { completeNewStreams, runPreflight, createPreflightError } from '../../migrate/preflight/preflight.js';
 import type { NewStreams } from '../../migrate/preflight/preflight.js';
 import { watchForbidden } from '../../migrate/preflight/forbidden-subjects.js';
-import { describeWithAdvice } from '../../migrate/endpoints/copier-problems.js';
+import { describeProblem, describeWithAdvice } from '../../migrate/endpoints/copier-problems.js';
 import { readChannels } from '../../migrate/endpoints/channel-state.js';
 import { assertSameSource } from '../../migrate/endpoints/same-events.js';
 import type { Endpoints } from '../../migrate/endpoints/endpoints.js';
@@ -111,6 +111,6 @@ function describe({ channels, behind, copied, problems }: CopyProgress): string 
   const state = behind === 0 ? 'all level' : `${count(behind)} events behind`;
   return [
     `${plural(channels, 'channel')}, ${plural(copied, 'event')} copied, ${state}`,
-    ...problems.map(({ channel, error }) => `${channel}: ${describeWithAdvice(error)}`),
+    ...problems.map(({ channel, error }) => describeProblem({ channel, problem: describeWithAdvice(error) })),
   ].join('\n');
 }

@@ -19,20 +19,19 @@ export interface OpenFlags extends FinishFlags {
 
 /** `migrate open`: lets publishers write to JetStream. */
 export async function runOpen(flags: OpenFlags, io: CliIo, steps: NextSteps): Promise<number> {
-  const opened = await withInterruptibleEndpoints(flags, io, (endpoints) =>
+  const { notForwarding, ...opened } = await withInterruptibleEndpoints(flags, io, (endpoints) =>
     openStreams(endpoints, flags.channel, flags.leave),
   );
   const { channels, isForwarding, isFinished } = opened;
-  if (flags.json === true) printJson(io, opened);
+  if (flags.json === true) printJson(io, { ...opened, problem: notForwarding?.message });
   else if (isFinished) printLine(io.stdout, `the move is finished\n${afterFinish(steps)}`);
   else {
     printLine(io.stdout, `${plural(channels, 'channel')} open: publishers may write to JetStream`);
     printLine(
       io.stdout,
-      isForwarding
-        ? 'what STAN still gets is forwarded; restart the publishers with driver: jetstream(), in any order\n' +
+      notForwarding === undefined ? 'what STAN still gets is forwarded; restart the publishers with driver: jetstream(), in any order\n' +
             `next: ${flags.channel === undefined ? steps.after('migrate finish', 'once all publishers are restarted') : steps.after('migrate status')}`
-        : `nothing forwards what STAN still gets\nnext: ${steps.after('migrate copy', 'leave it running')}`,
+        : `${notForwarding.message}\nnext: ${steps.after(notForwarding.next ?? 'migrate status')}`,
     );
   }
   return isForwarding || isFinished ? exitCodes.fine : exitCodes.found;

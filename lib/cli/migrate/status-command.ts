@@ -4,7 +4,10 @@ import { listServices } from '../../migrate/positions/list-services.js';
 import type { Service } from '../../migrate/positions/service.js';
 import type { ChannelState } from '../../migrate/endpoints/channel-state.js';
 import { readChannels } from '../../migrate/endpoints/channel-state.js';
-import { requestProblems } from '../../migrate/endpoints/copier-problems.js';
+import { readAfterCatchUp, waitForCatchUp } from '../../migrate/endpoints/catch-up.js';
+import { noCopier } from '../../migrate/endpoints/lag-error.js';
+import type { ChannelProblem } from '../../migrate/endpoints/copier-problems.js';
+import { allChannels, describeProblem, requestProblems } from '../../migrate/endpoints/copier-problems.js';
 import { getEventMismatchWarnings } from '../../migrate/endpoints/same-events.js';
 import { isCopierRunning } from '../../migrate/endpoints/live-clients.js';
 import type { Endpoints } from '../../migrate/endpoints/endpoints.js';
@@ -22,15 +25,18 @@ export interface StatusFlags extends EndpointFlags {
   readonly wait?: boolean;
 }
 
-const pollIntervalMs = 200;
+/** Without `--wait`: how long events that are in flight get to arrive before they count as lag. */
+const graceMs = 2_000;
+const retryDelayMs = 200;
 const lineEveryMs = 10_000;
 
 /** `migrate status`: reports the progress of each channel and service. Exits with 0 if every channel has caught up. */
 export function runStatus(flags: StatusFlags, io: CliIo, steps: NextSteps): Promise<number> {
   return withInterruptibleEndpoints(flags, io, async (endpoints) => {
-    const channels = flags.wait === true ? await waitUntilCaughtUp(endpoints, io) : await readChannels(endpoints);
+    const channels = flags.wait === true ? await waitUntilCaughtUp(endpoints, io) : await readAfterCatchUp(endpoints, { timeoutMs: graceMs, isExempt: isStuck });
     const { services, readers } = await listServices(endpoints);
-    const problems = channels.every(isCaughtUp) ? [] : ((await requestProblems(endpoints.stan)) ?? []);
+    const isRunning = await isCopierRunning(endpoints.stan);
+    const problems = isRunning ? await readProblems(endpoints, channels) : [];
     if (flags.json === true) printJson(io, { ...toJson(channels, services), readers, problems });
     else {
       printStatus(channels, services, io);
@@ -43,31 +49,34 @@ export function runStatus(flags: StatusFlags, io: CliIo, steps: NextSteps): Prom
           : 'and "migrate open" waits for it';
         printLine(io.stdout, `${clientId} reads ${channel} from STAN without a durable name, ${what}`);
       }
-      for (const { channel, problem } of problems) printLine(io.stdout, `${channel} is not copied: ${problem}`);
+      for (const problem of problems) printLine(io.stdout, describeProblem(problem));
+      if (!isRunning && !channels.every(isCaughtUp)) printLine(io.stdout, noCopier);
       printLine(io.stdout, await suggestNextStep(endpoints, channels, services, steps));
     }
     return channels.every(isCaughtUp) ? exitCodes.fine : exitCodes.found;
   });
 }
 
+/** A channel that has caught up may still carry the error of an earlier attempt. */
+async function readProblems({ stan }: Endpoints, channels: readonly ChannelState[]): Promise<readonly ChannelProblem[]> {
+  const problems = (await requestProblems(stan)) ?? [];
+  return channels.every(isCaughtUp) ? problems.filter(({ channel }) => channel === allChannels) : problems;
+}
+
 async function waitUntilCaughtUp(endpoints: Endpoints, io: CliIo): Promise<ChannelState[]> {
-  let printedAt = io.now().getTime();
-  for (;;) {
-    const channels = await readChannels(endpoints).catch(ignoreUnavailable);
-    // Waiting does not help a channel that is stuck.
-    if (channels?.every((state) => isStuck(state) || isCaughtUp(state)) === true) return channels;
+  // Waiting does not help a channel that is stuck.
+  const options = { stallTimeoutMs: lineEveryMs, timeoutMs: lineEveryMs, isExempt: isStuck };
+  for (let printedAt = io.now().getTime(); ; ) {
+    const result = await waitForCatchUp(() => readChannels(endpoints), options).catch(ignoreUnavailable);
+    if (result?.outcome === 'caughtUp') return result.states;
     if (io.now().getTime() - printedAt >= lineEveryMs) {
       printedAt = io.now().getTime();
-      const behind = channels?.reduce((sum, state) => sum + state.behind, 0);
-      const state =
-        behind === undefined
-          ? 'JetStream does not answer'
-          : `${count(behind)} events behind${(await isCopierRunning(endpoints.stan)) ? '' : '; start "migrate copy"'}`;
-      printMessage(io.stderr, state);
-      for (const { channel, problem } of (await requestProblems(endpoints.stan)) ?? [])
-        printMessage(io.stderr, `${channel} is not copied: ${problem}`);
+      const behind = result?.states.reduce((sum, state) => sum + state.behind, 0);
+      const copier = (await isCopierRunning(endpoints.stan)) ? '' : `; ${noCopier}`;
+      printMessage(io.stderr, behind === undefined ? 'JetStream does not answer' : `${count(behind)} events behind${copier}`);
+      for (const problem of (await requestProblems(endpoints.stan)) ?? []) printMessage(io.stderr, describeProblem(problem));
     }
-    await pause(pollIntervalMs);
+    await pause(retryDelayMs);
   }
 }
 

@@ -67,6 +67,8 @@ export class ChannelCopy {
   private forwarded: Forwarded | undefined;
   /** Whether this session's STAN server is confirmed to have the events that were copied. */
   private isSameStan = false;
+  /** Consecutive polls at which the copy had every event of the previous poll. */
+  private keptUpPolls = -1;
 
   constructor(private readonly options: ChannelCopyOptions) {
     const { first_seq: first, last_seq: last, msgs } = options.wanted.channel;
@@ -80,6 +82,11 @@ export class ChannelCopy {
 
   get isCaughtUp(): boolean {
     return this.copiedTo >= this.lastOnStan;
+  }
+
+  /** Whether the copy has caught up or, under constant publishing, trails STAN by less than one poll. */
+  get isKeepingUp(): boolean {
+    return this.isCaughtUp || this.keptUpPolls >= 2;
   }
 
   /** Resolves when the signal aborts. Rejects with errors that a retry cannot fix. */
@@ -113,7 +120,8 @@ export class ChannelCopy {
 
   /** Updates the channel's state from monitoring. */
   update({ msgs, last_seq: last }: Channelz): void {
-    this.lastOnStan = last;
+ this.keptUpPolls = this.isCaughtUp ? this.keptUpPolls + 1 : 0;
+ this.lastOnStan = last;
     // The channel is empty, so no event will reveal the gap.
     if (msgs === 0 && this.stage === 'copying' && !this.isCaughtUp) this.run?.end({ type: 'emptied' });
   }

@@ -3,10 +3,11 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { pauseFor, systemClock } from '../../core/clock.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { DuplicateClientIdError } from '../../core/errors/connection.js';
+import { Semaphore } from '../../core/in-parallel.js';
 import type { Channelz, Storez } from '../../monitoring/index.js';
 import { getChannelLimits } from '../../monitoring/channel-limits.js';
 import { readChannels } from '../endpoints/channel-state.js';
-import { describeWithAdvice, serveProblems } from '../endpoints/copier-problems.js';
+import { allChannels, describeWithAdvice, serveProblems } from '../endpoints/copier-problems.js';
 import { MigrationError } from '../endpoints/migration.error.js';
 import type { Endpoints } from '../endpoints/endpoints.js';
 import { StanClock } from '../endpoints/stan-clock.js';
@@ -67,7 +68,7 @@ class Copier {
   private readonly failed = new Map<string, Error>();
   private readonly writer: StreamWriter;
   private readonly clock: StanClock;
-  private readonly turns = new Turns(channelsCatchingUp);
+  private readonly slots = new Semaphore(channelsCatchingUp);
   private readonly stopped = new AbortController();
   private readonly running = new Set<Promise<void>>();
   private gaveUpWith: Error | undefined;
@@ -109,7 +110,7 @@ class Copier {
     } finally {
       signal.removeEventListener('abort', stop);
       this.stopped.abort();
-      this.turns.end();
+      
       // A subscription that is waiting for an unreachable server ends only when its session closes.
       await Promise.race([Promise.all(this.running), delay(closeWithinMs, undefined, { ref: false })]);
       await this.driver.close();
@@ -146,7 +147,7 @@ class Copier {
 
   private isCaughtUp(): boolean {
     const followed = [...this.copies.values()].filter(({ channel }) => !this.failed.has(channel));
-    return followed.every((copy) => copy.stage !== undefined && copy.isCaughtUp);
+    return followed.every((copy) => copy.stage !== undefined && copy.isKeepingUp);
   }
 
   private start(channel: Channelz, { store, isOpen, count }: ChannelContext): ChannelCopy {
@@ -158,7 +159,7 @@ class Copier {
       clock: this.clock,
       wanted: { channel, limits: getChannelLimits(store, channel.name), replicas, maxBytes, isOpen },
       maxInFlight: computeMaxInFlight(channel, count),
-      acquireSlot: () => this.turns.take(),
+      acquireSlot: () => new Promise((acquired) => void this.slots.use(() => new Promise<void>((release) => acquired(release)))),
       signal: this.stopped.signal,
       report: onWarning,
     });
@@ -176,11 +177,12 @@ class Copier {
     const transient = followed.flatMap(({ channel, problem }) =>
       problem === undefined ? [] : [{ channel, error: problem }],
     );
+    const { connectionProblem } = this.writer;
     return {
       channels: copies.length,
       behind: followed.reduce((sum, { lastOnStan, copiedTo }) => sum + Math.max(0, lastOnStan - copiedTo), 0),
       copied: copies.reduce((sum, { copiedCount }) => sum + copiedCount, 0),
-      problems: [...[...this.failed].map(([channel, error]) => ({ channel, error })), ...transient],
+      problems: [...(connectionProblem === undefined ? [] : [{ channel: allChannels, error: connectionProblem }]), ...[...this.failed].map(([channel, error]) => ({ channel, error })), ...transient],
       isFinished: followed.length > 0 && followed.every(({ stage, isCaughtUp }) => stage === 'finished' && isCaughtUp),
     };
   }
@@ -194,26 +196,4 @@ interface ChannelContext {
   readonly count: number;
 }
 
-/** Lets so many take part at a time, in the order in which they have asked. */
-class Turns {
-  private readonly waiting: (() => void)[] = [];
 
-  constructor(private free: number) {}
-
-  async take(): Promise<() => void> {
-    if (this.free > 0) this.free -= 1;
-    else await new Promise<void>((resolve) => this.waiting.push(resolve));
-    return () => this.giveBack();
-  }
-
-  /** Lets all that wait go on at once. */
-  end(): void {
-    for (const wake of this.waiting.splice(0)) wake();
-  }
-
-  private giveBack(): void {
-    const next = this.waiting.shift();
-    if (next === undefined) this.free += 1;
-    else next();
-  }
-}

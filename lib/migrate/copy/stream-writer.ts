@@ -38,6 +38,8 @@ export class StreamWriter {
   /** Pending while the connection is down. */
   private reconnected: Promise<void> | undefined;
   private endWait: () => void = () => undefined;
+  /** The server's last error since the connection was lost. */
+  private connectError: Error | undefined;
 
   constructor(private readonly connection: NatsConnection) {
     const protocol = getProtocol(connection);
@@ -63,6 +65,17 @@ export class StreamWriter {
   get maxBytes(): number {
     this.knownMaxBytes = this.connection.info?.max_payload ?? this.knownMaxBytes;
     return this.knownMaxBytes;
+  }
+
+  /** Why nothing can be written, while the connection is down. The client keeps retrying, even after a rejected login. */
+  get connectionProblem(): Error | undefined {
+    if (this.reconnected === undefined) return undefined;
+    const { connectError } = this;
+    if (connectError === undefined) return new Error('the copier has lost its connection to the nats-server and is reconnecting');
+    const advice = /authori[sz]ation|authentication/i.test(connectError.message)
+      ? '; restart "migrate copy" with valid credentials in --to or --to-creds'
+      : '';
+    return new Error(`the nats-server rejects the copier's login (${connectError.message})${advice}`);
   }
 
   /** Resolves when the connection is up or closed, or when the signal aborts. */
@@ -120,14 +133,17 @@ export class StreamWriter {
 
   /** Tracks the connection. Writes that were in flight when it was lost never get an ack. */
   private async watch(): Promise<void> {
-    for await (const { type } of this.connection.status()) {
-      if (type === 'disconnect') {
+    for await (const status of this.connection.status()) {
+ const { type } = status;
+ if (type === 'error' && this.reconnected !== undefined) this.connectError = status.error;
+ if (type === 'disconnect') {
         this.reconnected ??= new Promise((resolve) => (this.endWait = resolve));
         this.wire?.transportLost();
         this.failAll();
       } else if (type === 'reconnect') {
         this.wire?.transportRestored();
         this.reconnected = undefined;
+ this.connectError = undefined;
         this.endWait();
       }
     }

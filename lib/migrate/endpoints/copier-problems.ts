@@ -10,6 +10,13 @@ export interface ChannelProblem {
   readonly problem: string;
 }
 
+/** The `channel` of a problem that stops the whole copier. No STAN channel can have this name. */
+export const allChannels = '*';
+
+export function describeProblem({ channel, problem }: ChannelProblem): string {
+  return `${channel === allChannels ? 'no channel is' : `${channel} is not`} copied: ${problem}`;
+}
+
 /** The error message, followed by the advice for JetStream errors that have one. */
 export function describeWithAdvice(error: Error): string {
   const advice = error instanceof JetStreamApiError ? error.classification.advice : undefined;

@@ -12,7 +12,7 @@ import type { Position, StanPositionSummary } from './stan-position.js';
 /** Events per pull request. */
 const batchSize = 4_096;
 
-/** How long the server may take to send a batch, or to process acks. */
+/** How long the server may take to send a batch, or go without processing an ack. */
 const replyTimeoutMs = 10_000;
 /** The server writes acks to disk every 100 ms. Source: nats-server 2.15.2 server/filestore.go (flushLoop). */
 const acksStoredWithinMs = 250;
@@ -197,11 +197,11 @@ async function waitForPendingCount(
   ref: ConsumerRef,
   wantedCount: number,
 ): Promise<FoundConsumer> {
-  const deadline = Date.now() + replyTimeoutMs;
-  for (;;) {
+  for (let pendingCount = Infinity, deadline = 0; ; ) {
     const found = await findConsumer(jetstream, ref);
     if (found !== undefined && found.num_ack_pending <= wantedCount) return found;
-    if (found === undefined || Date.now() > deadline)
+    if (found !== undefined && found.num_ack_pending < pendingCount) [pendingCount, deadline] = [found.num_ack_pending, Date.now() + replyTimeoutMs];
+ if (found === undefined || Date.now() > deadline)
       throw createMismatchError(ref, found?.num_ack_pending ?? 0, wantedCount);
     await pause(10);
   }

@@ -7,7 +7,7 @@ import { expireAckWait } from '../../drivers/jetstream/reading/jetstream-consume
 import { getConsumerLimits } from '../../drivers/jetstream/reading/service-consumer.js';
 import type { StanMonitoring } from '../../monitoring/index.js';
 import { assertPreflight } from '../preflight/preflight.js';
-import { createLagError } from '../endpoints/catch-up.js';
+import { createLagError } from '../endpoints/lag-error.js';
 import { findCopiedStream } from '../endpoints/copied-stream.js';
 import type { CopiedStream } from '../endpoints/copied-stream.js';
 import { MigrationError } from '../endpoints/migration.error.js';
@@ -39,8 +39,8 @@ import type { Position } from './stan-position.js';
 /** How many durables are moved concurrently. */
 const concurrency = 8;
 
-/** How long a copy that follows its channel may need for the newest event. */
-const catchUpTimeoutMs = 5_000;
+/** How long the copy of a channel may make no progress. */
+const stallTimeoutMs = 5_000;
 
 /**
  * Moves a stopped service to JetStream at its exact position, including unacked events. Its durables on STAN are
@@ -281,11 +281,11 @@ async function waitUntilCaughtUp(endpoints: Endpoints, channel: string): Promise
 }
 
 async function waitUntilCopied({ stan, jetstream }: Endpoints, channel: string, sequence: number): Promise<void> {
-  const deadline = Date.now() + catchUpTimeoutMs;
-  for (;;) {
+  for (let copied = -1, deadline = 0; ; ) {
     const { lastSequence } = await findOwnStream(jetstream, channel);
     if (lastSequence >= sequence) return;
-    if (Date.now() > deadline) {
+    if (lastSequence > copied) [copied, deadline] = [lastSequence, Date.now() + stallTimeoutMs];
+ else if (Date.now() > deadline) {
       throw await createLagError(stan, `the copy of "${channel}" is ${sequence - lastSequence} events behind`);
     }
     await pause(50);
