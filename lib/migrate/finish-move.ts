@@ -105,7 +105,7 @@ async function assertNoClients({ stan }: Endpoints, leaving: readonly string[]):
   const message = `these clients are still connected to STAN, and may publish there: ${listed(liveClientIds)}`;
   throw new MigrationError(
     'still-used',
-    `${message}; restart them with driver: jetstream(), or stop them; one that only reads may stay: --leave ${liveClientIds[0] ?? ''}`,
+    `${message}; restart them with driver: jetstream(), or stop them; a client that only reads may stay: --leave ${liveClientIds[0] ?? ''}`,
   );
 }
 
@@ -116,7 +116,8 @@ async function assertNoTraffic(
 ): Promise<void> {
   const lastBefore = new Map(before.map(({ channel }) => [channel.name, channel.last_seq]));
   const busy = states.find(({ channel }) => channel.last_seq !== lastBefore.get(channel.name));
-  if (busy !== undefined) throw new MigrationError('still-used', `STAN still gets events for "${busy.channel.name}"`);
+  if (busy !== undefined)
+    throw new MigrationError('still-used', `STAN still receives events for "${busy.channel.name}"`);
   const behind = states.find((state) => state.behind > 0);
   if (behind === undefined) return;
   throw await createLagError(stan, `${behind.behind} events of "${behind.channel.name}" have yet to be forwarded`);

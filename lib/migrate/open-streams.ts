@@ -55,7 +55,12 @@ export async function openStreams(
   const isFinished = states.every(({ stream }) => stream?.stage === 'finished');
   if (isFinished) return { channels: states.length, isFinished, isForwarding: false };
   const notForwarding = await checkForwarding(endpoints, isSelected);
-  return { channels: states.length, isFinished, isForwarding: notForwarding === undefined, ...(notForwarding !== undefined && { notForwarding }) };
+  return {
+    channels: states.length,
+    isFinished,
+    isForwarding: notForwarding === undefined,
+    ...(notForwarding !== undefined && { notForwarding }),
+  };
 }
 
 /** Like {@link openStreams}, without waiting for the copier to forward. */
@@ -128,9 +133,9 @@ async function assertNoLiveReaders(stan: StanEndpoint, readers: readonly Reader[
   const names = listed(left.map(({ clientId, channel }) => `${clientId} (${channel})`));
   throw new MigrationError(
     'service-runs',
-    `these still read from STAN, without a durable name: ${names}; stop them, and start them with driver: jetstream(). ` +
-      'Until "migrate open" an event has the same sequence there. One that may stay, and will get what STAN gets alone, is ' +
-      'named by --leave',
+    `these clients still read from STAN without a durable name: ${names}; stop them, and start them with driver: jetstream(). ` +
+      'Until "migrate open", sequences are the same on both servers. To keep a client on STAN, where it only receives events ' +
+      'published to STAN, name it with --leave',
     { next: ['migrate open', ...new Set(left.map(({ clientId }) => formatShellOption('leave', clientId)))].join(' ') },
   );
 }
@@ -141,14 +146,14 @@ async function joinExisting(endpoints: Endpoints, channel: string): Promise<void
     const nearest = nearestName(channel, names);
     const hint =
       nearest === undefined
-        ? 'there is nothing to open: whoever writes to it first on JetStream makes its stream'
+        ? 'there is nothing to open: the first publisher on JetStream creates its stream'
         : `did you mean "${nearest}"?`;
     throw new MigrationError('not-copied', `STAN has no channel "${channel}"; ${hint}`, { next: 'migrate status' });
   }
   const stream = await findCopiedStream(endpoints.jetstream, channel);
   if (stream === undefined || stream.stage !== undefined) return;
   if (stream.config.subjects?.includes(channel) !== true) {
-    const message = `the stream "${stream.name}" does not take the events of "${channel}"; remove it, if nobody needs it`;
+    const message = `the stream "${stream.name}" does not have the subject "${channel}"; delete the stream if it is unused`;
     throw new MigrationError('foreign-stream', message, { next: 'migrate status' });
   }
   await joinStream(endpoints, stream);
@@ -206,7 +211,10 @@ async function openStream(jetstream: JetStreamEndpoint, found: CopiedStream): Pr
 }
 
 /** Returns the reason if the copier does not forward. A copier that lags but makes progress does forward. */
-async function checkForwarding(endpoints: Endpoints, isSelected: (state: ChannelState) => boolean): Promise<MigrationError | undefined> {
+async function checkForwarding(
+  endpoints: Endpoints,
+  isSelected: (state: ChannelState) => boolean,
+): Promise<MigrationError | undefined> {
   const read = async (): Promise<ChannelState[]> => (await readChannels(endpoints)).filter(isSelected);
   const isReady = ({ channel }: ChannelState): boolean => findForwarder(channel)?.is_offline === false;
   const { outcome, states } = await waitForCatchUp(read, { stallTimeoutMs: forwardStallTimeoutMs, isReady });

@@ -78,7 +78,9 @@ async function buildPlan(endpoints: Endpoints, streams: NewStreams): Promise<Mov
       ...failures.map(({ step, text }) => `migrate ${step} would fail: ${text}`),
       ...(await inFlightWarnings(endpoints.jetstream, { services, channels, replicas })),
       ...payloadWarnings(maxPayload, endpoints.jetstream),
-      ...(store.type === 'MEMORY' ? ['STAN keeps its events in memory: a restart loses what has not been copied'] : []),
+      ...(store.type === 'MEMORY'
+        ? ['STAN uses the memory store: a restart loses all events that have not been copied']
+        : []),
       ...channels.flatMap((state) => getChannelWarnings(state, getChannelLimits(store, state.channel.name))),
     ],
     canCopy: failures.every(({ step }) => step !== 'copy'),
@@ -97,7 +99,7 @@ function payloadWarnings(onStan: number, { connection }: JetStreamEndpoint): str
   const max = connection.info?.max_payload ?? onStan;
   if (max >= onStan) return [];
   return [
-    `the nats-server takes events of ${max} bytes, and STAN of ${onStan}: set max_payload to that, or larger ones stop the copy of their channel`,
+    `max_payload is ${max} bytes on the nats-server and ${onStan} on STAN: raise it to match, or a larger event will stall the copy of its channel`,
   ];
 }
 
@@ -112,14 +114,16 @@ function getChannelWarnings({ channel, stream, isTaken, owner }: ChannelState, l
   const readers = (channel.subscriptions ?? []).filter(({ client_id: clientId }) => !isOwnClient(clientId)).length;
   return [
     ...(isFull
-      ? [`${name} is at ${Math.round(share * 100)} % of its limit: older events may go before they are copied`]
+      ? [`${name} is at ${Math.round(share * 100)} % of its limit: older events may be dropped before they are copied`]
       : []),
     ...(maxSubscriptions > 0 && readers >= maxSubscriptions
       ? [
-          `STAN allows ${maxSubscriptions} subscriptions to ${name}, and there are as many: the copy needs one more (max_subs)`,
+          `STAN allows ${maxSubscriptions} subscriptions to ${name}, and all are in use: the copier needs one more (max_subs)`,
         ]
       : []),
-    ...(isTaken ? [`JetStream has a stream for ${name} that "migrate copy" has not made, so it will not copy it`] : []),
+    ...(isTaken
+      ? [`JetStream has a stream for ${name} that "migrate copy" did not create, so the channel will not be copied`]
+      : []),
     ...(owner === undefined ? [] : [ownedError(name, owner).message]),
   ];
 }

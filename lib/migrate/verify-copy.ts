@@ -161,7 +161,7 @@ async function readStan(
       event.ack();
       return event.sequence >= last;
     },
-    onSilence: (reached) => new ReadError(`STAN sends no more of "${subject}" after event ${reached}; try again`),
+    onSilence: (reached) => new ReadError(`STAN stopped sending "${subject}" after event ${reached}; try again`),
   });
 }
 

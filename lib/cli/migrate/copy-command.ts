@@ -42,7 +42,10 @@ export function runCopy(flags: CopyFlags, io: CliIo, steps: NextSteps): Promise<
     void watchForbidden(endpoints.jetstream.connection, (subject) => {
       if (forbidden.has(subject)) return;
       forbidden.add(subject);
-      printMessage(io.stderr, `the user of --to must not publish to "${subject}": add it to the user's permissions`);
+      printMessage(
+        io.stderr,
+        `the user of --to is not allowed to publish to "${subject}": add it to the user's permissions`,
+      );
       if (flags.once === true) interrupted.abort();
     });
     let printed = { atMs: -Infinity, isLevel: true };
@@ -97,7 +100,7 @@ async function checkPreflight(
 
 function describeNextStep({ isFinished }: CopyProgress, { once = false }: CopyFlags, steps: NextSteps): string {
   if (isFinished) return afterFinish(steps);
-  return `next: ${once ? steps.after('migrate status') : steps.after('migrate copy', 'it has to run until the end of the move')}`;
+  return `next: ${once ? steps.after('migrate status') : steps.after('migrate copy', 'it has to run until the migration ends')}`;
 }
 
 function toJson({ problems, ...progress }: CopyProgress): unknown {
@@ -108,7 +111,7 @@ function toJson({ problems, ...progress }: CopyProgress): unknown {
 }
 
 function describe({ channels, behind, copied, problems }: CopyProgress): string {
-  const state = behind === 0 ? 'all level' : `${count(behind)} events behind`;
+  const state = behind === 0 ? 'all caught up' : `${count(behind)} events behind`;
   return [
     `${plural(channels, 'channel')}, ${plural(copied, 'event')} copied, ${state}`,
     ...problems.map(({ channel, error }) => describeProblem({ channel, problem: describeWithAdvice(error) })),

@@ -29,7 +29,8 @@ export async function runOpen(flags: OpenFlags, io: CliIo, steps: NextSteps): Pr
     printLine(io.stdout, `${plural(channels, 'channel')} open: publishers may write to JetStream`);
     printLine(
       io.stdout,
-      notForwarding === undefined ? 'what STAN still gets is forwarded; restart the publishers with driver: jetstream(), in any order\n' +
+      notForwarding === undefined
+        ? 'new STAN events are forwarded; restart the publishers with driver: jetstream(), in any order\n' +
             `next: ${flags.channel === undefined ? steps.after('migrate finish', 'once all publishers are restarted') : steps.after('migrate status')}`
         : `${notForwarding.message}\nnext: ${steps.after(notForwarding.next ?? 'migrate status')}`,
     );

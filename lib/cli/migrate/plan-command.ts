@@ -23,7 +23,7 @@ export async function runPlan(flags: PlanFlags, io: CliIo, steps: NextSteps): Pr
     const { channels, services, canCopy } = plan;
     const next = canCopy
       ? await suggestNextStep(endpoints, channels, services, steps)
-      : `next: ${steps.after('migrate plan', 'after a change of what would make "migrate copy" fail')}`;
+      : `next: ${steps.after('migrate plan', 'after fixing what would make "migrate copy" fail')}`;
     return { plan, next };
   });
   if (flags.json === true) {

@@ -27,7 +27,11 @@ import { runVerify } from './verify-command.js';
  * @param argv - the arguments after `migrate`
  */
 export function runMigrate(argv: readonly string[], io: CliIo): Promise<number> {
-  const program = createProgram('migrate', 'Moves channels and services to JetStream, while publishers go on.', io);
+  const program = createProgram(
+    'migrate',
+    'Migrates channels and services to JetStream while publishers keep running.',
+    io,
+  );
   const steps = new NextSteps();
   const add = <Args extends unknown[]>(
     name: string,
@@ -38,50 +42,54 @@ export function runMigrate(argv: readonly string[], io: CliIo): Promise<number> 
     onRun(command, (...args: Args) => withNextStep(io, steps, () => work(...args)));
     return command;
   };
-  add('plan', 'says what is there, what moves and what does not; only reads', (flags: Flags<typeof runPlan>) =>
+  add('plan', 'lists channels and services, and what cannot be migrated; read-only', (flags: Flags<typeof runPlan>) =>
     runPlan(flags, io, steps),
   )
     .option(...replicas)
     .option(...maxBytes);
   add(
     'copy',
-    'copies every channel with its sequence numbers, and follows it until the end of the move',
+    'copies every channel with its sequence numbers, and follows it until the migration ends',
     (flags: Flags<typeof runCopy>) => runCopy(flags, io, steps),
   )
-    .option('--once', 'end once every channel is level')
+    .option('--once', 'exit once every channel has caught up')
     .option(...replicas)
     .option(...maxBytes);
   add(
     'status',
-    'says how far channels and services are; exit code 0 if all channels are level',
+    'shows the progress of channels and services; exit code 0 if all channels have caught up',
     (flags: Flags<typeof runStatus>) => runStatus(flags, io, steps),
-  ).option('--wait', 'wait until all channels are level');
+  ).option('--wait', 'wait until all channels have caught up');
   addService(
     add(
       'service',
-      'moves a stopped service, exactly where it stands',
+      'moves a stopped service to JetStream at its exact position',
       (name: string | undefined, flags: ServiceFlags) => runService(name, flags, io),
     ),
   );
   addService(
-    add('back', 'takes a stopped service back to STAN, until "open"', (name: string | undefined, flags: BackFlags) =>
-      runBack(name, flags, io),
+    add(
+      'back',
+      'moves a stopped service back to STAN; possible until "open"',
+      (name: string | undefined, flags: BackFlags) => runBack(name, flags, io),
     ),
   ).option(
     '--accept-loss',
     "go back even if the channel's limits have dropped events on STAN that the service has not handled",
   );
-  add('open', 'lets publishers write to JetStream; what STAN still gets is forwarded', (flags: Flags<typeof runOpen>) =>
+  add('open', 'lets publishers write to JetStream; new STAN events are forwarded', (flags: Flags<typeof runOpen>) =>
     runOpen(flags, io, steps),
   )
     .option('--channel <name>', 'only this channel')
-    .option('--leave <client-id...>', 'services without a durable that go on reading from STAN');
-  add('finish', 'ends the move once nobody uses STAN any more', (flags: Flags<typeof runFinish>) =>
+    .option('--leave <client-id...>', 'non-durable subscribers that keep reading from STAN');
+  add('finish', 'ends the migration once STAN is no longer used', (flags: Flags<typeof runFinish>) =>
     runFinish(flags, io, steps),
   ).option('--leave <client-id...>', 'clients that stay connected to STAN, and publish nothing');
-  add('verify', 'compares every event of both sides by sequence and content', (flags: Flags<typeof runVerify>) =>
-    runVerify(flags, io, steps),
-  ).option('--deep', 'also where each service stands: its last event, and how many are unacked');
+  add(
+    'verify',
+    'compares every event on STAN with its copy, by sequence and content',
+    (flags: Flags<typeof runVerify>) => runVerify(flags, io, steps),
+  ).option('--deep', 'also compare the position of each service: its last event and its unacked count');
   steps.watch(program);
   return runProgram(program, argv, io);
 }
@@ -135,7 +143,7 @@ async function withNextStep(io: CliIo, steps: NextSteps, work: () => Promise<unk
 /** A cluster that has lost a member does not respond until it has elected a leader. */
 function describeFailure(error: JetStreamApiError): string {
   const advice =
-    error.status === 503 && error.isTransient ? '; nothing is lost: run the command again once JetStream answers' : '';
+    error.status === 503 && error.isTransient ? '; nothing is lost: run the command again once JetStream responds' : '';
   return `JetStream: ${describeWithAdvice(error)}${advice}`;
 }
 
@@ -144,13 +152,13 @@ function addEndpointFlags(command: Command, io: CliIo): Command {
   const to = readVariable(env, 'NATS_TO_URL');
   return addServerFlags(command, io)
     .addOption(
-      new Option('--to <urls>', 'URLs of the server with JetStream, joined by commas (NATS_TO_URL)')
+      new Option('--to <urls>', 'comma-separated URLs of the JetStream server (NATS_TO_URL)')
         .default(to, to && redactServerUrl(to))
         .makeOptionMandatory(),
     )
     .option(
       '--to-creds <file>',
-      'credentials file of a user there (NATS_TO_CREDS)',
+      'credentials file for the JetStream server (NATS_TO_CREDS)',
       parsePath,
       readPath(env, 'NATS_TO_CREDS'),
     )
@@ -159,13 +167,13 @@ function addEndpointFlags(command: Command, io: CliIo): Command {
 
 const replicas = [
   '--replicas <count>',
-  'of the streams that are made; 3 in a cluster, otherwise 1',
+  'replicas of each new stream; 3 in a cluster, otherwise 1',
   toReplicas,
 ] as const;
 
 const maxBytes = [
   '--max-bytes <size>',
-  'of each stream that is made, such as 2GB, for an account with max_bytes_required',
+  'max_bytes of each new stream, such as 2GB, for an account with max_bytes_required',
   toMaxBytes,
 ] as const;
 

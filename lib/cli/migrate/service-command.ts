@@ -38,8 +38,8 @@ export async function runService(name: string | undefined, flags: ServiceFlags, 
       );
   if (flags.json === true) return;
   for (const { channel, takes, refusal } of own)
-    if (refusal === undefined) printLine(io.stdout, `${channel} is open: it takes the ${takes}`);
-  printLine(io.stdout, 'how often an event was delivered is not carried over: JetStream counts anew');
+    if (refusal === undefined) printLine(io.stdout, `${channel} is open for ${takes}`);
+  printLine(io.stdout, 'delivery counts are not carried over: they restart on JetStream');
   printLine(io.stdout, `next: start ${name ?? String(flags.clientId)} with driver: jetstream()`);
 }
 
@@ -74,7 +74,7 @@ async function withProgress<Result>(io: CliIo, work: (report: MoveReport) => Pro
 
 function toSelection(name: string | undefined, { clientId, durable, channel }: ServiceFlags): ServiceSelection {
   if (name === undefined && clientId === undefined)
-    throw new UsageError('which service? Give its queue group or durable name, or --client-id');
+    throw new UsageError('specify the service by its queue group or durable name, or with --client-id');
   return { name, clientId, durable, channel };
 }
 
@@ -84,9 +84,9 @@ function print(moved: readonly MovedPosition[], { json }: EndpointFlags, io: Cli
     return;
   }
   for (const { channel, durableName, lastSent, unacked, dropped, wasDone } of moved) {
-    const after = unacked === 0 ? '' : `, after ${plural(unacked, 'unacked event')}`;
+    const after = unacked === 0 ? '' : `, starting with ${plural(unacked, 'unacked event')}`;
     const gone = dropped === 0 ? '' : `; ${count(dropped)} more are gone: the channel's limits have dropped them`;
-    const done = wasDone ? ' (done before)' : '';
-    printLine(io.stdout, `${channel} ${durableName}: goes on behind event ${count(lastSent)}${after}${gone}${done}`);
+    const done = wasDone ? ' (already moved)' : '';
+    printLine(io.stdout, `${channel} ${durableName}: resumes after event ${count(lastSent)}${after}${gone}${done}`);
   }
 }

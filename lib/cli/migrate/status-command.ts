@@ -33,7 +33,10 @@ const lineEveryMs = 10_000;
 /** `migrate status`: reports the progress of each channel and service. Exits with 0 if every channel has caught up. */
 export function runStatus(flags: StatusFlags, io: CliIo, steps: NextSteps): Promise<number> {
   return withInterruptibleEndpoints(flags, io, async (endpoints) => {
-    const channels = flags.wait === true ? await waitUntilCaughtUp(endpoints, io) : await readAfterCatchUp(endpoints, { timeoutMs: graceMs, isExempt: isStuck });
+    const channels =
+      flags.wait === true
+        ? await waitUntilCaughtUp(endpoints, io)
+        : await readAfterCatchUp(endpoints, { timeoutMs: graceMs, isExempt: isStuck });
     const { services, readers } = await listServices(endpoints);
     const isRunning = await isCopierRunning(endpoints.stan);
     const problems = isRunning ? await readProblems(endpoints, channels) : [];
@@ -45,7 +48,7 @@ export function runStatus(flags: StatusFlags, io: CliIo, steps: NextSteps): Prom
       const opened = new Set(channels.filter(isOpen).map(({ channel }) => channel.name));
       for (const { clientId, channel } of readers) {
         const what = opened.has(channel)
-          ? 'and gets nothing of publishers that have moved'
+          ? 'and misses the events of publishers on JetStream'
           : 'and "migrate open" waits for it';
         printLine(io.stdout, `${clientId} reads ${channel} from STAN without a durable name, ${what}`);
       }
@@ -58,7 +61,10 @@ export function runStatus(flags: StatusFlags, io: CliIo, steps: NextSteps): Prom
 }
 
 /** A channel that has caught up may still carry the error of an earlier attempt. */
-async function readProblems({ stan }: Endpoints, channels: readonly ChannelState[]): Promise<readonly ChannelProblem[]> {
+async function readProblems(
+  { stan }: Endpoints,
+  channels: readonly ChannelState[],
+): Promise<readonly ChannelProblem[]> {
   const problems = (await requestProblems(stan)) ?? [];
   return channels.every(isCaughtUp) ? problems.filter(({ channel }) => channel === allChannels) : problems;
 }
@@ -66,15 +72,19 @@ async function readProblems({ stan }: Endpoints, channels: readonly ChannelState
 async function waitUntilCaughtUp(endpoints: Endpoints, io: CliIo): Promise<ChannelState[]> {
   // Waiting does not help a channel that is stuck.
   const options = { stallTimeoutMs: lineEveryMs, timeoutMs: lineEveryMs, isExempt: isStuck };
-  for (let printedAt = io.now().getTime(); ; ) {
+  for (let printedAt = io.now().getTime(); ;) {
     const result = await waitForCatchUp(() => readChannels(endpoints), options).catch(ignoreUnavailable);
     if (result?.outcome === 'caughtUp') return result.states;
     if (io.now().getTime() - printedAt >= lineEveryMs) {
       printedAt = io.now().getTime();
       const behind = result?.states.reduce((sum, state) => sum + state.behind, 0);
       const copier = (await isCopierRunning(endpoints.stan)) ? '' : `; ${noCopier}`;
-      printMessage(io.stderr, behind === undefined ? 'JetStream does not answer' : `${count(behind)} events behind${copier}`);
-      for (const problem of (await requestProblems(endpoints.stan)) ?? []) printMessage(io.stderr, describeProblem(problem));
+      printMessage(
+        io.stderr,
+        behind === undefined ? 'JetStream does not respond' : `${count(behind)} events behind${copier}`,
+      );
+      for (const problem of (await requestProblems(endpoints.stan)) ?? [])
+        printMessage(io.stderr, describeProblem(problem));
     }
     await pause(retryDelayMs);
   }

@@ -36,9 +36,9 @@ export async function suggestNextStep(
   if (taken !== undefined)
     return next(
       `migrate open ${formatShellOption('channel', taken.channel.name)}`,
-      'a moved service or publisher has made its stream',
+      'a migrated service or publisher created its stream',
     );
-  if (channels.some(isHalfOpen)) return next('migrate open', 'a run of it was cut off');
+  if (channels.some(isHalfOpen)) return next('migrate open', 'the last run was interrupted');
   if (channels.some(isStuck)) return next('migrate plan', 'it says why a channel cannot be copied');
   if (!(await isCopierRunning(stan))) return next('migrate copy', 'leave it running');
   if (!channels.every(isCaughtUp)) return next('migrate status --wait');

@@ -49,7 +49,7 @@ export async function runVerify(flags: VerifyFlags, io: CliIo, steps: NextSteps)
 
 const stateLabels = {
   equal: 'where it was on STAN',
-  'went-on': 'went on since its move',
+  'went-on': 'has advanced since it was moved',
   different: 'NOT where it was on STAN',
   'on-stan': 'still on STAN',
 } as const;

@@ -149,5 +149,5 @@ export function toStored({ subject, sequence, timestampNs, data, headerText }: D
 }
 
 function stalled(subject: string, sequence: number): ReadError {
-  return new ReadError(`the server stopped answering after message ${sequence} of "${subject}"; try again`);
+  return new ReadError(`the server stopped responding after message ${sequence} of "${subject}"; try again`);
 }

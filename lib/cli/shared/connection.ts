@@ -57,9 +57,9 @@ const loginFlags = [
   ['--password <text>', 'password', 'password, if it is not in the URL', parseSecret],
   ['--token <text>', 'token', 'token, if it is not in the URL', parseSecret],
   ['--creds <file>', 'creds', 'credentials file of a user', parsePath],
-  ['--tls-ca <file>', 'ca', 'certificates that the server is checked against', parsePath],
-  ['--tls-cert <file>', 'cert', 'certificate to show to the server', parsePath],
-  ['--tls-key <file>', 'key', 'key of that certificate', parsePath],
+  ['--tls-ca <file>', 'ca', 'CA certificates to verify the server with', parsePath],
+  ['--tls-cert <file>', 'cert', 'client certificate', parsePath],
+  ['--tls-key <file>', 'key', 'private key of the client certificate', parsePath],
 ] as const;
 
 /** Shown in `--help` instead of a default that may be a secret. */
@@ -110,7 +110,7 @@ export function addServerFlags(command: Command, { env }: Pick<CliIo, 'env'>): C
   command
     .addOption(
       // Help shows the default, which must not show a password.
-      new Option('--servers <urls>', 'server URLs, joined by commas (NATS_URL)').default(
+      new Option('--servers <urls>', 'comma-separated server URLs (NATS_URL)').default(
         servers,
         redactServerUrl(servers),
       ),
@@ -122,7 +122,7 @@ export function addServerFlags(command: Command, { env }: Pick<CliIo, 'env'>): C
       readVariable(env, 'NATS_CLUSTER_ID') ?? 'test-cluster',
     )
     .addOption(
-      new Option('--monitoring <urls>', 'monitoring URLs of all STAN servers, joined by commas (NATS_MONITORING_URL)')
+      new Option('--monitoring <urls>', 'comma-separated monitoring URLs of all STAN servers (NATS_MONITORING_URL)')
         .argParser(readMonitoring)
         .default(monitoring, monitoring && redactServerUrl(monitoring)),
     );
@@ -264,7 +264,7 @@ function reportConnection(driver: Driver, { timeout, staysOn }: ConnectionFlags,
     const why =
       wasOpen && staysOn === true ? error.message : `no session with the server yet; trying for ${timeout} ms`;
     // This error advises another client id, which would bypass the command's lock.
-    const text = error instanceof DuplicateClientIdError ? 'another command is at work; waiting for its end' : why;
+    const text = error instanceof DuplicateClientIdError ? 'another command is running; waiting for it to finish' : why;
     if (text !== last) printMessage(io.stderr, text);
     last = text;
   });
@@ -284,7 +284,7 @@ export async function readChannels(
 export function createUnavailableReporter(io: CliIo): (what: string) => void {
   const reported = new Set<string>();
   return (what) => {
-    if (!reported.has(what)) printMessage(io.stderr, `left out: ${what}, whose servers are away`);
+    if (!reported.has(what)) printMessage(io.stderr, `left out: ${what}, whose servers are down`);
     reported.add(what);
   };
 }

@@ -63,7 +63,7 @@ export async function runProgram(
     if (error instanceof CommanderError) {
       if (error.code === 'commander.unknownCommand') return exitCodes.failed;
       if (/unknown option '-[^-]/.test(error.message))
-        printMessage(io.stderr, 'a name that begins with "-" comes last, behind "--"');
+        printMessage(io.stderr, 'a name that begins with "-" must come last, after "--"');
       return error.exitCode === 0 ? exitCodes.fine : failed;
     }
     const isUsage = error instanceof InvalidOptionError || error instanceof UsageError;

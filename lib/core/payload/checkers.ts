@@ -72,7 +72,7 @@ export function dtoChecker(type: PayloadClass, option: string): PayloadChecker {
   if (metadata.length === 0)
     throw new InvalidOptionError(
       option,
-      "a class with class-validator's decorators: without any, it refuses every value",
+      "a class with class-validator's decorators: without any, it rejects every value",
       type,
       { owner },
     );

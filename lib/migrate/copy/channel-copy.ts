@@ -120,8 +120,8 @@ export class ChannelCopy {
 
   /** Updates the channel's state from monitoring. */
   update({ msgs, last_seq: last }: Channelz): void {
- this.keptUpPolls = this.isCaughtUp ? this.keptUpPolls + 1 : 0;
- this.lastOnStan = last;
+    this.keptUpPolls = this.isCaughtUp ? this.keptUpPolls + 1 : 0;
+    this.lastOnStan = last;
     // The channel is empty, so no event will reveal the gap.
     if (msgs === 0 && this.stage === 'copying' && !this.isCaughtUp) this.run?.end({ type: 'emptied' });
   }
@@ -153,7 +153,7 @@ export class ChannelCopy {
     const first = await findRestart({ jetstream: endpoints.jetstream, driver, clock }, stream, last);
     this.isSameStan = first === undefined;
     if (first === undefined) return false;
-    report(`STAN has lost events of "${this.channel}" and counts anew from ${first} on: the copy goes on`);
+    report(`STAN has lost events of "${this.channel}" and restarted its sequences at ${first}: the copy continues`);
     await restartNumbering(endpoints.jetstream, stream, first);
     return true;
   }
@@ -256,7 +256,9 @@ export class ChannelCopy {
     const isWritten = text.length + message.data.length <= writer.maxBytes;
     if (isWritten && leftOut.length > 0) {
       const what = leftOut.join(' and ');
-      report(`event ${message.sequence} of "${this.channel}" has no room for ${what}: left out`);
+      report(
+        `event ${message.sequence} of "${this.channel}" was copied without ${what}, which did not fit in a header`,
+      );
     }
     return text;
   }

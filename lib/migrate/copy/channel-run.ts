@@ -97,7 +97,7 @@ export class ChannelRun {
 
   private checkReplyTimeout(): void {
     if (this.isIdle || systemClock.nowMs() - this.lastReplyAtMs < silenceMs) return;
-    const reason = `the user of "migrate copy" must not publish to "${this.writtenTo}": add it to the user's permissions`;
+    const reason = `the user of "migrate copy" is not allowed to publish to "${this.writtenTo}": add it to the user's permissions`;
     const isForbidden = this.options.writer.isForbidden(this.writtenTo, this.lastReplyAtMs);
     this.end({ type: 'doubt', error: isForbidden ? new Error(reason) : createNoReplyError() });
   }

@@ -86,8 +86,8 @@ export function assertOwnStream({ stan }: Endpoints, { name, channel, stage, clu
     const next = `migrate open ${formatShellOption('channel', channel)}`;
     throw new MigrationError(
       'foreign-stream',
-      `there is a stream "${name}" for "${channel}" that "migrate copy" has not made. If a moved service or publisher ` +
-        `writes to it, "${next}" adds the events of STAN to it; if nobody needs it, remove it`,
+      `there is a stream "${name}" for "${channel}" that "migrate copy" did not create. If a moved service or publisher ` +
+        `writes to it, "${next}" adds the events of STAN to it; if it is unused, delete it`,
       { next },
     );
   }
@@ -102,7 +102,7 @@ export function assertOwnStream({ stan }: Endpoints, { name, channel, stage, clu
 export function ownedError(channel: string, owner: string): MigrationError {
   return new MigrationError(
     'foreign-stream',
-    `the stream "${owner}" has the subject "${channel}" already; remove it there, if nobody needs it`,
+    `the stream "${owner}" has the subject "${channel}" already; remove the subject from that stream if it is unused`,
   );
 }
 
@@ -140,7 +140,7 @@ async function create(endpoints: Endpoints, wanted: NewCopy): Promise<CopiedStre
     if (error instanceof JetStreamApiError && error.errorCode === maxBytesRequired)
       throw new MigrationError(
         'server-unfit',
-        'the account wants max_bytes for each stream: start "migrate copy" again with --max-bytes',
+        'the account requires max_bytes for each stream: start "migrate copy" again with --max-bytes',
         { cause: error },
       );
     const made = isAlreadyExists(error) ? await findCopiedStream(jetstream, channel.name) : undefined;

@@ -59,7 +59,7 @@ async function openSession({ stan }: Endpoints): Promise<Driver> {
     return await stan.open(copierClientId);
   } catch (error) {
     if (!(error instanceof DuplicateClientIdError)) throw error;
-    throw new MigrationError('already-copying', 'another "migrate copy" is at work; one is enough', { cause: error });
+    throw new MigrationError('already-copying', 'another "migrate copy" is already running', { cause: error });
   }
 }
 
@@ -110,7 +110,7 @@ class Copier {
     } finally {
       signal.removeEventListener('abort', stop);
       this.stopped.abort();
-      
+
       // A subscription that is waiting for an unreachable server ends only when its session closes.
       await Promise.race([Promise.all(this.running), delay(closeWithinMs, undefined, { ref: false })]);
       await this.driver.close();
@@ -141,7 +141,7 @@ class Copier {
         if (copy.stage !== undefined && stream?.stage !== undefined && copy.stage !== stream.stage) copy.restartRun();
       }
     } catch (error) {
-      this.options.onWarning(`${(error as Error).message}; asking again`);
+      this.options.onWarning(`${(error as Error).message}; retrying`);
     }
   }
 
@@ -159,7 +159,8 @@ class Copier {
       clock: this.clock,
       wanted: { channel, limits: getChannelLimits(store, channel.name), replicas, maxBytes, isOpen },
       maxInFlight: computeMaxInFlight(channel, count),
-      acquireSlot: () => new Promise((acquired) => void this.slots.use(() => new Promise<void>((release) => acquired(release)))),
+      acquireSlot: () =>
+        new Promise((acquired) => void this.slots.use(() => new Promise<void>((release) => acquired(release)))),
       signal: this.stopped.signal,
       report: onWarning,
     });
@@ -182,7 +183,11 @@ class Copier {
       channels: copies.length,
       behind: followed.reduce((sum, { lastOnStan, copiedTo }) => sum + Math.max(0, lastOnStan - copiedTo), 0),
       copied: copies.reduce((sum, { copiedCount }) => sum + copiedCount, 0),
-      problems: [...(connectionProblem === undefined ? [] : [{ channel: allChannels, error: connectionProblem }]), ...[...this.failed].map(([channel, error]) => ({ channel, error })), ...transient],
+      problems: [
+        ...(connectionProblem === undefined ? [] : [{ channel: allChannels, error: connectionProblem }]),
+        ...[...this.failed].map(([channel, error]) => ({ channel, error })),
+        ...transient,
+      ],
       isFinished: followed.length > 0 && followed.every(({ stage, isCaughtUp }) => stage === 'finished' && isCaughtUp),
     };
   }
@@ -195,5 +200,3 @@ interface ChannelContext {
   readonly isOpen: boolean;
   readonly count: number;
 }
-
-

@@ -71,7 +71,8 @@ export class StreamWriter {
   get connectionProblem(): Error | undefined {
     if (this.reconnected === undefined) return undefined;
     const { connectError } = this;
-    if (connectError === undefined) return new Error('the copier has lost its connection to the nats-server and is reconnecting');
+    if (connectError === undefined)
+      return new Error('the copier has lost its connection to the nats-server and is reconnecting');
     const advice = /authori[sz]ation|authentication/i.test(connectError.message)
       ? '; restart "migrate copy" with valid credentials in --to or --to-creds'
       : '';
@@ -94,7 +95,7 @@ export class StreamWriter {
     }
     const bytes = headers.length + data.length;
     if (this.maxBytes > 0 && bytes > this.maxBytes) {
-      const reason = `an event of ${bytes} bytes is larger than the ${this.maxBytes} that the nats-server takes`;
+      const reason = `an event of ${bytes} bytes is larger than the ${this.maxBytes} that the nats-server accepts`;
       queueMicrotask(() => done(new JetStreamApiError(`${reason}: raise its max_payload`, 400)));
       return;
     }
@@ -134,16 +135,16 @@ export class StreamWriter {
   /** Tracks the connection. Writes that were in flight when it was lost never get an ack. */
   private async watch(): Promise<void> {
     for await (const status of this.connection.status()) {
- const { type } = status;
- if (type === 'error' && this.reconnected !== undefined) this.connectError = status.error;
- if (type === 'disconnect') {
+      const { type } = status;
+      if (type === 'error' && this.reconnected !== undefined) this.connectError = status.error;
+      if (type === 'disconnect') {
         this.reconnected ??= new Promise((resolve) => (this.endWait = resolve));
         this.wire?.transportLost();
         this.failAll();
       } else if (type === 'reconnect') {
         this.wire?.transportRestored();
         this.reconnected = undefined;
- this.connectError = undefined;
+        this.connectError = undefined;
         this.endWait();
       }
     }
@@ -163,7 +164,7 @@ export const silenceMs = 10_000;
 
 export const createNoReplyError = (): JetStreamApiError =>
   new JetStreamApiError(
-    'JetStream does not answer a write, and its log says why; after a full disk, make room and restart the nats-server',
+    'JetStream did not acknowledge a write; check its log. If the disk was full, free some space and restart the nats-server',
     503,
   );
 
@@ -179,9 +180,9 @@ function startsWith(bytes: Uint8Array, from: number, start: Uint8Array): boolean
 
 function parsePubAckError(message: NatsMessage): JetStreamApiError | undefined {
   // An empty reply is the server's "no responders": no stream has the subject.
-  if (message.data.length === 0) return new JetStreamApiError('no stream takes it', 503);
+  if (message.data.length === 0) return new JetStreamApiError('no stream has this subject', 503);
   const { seq, error } = message.json<PubAck>();
   if (error === undefined && seq !== undefined) return undefined;
-  const { description = 'an answer without a sequence', code = 500, err_code: errorCode } = error ?? {};
+  const { description = 'a pub ack without a sequence', code = 500, err_code: errorCode } = error ?? {};
   return new JetStreamApiError(description, code, errorCode);
 }

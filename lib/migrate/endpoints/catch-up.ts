@@ -35,7 +35,13 @@ const pollIntervalMs = 100;
  */
 export async function waitForCatchUp(
   read: () => Promise<ChannelState[]>,
-  { stallTimeoutMs, timeoutMs = Infinity, isExempt = () => false, isReady = () => true, clock = systemClock }: CatchUpOptions,
+  {
+    stallTimeoutMs,
+    timeoutMs = Infinity,
+    isExempt = () => false,
+    isReady = () => true,
+    clock = systemClock,
+  }: CatchUpOptions,
 ): Promise<CatchUp> {
   let states = await read();
   const deadlineMs = clock.nowMs() + timeoutMs;
@@ -75,7 +81,8 @@ export async function waitForCatchUp(
       if (remaining < before) progressAtMs = clock.nowMs();
     }
     // With thousands of channels a single poll may take longer than the allowed lag.
-    if (polls <= 1 || clock.nowMs() - startedAtMs <= maxLagMs) return { outcome: 'caughtUp', states: states.map(asOfTarget) };
+    if (polls <= 1 || clock.nowMs() - startedAtMs <= maxLagMs)
+      return { outcome: 'caughtUp', states: states.map(asOfTarget) };
   }
 }
 

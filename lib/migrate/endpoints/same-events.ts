@@ -104,7 +104,7 @@ async function isSame(
 const createMismatchError = (channel: string): MigrationError =>
   new MigrationError(
     'foreign-stream',
-    `"${channel}" has other events on STAN than those that were copied: --servers leads to another system than the ` +
-      'copy came from, or STAN was restarted without its events and "migrate copy" has yet to see that',
+    `"${channel}" has different events on STAN than in its copy: either --servers points to another system than the ` +
+      'one that was copied, or STAN was restarted without its events and "migrate copy" has not detected that yet',
     { next: 'migrate status' },
   );

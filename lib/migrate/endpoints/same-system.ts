@@ -13,7 +13,7 @@ const replicationTimeoutMs = 3_000;
 const partitionReplyMs = 500;
 
 const allAddresses =
-  'name the monitoring addresses of all servers, joined by commas: --monitoring http://a:8222,http://b:8222';
+  'pass the monitoring URLs of all servers, separated by commas: --monitoring http://a:8222,http://b:8222';
 
 /**
  * Checks that the monitoring URLs describe the system behind `--servers`. Moving positions read from another system
@@ -45,7 +45,7 @@ export async function assertLeader({ monitoring }: Pick<StanEndpoint, 'monitorin
   const { role } = await monitoring.serverz();
   if (role === undefined || role === 'Leader') return;
   throw createServerError(
-    `the monitoring endpoint is that of a server that does not lead its cluster; ${allAddresses}`,
+    `the monitoring endpoint belongs to a server that does not lead its cluster; ${allAddresses}`,
   );
 }
 
@@ -55,8 +55,8 @@ async function assertClientIsMonitored({ monitoring }: StanEndpoint, clientId: s
   while ((await monitoring.clientz(clientId)) === undefined) {
     if (systemClock.nowMs() > deadline)
       throw createServerError(
-        'the monitoring endpoint does not know a client that has just connected to --servers: it is that of another ' +
-          `system, or of a server that is cut off or on standby; ${allAddresses}`,
+        'the monitoring endpoint does not know a client that has just connected to --servers: it belongs to another ' +
+          `system, or to a server that is cut off or on standby; ${allAddresses}`,
       );
     await pause(50);
   }
@@ -80,8 +80,8 @@ async function assertAllPartitionsMonitored({ monitoring, clusterId }: StanEndpo
   const missing = [...found].filter((serverId) => !named.has(serverId));
   if (missing.length > 0)
     throw createServerError(
-      `STAN runs with partitioning, and ${missing.length} of its servers are not monitored, whose channels would ` +
-        `stay behind; ${allAddresses}`,
+      `STAN runs with partitioning, and ${missing.length} of its servers are not monitored, so their channels would ` +
+        `not be migrated; ${allAddresses}`,
     );
 }
 

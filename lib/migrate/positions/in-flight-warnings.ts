@@ -38,7 +38,7 @@ export async function inFlightWarnings(
     .map(
       ({ name, clientId = '', count }) =>
         `${name} of ${clientId} gets up to ${count} events at a time from STAN, and will get ${allowed} from JetStream: it ` +
-        'loses none, but may handle them more slowly; raise max_ack_pending if it needs more',
+        'loses no events, but may handle them more slowly; raise max_ack_pending if it needs more',
     );
 }
 

@@ -115,8 +115,8 @@ export async function readJetStreamPosition(
   if (unacked.size < pendingCount)
     throw new MigrationError(
       'too-early',
-      `${describeDurable(ref)} has put events off for later, and JetStream does not say which: move it back once it has ` +
-        'handled them. It can go on there',
+      `${describeDurable(ref)} has events waiting for a delayed retry, which JetStream does not list: move it back once it has ` +
+        'handled them. It can keep running on JetStream',
     );
   return { lastSent: delivered.stream_seq, unacked: [...unacked].sort((one, other) => one - other) };
 }
@@ -197,11 +197,12 @@ async function waitForPendingCount(
   ref: ConsumerRef,
   wantedCount: number,
 ): Promise<FoundConsumer> {
-  for (let pendingCount = Infinity, deadline = 0; ; ) {
+  for (let pendingCount = Infinity, deadline = 0; ;) {
     const found = await findConsumer(jetstream, ref);
     if (found !== undefined && found.num_ack_pending <= wantedCount) return found;
-    if (found !== undefined && found.num_ack_pending < pendingCount) [pendingCount, deadline] = [found.num_ack_pending, Date.now() + replyTimeoutMs];
- if (found === undefined || Date.now() > deadline)
+    if (found !== undefined && found.num_ack_pending < pendingCount)
+      [pendingCount, deadline] = [found.num_ack_pending, Date.now() + replyTimeoutMs];
+    if (found === undefined || Date.now() > deadline)
       throw createMismatchError(ref, found?.num_ack_pending ?? 0, wantedCount);
     await pause(10);
   }

@@ -20,7 +20,7 @@ export async function assertNoLiveMembers(
     clients.filter((client) => client !== undefined),
   );
   if (liveClientIds.length > 0)
-    throw new MigrationError('service-runs', `the service still runs: stop ${listed(liveClientIds)} first`, {
+    throw new MigrationError('service-runs', `the service is still running: stop ${listed(liveClientIds)} first`, {
       next: 'migrate status',
     });
   // Connecting with the same client id replaces the dead session.

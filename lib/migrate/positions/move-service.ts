@@ -281,11 +281,11 @@ async function waitUntilCaughtUp(endpoints: Endpoints, channel: string): Promise
 }
 
 async function waitUntilCopied({ stan, jetstream }: Endpoints, channel: string, sequence: number): Promise<void> {
-  for (let copied = -1, deadline = 0; ; ) {
+  for (let copied = -1, deadline = 0; ;) {
     const { lastSequence } = await findOwnStream(jetstream, channel);
     if (lastSequence >= sequence) return;
     if (lastSequence > copied) [copied, deadline] = [lastSequence, Date.now() + stallTimeoutMs];
- else if (Date.now() > deadline) {
+    else if (Date.now() > deadline) {
       throw await createLagError(stan, `the copy of "${channel}" is ${sequence - lastSequence} events behind`);
     }
     await pause(50);
@@ -300,15 +300,15 @@ async function findOwnStream(jetstream: JetStreamEndpoint, channel: string): Pro
   if (stream.stage === undefined)
     throw new MigrationError(
       'foreign-stream',
-      `"migrate copy" has not made the stream "${stream.name}" of "${channel}", so its events have other numbers than on ` +
-        'STAN, and no position can move there. Let the service handle all that STAN has; on JetStream it begins where its ' +
-        'startAt says',
+      `"migrate copy" did not create the stream "${stream.name}" of "${channel}", so its sequences differ from those on ` +
+        'STAN, and no position can move there. Let the service drain the channel on STAN; on JetStream it starts at its ' +
+        'startAt position',
       { next: `migrate open ${formatShellOption('channel', channel)}` },
     );
   if (stream.stage === 'copying') return stream;
   throw new MigrationError(
     'too-late',
-    `publishers may write to the stream of "${channel}" since "migrate open": positions of the two sides differ now`,
+    `publishers may write to the stream of "${channel}" since "migrate open": the sequences on STAN and JetStream have diverged`,
     { next: 'migrate status' },
   );
 }
@@ -350,7 +350,7 @@ async function openSession(stan: StanEndpoint, clientId: string): Promise<Driver
   } catch (error) {
     if (!(error instanceof DuplicateClientIdError)) throw error;
     const message = isOwnClient(clientId)
-      ? 'another run of this command is at work on the service'
+      ? 'another run of this command is moving the service'
       : `client "${clientId}" is connected: stop the service first`;
     throw new MigrationError('service-runs', message, { next: 'migrate status', cause: error });
   }
@@ -364,7 +364,7 @@ function runsOnJetStream(durable: StanDurable): MigrationError {
 function createLossError(durable: StanDurable, lostCount: number): MigrationError {
   return new MigrationError(
     'would-lose',
-    `${lostCount} events that ${describeDurable(durable)} has not handled are on JetStream alone: the limits of ` +
+    `${lostCount} events that ${describeDurable(durable)} has not handled exist only on JetStream: the limits of ` +
       'the channel have dropped them on STAN. Let the service handle them on JetStream first, or accept the loss',
     { next: 'migrate back --accept-loss' },
   );

@@ -125,7 +125,7 @@ export async function findMoved(jetstream: JetStreamEndpoint, ref: ConsumerRef):
   const { stream, consumer } = ref;
   throw new MigrationError(
     'does-not-agree',
-    `${describeDurable(ref)} has a consumer on JetStream that no migration has made: "${consumer}" of stream ` +
+    `${describeDurable(ref)} has a consumer on JetStream that was not created by a migration: "${consumer}" of stream ` +
       `"${stream}". If a service was started there too early, stop it and delete that consumer`,
   );
 }

@@ -14,7 +14,7 @@ export function selectDurables<Durable extends DurableIdentity>(
   if (name === undefined && clientId === undefined)
     throw new MigrationError(
       'unclear-service',
-      'say which service, or give the client id of a durable without a group',
+      'specify a service, or the client id of a durable without a queue group',
     );
   // A group's durable may have the same name as another service.
   const isName = durables.some((one) => getServiceName(one) === name)

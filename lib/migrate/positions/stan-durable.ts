@@ -31,7 +31,7 @@ export async function lookUpDurable(monitoring: StanMonitoring, identity: Durabl
   if (found !== undefined) return found;
   throw new MigrationError(
     'does-not-agree',
-    `${describeDurable(identity)} has just gone from NATS Streaming: somebody has unsubscribed it or deleted the channel`,
+    `${describeDurable(identity)} has just disappeared from NATS Streaming: it was unsubscribed, or its channel was deleted`,
   );
 }
 

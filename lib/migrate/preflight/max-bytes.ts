@@ -15,9 +15,9 @@ export function maxBytesProblems(
   const [largest = 0] = channels
     .map(({ channel }) => bytesInStream(channel.bytes, channel.msgs))
     .sort((one, other) => other - one);
-  const advice = `give one by --max-bytes, with room for the largest channel (${inMegabytes(largest)}) and for what comes until the end of the move`;
+  const advice = `set --max-bytes to hold the largest channel (${inMegabytes(largest)}) plus the events published until the migration ends`;
   if (maxBytes === undefined)
-    return limits.max_bytes_required ? [`the account wants max_bytes for each stream: ${advice}`] : [];
+    return limits.max_bytes_required ? [`the account requires max_bytes for each stream: ${advice}`] : [];
   if (maxBytes < largest) return [`--max-bytes is too small: ${advice}`];
   const { max_storage: maxStorage, storage_max_stream_bytes: maxStreamBytes = -1 } = limits;
   if (maxStreamBytes > 0 && maxBytes > maxStreamBytes)

@@ -33,7 +33,12 @@ export async function permissionProblems(
     if (first === undefined) return [];
     const names = first.map((subject) => `"${toPermissionPattern(subject)}"`).join(', ');
     const more = others.length === 0 ? '' : `, and the same for ${others.length} more`;
-    return [{ step, text: `the user of --to must not publish to ${names}${more}: add that to the user's permissions` }];
+    return [
+      {
+        step,
+        text: `the user of --to is not allowed to publish to ${names}${more}: add that to the user's permissions`,
+      },
+    ];
   });
 }
 

@@ -100,7 +100,7 @@ function accountProblems(account: Account, { channels = [], replicas = 1, maxByt
   const usage = getUsage(account, replicas);
   if (usage === undefined) {
     const tiers = Object.keys(account.tiers ?? {}).join(', ');
-    const advice = 'add some, or use other --replicas';
+    const advice = 'add a tier, or change --replicas';
     return [`the account has limits for ${tiers}, and none for streams with ${replicas} replicas: ${advice}`];
   }
   const { max_streams: maxStreams, max_storage: maxStorage } = usage.limits;
@@ -117,7 +117,7 @@ function accountProblems(account: Account, { channels = [], replicas = 1, maxByt
     );
   if (maxStorage >= 0 && bytes > left)
     problems.push(
-      `JetStream may store ${left} bytes more, and the copy takes about ${bytes}: raise max_file of the account`,
+      `the account has ${left} bytes of storage left, and the copy needs about ${bytes}: raise max_file of the account`,
     );
   if (newCount > 0)
     problems.push(...maxBytesProblems(usage, newChannels, maxBytes, account.tiers === undefined ? replicas : 1));
@@ -148,7 +148,7 @@ async function consumerProblems(
     const count = (await countConsumers(jetstream, stream, wanted)) + 1;
     if (count <= max) return [];
     const channel = wanted[0]?.channel ?? '';
-    return [`"${channel}" needs ${count} consumers, and may have ${max}: raise max_consumers of the account`];
+    return [`"${channel}" needs ${count} consumers, and the limit is ${max}: raise max_consumers of the account`];
   });
   return problems.flat();
 }

@@ -125,5 +125,8 @@ it('a second copier is refused at once, however long a server may be away', asyn
   await scene.startCopying();
   await scene.untilLevel(channel);
   const { code, output } = await migrate(scene, ['copy', '--timeout', '600000']);
-  expect({ code, output }).toEqual({ code: 1, output: expect.stringContaining('another "migrate copy" is at work') });
+  expect({ code, output }).toEqual({
+    code: 1,
+    output: expect.stringContaining('another "migrate copy" is already running'),
+  });
 });

@@ -183,7 +183,7 @@ describe('the copy of a channel', () => {
       ]),
     );
     const { warnings } = await scene.run((sides) => planMove(sides));
-    expect(warnings).toContainEqual(expect.stringContaining('takes events of 10240 bytes, and STAN of 1048576'));
+    expect(warnings).toContainEqual(expect.stringContaining('is 10240 bytes on the nats-server and 1048576 on STAN'));
   });
 
   it('loses nothing in a stream that is full, and goes on once it has room', async () => {

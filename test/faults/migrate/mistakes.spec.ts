@@ -113,7 +113,7 @@ it('a service can write to its control channel as soon as it has moved, and hear
   await scene.startCopying();
   await scene.untilLevel(channel);
   await scene.untilLevel(control);
-  const output = expect.stringContaining(`${control} is open: it takes the pauses`);
+  const output = expect.stringContaining(`${control} is open for pauses`);
   expect(await migrate(scene, 'service', name)).toEqual({ code: 0, output });
   await publish(await scene.jetStreamDriver(fresh('orders')), control, 1);
   await publish(onStan, control, 1);
@@ -185,7 +185,7 @@ it('no step is done with another STAN of the same name, whose channels have the 
   for (const side of [scene, other])
     await new TrackedService(side, { channel, durableName: name, queueGroup: name }).runToEnd('stan', 1, 3);
   expect(await migrate(scene, 'copy', '--once')).toMatchObject({ code: 0 });
-  const output = expect.stringContaining('leads to another system');
+  const output = expect.stringContaining('points to another system');
   expect(await migrate(mixed, 'plan')).toMatchObject({ output });
   for (const step of [['service', name], ['open'], ['copy', '--once']])
     expect(await migrate(mixed, ...step)).toEqual({ code: 1, output });
@@ -232,6 +232,6 @@ it('the copier names a subject that its user must not publish to', async () => {
   const { code, output } = await migrate({ stanUrl: scene.stanUrl, natsUrl, stan: scene.stan }, 'copy', '--once');
   expect({ code, output }).toEqual({
     code: 1,
-    output: expect.stringContaining('must not publish to "_migrate.ticket_3a_created./m"'),
+    output: expect.stringContaining('is not allowed to publish to "_migrate.ticket_3a_created./m"'),
   });
 });

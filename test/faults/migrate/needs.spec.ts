@@ -39,8 +39,8 @@ async function start(natsConfig: string): Promise<{ scene: MigrationScene; chann
 describe('what the nats-server would refuse later', () => {
   it.each([
     ['fewer streams than channels', account('max_streams: 1'), 'at most 1 streams, and 2 more are needed'],
-    ['less storage than the events take', account('max_file: 100'), 'JetStream may store 100 bytes more'],
-    ['limits that each stream must have', account('max_bytes_required: true'), 'wants max_bytes for each stream'],
+    ['less storage than the events take', account('max_file: 100'), 'has 100 bytes of storage left'],
+    ['limits that each stream must have', account('max_bytes_required: true'), 'requires max_bytes for each stream'],
     [
       'a user who must not make streams',
       account('', publishing('$JS.API.INFO', '$JS.API.STREAM.LIST', '$JS.API.CONSUMER.>')),
@@ -160,7 +160,7 @@ describe('what the nats-server would refuse later', () => {
     await reader.close();
     expect(await migrate(scene, 'copy', '--once')).toMatchObject({ code: 0 });
     for (let run = 0; run < 2; run += 1) {
-      const output = expect.stringContaining('after 5 unacked events');
+      const output = expect.stringContaining('starting with 5 unacked events');
       expect(await migrate(scene, 'service', service)).toMatchObject({ code: 0, output });
       expect(await migrate(scene, 'plan')).toMatchObject({ code: 0 });
     }
@@ -176,7 +176,7 @@ describe('what the nats-server would refuse later', () => {
 
   it('is shown before a channel is opened: a user who must not write to it', async () => {
     const { scene, channel, service } = await start(account('', publishing('$JS.API.>', '$JS.ACK.>', '_migrate.>')));
-    const output = expect.stringContaining(`must not publish to "${channel}", and the same for 1 more`);
+    const output = expect.stringContaining(`is not allowed to publish to "${channel}", and the same for 1 more`);
     expect(await migrate(scene, 'plan')).toMatchObject({ output });
     expect(await migrate(scene, 'copy', '--once')).toMatchObject({ code: 0 });
     expect(await migrate(scene, 'service', service)).toMatchObject({ code: 0 });
@@ -199,7 +199,7 @@ it('a user who may do exactly what "plan" asks for can move everything', async (
     return scene;
   };
   const { output } = await migrate(await startAs(), 'plan');
-  const asked = output.matchAll(/must not publish to ((?:"[^"]+"(?:, )?)+)/g);
+  const asked = output.matchAll(/is not allowed to publish to ((?:"[^"]+"(?:, )?)+)/g);
   const scene = await startAs(...[...asked].flatMap(([, list = '']) => list.replaceAll('"', '').split(/, ?/)));
   await scene.startCopying();
   await scene.untilLevel(channel);
@@ -213,6 +213,6 @@ it('a user who may do exactly what "plan" asks for can move everything', async (
     ['verify'],
   ]) {
     const ended = await migrate(scene, ...step);
-    expect(ended).toEqual({ code: 0, output: expect.not.stringContaining('must not') });
+    expect(ended).toEqual({ code: 0, output: expect.not.stringContaining('not allowed') });
   }
 });

@@ -27,6 +27,6 @@ async function endOf(answers: readonly (JetStreamApiError | undefined)[]): Promi
 it('a write that is refused for a missing event before it ends the copy with why that one is missing', async () => {
   expect(await endOf([wrongSequence, wrongSequence])).toEqual({ type: 'doubt', error: wrongSequence });
   expect(await endOf([undefined, wrongSequence])).toMatchObject({
-    error: { message: expect.stringContaining('JetStream does not answer a write') },
+    error: { message: expect.stringContaining('JetStream did not acknowledge a write') },
   });
 });

@@ -18,7 +18,10 @@ async function wait(channels: readonly Channel[], options: Partial<Parameters<ty
       const behind = Math.max(0, last - Math.round(copied ?? 0));
       return { channel: { name: `c${index}`, last_seq: last }, stream, behind } as ChannelState;
     });
-  const ended = waitForCatchUp(read, { stallTimeoutMs: 10_000, clock, ...options }).then((result) => ({ ...result, seconds: seconds() }));
+  const ended = waitForCatchUp(read, { stallTimeoutMs: 10_000, clock, ...options }).then((result) => ({
+    ...result,
+    seconds: seconds(),
+  }));
   await clock.advance(0);
   await clock.advance(300_000);
   return ended;
@@ -62,6 +65,9 @@ describe('waiting for the copier', () => {
   it('skips exempt channels, waits for those that are not ready, and keeps an overall timeout', async () => {
     expect(await wait([() => [9, 0]], { isExempt: () => true })).toMatchObject({ outcome: 'caughtUp' });
     expect(await wait([busy], { isReady: () => false })).toMatchObject({ outcome: 'stalled' });
-    expect(await wait([(t) => [1_000, 10 * t]], { timeoutMs: 2_000 })).toMatchObject({ outcome: 'stalled', seconds: 2.1 });
+    expect(await wait([(t) => [1_000, 10 * t]], { timeoutMs: 2_000 })).toMatchObject({
+      outcome: 'stalled',
+      seconds: 2.1,
+    });
   });
 });

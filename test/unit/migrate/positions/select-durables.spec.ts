@@ -39,6 +39,6 @@ describe('which durables are meant', () => {
   });
 
   it('refuses to guess', () => {
-    expect(() => selectDurables(all, { channel: 'ticket:created' })).toThrow('say which service');
+    expect(() => selectDurables(all, { channel: 'ticket:created' })).toThrow('specify a service');
   });
 });
