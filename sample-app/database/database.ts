@@ -12,7 +12,7 @@ export interface Queryable {
 /** The database of one service: a pool of connections, and transactions on them. */
 @Injectable()
 export class Database implements Queryable, OnApplicationShutdown {
-  /** For the event store of the transport, so that events count in the database that their handlers write to. */
+  /** For the event store and the outbox, which must use the database that the handlers write to. */
   readonly sql: StanSql<pg.PoolClient>;
   private readonly logger = new Logger(Database.name);
   private readonly pool: pg.Pool;

@@ -10,7 +10,7 @@ import { everybodyCanEnter, findPostgresBinaries, publicCopyOf } from './postgre
 const user = 'shop';
 const password = 'shop';
 
-/** What an embedded Postgres needs to know. */
+/** Options of an embedded Postgres. */
 export interface EmbeddedPostgresOptions {
   /** Folder of its data; created if it does not exist. */
   readonly folder: string;

@@ -4,26 +4,16 @@ import type { ServiceName } from '../service/service-environment.js';
 import type { Database, Queryable } from './database.js';
 
 /**
- * The number of the tables that this release creates and reads. Tables 1 had a table `inbox`, in which the service itself
- * counted the versions of events. With tables 2 the event store of the transport counts them.
+ * The schema version that this release creates and reads. In version 1 the service tracked event versions in its own
+ * `inbox` table; in version 2 the transport's event store tracks them.
  */
 const newestNumber = 2;
 
 /** Any number, the same in all instances of a service. */
 const migrationLock = 727_001;
 
-/** What every service has, see `messaging/`; the event store of the transport makes its own tables. */
-const commonTables = `
-  CREATE TABLE IF NOT EXISTS outbox (
-    id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
-    aggregate_id uuid NOT NULL,
-    subject text NOT NULL,
-    event jsonb NOT NULL,
-    created_at timestamptz NOT NULL DEFAULT now()
-  );
-  ALTER TABLE outbox ADD COLUMN IF NOT EXISTS headers jsonb NOT NULL DEFAULT '{}';
-  CREATE INDEX IF NOT EXISTS outbox_in_order ON outbox (aggregate_id, id);
-  CREATE TABLE IF NOT EXISTS tables_number (number integer NOT NULL);`;
+/** The event store and the outbox create their own tables. */
+const commonTables = 'CREATE TABLE IF NOT EXISTS tables_number (number integer NOT NULL)';
 
 /**
  * Creates the tables of a service, or migrates those of an earlier release. Several instances may start at once:
@@ -34,7 +24,7 @@ export async function migrate(database: Database, service: ServiceName, tables: 
   await database.transaction(async (transaction) => {
     await transaction.query('SELECT pg_advisory_xact_lock($1)', [migrationLock]);
     await transaction.query(commonTables);
-    const found = await numberOf(transaction);
+    const found = await readSchemaVersion(transaction);
     if (found > newestNumber) {
       throw new Error(
         `the database of ${service} has tables ${found}, of a newer release, and this one knows tables up to ` +
@@ -43,28 +33,28 @@ export async function migrate(database: Database, service: ServiceName, tables: 
     }
     await transaction.query(tables);
     if (found === newestNumber) return;
-    if (await hasTable(transaction, 'inbox')) await countOn(database, transaction, service);
+    if (await hasTable(transaction, 'inbox')) await copyInboxVersions(database, transaction, service);
     await transaction.query('DELETE FROM tables_number');
     await transaction.query('INSERT INTO tables_number VALUES ($1)', [newestNumber]);
   });
 }
 
-/** 0 for a database that has no number: it is new, or of a release that wrote none. */
-async function numberOf(transaction: Queryable): Promise<number> {
+/** 0 if the database is new, or was written by a release that recorded no version. */
+async function readSchemaVersion(transaction: Queryable): Promise<number> {
   const { rows } = await transaction.query<{ number: number }>('SELECT number FROM tables_number');
   return rows[0]?.number ?? 0;
 }
 
-async function hasTable(transaction: Queryable, name: string): Promise<boolean> {
-  const { rows } = await transaction.query<{ there: boolean }>('SELECT to_regclass($1) IS NOT NULL AS there', [name]);
+export async function hasTable(on: Queryable, name: string): Promise<boolean> {
+  const { rows } = await on.query<{ there: boolean }>('SELECT to_regclass($1) IS NOT NULL AS there', [name]);
   return rows[0]?.there === true;
 }
 
 /**
- * Has the event store go on where `inbox` has ended. If it has run on this database without that, it knows the tickets, but
- * from no version on, and has parked all their events: they are handled once it has the right version.
+ * Copies the versions from `inbox` to the event store. Without them the store would park every event of an existing
+ * ticket; events that it has already parked run once it has the right version.
  */
-async function countOn(database: Database, transaction: Queryable, service: ServiceName): Promise<void> {
+async function copyInboxVersions(database: Database, transaction: Queryable, service: ServiceName): Promise<void> {
   const began = performance.now();
   await new PostgresEventStore(database.sql).prepare();
   const { rowCount } = await transaction.query(

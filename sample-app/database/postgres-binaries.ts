@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 
-/** Where the two programs of Postgres are that this sample needs. */
+/** Paths of the two Postgres programs that this sample needs. */
 export interface PostgresBinaries {
   readonly initdb: string;
   readonly postgres: string;
@@ -26,8 +26,8 @@ export async function findPostgresBinaries(): Promise<PostgresBinaries> {
 }
 
 /**
- * The same programs at a place that every user of the machine may read. Needed by root, whose database runs as another
- * user who often cannot enter root's home.
+ * Copies the programs to a world-readable folder. Needed for root, whose database runs as another user who often cannot
+ * enter root's home.
  */
 export async function publicCopyOf(binaries: PostgresBinaries): Promise<PostgresBinaries> {
   const native = dirname(dirname(binaries.initdb));

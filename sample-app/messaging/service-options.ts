@@ -4,7 +4,7 @@ import { PostgresEventStore } from 'nestjs-stan/postgres';
 import type { Database } from '../database/database.js';
 import type { ServiceEnvironment } from '../service/service-environment.js';
 
-/** What the shop sets beside the name of a service, from which all else follows. */
+/** The shop's options for `StanModule`; all others are derived from the service name. */
 export function serviceOptions(
   { service, clientId, clusterId, natsUrls, driver }: ServiceEnvironment,
   database: Database,
@@ -17,13 +17,14 @@ export function serviceOptions(
     ...(driver && { driver }),
     telemetry: openTelemetry(),
     publishTimeoutMs: 5_000,
-    // Keeps counted versions and early events, in the database that the handlers write to.
+    // Keeps applied versions, parked events and the outbox in the database that the handlers write to.
     store: new PostgresEventStore(database.sql),
+    outbox: true,
     subscription: {
       ackWaitMs: 5_000,
       // Low, because the more events are in flight, the more of them overtake each other.
       maxInFlight: 8,
-      // What fails for some ten minutes while others pass is put aside. `nestjs-stan dead-letters` brings it back.
+      // An event that keeps failing for about ten minutes is dead-lettered; `nestjs-stan dead-letters` replays it.
       maxDeliveries: 120,
       deadLetter: { subject: `${service}:dead-letters` },
     },

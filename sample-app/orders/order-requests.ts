@@ -1,4 +1,7 @@
-import { IsOptional, IsUUID } from 'class-validator';
+import { IsInt, IsOptional, IsUUID, Max, Min, ValidateIf } from 'class-validator';
+
+/** The longest time for which an unpaid order reserves its ticket, and the default. */
+export const maxPaymentSeconds = 900;
 
 /** Body of `POST /orders`. */
 export class PlaceOrder {
@@ -9,4 +12,10 @@ export class PlaceOrder {
 
   @IsUUID()
   readonly ticketId!: string;
+
+  @ValidateIf((_, value) => value !== undefined)
+  @IsInt()
+  @Min(1)
+  @Max(maxPaymentSeconds)
+  readonly payWithinSeconds?: number;
 }

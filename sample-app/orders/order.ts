@@ -7,4 +7,8 @@ export interface Order {
   readonly ticketId: string;
   /** What the ticket cost when the order was placed. */
   readonly price: number;
+  /** An order that expires is also cancelled. */
+  readonly payment: 'unpaid' | 'paid' | 'expired';
+  /** When it expires unless it is paid; null for an order from a release without expiry. */
+  readonly expiresAt: Date | null;
 }

@@ -30,6 +30,11 @@ export class OrdersController {
     return this.orders.place(request);
   }
 
+  @Post('orders/:id/payment')
+  pay(@Param('id', ParseUUIDPipe) id: string): Promise<Order> {
+    return this.orders.pay(id);
+  }
+
   @Delete('orders/:id')
   cancel(@Param('id', ParseUUIDPipe) id: string): Promise<Order> {
     return this.orders.cancel(id);

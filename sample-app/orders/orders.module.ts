@@ -5,6 +5,7 @@ import { MessagingModule } from '../messaging/messaging.module.js';
 import { HealthModule } from '../service/health.module.js';
 import { MetricsModule } from '../service/metrics.module.js';
 import type { ServiceEnvironment } from '../service/service-environment.js';
+import { ExpiryListener } from './expiry.listener.js';
 import { OrdersController } from './orders.controller.js';
 import { OrdersRepository } from './orders.repository.js';
 import { ordersSchema } from './orders.schema.js';
@@ -24,7 +25,7 @@ export class OrdersModule {
         HealthModule,
         MetricsModule,
       ],
-      controllers: [OrdersController, TicketsListener],
+      controllers: [OrdersController, TicketsListener, ExpiryListener],
       providers: [OrdersService, OrdersRepository, TicketCopiesRepository],
     };
   }

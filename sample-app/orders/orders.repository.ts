@@ -8,9 +8,11 @@ interface OrderRow {
   readonly status: Order['status'];
   readonly ticket_id: string;
   readonly price: string;
+  readonly payment: Order['payment'];
+  readonly expires_at: Date | null;
 }
 
-const columns = 'id, version, status, ticket_id, price';
+const columns = 'id, version, status, ticket_id, price, payment, expires_at';
 
 /** The table `orders`. */
 @Injectable()
@@ -28,22 +30,24 @@ export class OrdersRepository {
   /** False if the order exists already, or another order reserves the ticket. */
   async insert(on: Queryable, order: Order): Promise<boolean> {
     const { rowCount } = await on.query(
-      `INSERT INTO orders (${columns}) VALUES ($1, $2, $3, $4, $5) ON CONFLICT DO NOTHING`,
-      [order.id, order.version, order.status, order.ticketId, order.price],
+      `INSERT INTO orders (${columns}) VALUES ($1, $2, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING`,
+      [order.id, order.version, order.status, order.ticketId, order.price, order.payment, order.expiresAt],
     );
     return rowCount === 1;
   }
 
-  /** Stores `next` if the order is still at the version before it. */
-  async replace(on: Queryable, next: Order): Promise<boolean> {
-    const { rowCount } = await on.query(
-      'UPDATE orders SET version = $2, status = $3 WHERE id = $1 AND version = $2 - 1',
-      [next.id, next.version, next.status],
-    );
-    return rowCount === 1;
+  /** Locks the order until the transaction ends. */
+  async lock(transaction: Queryable, id: string): Promise<void> {
+    await transaction.query('SELECT FROM orders WHERE id = $1 FOR UPDATE', [id]);
+  }
+
+  /** The caller holds the order's lock. */
+  async update(transaction: Queryable, { id, version, status, payment }: Order): Promise<void> {
+    const sql = 'UPDATE orders SET version = $2, status = $3, payment = $4 WHERE id = $1';
+    await transaction.query(sql, [id, version, status, payment]);
   }
 }
 
-function toOrder({ id, version, status, ticket_id, price }: OrderRow): Order {
-  return { id, version, status, ticketId: ticket_id, price: Number(price) };
+function toOrder({ id, version, status, ticket_id, price, payment, expires_at }: OrderRow): Order {
+  return { id, version, status, ticketId: ticket_id, price: Number(price), payment, expiresAt: expires_at };
 }

@@ -17,5 +17,9 @@ export const ordersSchema = `
     price numeric(12, 2) NOT NULL,
     created_at timestamptz NOT NULL DEFAULT now()
   );
+  -- Earlier releases ignore these columns, so the schema version is unchanged.
+  ALTER TABLE orders
+    ADD COLUMN IF NOT EXISTS payment text NOT NULL DEFAULT 'unpaid' CHECK (payment IN ('unpaid', 'paid', 'expired')),
+    ADD COLUMN IF NOT EXISTS expires_at timestamptz;
   -- A ticket is sold once, whatever two instances do at the same moment.
   CREATE UNIQUE INDEX IF NOT EXISTS one_order_per_ticket ON orders (ticket_id) WHERE status = 'created';`;

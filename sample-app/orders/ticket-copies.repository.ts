@@ -43,7 +43,7 @@ export class TicketCopiesRepository {
     ]);
   }
 
-  /** Counts one more event about the ticket and returns its number, from 0. Concurrent calls wait for this transaction. */
+  /** Returns the number of the ticket's next event, from 0. Concurrent calls wait for this transaction. */
   async nextTurn(on: Queryable, id: string): Promise<number> {
     const sql = 'UPDATE tickets SET turns = turns + 1 WHERE id = $1 RETURNING turns - 1 AS turn';
     const { rows } = await on.query<{ turn: number }>(sql, [id]);

@@ -7,9 +7,9 @@ import { TicketCreated, TicketUpdated, ticketVersions } from '../shared/ticket-e
 import { TicketCopiesRepository } from './ticket-copies.repository.js';
 
 /**
- * Keeps the copy of the tickets. Each version counts once and in order, in the transaction that the handler writes in. The lane
- * keeps an instance from running two updates of one ticket side by side, where the later one could only wait.
- * Queue group, durable name, ack wait and the rest are the service's defaults, see messaging/service-options.ts.
+ * Keeps the copy of the tickets. Each version is applied exactly once and in order, in the handler's transaction. The
+ * lane keeps an instance from running two updates of one ticket concurrently, where the later one could only wait.
+ * Queue group, durable name and ack wait are the service's defaults, see messaging/service-options.ts.
  */
 @Controller()
 export class TicketsListener {

@@ -4,7 +4,7 @@ import type { HealthCheckResult } from '@nestjs/terminus';
 import { StanHealthIndicator } from 'nestjs-stan';
 import { Database } from '../database/database.js';
 
-/** Tells whether this instance can do its work: 200 if it can, or else 503 with the reason. */
+/** Responds with 200 if this instance can do its work, otherwise with 503 and the reason. */
 @Controller('health')
 export class HealthController {
   constructor(

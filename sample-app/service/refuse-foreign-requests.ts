@@ -11,10 +11,10 @@ interface Refusal {
 }
 
 /**
- * Any web page can send requests to a server on its reader's machine. Refused are a foreign `Origin`, what the browser says
- * comes from another site, and, on a server that is bound to loopback, every `Host` but loopback's names: a page whose own
- * name was pointed at 127.0.0.1 would pass as the same origin. A form without either header is no browser's: `curl -d`
- * sends such ones.
+ * Any web page can send requests to a server on its reader's machine. This middleware rejects a foreign `Origin` and
+ * requests that the browser marks as cross-site. On loopback it also rejects any other `Host`, because a page whose
+ * name resolves to 127.0.0.1 would pass as same-origin. Requests without these headers, such as those of `curl -d`, do
+ * not come from a browser and pass.
  * @param boundTo - the address that the server listens on
  */
 export function refuseForeignRequests(boundTo: string) {

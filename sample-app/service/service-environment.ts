@@ -15,7 +15,7 @@ export const SERVICE_ENVIRONMENT = Symbol('SERVICE_ENVIRONMENT');
 /** The settings of one instance, from the environment. */
 export interface ServiceEnvironment {
   readonly service: ServiceName;
-  /** The instance's name in logs and on the server, where its publisher has `-publisher` behind it. */
+  /** The instance's name in logs and on the server. Its publisher appends `-publisher`. */
   readonly clientId: string;
   readonly databaseUrl: string;
   readonly natsUrls: readonly string[];
@@ -39,7 +39,8 @@ export function readServiceEnvironment(service: ServiceName, env: NodeJS.Process
     throw new Error(`DATABASE_URL is missing: the Postgres database of ${service}, postgres://user:pass@host/name`);
   return {
     service,
-    // Best a stable name, such as a pod's in a StatefulSet: after a crash the server replaces the dead client at once.
+    // Prefer a stable name, such as a pod's in a StatefulSet: a restarted pod then takes over its old session
+    // immediately.
     clientId: readVariable(env, 'NATS_CLIENT_ID') ?? uniqueClientId(service)(),
     databaseUrl,
     natsUrls: (readVariable(env, 'NATS_URL') ?? 'nats://127.0.0.1:4222').split(','),

@@ -39,7 +39,7 @@ export async function startService(
   prepare(app);
 
   try {
-    // HTTP first, so that /health answers while the event bus is away.
+    // HTTP first, so that /health responds while the event bus is down.
     await app.listen(environment.port, environment.host);
     await app.startAllMicroservices();
     return await app.getUrl();

@@ -44,10 +44,3 @@ export function traceRequests(request: IncomingMessage, response: ServerResponse
   });
   context.with(trace.setSpan(parent, span), next);
 }
-
-/** The headers that carry the active trace, for an event that the outbox publishes later. */
-export function traceHeaders(): Record<string, string> {
-  const headers: Record<string, string> = {};
-  propagation.inject(context.active(), headers);
-  return headers;
-}

@@ -1,16 +1,16 @@
-/** A variable of the environment without the blanks and quotes that env files leave; `undefined` also if it is empty. */
+/** Reads an environment variable without the whitespace and quotes that env files leave; `undefined` if it is empty. */
 export function readVariable(env: NodeJS.ProcessEnv, name: string): string | undefined {
   const text = env[name]?.trim() ?? '';
   const [, double, single] = /^(?:"([^"]*)"|'([^']*)')$/.exec(text) ?? [];
   return (double ?? single ?? text).trim() || undefined;
 }
 
-/** @throws Error that names the variable if it is no port */
+/** @throws Error that names the variable if it is not a port */
 export function readPort(env: NodeJS.ProcessEnv, name: string, otherwise: number): number {
   return toWholeNumber(name, readVariable(env, name) ?? String(otherwise), 0, 65_535);
 }
 
-/** @throws Error that names the setting if it is none within these limits */
+/** @throws Error that names the setting if it is not a whole number within the limits */
 export function toWholeNumber(name: string, given: string, least: number, most: number): number {
   const value = Number(given);
   if (/^\s*\d+\s*$/.test(given) && value >= least && value <= most) return value;

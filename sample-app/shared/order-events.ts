@@ -1,7 +1,7 @@
 import { IsInt, IsNumber, IsUUID, Min } from 'class-validator';
 import { VersionedEvent } from './versioned-event.js';
 
-/** How the events about orders count: one after the other for each ticket. */
+/** Orders the events about orders: one sequence per ticket. */
 export const ticketTurns = {
   stream: 'orders of a ticket',
   key: (event: OrderEvent) => event.ticketId,
@@ -23,12 +23,18 @@ class OrderEvent extends VersionedEvent {
   readonly turn!: number;
 }
 
-/** Somebody wants a ticket. The order's version is 0. */
+/** A ticket was ordered. The order's version is 0. */
 export class OrderCreated extends OrderEvent {
   @IsNumber({ maxDecimalPlaces: 2 })
   @Min(0)
   readonly price!: number;
 }
 
-/** An order was cancelled, and its ticket is free again. The order's version is 1. */
+/** An order was cancelled or has expired, and its ticket is free again. The order's version is 1. */
 export class OrderCancelled extends OrderEvent {}
+
+/** The time to pay for an order is over. A delayed event, which paying for the order cancels. */
+export class OrderExpired extends VersionedEvent {
+  @IsUUID()
+  readonly ticketId!: string;
+}

@@ -1,6 +1,6 @@
 import { defineEvents } from 'nestjs-stan';
 import type { EmittedBy } from 'nestjs-stan';
-import { OrderCancelled, OrderCreated } from './order-events.js';
+import { OrderCancelled, OrderCreated, OrderExpired } from './order-events.js';
 import { TicketCreated, TicketUpdated } from './ticket-events.js';
 
 /** Which event has which subject: checked by the compiler, when an event is written, and when it arrives. */
@@ -9,6 +9,7 @@ export const shop = defineEvents({
   'ticket:updated': TicketUpdated,
   'order:created': OrderCreated,
   'order:cancelled': OrderCancelled,
+  'order:expired': OrderExpired,
 });
 
 /** The shop's events by subject; an interface, since the compiler names it in its messages. */
@@ -21,5 +22,5 @@ export type Subject = keyof ShopEvents;
 /** What each service publishes. */
 export const publishedBy = {
   tickets: shop.pick('ticket:created', 'ticket:updated'),
-  orders: shop.pick('order:created', 'order:cancelled'),
+  orders: shop.pick('order:created', 'order:cancelled', 'order:expired'),
 } as const;

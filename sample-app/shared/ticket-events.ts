@@ -1,7 +1,7 @@
 import { IsNumber, IsOptional, IsString, IsUUID, Length, Min } from 'class-validator';
 import { VersionedEvent } from './versioned-event.js';
 
-/** How the events about a ticket count: one version after the other, whatever their subject. */
+/** Orders the events about a ticket by version, whatever their subject. */
 export const ticketVersions = {
   stream: 'ticket',
   key: (event: TicketCreated) => event.id,

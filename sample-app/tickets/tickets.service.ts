@@ -1,9 +1,9 @@
 import { randomUUID } from 'node:crypto';
 import { ConflictException, Injectable, NotFoundException } from '@nestjs/common';
+import { StanOutbox } from 'nestjs-stan';
 import { Database } from '../database/database.js';
 import type { Queryable } from '../database/database.js';
-import { OutboxRelay } from '../messaging/outbox-relay.js';
-import { Outbox } from '../messaging/outbox.js';
+import type { ShopEvents } from '../shared/shop-events.js';
 import type { CreateTicket, RepriceTicket } from './ticket-requests.js';
 import type { Ticket } from './ticket.js';
 import { TicketsRepository } from './tickets.repository.js';
@@ -17,8 +17,7 @@ export class TicketsService {
   constructor(
     private readonly database: Database,
     private readonly tickets: TicketsRepository,
-    private readonly outbox: Outbox,
-    private readonly relay: OutboxRelay,
+    private readonly outbox: StanOutbox<ShopEvents, Queryable>,
   ) {}
 
   async list(): Promise<Ticket[]> {
@@ -30,14 +29,12 @@ export class TicketsService {
   }
 
   async create({ id = randomUUID(), title, price }: CreateTicket): Promise<Ticket> {
-    const created = await this.database.transaction(async (transaction) => {
+    return this.database.transaction(async (transaction) => {
       const ticket: Ticket = { id, version: 0, title, price, orderId: null };
       if (!(await this.tickets.insert(transaction, ticket))) return this.existing(transaction, id);
-      await this.outbox.add(transaction, 'ticket:created', { id, version: 0, title, price });
+      await this.outbox.add(transaction, 'ticket:created', { id, version: 0, title, price }, { key: id });
       return ticket;
     });
-    this.relay.kick();
-    return created;
   }
 
   async reprice(id: string, { price, version }: RepriceTicket): Promise<Ticket> {
@@ -64,20 +61,18 @@ export class TicketsService {
   }
 
   private async tryReprice(id: string, price: number, version: number | undefined): Promise<Ticket | undefined> {
-    const changed = await this.database.transaction(async (transaction) => {
+    return this.database.transaction(async (transaction) => {
       const ticket = await this.existing(transaction, id);
       if (ticket.orderId !== null) throw new ConflictException(`ticket ${id} is reserved; its price stands`);
       if (version !== undefined && ticket.version !== version) return undefined;
       return this.change(transaction, { ...ticket, price }).catch(undefinedWhenOutdated);
     });
-    this.relay.kick();
-    return changed;
   }
 
   private async change(transaction: Queryable, changed: Ticket): Promise<Ticket> {
     const next = { ...changed, version: changed.version + 1 };
     if (!(await this.tickets.replace(transaction, next))) throw new OutdatedVersionError(next.id, changed.version);
-    await this.outbox.add(transaction, 'ticket:updated', next);
+    await this.outbox.add(transaction, 'ticket:updated', next, { key: next.id });
     return next;
   }
 

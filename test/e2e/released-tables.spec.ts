@@ -43,7 +43,7 @@ describe('tables that a release of the sample left', () => {
 
   it('are repaired if release f1729df ran on them, which parked all events of the tickets that it found', async () => {
     const database = await postgres.emptyDatabase('orders', '');
-    await database.query('DROP TABLE outbox, tables_number');
+    await database.query('DROP TABLE tables_number');
     await database.query(read('sample-tables/1/orders.sql'));
     const store = new PostgresEventStore(database.sql);
     await store.prepare();

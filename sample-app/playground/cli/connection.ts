@@ -1,7 +1,7 @@
 import { parseArgs } from 'node:util';
 import { readVariable } from '../../service/variables.js';
 
-/** Where the two programs of the course connect to. */
+/** The server that the tutorial's two programs connect to. */
 export interface Connection {
   readonly servers: readonly string[];
   readonly clusterId: string;

@@ -26,7 +26,7 @@ class Listener {
 class ListenModule {}
 
 const connection = readConnection();
-// Every process needs its own client id: the server refuses a second client with the same one.
+// Every process needs its own client id: the server rejects a second client with the same one.
 const clientId = uniqueClientId('listener')();
 const app = await NestFactory.createMicroservice(ListenModule, {
   strategy: new ServerStan({

@@ -4,32 +4,33 @@
  */
 import 'reflect-metadata';
 import { UseInterceptors } from '@nestjs/common';
+import { ExpiryListener } from '../../orders/expiry.listener.js';
 import { OrdersModule } from '../../orders/orders.module.js';
 import { TicketsListener } from '../../orders/tickets.listener.js';
 import { services } from '../../service/service-environment.js';
 import { startService } from '../../service/start-service.js';
 import { OrdersListener } from '../../tickets/orders.listener.js';
 import { TicketsModule } from '../../tickets/tickets.module.js';
-import { EventWatch } from './event-watch.js';
+import { FlowReporter } from './flow-reporter.js';
 import { SupervisorLink } from './supervisor-link.js';
 
 const parts = {
-  tickets: { module: TicketsModule, listener: OrdersListener },
-  orders: { module: OrdersModule, listener: TicketsListener },
+  tickets: { module: TicketsModule, listeners: [OrdersListener] },
+  orders: { module: OrdersModule, listeners: [TicketsListener, ExpiryListener] },
 } as const;
 
 const service = services.find((name) => name === process.argv[2]);
 if (service === undefined) throw new Error(`name a service: ${services.join(' or ')}`);
-const { module, listener } = parts[service];
+const { module, listeners } = parts[service];
 
 const supervisor = new SupervisorLink();
-const watch = new EventWatch(supervisor);
-UseInterceptors(watch)(listener);
+const reporter = new FlowReporter(supervisor);
+for (const listener of listeners) UseInterceptors(reporter)(listener);
 const url = await startService(
   service,
   (environment) => module.register(environment),
   (app) => {
-    watch.attach(app);
+    reporter.attach(app);
     supervisor.onStop(() => app.close());
   },
 );

@@ -1,15 +1,15 @@
 /**
- * What became of one event at one instance. `counted`: its handler ran, once. `parked`: it came before its predecessor,
- * and is kept in the database until that has counted. `stale`: it had counted before.
+ * The outcome of an event at one instance. `counted`: it was applied, exactly once. `parked`: it arrived before its
+ * predecessor, and waits in the database for it. `stale`: it had already been applied. `dead`: it was dead-lettered.
  */
-export type FlowOutcome = 'published' | 'counted' | 'parked' | 'stale' | 'failed';
+export type FlowOutcome = 'published' | 'counted' | 'parked' | 'stale' | 'failed' | 'dead';
 
 /** One line of the live flow: an instance published an event, or one was delivered to it. */
 export interface FlowEntry {
   readonly instance: string;
   readonly subject: string;
   readonly outcome: FlowOutcome;
-  /** The ticket that the event is about, see `countedAs()`. */
+  /** The ticket that the event is about. */
   readonly id: string;
   readonly version: number;
   /** The server's number of the message. A publisher does not learn it. */
@@ -30,19 +30,22 @@ export interface Faults {
   readonly slowMs: number;
   /** How many of the next events fail in the handler. */
   readonly failNext: number;
-  /** The relay publishes every event twice, as after a crash between publishing and deleting it. */
+  /** The next event fails permanently, and becomes a dead letter. */
+  readonly poison: boolean;
+  /** Every event is published twice, as after a crash between publishing it and deleting it from the outbox. */
   readonly twice: boolean;
 }
 
 /** Nothing goes wrong. */
-export const noFaults: Faults = { slowMs: 0, failNext: 0, twice: false };
+export const noFaults: Faults = { slowMs: 0, failNext: 0, poison: false, twice: false };
 
-/** What an instance tells the process that started it. */
+/** A message from an instance to its supervisor. */
 export type MessageFromService =
   | { readonly type: 'ready'; readonly url: string }
+  | { readonly type: 'deadLettered' }
   | { readonly type: 'flow'; readonly entry: FlowEntry }
   | { readonly type: 'faults'; readonly faults: Faults };
 
-/** What an instance is told. */
+/** A message from the supervisor to an instance. */
 export type MessageToService =
   { readonly type: 'faults'; readonly faults: Partial<Faults> } | { readonly type: 'stop' };

@@ -1,7 +1,7 @@
 import type { Faults, MessageFromService, MessageToService } from './service-messages.js';
 import { noFaults } from './service-messages.js';
 
-/** The line from an instance to the process that started it, `npm start`. */
+/** The IPC channel from an instance to the process that started it, `npm start`. */
 export class SupervisorLink {
   private current: Faults = noFaults;
   private stop: () => Promise<void> = () => Promise.resolve();
@@ -26,6 +26,13 @@ export class SupervisorLink {
     return true;
   }
 
+  /** True if this event has to fail permanently; applies to one event. */
+  takePoison(): boolean {
+    if (!this.current.poison) return false;
+    this.setFaults({ ...this.current, poison: false });
+    return true;
+  }
+
   tell(message: MessageFromService): void {
     // If the link breaks at this moment, the callback gets the error. Without a callback it would be thrown.
     if (process.connected) process.send?.(message, undefined, undefined, () => undefined);
@@ -36,7 +43,7 @@ export class SupervisorLink {
     this.stop = stop;
   }
 
-  /** An open line keeps the process alive after everything else has been closed. */
+  /** An open IPC channel would keep the process alive after everything else has been closed. */
   close(): void {
     this.stop = () => Promise.resolve();
     if (process.connected) process.disconnect();

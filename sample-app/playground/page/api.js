@@ -3,17 +3,17 @@
 /** The current problems: of the last action, and of what the page reads continuously. */
 const problems = { action: '', reading: '' };
 
-/** Asks the server; a refusal is shown at the top of the page and thrown. */
+/** Sends a request; an error response is shown at the top of the page and thrown. */
 export async function ask(method, path, body) {
   const kind = method === 'GET' ? 'reading' : 'action';
   const answer = await fetch(`/api/${path}`, {
     method,
     ...(body && { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }),
   }).catch(() => undefined);
-  if (!answer) return fail(kind, 'the shop does not answer: is npm start still running?');
+  if (!answer) return fail(kind, 'the shop is not responding: is npm start still running?');
   const content = await answer.json().catch(() => undefined);
-  if (!answer.ok) return fail(kind, [content?.message ?? `the shop answered ${answer.status}`].flat().join('; '));
-  // The refusal of an action stays until the next one, however often the page has read something since.
+  if (!answer.ok) return fail(kind, [content?.message ?? `the shop responded with ${answer.status}`].flat().join('; '));
+  // The error of an action stays until the next action; a successful read does not clear it.
   showProblem(kind, '');
   return content;
 }

@@ -1,8 +1,9 @@
 /* global document */
 import { ask } from './api.js';
+import { createBadge, labels } from './outcomes.js';
 import { nameOf } from './tables.js';
 
-const outcomes = ['published', 'counted', 'parked', 'stale', 'failed', 'redelivered'];
+const outcomes = Object.keys(labels);
 const counts = Object.fromEntries(outcomes.map((outcome) => [outcome, 0]));
 const keptPerLane = 80;
 
@@ -17,6 +18,7 @@ export function drawInstances(instances) {
     lane.querySelector('[data-dot]').className = `dot ${instance.state}`;
     lane.querySelector('[data-note]').textContent = describe(instance);
     press(lane, 'slow', instance.faults.slowMs > 0);
+    press(lane, 'poison', instance.faults.poison);
     press(lane, 'twice', instance.faults.twice);
     press(
       lane,
@@ -62,6 +64,7 @@ function newLane(name) {
   on('kill', () => ask('POST', `instances/${name}/kill`));
   on('slow', (button) => setFaults({ slowMs: isPressed(button) ? 0 : 2000 }));
   on('fail', (button) => setFaults({ failNext: isPressed(button) ? 0 : 3 }));
+  on('poison', (button) => setFaults({ poison: !isPressed(button) }));
   on('twice', (button) => setFaults({ twice: !isPressed(button) }));
   return lane;
 }
@@ -102,24 +105,15 @@ function addTraceLink(what, { traceId }) {
 
 function addBadge(trail, { outcome, redeliveries = 0, reason }) {
   const again = redeliveries > 0 && !trail.querySelector('.redelivered');
-  if (again) trail.append(newBadge('redelivered', 'redelivered'));
+  if (again) trail.append(createBadge('redelivered'));
   const last = trail.lastElementChild;
   if (last?.dataset.outcome === outcome) {
     last.dataset.times = String(Number(last.dataset.times) + 1);
-    last.textContent = `${outcome} ×${last.dataset.times}`;
+    last.textContent = `${labels[outcome]} ×${last.dataset.times}`;
   } else {
-    trail.append(newBadge(outcome, outcome));
+    trail.append(createBadge(outcome));
   }
   if (reason) trail.lastElementChild.title = reason;
-}
-
-function newBadge(outcome, label) {
-  const badge = document.createElement('b');
-  badge.className = `badge ${outcome}`;
-  badge.dataset.outcome = outcome;
-  badge.dataset.times = '1';
-  badge.textContent = label;
-  return badge;
 }
 
 function count({ outcome, redeliveries = 0 }) {
@@ -133,7 +127,7 @@ function drawTotals() {
     ...outcomes.map((outcome) => {
       const pair = document.createElement('div');
       const [term, value] = [document.createElement('dt'), document.createElement('dd')];
-      term.textContent = outcome;
+      term.textContent = labels[outcome];
       value.textContent = String(counts[outcome]);
       pair.append(term, value);
       return pair;

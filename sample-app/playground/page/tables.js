@@ -3,6 +3,7 @@ import { ask } from './api.js';
 
 const money = new Intl.NumberFormat('en', { minimumFractionDigits: 2 });
 const titles = new Map();
+let lastDeadLettersRequest = 0;
 
 /** What a ticket is called, or the beginning of its id. */
 export function nameOf(id) {
@@ -20,7 +21,27 @@ export function drawTickets(tickets, copies) {
 /** Draws the orders, the newest first. */
 export function drawOrders(orders) {
   drawRows('orders', 'order-row', [...orders].reverse(), fillOrder);
+  drawCountdowns();
   document.getElementById('no-orders').hidden = orders.length > 0;
+}
+
+/** Draws the open dead letters; the panel is hidden while there are none. */
+export async function drawDeadLetters() {
+  const request = (lastDeadLettersRequest += 1);
+  const entries = await ask('GET', 'dead-letters');
+  if (request !== lastDeadLettersRequest) return;
+  const items = entries.map((entry) => ({ ...entry, id: `${entry.service}/${entry.sequence}` }));
+  drawRows('dead-letters', 'dead-letter-row', items, fillDeadLetter);
+  document.getElementById('dead-letters-panel').hidden = items.length === 0;
+}
+
+/** Shows how long each unpaid order has left. */
+export function drawCountdowns() {
+  for (const countdown of document.querySelectorAll('[data-countdown]')) {
+    const { expiresAt } = countdown.dataset;
+    const seconds = Math.max(0, Math.ceil((Date.parse(expiresAt) - Date.now()) / 1000));
+    countdown.textContent = expiresAt ? `expires in ${seconds} s` : '';
+  }
 }
 
 /** An event is often shown before its ticket has been read. */
@@ -51,19 +72,41 @@ function fillTicket(row, ticket, copy) {
     );
   });
   row.querySelector('[data-burst]').addEventListener('click', () => void burst(ticket.id));
-  row
-    .querySelector('[data-order]')
-    .addEventListener('click', () => void ask('POST', 'orders', { ticketId: ticket.id }));
+  row.querySelector('[data-order]').addEventListener('click', () => {
+    const payWithinSeconds = Number(document.getElementById('pay-within').value);
+    void ask('POST', 'orders', { ticketId: ticket.id, payWithinSeconds });
+  });
 }
 
 function fillOrder(row, order) {
   text(row, 'id', order.id.slice(0, 8));
   text(row, 'ticket', nameOf(order.ticketId));
   text(row, 'price', money.format(order.price));
-  mark(row, 'status', order.status);
+  const isOpen = order.status === 'created';
+  const isPayable = isOpen && order.payment === 'unpaid';
+  mark(row, 'status', order.payment === 'expired' || (isOpen && !isPayable) ? order.payment : order.status);
+  row.querySelector('[data-countdown]').dataset.expiresAt = (isPayable && order.expiresAt) || '';
+  const pay = row.querySelector('[data-pay]');
+  pay.hidden = !isPayable;
+  // A payment publishes no event, so nothing else would redraw the order.
+  pay.onclick = () =>
+    void ask('POST', `orders/${order.id}/payment`)
+      .then(() => ask('GET', 'orders'))
+      .then(drawOrders);
   const cancel = row.querySelector('[data-cancel]');
-  cancel.hidden = order.status === 'cancelled';
+  cancel.hidden = !isOpen;
   cancel.onclick = () => void ask('DELETE', `orders/${order.id}`);
+}
+
+function fillDeadLetter(row, entry) {
+  for (const name of ['event', 'service', 'handler', 'cause']) text(row, name, entry[name]);
+  const replay = row.querySelector('[data-replay]');
+  replay.onclick = () => {
+    replay.disabled = true;
+    void ask('POST', `dead-letters/${entry.id}/replay`)
+      .then(drawDeadLetters)
+      .finally(() => (replay.disabled = false));
+  };
 }
 
 function reprice(id, price) {

@@ -1,5 +1,6 @@
 /* global document, localStorage, location, URLSearchParams */
 import { ask } from './api.js';
+import { createBadge } from './outcomes.js';
 
 const id = new URLSearchParams(location.search).get('id') ?? '';
 document.documentElement.dataset.theme = localStorage.getItem('theme') ?? '';
@@ -11,8 +12,5 @@ function addRow({ at, instance, subject, version, outcome }) {
   row.dataset.outcome = `${instance} ${outcome}`;
   const time = new Date(at).toISOString().slice(11, 23);
   for (const text of [time, instance, subject, `v${version}`]) row.insertCell().textContent = text;
-  const badge = document.createElement('b');
-  badge.className = `badge ${outcome}`;
-  badge.textContent = outcome;
-  row.insertCell().append(badge);
+  row.insertCell().append(createBadge(outcome));
 }

@@ -16,5 +16,9 @@ export class FaultsRequest {
 
   @IsOptional()
   @IsBoolean()
+  readonly poison?: boolean;
+
+  @IsOptional()
+  @IsBoolean()
   readonly twice?: boolean;
 }

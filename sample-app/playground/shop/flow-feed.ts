@@ -1,7 +1,7 @@
 import type { MessageEvent } from '@nestjs/common';
 import { Injectable } from '@nestjs/common';
 import type { Observable } from 'rxjs';
-import { Subject, defer, from, map, merge, of } from 'rxjs';
+import { Subject, defer, from, fromEvent, map, merge, of } from 'rxjs';
 import type { FlowEntry } from '../instance/service-messages.js';
 import { Instances } from './instances.js';
 
@@ -29,7 +29,8 @@ export class FlowFeed {
       defer(() => from([...this.entries])),
       this.flow,
     ).pipe(map((entry) => ({ type: 'flow', data: entry })));
-    return merge(states, entries);
+    const deadLetters = fromEvent(this.instances, 'deadLettered').pipe(map(() => ({ type: 'dead-letters', data: {} })));
+    return merge(states, entries, deadLetters);
   }
 
   /** The last entries of one trace, in the order in which they came. */

@@ -15,7 +15,7 @@ interface GatewayResponse {
   send(body: string): unknown;
 }
 
-/** The message if no instance can answer. */
+/** The message if no instance is reachable. */
 const unreachable = 'no instance of this service is running; it is started again in a moment';
 
 /** Forwards requests of the page to the instances of a service in turn, as an ingress does. */
@@ -28,7 +28,7 @@ export class GatewayController {
     await this.forward('tickets', request, response);
   }
 
-  @All(['orders', 'orders/:id', 'ticket-copies'])
+  @All(['orders', 'orders/:id', 'orders/:id/payment', 'ticket-copies'])
   async orders(@Req() request: GatewayRequest, @Res() response: GatewayResponse): Promise<void> {
     await this.forward('orders', request, response);
   }
@@ -49,8 +49,8 @@ export class GatewayController {
 }
 
 /**
- * The answer of one instance; undefined if another one may safely get the request: it could not be sent, or it
- * only reads.
+ * The response of one instance; undefined if the request may safely go to another one, because it was never sent or is
+ * read-only.
  */
 async function tryInstance(
   url: string,

@@ -6,7 +6,7 @@ import { services } from '../../service/service-environment.js';
 import type { InstanceView } from './service-instance.js';
 import { ServiceInstance } from './service-instance.js';
 
-/** What the instances need to know of the world. */
+/** Settings shared by all instances. */
 export interface InstancesOptions {
   /** Instances of each service. */
   readonly count: number;
@@ -26,6 +26,7 @@ export interface InstancesOptions {
 
 interface InstancesEvents {
   changed: [];
+  deadLettered: [];
   flow: [entry: FlowEntry];
   said: [instance: string, line: string];
 }
@@ -46,6 +47,7 @@ export class Instances extends EventEmitter<InstancesEvents> {
     this.all = all;
     for (const instance of all) {
       instance.on('changed', () => this.emit('changed'));
+      instance.on('deadLettered', () => this.emit('deadLettered'));
       instance.on('flow', (entry) => this.emit('flow', entry));
       instance.on('said', (line) => this.emit('said', instance.name, line));
     }

@@ -18,7 +18,7 @@ export class Lag {
     this.lag = url === undefined ? undefined : new StanLag({ monitoring: new StanMonitoring({ url }) });
   }
 
-  /** Empty if the monitoring port is unknown or does not answer. */
+  /** Empty if the monitoring port is unknown or unreachable. */
   perService(): Promise<LagPerService> {
     this.underWay ??= this.ask()
       .catch(() => ({}))

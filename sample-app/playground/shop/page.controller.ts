@@ -1,7 +1,21 @@
 import type { MessageEvent } from '@nestjs/common';
-import { Body, Controller, Get, HttpCode, NotFoundException, Param, Patch, Post, Sse } from '@nestjs/common';
+import {
+  Body,
+  Controller,
+  Get,
+  HttpCode,
+  NotFoundException,
+  Param,
+  ParseIntPipe,
+  Patch,
+  Post,
+  Sse,
+} from '@nestjs/common';
 import type { Observable } from 'rxjs';
+import { services } from '../../service/service-environment.js';
 import type { FlowEntry } from '../instance/service-messages.js';
+import { DeadLetters } from './dead-letters.js';
+import type { DeadLetterView } from './dead-letters.js';
 import { FaultsRequest } from './faults-request.js';
 import { FlowFeed } from './flow-feed.js';
 import { Instances } from './instances.js';
@@ -18,6 +32,7 @@ export class PageController {
     private readonly feed: FlowFeed,
     private readonly surroundings: Surroundings,
     private readonly lag: Lag,
+    private readonly deadLetters: DeadLetters,
   ) {}
 
   /** Where the event bus and the database are. */
@@ -38,12 +53,26 @@ export class PageController {
     return this.feed.ofTrace(id);
   }
 
+  @Get('dead-letters')
+  listDeadLetters(): Promise<DeadLetterView[]> {
+    return this.deadLetters.list();
+  }
+
+  @Post('dead-letters/:service/:sequence/replay')
+  @HttpCode(202)
+  async replay(@Param('service') name: string, @Param('sequence', ParseIntPipe) sequence: number): Promise<void> {
+    const service = services.find((known) => known === name);
+    if (service === undefined || sequence < 1)
+      throw new NotFoundException(`there is no dead letter ${sequence} of ${name}`);
+    await this.deadLetters.replay(service, sequence);
+  }
+
   @Get('instances')
   list(): InstanceView[] {
     return this.instances.views();
   }
 
-  /** The last events, and then each as it happens: `flow` and `instances`. */
+  /** The last events, and then each as it happens: `flow`, `instances` and `dead-letters`. */
   @Sse('flow')
   flow(): Observable<MessageEvent> {
     return this.feed.open();

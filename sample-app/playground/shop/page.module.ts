@@ -1,5 +1,6 @@
 import { Module } from '@nestjs/common';
 import type { DynamicModule } from '@nestjs/common';
+import { DeadLetters } from './dead-letters.js';
 import { FlowFeed } from './flow-feed.js';
 import { GatewayController } from './gateway.controller.js';
 import { Instances } from './instances.js';
@@ -23,6 +24,7 @@ export class PageModule {
       providers: [
         FlowFeed,
         Lag,
+        { provide: DeadLetters, useValue: new DeadLetters(bus, instances) },
         { provide: Instances, useValue: instances },
         { provide: Surroundings, useValue: surroundings },
       ],

@@ -9,7 +9,7 @@ import type { Shop } from './shop.js';
 
 const host = '127.0.0.1';
 
-/** Serves the page on loopback. Without `enableShutdownHooks()`: who started the shop stops this together with the rest. */
+/** Serves the page on loopback. Without `enableShutdownHooks()`, since the caller stops it together with the shop. */
 export async function servePage(shop: Shop, port: number): Promise<NestExpressApplication> {
   const app = await NestFactory.create<NestExpressApplication>(PageModule.register(shop), {
     logger: ['fatal', 'error', 'warn'],

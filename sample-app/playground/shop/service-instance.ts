@@ -23,6 +23,7 @@ export interface InstanceView {
 
 interface InstanceEvents {
   changed: [];
+  deadLettered: [];
   flow: [entry: FlowEntry];
   said: [line: string];
 }
@@ -134,6 +135,9 @@ export class ServiceInstance extends EventEmitter<InstanceEvents> {
       case 'faults':
         this.faults = message.faults;
         this.emit('changed');
+        break;
+      case 'deadLettered':
+        this.emit('deadLettered');
         break;
       case 'flow':
         this.emit('flow', message.entry);

@@ -73,7 +73,7 @@ export class ShopProcess {
   }
 }
 
-/** Checked before anything starts, so that the answer comes at once. */
+/** Checked before anything starts, so that a busy port fails immediately. */
 async function assertPortIsFree(port: number): Promise<void> {
   if (port === 0 || (await portNear(port)) === port) return;
   throw new Error(`port ${port} is in use; is the shop running already? Otherwise: npm start -- --port ${port + 1}`);

@@ -81,7 +81,7 @@ async function startBus(options: ShopOptions): Promise<BusPart> {
     clusterId,
     port: await usualPort(4222, port),
     monitoringPort: await usualPort(8222, port),
-    // The course's values: a dead client is noticed within some 15 s instead of minutes.
+    // The tutorial's values: a dead client is noticed within about 15 s instead of minutes.
     heartbeatIntervalMs: 5_000,
     heartbeatTimeoutMs: 5_000,
     maxFailedHeartbeats: 2,

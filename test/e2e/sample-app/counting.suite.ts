@@ -48,7 +48,8 @@ export function countingSuite(row: BrokerRow, postgres: TestPostgres): void {
     await comesTo('order:cancelled', 1, ['parked']);
     await publish('order:created', { id: first, version: 0, ticketId, turn: 0, price: 20 });
     await comesTo('order:created', 1, ['parked', 'counted']);
-    expect(await ticket(ticketId)).toMatchObject({ orderId: second, version: 3 });
+    // The flow reports a handler before its transaction commits.
+    await eventually(async () => expect(await ticket(ticketId)).toMatchObject({ orderId: second, version: 3 }));
     // And what its handlers wrote into the outbox came to the other service.
     await comesTo('ticket:updated', 3, ['counted']);
   });

@@ -118,7 +118,7 @@ async function bothAgree({ databases }: TestShop): Promise<void> {
   await eventually(
     async () => {
       for (const database of Object.values(databases)) {
-        expect((await database.query('SELECT FROM outbox')).rowCount).toBe(0);
+        expect((await database.query('SELECT FROM nestjs_stan.outbox WHERE due_at IS NULL')).rowCount).toBe(0);
       }
       const [own, copies] = await Promise.all([
         databases.tickets.query(allTickets),

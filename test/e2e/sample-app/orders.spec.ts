@@ -2,13 +2,12 @@ import { randomUUID } from 'node:crypto';
 import { ConflictException, NotFoundException } from '@nestjs/common';
 import { beforeAll, describe, expect, it } from 'vitest';
 import type { Database } from '../../../sample-app/database/database.js';
-import { OutboxRelay } from '../../../sample-app/messaging/outbox-relay.js';
-import { Outbox } from '../../../sample-app/messaging/outbox.js';
 import { OrdersRepository } from '../../../sample-app/orders/orders.repository.js';
 import { ordersSchema } from '../../../sample-app/orders/orders.schema.js';
 import { OrdersService } from '../../../sample-app/orders/orders.service.js';
 import { TicketCopiesRepository } from '../../../sample-app/orders/ticket-copies.repository.js';
 import { usePostgres } from './database.js';
+import { openOutbox, readOutbox } from './open-outbox.js';
 
 describe('the service orders', () => {
   const postgres = usePostgres();
@@ -18,8 +17,7 @@ describe('the service orders', () => {
 
   beforeAll(async () => {
     database = await postgres.emptyDatabase('orders', ordersSchema);
-    const relay = new OutboxRelay(database, { publish: () => Promise.resolve() });
-    orders = new OrdersService(database, new OrdersRepository(), copies, new Outbox(), relay);
+    orders = new OrdersService(database, new OrdersRepository(), copies, await openOutbox(database, 'orders'));
   });
 
   const knownTicket = async () => {
@@ -28,8 +26,7 @@ describe('the service orders', () => {
     return id;
   };
   const outboxOf = async (ticketId: string) => {
-    const sql = 'SELECT subject, event FROM outbox WHERE aggregate_id = $1 ORDER BY id';
-    const { rows } = await database.query<{ subject: string; event: { turn: number } }>(sql, [ticketId]);
+    const rows = await readOutbox(database, ticketId);
     return rows.map(({ subject, event }) => `${event.turn} ${subject}`);
   };
 
@@ -70,6 +67,36 @@ describe('the service orders', () => {
     await orders.cancel(id);
     await orders.place({ ticketId });
     expect(await outboxOf(ticketId)).toEqual(['0 order:created', '1 order:cancelled', '2 order:created']);
+  });
+
+  const scheduledExpiries = async (id: string) => {
+    const sql = `SELECT FROM nestjs_stan.outbox WHERE subject = 'order:expired' AND id = $1 AND due_at IS NOT NULL`;
+    return (await database.query(sql, [id])).rowCount;
+  };
+
+  it.each(['pay', 'cancel'] as const)('schedules the expiry of an order, and %s() cancels it', async (action) => {
+    const { id } = await orders.place({ ticketId: await knownTicket() });
+    expect(await scheduledExpiries(id)).toBe(1);
+    await orders[action](id);
+    expect(await scheduledExpiries(id)).toBe(0);
+  });
+
+  it('expires an unpaid order once, and rejects a late payment', async () => {
+    const ticketId = await knownTicket();
+    const { id } = await orders.place({ ticketId });
+    await Promise.all([orders.expire(id), orders.expire(id)]);
+    expect(await orders.find(id)).toMatchObject({ status: 'cancelled', payment: 'expired', version: 1 });
+    expect(await outboxOf(ticketId)).toEqual(['0 order:created', '1 order:cancelled']);
+    await expect(orders.pay(id)).rejects.toThrow('has expired');
+  });
+
+  it('keeps a paid order whose expiry was already published', async () => {
+    const ticketId = await knownTicket();
+    const { id } = await orders.place({ ticketId });
+    await orders.pay(id);
+    await orders.expire(id);
+    expect(await orders.find(id)).toMatchObject({ status: 'created', payment: 'paid' });
+    expect(await outboxOf(ticketId)).toEqual(['0 order:created']);
   });
 
   it('refuses an order for a ticket whose event has not arrived', async () => {

@@ -54,8 +54,8 @@ describe.skipIf(missing)(title, () => {
     await shows(ticket, /reserved.*v2.*v2/);
 
     await shows(lane(page, 'tickets-1'), /ticket:created.*v0.*Concert.*published/);
-    await shows(lane(page, 'orders-1'), /ticket:updated.*v1.*#1 Concert.*counted/);
-    await shows(lane(page, 'tickets-1'), /order:created.*v0.*#1 Concert.*counted/);
+    await shows(lane(page, 'orders-1'), /ticket:updated.*v1.*#1 Concert.*applied/);
+    await shows(lane(page, 'tickets-1'), /order:created.*v0.*#1 Concert.*applied/);
 
     await page.getByRole('button', { name: 'Cancel' }).click();
     await shows(ticket, /free.*v3.*v3/);
@@ -84,6 +84,49 @@ describe.skipIf(missing)(title, () => {
     await ticket.getByRole('button', { name: 'Reprice' }).click();
     await shows(lane(page, 'orders-1'), /started again once/);
     await shows(ticket, /v3.*v3/);
+  });
+
+  it('expires an unpaid order and frees its ticket, and keeps a paid one', async () => {
+    const page = await openPage();
+    await create(page, 'Circus', 15);
+    const ticket = page.locator('#tickets tbody tr', { hasText: 'Circus' });
+    const newestOrder = page.locator('#orders tbody tr', { hasText: 'Circus' }).first();
+    await shows(ticket, /v0.*v0/);
+
+    await page.getByLabel('New orders expire after').selectOption('5 seconds');
+    await ticket.getByRole('button', { name: 'Order' }).click();
+    await shows(newestOrder, /expired/);
+    await shows(ticket, /free.*v2.*v2/);
+    await shows(lane(page, 'orders-1'), /order:expired.*Circus.*applied/);
+
+    await page.getByLabel('New orders expire after').selectOption('15 minutes');
+    await ticket.getByRole('button', { name: 'Order' }).click();
+    await shows(newestOrder, /created expires in \d+ s/);
+    await newestOrder.getByRole('button', { name: 'Pay' }).click();
+    await shows(newestOrder, /paid Cancel$/);
+    await shows(ticket, /reserved.*v3.*v3/);
+  });
+
+  it('lists a poison event as a dead letter, and applies it and the parked event behind it on replay', async () => {
+    const page = await openPage();
+    await create(page, 'Cinema', 10);
+    const ticket = page.locator('#tickets tbody tr', { hasText: 'Cinema' });
+    const deadLetters = page.getByRole('region', { name: 'Dead letters' });
+    await shows(ticket, /v0.*v0/);
+
+    await fault(page, 'orders-1', 'Poison').click();
+    await pressed(fault(page, 'orders-1', 'Poison'));
+    await ticket.getByRole('button', { name: 'Reprice' }).click();
+    await shows(lane(page, 'orders-1'), /v1 #\d+ Cinema \w+ dead letter/);
+    await shows(deadLetters, /ticket:updated #\d+ orders TicketsListener\.updated rejected on purpose/);
+    await ticket.getByRole('button', { name: 'Reprice' }).click();
+    await shows(lane(page, 'orders-1'), /v2 #\d+ Cinema parked/);
+    await shows(ticket, /v2.*v0, 2 behind/);
+
+    await deadLetters.getByRole('button', { name: 'Replay' }).click();
+    await shows(ticket, /v2 v2/);
+    await deadLetters.waitFor({ state: 'hidden' });
+    expect(await page.locator('#problem').isVisible()).toBe(false);
   });
 
   it('parks early events where one of two instances is slow, and shows stale ones where every event comes twice', async () => {
@@ -128,7 +171,7 @@ describe.skipIf(missing)(title, () => {
   it('links an event to its trace: from the request through both services', async () => {
     const page = await openPage();
     await create(page, 'Recital', 30);
-    await shows(lane(page, 'orders-1'), /ticket:created.*Recital.*counted/);
+    await shows(lane(page, 'orders-1'), /ticket:created.*Recital.*applied/);
     const linkIn = (instance: string) => lane(page, instance).locator('li', { hasText: 'Recital' }).getByRole('link');
     const traceId = (await linkIn('orders-1').getAttribute('title'))?.replace('trace ', '');
     expect(traceId).toMatch(/^[0-9a-f]{32}$/);
@@ -139,7 +182,7 @@ describe.skipIf(missing)(title, () => {
     const trace = await opened;
     await shows(trace.locator('#trace-id'), new RegExp(`^${String(traceId)}$`));
     await shows(trace.locator('#entries'), /tickets-1 \S+ v0 published/);
-    await shows(trace.locator('#entries'), /orders-1 \S+ v0 counted/);
+    await shows(trace.locator('#entries'), /orders-1 \S+ v0 applied/);
   });
 
   it('cuts nothing off on a laptop and on a phone, and greys what it can no longer vouch for', async () => {

@@ -2,13 +2,12 @@ import { randomUUID } from 'node:crypto';
 import { ConflictException, NotFoundException } from '@nestjs/common';
 import { beforeAll, describe, expect, it } from 'vitest';
 import type { Database } from '../../../sample-app/database/database.js';
-import { OutboxRelay } from '../../../sample-app/messaging/outbox-relay.js';
-import { Outbox } from '../../../sample-app/messaging/outbox.js';
 import { TicketsRepository } from '../../../sample-app/tickets/tickets.repository.js';
 import { ticketsSchema } from '../../../sample-app/tickets/tickets.schema.js';
 import { TicketsService } from '../../../sample-app/tickets/tickets.service.js';
 import { eventually } from '../../support/wait.js';
 import { usePostgres } from './database.js';
+import { openOutbox, readOutbox } from './open-outbox.js';
 
 describe('the service tickets', () => {
   const postgres = usePostgres();
@@ -17,14 +16,12 @@ describe('the service tickets', () => {
 
   beforeAll(async () => {
     database = await postgres.emptyDatabase('tickets', ticketsSchema);
-    const relay = new OutboxRelay(database, { publish: () => Promise.resolve() });
-    tickets = new TicketsService(database, new TicketsRepository(), new Outbox(), relay);
+    tickets = new TicketsService(database, new TicketsRepository(), await openOutbox(database, 'tickets'));
   });
 
   const create = () => tickets.create({ title: 'concert', price: 20 });
   const outboxOf = async (id: string) => {
-    const sql = 'SELECT subject, event FROM outbox WHERE aggregate_id = $1 ORDER BY id';
-    const { rows } = await database.query<{ subject: string; event: { version: number } }>(sql, [id]);
+    const rows = await readOutbox(database, id);
     return rows.map(({ subject, event }) => `${subject} v${event.version}`);
   };
 

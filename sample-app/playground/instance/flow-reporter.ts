@@ -2,67 +2,73 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { ConsoleLogger } from '@nestjs/common';
 import type { CallHandler, ExecutionContext, INestApplication, NestInterceptor } from '@nestjs/common';
 import { context, propagation, trace } from '@opentelemetry/api';
-import { ServerStan } from 'nestjs-stan';
+import { ClientStan, NonRetriableException, ServerStan, StanOutbox } from 'nestjs-stan';
 import type { StanContext } from 'nestjs-stan';
 import type { Observable } from 'rxjs';
 import { defer, mergeMap, tap } from 'rxjs';
-import { EventPublisher } from '../../messaging/event-publisher.js';
-import type { EventHeaders } from '../../messaging/event-publisher.js';
 import { SERVICE_ENVIRONMENT } from '../../service/service-environment.js';
 import type { ServiceEnvironment } from '../../service/service-environment.js';
-import { ticketTurns } from '../../shared/order-events.js';
 import type { ShopEvents, Subject } from '../../shared/shop-events.js';
-import { ticketVersions } from '../../shared/ticket-events.js';
 import type { FlowEntry } from './service-messages.js';
 import type { SupervisorLink } from './supervisor-link.js';
 
+/** Carries an event's ticket and version to whichever instance publishes it, since the relay sees only bytes. */
+const positionHeader = 'shop-position';
+
 /** Reports to the page what happens to the events of an instance, and injects the faults that the page asks for. */
-export class EventWatch implements NestInterceptor {
+export class FlowReporter implements NestInterceptor {
   private readonly logger = new ConsoleLogger('VersionGate', { logLevels: ['log'] });
   private instance = '';
 
   constructor(private readonly supervisor: SupervisorLink) {}
 
-  /** Watches events that reach no handler: published ones, early ones, and those that have counted before. */
+  /** Reports what no interceptor sees: published, parked and duplicate events, and new dead letters. */
   attach(app: INestApplication): void {
     this.instance = app.get<ServiceEnvironment>(SERVICE_ENVIRONMENT, { strict: false }).clientId;
-    this.watchPublisher(app.get(EventPublisher, { strict: false }));
-    this.watchGate(app.get(ServerStan, { strict: false }));
+    this.watchOutbox(app.get(StanOutbox, { strict: false }), app.get(ClientStan, { strict: false }));
+    this.watchServer(app.get(ServerStan, { strict: false }));
   }
 
-  /** Around each handler. */
   intercept(execution: ExecutionContext, next: CallHandler): Observable<unknown> {
     const rpc = execution.switchToRpc();
     const delivery = rpc.getContext<StanContext>();
-    const about = {
+    const attributes = {
       subject: delivery.getSubject(),
       sequence: delivery.getSequence(),
       redeliveries: delivery.getRedeliveryCount(),
-      ...countedAs(rpc.getData<ShopEvents[Subject]>()),
-      ...activeTrace(),
+      ...getPosition(rpc.getData<ShopEvents[Subject]>()),
+      ...getTrace(),
     };
-    return defer(() => this.misbehave()).pipe(
+    return defer(() => this.injectFaults()).pipe(
       mergeMap(() => next.handle()),
       tap({
-        // The commit follows at once. If it fails, the event is delivered and reported again.
-        complete: () => this.report({ ...about, outcome: 'counted' }),
-        error: (error: unknown) => this.report({ ...about, outcome: 'failed', reason: reasonOf(error) }),
+        // The commit follows immediately. If it fails, the event is delivered and reported again.
+        complete: () => this.report({ ...attributes, outcome: 'counted' }),
+        error: (error: unknown) => {
+          const outcome = error instanceof NonRetriableException ? 'dead' : 'failed';
+          this.report({ ...attributes, outcome, reason: error instanceof Error ? error.message : String(error) });
+        },
       }),
     );
   }
 
-  private watchPublisher(publisher: EventPublisher): void {
-    const publish = publisher.publish.bind(publisher);
-    publisher.publish = async (subject, event, headers) => {
-      const copies = this.supervisor.faults.twice ? 2 : 1;
-      for (let copy = 1; copy <= copies; copy += 1) {
-        await publish(subject, event, headers);
-        this.report({ subject, outcome: 'published', ...countedAs(event), ...activeTrace(headers) });
-      }
+  private watchOutbox(outbox: StanOutbox, client: ClientStan): void {
+    const add = outbox.add.bind(outbox);
+    outbox.add = async (transaction, subject, event, options) => {
+      const position = JSON.stringify(getPosition(event as ShopEvents[Subject]));
+      const marked = { ...options, headers: { ...options?.headers, [positionHeader]: position } };
+      if (this.supervisor.faults.twice) await add(transaction, subject, event, marked);
+      return add(transaction, subject, event, marked);
     };
+    client.on('publishSettled', ({ subject, headers, error }) => {
+      const position = headers.get(positionHeader);
+      if (error !== undefined || position === undefined) return;
+      const entry = { subject, ...(JSON.parse(position) as Position), ...getTrace(Object.fromEntries(headers)) };
+      this.report({ ...entry, outcome: 'published' });
+    });
   }
 
-  private watchGate(server: ServerStan): void {
+  private watchServer(server: ServerStan): void {
     server.on('parked', ({ subject, sequence, stream, key, version }) => {
       const early = `version ${version} of ${stream} ${key} came before version ${version - 1}`;
       this.logger.log(`${subject} #${sequence} is parked: ${early}`);
@@ -74,14 +80,16 @@ export class EventWatch implements NestInterceptor {
       this.report({ outcome: 'stale', subject, sequence, redeliveries: deliveries - 1, id, version });
     });
     server.on('unparked', ({ outcome, subject, sequence, key: id, version }) => {
-      // One that counts is reported by its handler.
+      // An event that is applied is reported by the interceptor.
       if (outcome === 'stale') this.report({ outcome, subject, sequence, redeliveries: 0, id, version });
     });
+    server.on('deadLettered', () => this.supervisor.tell({ type: 'deadLettered' }));
   }
 
-  private async misbehave(): Promise<void> {
+  private async injectFaults(): Promise<void> {
     const { slowMs } = this.supervisor.faults;
     if (slowMs > 0) await delay(slowMs);
+    if (this.supervisor.takePoison()) throw new NonRetriableException('rejected on purpose');
     if (this.supervisor.takeFailure()) throw new Error('failed on purpose');
   }
 
@@ -90,19 +98,15 @@ export class EventWatch implements NestInterceptor {
   }
 }
 
-/** Where an event counts: which ticket it is about, and its number in that ticket's stream. */
-function countedAs(event: ShopEvents[Subject]): { readonly id: string; readonly version: number } {
-  return 'turn' in event
-    ? { id: ticketTurns.key(event), version: ticketTurns.version(event) }
-    : { id: ticketVersions.key(event), version: ticketVersions.version(event) };
+type Position = Pick<FlowEntry, 'id' | 'version'>;
+
+/** The ticket that an event is about, and the event's number among those of that ticket. */
+function getPosition(event: ShopEvents[Subject]): Position {
+  return { id: 'ticketId' in event ? event.ticketId : event.id, version: 'turn' in event ? event.turn : event.version };
 }
 
-/** The trace that is active here, or the one that headers carry. */
-function activeTrace(headers: EventHeaders = {}): { readonly traceId?: string } {
+/** The trace that the headers carry, or else the active one. */
+function getTrace(headers: Record<string, string> = {}): { readonly traceId?: string } {
   const traceId = trace.getSpan(propagation.extract(context.active(), headers))?.spanContext().traceId;
   return traceId === undefined || /^0+$/.test(traceId) ? {} : { traceId };
-}
-
-function reasonOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }
