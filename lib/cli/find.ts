@@ -4,6 +4,8 @@ import { inParallel } from '../core/in-parallel.js';
 import { getServiceName } from '../core/channel-info.js';
 import { isFromSubscription, parseDeadLetter, parseDoneMarker } from '../core/delivery/dead-letter.js';
 import type { DeadLetter } from '../core/delivery/dead-letter.js';
+import { queryFailingEvents } from '../core/failing-events.js';
+import type { FailingEvent } from '../core/failing-events.js';
 import { getDeliveryId } from '../core/inbox/gated-handler.js';
 import { decodeHeaders } from '../core/payload/headers.js';
 import { parseText } from '../core/options/parse-settings.js';
@@ -14,12 +16,19 @@ import type { DeadLetterEntry } from './dead-letters/dead-letter-entry.js';
 import { toEntries } from './dead-letters/dead-letter-entry.js';
 import { findDeadLetterChannels } from './dead-letters/find-dead-letter-channels.js';
 import { printDelayedEvent } from './find-delayed.js';
+import { isAcked } from './is-acked.js';
 import type { StoredMessage } from './shared/channel-reader.js';
 import { readChannel, readMessages, readConcurrency } from './shared/channel-reader.js';
 import type { CliIo } from './shared/cli-io.js';
 import { CommandError, printLine, printMessage, UsageError } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
-import { addConnectionFlags, readChannels, createUnavailableReporter, withChannels } from './shared/connection.js';
+import {
+  addConnectionFlags,
+  isJetStream,
+  readChannels,
+  createUnavailableReporter,
+  withChannels,
+} from './shared/connection.js';
 import type { EventJson } from './shared/events.js';
 import { requireChannel, toEventJson } from './shared/events.js';
 import { createFieldMatcher, getField, toKey, toNumber } from './shared/payload-fields.js';
@@ -80,7 +89,8 @@ export function runFind(argv: readonly string[], io: CliIo): Promise<number> {
         await resolveDeadLetterChannels(channels, options, onUnavailable),
         subject,
       );
-      const traces = events.map((event) => traceEvent(event, channel, dead));
+      const failing = await findFailing(driver, channel, events, options);
+      const traces = events.map((event) => traceEvent(event, channel, dead, failing));
       const records = await readRecords(events, channel, options);
       const found = traces.map((trace, index): EventTrace =>
         records === undefined ? trace : { ...trace, eventStore: records[index] ?? [] },
@@ -141,6 +151,24 @@ function search(
   if (sequence < firstSequence || sequence > lastSequence) return Promise.resolve([]);
   return readMessages(driver, subject, { startAt: { sequence }, isLast: () => true, isWanted });
 }
+
+/** Asks the running instances, but only about events that may be unacked, since waiting for replies takes a second. */
+async function findFailing(
+  driver: Driver,
+  { subject, subscriptions }: ChannelInfo,
+  events: readonly StoredMessage[],
+  flags: FindOptions,
+): Promise<FailingEvent[]> {
+  const sequences = events
+    .map(({ sequence }) => sequence)
+    .filter((sequence) => subscriptions.some((one) => sequence <= one.lastSent && !isAcked(one, sequence)))
+    .slice(0, maxQueriedEvents);
+  if (sequences.length === 0) return [];
+  return queryFailingEvents(driver, isJetStream(flags) ? '' : flags.cluster, { subject, sequences });
+}
+
+/** Keeps the query below the server's maximum payload. */
+const maxQueriedEvents = 1_000;
 
 interface FoundDeadLetter {
   readonly channel: string;
@@ -210,7 +238,12 @@ interface EventTrace extends EventJson {
   readonly eventStore?: readonly EventRecord[];
 }
 
-function traceEvent(event: StoredMessage, channel: ChannelInfo, dead: readonly FoundDeadLetter[]): EventTrace {
+function traceEvent(
+  event: StoredMessage,
+  channel: ChannelInfo,
+  dead: readonly FoundDeadLetter[],
+  failing: readonly FailingEvent[],
+): EventTrace {
   const deadLetters = dead.flatMap(({ channel: name, entry: { sequence, letter, done } }) =>
     letter?.sequence !== event.sequence
       ? []
@@ -226,7 +259,7 @@ function traceEvent(event: StoredMessage, channel: ChannelInfo, dead: readonly F
   );
   const services = channel.subscriptions.map((one) => {
     const hasGivenUp = dead.some(({ entry: { letter } }) => letter?.sequence === event.sequence && isFrom(letter, one));
-    const state = hasGivenUp ? 'gave up on it' : stateAt(one, event.sequence);
+    const state = hasGivenUp ? 'gave up on it' : stateAt(one, event.sequence, failing);
     return { service: getServiceName(one), ...(one.pattern !== undefined && { pattern: one.pattern }), state };
   });
   return { subject: channel.subject, ...toEventJson(event), services, deadLetters };
@@ -242,8 +275,14 @@ function isFrom(letter: DeadLetter, one: SubscriptionFacts): boolean {
 /**
  * The broker reports the last sequence sent and the number of unacked events. STAN does not report which are unacked.
  */
-function stateAt({ lastSent, unacked, handledUpTo = 0, isOffline }: SubscriptionFacts, sequence: number): string {
+function stateAt(subscription: SubscriptionFacts, sequence: number, failing: readonly FailingEvent[]): string {
+  const { lastSent, unacked, isOffline, subject, pattern = subject } = subscription;
   if (sequence > lastSent) return `not sent yet: it is at ${lastSent}${isOffline ? ', and offline' : ''}`;
-  if (unacked === 0 || sequence <= handledUpTo) return 'handled';
+  if (isAcked(subscription, sequence)) return 'handled';
+  const service = getServiceName(subscription);
+  const found = failing.find(
+    (one) => one.sequence === sequence && one.service === service && (one.pattern ?? one.subject) === pattern,
+  );
+  if (found !== undefined) return `failing, ${found.deliveries} deliveries so far: ${found.error}`;
   return `sent; handled, or one of the ${unacked} that it has not acked`;
 }

@@ -1,12 +1,21 @@
 import { listed } from '../core/errors/describe.js';
-import { resumeCommand } from '../core/errors/shell-command.js';
+import { formatShellOption, resumeCommand } from '../core/errors/shell-command.js';
 import { ownSubscriptions, findServicePattern } from '../core/channel-info.js';
 import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-info.js';
-import { activePauses } from '../core/delivery/pauses.js';
+import { parseDeadLetter, replayedSubject } from '../core/delivery/dead-letter.js';
+import { parseDeadLetterRequests } from '../core/delivery/dead-letter-requests.js';
+import type { DeadLetterRequest } from '../core/delivery/dead-letter-requests.js';
+import { activePauses, parsePauses } from '../core/delivery/pauses.js';
+import { parseText } from '../core/options/parse-settings.js';
+import { getControlSubject } from '../core/options/service.js';
+import { covers } from '../core/options/subject-patterns.js';
+import type { RecordCounts, ServiceRecords } from '../core/service-records.js';
 import { removeDurable } from '../drivers/stan/remove-durable.js';
+import { formatCounts, withServiceRecords } from './forget-records.js';
 import { readPauses } from './pause.js';
+import { readLast } from './shared/channel-reader.js';
 import type { CliIo } from './shared/cli-io.js';
-import { CommandError, printLine } from './shared/cli-io.js';
+import { CommandError, printMessage, UsageError } from './shared/cli-io.js';
 import type { Connect, ConnectionFlags } from './shared/connection.js';
 import {
   addConnectionFlags,
@@ -19,43 +28,79 @@ import {
 import { requireChannel } from './shared/events.js';
 import { printTable } from './shared/output.js';
 import { createProgram, onRun, runProgram, toHandledSubject } from './shared/program.js';
+import { storePauses } from './store-pauses.js';
 
 interface ForgetOptions extends ConnectionFlags {
   readonly channel?: string;
+  readonly database?: string;
+  readonly schema: string;
+  readonly consumer?: readonly string[];
   readonly yes?: boolean;
 }
 
-/** Runs `nestjs-stan forget`: removes the durables of a stopped service. */
+/** Runs `nestjs-stan forget`: removes the durables of a stopped service, and optionally its records in the event store. */
 export function runForget(argv: readonly string[], io: CliIo): Promise<number> {
-  const program = addConnectionFlags(
-    createProgram('forget', 'Removes the durables of a service that is gone for good, with their positions.', io),
-    io,
-  )
-    .argument('<service>', 'its queue group, or the durable of a service without one')
-    .option('--channel <name>', 'only on this channel, if the service handles its events no longer', toHandledSubject)
-    .option('--yes', 'do not ask first');
-  onRun(program, async (service: string, options: ForgetOptions, command: typeof program) => {
-    const wanted = {
-      service,
-      channel: options.channel,
-      flags: typedFlags(command),
-      onUnavailable: createUnavailableReporter(io),
-    };
-    const found = await withChannels(options, io, (channels, connect) =>
-      findOfflineDurables(channels, connect, wanted),
-    );
-    printTable(io, columns, found.map(toCells));
-    if (options.yes !== true) await confirm(io, service, found);
-    // The service may have been started while the prompt was open.
-    const removed = await withChannels(options, io, async (channels, connect) => {
-      const gone = await findOfflineDurables(channels, connect, wanted);
-      if (channels.removeService === undefined) return removeFromStan(options, io, gone);
-      for (const { subject } of gone) await channels.removeService(subject, service);
-      return gone;
-    });
-    printLine(io.stdout, `"${service}" is forgotten on ${listed(removed.map(({ subject }) => `"${subject}"`))}`);
-  });
+  const description = 'Removes the durables of a stopped service, to retire it or to rebuild its read model.';
+  const program = addConnectionFlags(createProgram('forget', description, io), io)
+    .argument('<service>', 'its queue group, or its durable name if it has no group')
+    .option('--channel <name>', 'only on this channel, which the service has stopped reading', toHandledSubject)
+    .option(
+      '--database <url>',
+      'also delete its versions, inbox ids and parked events in this Postgres or MongoDB',
+      parseText,
+    )
+    .option('--schema <name>', "the event store's schema, or the prefix of its collections", parseText, 'nestjs_stan')
+    .option('--consumer <name>', 'also delete the ids of this inbox.consumer; may be repeated', collectConsumer)
+    .option('--yes', 'do not ask for confirmation');
+  onRun(program, (service: string, options: ForgetOptions, command: typeof program) =>
+    forget(service, options, typedFlags(command), io),
+  );
   return runProgram(program, argv, io);
+}
+
+function collectConsumer(text: string, previous: readonly string[] | undefined): string[] {
+  return [...(previous ?? []), parseText(text)];
+}
+
+async function forget(service: string, options: ForgetOptions, flags: readonly string[], io: CliIo): Promise<void> {
+  const { channel, database, schema, consumer: consumers = [] } = options;
+  if (database !== undefined && channel !== undefined)
+    throw new UsageError(
+      '--database clears the whole service, since versions are not kept per channel: omit --channel',
+    );
+  if (database === undefined && consumers.length > 0) throw new UsageError('--consumer needs --database');
+  const withRecords = async <T>(work: (records: ServiceRecords) => Promise<T>): Promise<T | undefined> =>
+    database === undefined ? undefined : withServiceRecords({ url: database, schema }, { service, consumers }, work);
+  const counts = await withRecords((records) => records.count());
+  const hasRecords = Object.values(counts ?? {}).some((count) => count !== 0);
+  const wanted = { service, channel, flags, hasRecords, onUnavailable: createUnavailableReporter(io) };
+
+  const found = await withChannels(options, io, (channels, connect) => planRemoval(channels, connect, wanted));
+  if (found.durables.length > 0) printTable(io, columns, found.durables.map(toCells));
+  if (options.yes !== true) await confirm(io, service, found.durables, counts);
+
+  // Plan again: the service may have been started while the prompt was open.
+  const { durables, keptReplays } = await withChannels(options, io, async (channels, connect) => {
+    const plan = await planRemoval(channels, connect, wanted);
+    await dropDeadLetterRequests(channels, connect, wanted);
+    if (channels.removeService === undefined) await removeFromStan(options, io, plan.durables);
+    else for (const { subject } of plan.durables) await channels.removeService(subject, service);
+    return plan;
+  });
+  if (durables.length > 0)
+    printMessage(io.stdout, `"${service}" is forgotten on ${listed(durables.map(({ subject }) => `"${subject}"`))}`);
+  for (const { subject } of keptReplays) printMessage(io.stdout, describeKeptReplay(subject));
+
+  // Last, because a service that kept its positions but lost its versions would park every later event.
+  await withRecords((records) => records.delete());
+  if (counts !== undefined) printMessage(io.stdout, `deleted from the event store: ${formatCounts(counts)}`);
+}
+
+function describeKeptReplay(subject: string): string {
+  return (
+    `the durable on "${subject}" is kept, so that old replays do not run again; if the service will not come back, ` +
+    `remove it with ${formatShellOption('channel', subject)}`
+  );
 }
 
 const columns = [{ title: 'CHANNEL' }, { title: 'DURABLE' }, { title: 'TO HANDLE', isNumber: true }];
@@ -70,36 +115,76 @@ interface Wanted {
   readonly channel: string | undefined;
   /** The connection flags, for suggested commands. */
   readonly flags: readonly string[];
+  /** Whether `--database` has something to delete, so that a service without durables is not an error. */
+  readonly hasRecords: boolean;
   /** Called for each stream or consumer that is skipped because its servers are down. */
   readonly onUnavailable: (what: string) => void;
 }
 
-/**
- * The durables of a service that have no subscriber.
- * @throws CommandError if there are none, or somebody is connected, or may come back
- */
-async function findOfflineDurables(
-  source: ChannelSource,
-  connect: Connect,
-  { service, channel, flags, onUnavailable }: Wanted,
-): Promise<SubscriptionFacts[]> {
+interface RemovalPlan {
+  readonly durables: readonly SubscriptionFacts[];
+  /** A new durable on a replay channel would start from its first message. */
+  readonly keptReplays: readonly SubscriptionFacts[];
+}
+
+/** @throws CommandError if there is nothing to forget, or the service is connected or paused */
+async function planRemoval(source: ChannelSource, connect: Connect, wanted: Wanted): Promise<RemovalPlan> {
+  const { service, channel, hasRecords, onUnavailable } = wanted;
   const channels =
     channel === undefined ? await readChannels(source, onUnavailable) : [await requireChannel(source, channel)];
   const own = channels.flatMap((one) => ownSubscriptions(one, service));
-  const durables = own.filter(({ isDurable }) => isDurable);
-  if (durables.length === 0) {
-    const where = channel === undefined ? '' : ` on "${channel}"`;
-    const pattern = channel === undefined ? undefined : channels.map((one) => findServicePattern(one, service))[0];
-    if (pattern !== undefined)
-      throw new CommandError(
-        `"${service}" reads "${channel}" by the pattern "${pattern}", and has one position for all of it: ` +
-          `--channel '${pattern}'`,
-      );
-    throw new CommandError(`"${service}" has no durable${where}; "nestjs-stan lag" lists the services that have one`);
+  const durables: SubscriptionFacts[] = [];
+  const keptReplays: SubscriptionFacts[] = [];
+  for (const one of channels) {
+    const found = ownSubscriptions(one, service).filter(({ isDurable }) => isDurable);
+    const isKept = found.length > 0 && channel === undefined && (await hasReplays(connect, one));
+    (isKept ? keptReplays : durables).push(...found);
   }
+  if (durables.length === 0 && !hasRecords) throw nothingToForget(wanted, channels, keptReplays);
   assertOffline(service, own);
-  await assertNotPaused(await source.channel(`${service}:control`), connect, { service, flags }, durables);
-  return durables;
+  await assertNotPaused(await source.channel(getControlSubject(service)), connect, wanted, durables);
+  return { durables, keptReplays };
+}
+
+/** Checks the content as well, since an ordinary subject may end with `.replay`. */
+async function hasReplays(connect: Connect, { subject, events }: ChannelInfo): Promise<boolean> {
+  if (events === 0 || replayedSubject(subject) === undefined) return false;
+  const last = await readLast((await connect()).driver, subject);
+  return last !== undefined && parseDeadLetter(last.data) !== undefined;
+}
+
+function nothingToForget(
+  { service, channel }: Wanted,
+  [first]: readonly ChannelInfo[],
+  [kept]: readonly SubscriptionFacts[],
+): CommandError {
+  if (kept !== undefined)
+    return new CommandError(`"${service}" is already forgotten: ${describeKeptReplay(kept.subject)}`);
+  const pattern = channel === undefined || first === undefined ? undefined : findServicePattern(first, service);
+  if (pattern !== undefined)
+    return new CommandError(
+      `"${service}" reads "${channel}" by the pattern "${pattern}", and has one position for all of it: ` +
+        `--channel '${pattern}'`,
+    );
+  const where = channel === undefined ? '' : ` on "${channel}"`;
+  return new CommandError(`"${service}" has no durable${where}; "nestjs-stan lag" lists the services that have one`);
+}
+
+/** A service that starts over should try the events of `dead-letters add` again. */
+async function dropDeadLetterRequests(
+  source: ChannelSource,
+  connect: Connect,
+  { service, channel }: Wanted,
+): Promise<void> {
+  const control = await source.channel(getControlSubject(service));
+  if (control === undefined || control.events === 0) return;
+  const connection = await connect();
+  const last = await readLast(connection.driver, control.subject);
+  const paused = last === undefined ? undefined : parsePauses(last.data);
+  const isDropped = (request: DeadLetterRequest): boolean =>
+    request.service === service && (channel === undefined || covers(channel, request.subject));
+  if (last === undefined || paused === undefined || !parseDeadLetterRequests(last.data).some(isDropped)) return;
+  await storePauses(connection, control.subject, paused, '', (requests) => requests.filter((one) => !isDropped(one)));
 }
 
 function assertOffline(service: string, subscriptions: readonly SubscriptionFacts[]): void {
@@ -107,11 +192,11 @@ function assertOffline(service: string, subscriptions: readonly SubscriptionFact
   if (online.length === 0) return;
   const readers = online.flatMap((one) => one.readers.filter(({ isOffline }) => !isOffline));
   const clients = new Set(readers.map(({ clientId }) => clientId).filter((clientId) => clientId !== ''));
-  const who = clients.size === 0 ? 'somebody' : listed(clients);
+  const who = clients.size === 0 ? 'an unknown client' : listed(clients);
   const where = listed(online.map(({ subject }) => `"${subject}"`));
   throw new CommandError(
-    `"${service}" still reads ${where}, connected as ${who}: stop it first; the server takes a process that was killed for ` +
-      'connected until its pings have failed',
+    `"${service}" still reads ${where}, connected as ${who}: stop it first; a killed process counts as ` +
+      'connected until its heartbeats time out',
   );
 }
 
@@ -129,16 +214,25 @@ async function assertNotPaused(
   );
   if (held === undefined) return;
   throw new CommandError(
-    `"${service}" has paused "${held.subject}" and needs its position to go on: ` +
+    `"${service}" has paused "${held.subject}" and needs its position to resume: ` +
       resumeCommand(held.subject, service, flags),
   );
 }
 
-async function confirm(io: CliIo, service: string, durables: readonly SubscriptionFacts[]): Promise<void> {
+async function confirm(
+  io: CliIo,
+  service: string,
+  durables: readonly SubscriptionFacts[],
+  counts: RecordCounts | undefined,
+): Promise<void> {
   const total = durables.reduce((sum, one) => sum + one.total, 0);
   const loss = total === 0 ? '' : `, and never handle ${total} events`;
-  const reply = await io.ask(`Forget "${service}" on these channels${loss}? [y/N] `);
-  if (reply === undefined) throw new CommandError('nobody is there to be asked: add --yes; nothing was changed');
+  const question =
+    counts === undefined
+      ? `Forget "${service}" on these channels${loss}?`
+      : `Forget "${service}", and delete ${formatCounts(counts)} from the event store?`;
+  const reply = await io.ask(`${question} [y/N] `);
+  if (reply === undefined) throw new CommandError('there is no terminal to confirm on: add --yes; nothing was changed');
   if (!/^y(es)?$/i.test(reply.trim())) throw new CommandError('nothing was changed');
 }
 
@@ -147,7 +241,7 @@ async function removeFromStan(
   options: ForgetOptions,
   io: CliIo,
   durables: readonly SubscriptionFacts[],
-): Promise<readonly SubscriptionFacts[]> {
+): Promise<void> {
   const getOwner = ({ queueGroup, clientId }: SubscriptionFacts): string | undefined =>
     queueGroup === undefined ? clientId : undefined;
   for (const owner of new Set(durables.map(getOwner))) {
@@ -156,5 +250,4 @@ async function removeFromStan(
       for (const durable of durables) if (getOwner(durable) === owner) await removeDurable(driver.native(), durable);
     });
   }
-  return durables;
 }

@@ -23,14 +23,22 @@ export class DeadLetterChannel {
     private readonly driver: Driver,
     private readonly subject: string,
     /** In sequence order. */
-    readonly letters: readonly EntrySummary[],
+    readonly entries: readonly EntrySummary[],
     /** Cached messages of a small channel, so that it is read only once. */
     private readonly kept: ReadonlyMap<number, StoredMessage> | undefined,
     private readonly partBytes: number,
   ) {}
 
-  /** @param partBytes - the maximum size of a chunk in memory */
-  static async open(driver: Driver, subject: string, partBytes = 32_000_000): Promise<DeadLetterChannel> {
+  /** For a channel that does not exist yet: reading it would create it. */
+  static empty(driver: Driver, subject: string): DeadLetterChannel {
+    return new DeadLetterChannel(driver, subject, [], new Map(), 0);
+  }
+
+  static async open(
+    driver: Driver,
+    subject: string,
+    { service, partBytes = 32_000_000 }: OpenOptions,
+  ): Promise<DeadLetterChannel> {
     const markers = new Map<number, DoneMarker>();
     const entries: Omit<EntrySummary, 'done'>[] = [];
     const kept = new Map<number, StoredMessage>();
@@ -42,7 +50,9 @@ export class DeadLetterChannel {
         markers.set(marker.sequence, marker);
         return false;
       }
-      const isReadable = parseDeadLetter(data) !== undefined;
+      const deadLetter = parseDeadLetter(data);
+      if (service !== undefined && deadLetter?.service !== service) return false;
+      const isReadable = deadLetter !== undefined;
       entries.push({ sequence, isReadable, isDeadLetter: isReadable || newerDeadLetterVersion(data) !== undefined });
       size += data.length;
       if (size <= partBytes) kept.set(sequence, message);
@@ -87,6 +97,13 @@ export class DeadLetterChannel {
     });
     return { messages, end };
   }
+}
+
+interface OpenOptions {
+  /** Leaves out the entries of other services. */
+  readonly service?: string;
+  /** The maximum size of a chunk in memory. */
+  readonly partBytes?: number;
 }
 
 export async function countOpenDeadLetters(driver: Driver, subject: string): Promise<number> {

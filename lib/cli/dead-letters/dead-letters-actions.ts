@@ -1,10 +1,11 @@
+import { replaySubject } from '../../core/delivery/dead-letter.js';
 import { DuplicateClientIdError } from '../../core/errors/connection.js';
 import { errorText } from '../../core/errors/describe.js';
+import { getDeadLetterSubject } from '../../core/options/service.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { CommandError, printLine, UsageError } from '../shared/cli-io.js';
-import { MonitoredChannels } from '../../monitoring/index.js';
 import type { BrokerConnection, ConnectionFlags } from '../shared/connection.js';
-import { currentUser, createMonitoring, withBrokerConnection } from '../shared/connection.js';
+import { currentUser, withBrokerConnection } from '../shared/connection.js';
 import { printJson, printJsonList, printTable } from '../shared/output.js';
 import { Progress } from '../shared/progress.js';
 import type { DeadLetterEntry } from './dead-letter-entry.js';
@@ -15,6 +16,7 @@ import type { EntrySummary } from './dead-letter-channel.js';
 import { editPayload } from './edit-payload.js';
 import type { EditedPayload } from './edit-payload.js';
 import { lockingClientId, whileLocked } from './replay-lock.js';
+import { getChannelSource } from './resolve-subject.js';
 import type { Selection } from './select-entries.js';
 import { findEntry, assertClearSelection, selectEntries } from './select-entries.js';
 import type { Step } from './settle-entries.js';
@@ -22,6 +24,10 @@ import { dropStep, replayStep, takeSteps } from './settle-entries.js';
 
 export interface CommonOptions extends ConnectionFlags {
   readonly subject: string;
+  /** On a subject that several services share, selects the entries of this one. */
+  readonly service?: string;
+  /** True if the subject was derived from `--service`, so that a missing channel is not a typo. */
+  readonly isKnown: boolean;
   readonly json?: boolean;
   /** The STAN monitoring URL, used to check that the subject exists. */
   readonly monitoring?: string;
@@ -46,10 +52,10 @@ export interface ReplayOptions extends SettleOptions {
 
 /** Prints the open dead letters, oldest first. With `all`, also prints replayed and dropped ones. */
 export async function listDeadLetters(options: ListOptions, io: CliIo): Promise<void> {
-  const { subject, all = false, json = false, monitoring } = options;
+  const { subject, all = false, json = false } = options;
   await withBrokerConnection(options, io, async ({ driver }) => {
     const channel = await openChannel(driver, options);
-    const { letters: entries } = channel;
+    const { entries } = channel;
     const open = entries.filter(({ done }) => done === undefined);
     const shown = channel.read(all ? entries : open);
     const now = io.now();
@@ -66,7 +72,7 @@ export async function listDeadLetters(options: ListOptions, io: CliIo): Promise<
     printLine(io.stderr, `${open.length} open, ${entries.length - open.length} done on "${subject}"`);
     const unreadable = (all ? entries : open).filter(({ isReadable }) => !isReadable).length;
     if (unreadable > 0) printLine(io.stderr, `${unreadable} of the listed entries cannot be read as dead letters`);
-    if (entries.length === 0 && monitoring === undefined) printLine(io.stderr, emptyChannel);
+    if (entries.length === 0 && getChannelSource(driver, options) === undefined) printLine(io.stderr, emptyChannel);
   });
 }
 
@@ -74,7 +80,7 @@ export async function listDeadLetters(options: ListOptions, io: CliIo): Promise<
 export async function showDeadLetter(sequence: number, options: CommonOptions, io: CliIo): Promise<void> {
   await withBrokerConnection(options, io, async ({ driver }) => {
     const channel = await openChannel(driver, options);
-    for await (const entry of channel.read([findEntry(channel.letters, sequence)])) {
+    for await (const entry of channel.read([findEntry(channel.entries, sequence)])) {
       if (options.json === true) printJson(io, entryAsJson(entry, io.now()));
       else printLine(io.stdout, describeEntry(entry, io.now()));
     }
@@ -138,7 +144,7 @@ async function settle(
       const onStep = (step: Step): void => void taken.push(toTaken(step));
       const take = async (): Promise<void> => {
         const channel = await openChannel(connection.driver, options);
-        const entries = selectEntries(channel.letters, selection);
+        const entries = selectEntries(channel.entries, selection);
         // Validate unreadable entries and edited payloads before anything is sent.
         const doubtful = entries.length === 1 ? entries : entries.filter(({ isReadable }) => !isReadable);
         const checked: Step[] = [];
@@ -154,7 +160,7 @@ async function settle(
     // The original error suggests another client id, which would bypass the lock.
     if (!(error instanceof DuplicateClientIdError) || options.clientId !== undefined) throw error;
     throw new CommandError(
-      `somebody else is changing the dead letters of "${subject}": wait until that is done, and look at the list again`,
+      `another command is changing the dead letters of "${subject}": wait until it is done, then check the list again`,
       { cause: error },
     );
   });
@@ -200,7 +206,7 @@ async function takeWithProgress(
     const reason = errorText(error);
     const at = String(entries[doneCount]?.sequence);
     throw new CommandError(
-      `stopped at ${at}, after ${doneCount} of ${entries.length}: ${reason}; ${at} and what follows stays open`,
+      `stopped at ${at}, after ${doneCount} of ${entries.length}: ${reason}; ${at} and later entries stay open`,
       { cause: error },
     );
   } finally {
@@ -219,17 +225,18 @@ function printSteps(steps: readonly TakenStep[], { json, dryRun = false }: Settl
 }
 
 async function openChannel(driver: BrokerConnection['driver'], options: CommonOptions): Promise<DeadLetterChannel> {
-  const { subject, monitoring, driver: broker } = options;
-  // On JetStream, ignore NATS_MONITORING_URL: it may point to a STAN server that runs alongside.
-  const channels =
-    broker === 'jetstream'
-      ? driver.channels
-      : monitoring === undefined
-        ? undefined
-        : new MonitoredChannels(createMonitoring(options));
-  if (channels !== undefined && (await channels.channel(subject, () => undefined)) === undefined)
-    throw new CommandError(
-      `the server has no channel "${subject}": nothing has been dead-lettered there yet, or the name is misspelled`,
-    );
-  return DeadLetterChannel.open(driver, subject);
+  const { subject, service } = options;
+  const channels = getChannelSource(driver, options);
+  const exists = async (name: string): Promise<boolean> =>
+    (await channels?.channel(name, () => undefined)) !== undefined;
+  if (channels === undefined || (await exists(subject))) {
+    // A service's own subject also holds the dead letters of its handlers that are in other queue groups.
+    const isOwn = service === undefined || subject === getDeadLetterSubject(service);
+    return DeadLetterChannel.open(driver, subject, isOwn ? {} : { service });
+  }
+  // A service opens its replay channel at startup, and its dead-letter channel only with the first dead letter.
+  if (options.isKnown || (await exists(replaySubject(subject)))) return DeadLetterChannel.empty(driver, subject);
+  throw new CommandError(
+    `the server has no channel "${subject}": nothing has been dead-lettered there yet, or the name is misspelled`,
+  );
 }

@@ -1,5 +1,5 @@
 import type { DeadLetter } from '../../core/delivery/dead-letter.js';
-import { decodePayload } from '../../core/delivery/dead-letter.js';
+import { causePrefix, decodePayload } from '../../core/delivery/dead-letter.js';
 import { printable, printableLines, printableStack } from '../../core/errors/printable.js';
 import type { Column } from '../shared/output.js';
 import { formatAge } from '../shared/output.js';
@@ -53,7 +53,7 @@ export function describeEntry(entry: DeadLetterEntry, now: Date): string {
     ['payload', `${decodePayload(letter.payload).length} bytes, as ${letter.payload.encoding}`],
   );
   const cause = letter.error.stack ?? `${letter.error.name}: ${letter.error.message}`;
-  return `${toTable(rows)}\n\n${printableLines(letter.payload.data)}\n\n${printableStack(cause)}`;
+  return `${toTable(rows)}\n\n${printableLines(letter.payload.data)}\n\n${cause.split(causePrefix).map(printableStack).join(causePrefix)}`;
 }
 
 function headerRows({ headers = {} }: DeadLetter): [string, string][] {

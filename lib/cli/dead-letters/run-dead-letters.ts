@@ -2,8 +2,12 @@ import type { Command } from 'commander';
 import type { CliIo } from '../shared/cli-io.js';
 import { addConnectionFlags } from '../shared/connection.js';
 import { createProgram, onRun, runProgram, toSequence, toSubject } from '../shared/program.js';
+import { addDeadLetters } from './add-dead-letters.js';
+import type { AddOptions } from './add-dead-letters.js';
 import type { CommonOptions, ListOptions, ReplayOptions, SettleOptions } from './dead-letters-actions.js';
 import { dropDeadLetters, listDeadLetters, replayDeadLetters, showDeadLetter } from './dead-letters-actions.js';
+import { resolveSubject } from './resolve-subject.js';
+import type { TargetFlags } from './resolve-subject.js';
 
 /** The exit code on failure. Scripts rely on it. */
 const failed = 1;
@@ -13,9 +17,10 @@ const failed = 1;
  * @param argv - the arguments after `dead-letters`
  */
 export function runDeadLetters(argv: readonly string[], io: CliIo): Promise<number> {
-  const program = createProgram('dead-letters', 'Lists what a service gave up on, and sends it back or drops it.', io);
+  const program = createProgram('dead-letters', 'Lists, replays, drops and adds dead letters.', io);
   addReading(program, io);
   addSettling(program, io);
+  addRequesting(program, io);
   return runProgram(program, argv, io, failed);
 }
 
@@ -23,33 +28,59 @@ function addReading(program: Command, io: CliIo): void {
   const list = withConnection(program.command('list'), io)
     .description('the open dead letters, oldest first, with age and cause')
     .option('--all', 'include replayed and dropped entries');
-  onRun(list, (options: ListOptions) => listDeadLetters(options, io));
+  onRun(list, async (options: Unresolved<ListOptions>) => listDeadLetters(await resolve(options, io), io));
   const show = withConnection(program.command('show'), io)
     .description('one dead letter with payload and stack')
     .argument('<sequence>', 'its sequence in the list', toSequence);
-  onRun(show, (sequence: number, options: CommonOptions) => showDeadLetter(sequence, options, io));
+  onRun(show, async (sequence: number, options: Unresolved<CommonOptions>) =>
+    showDeadLetter(sequence, await resolve(options, io), io),
+  );
 }
 
 function addSettling(program: Command, io: CliIo): void {
   const replay = withSelection(withConnection(program.command('replay'), io))
-    .description('sends dead letters back to their subject, where every service gets them, or to the one that gave up')
-    .option('--handler', 'only to the handler that gave up; no other service or handler gets it')
-    .option('--edit', 'open the payload of one in $EDITOR first; the dead letter keeps the original')
-    .option('--contract <file>', 'an AsyncAPI document, as JSON or YAML, that the edited payload must fit');
-  onRun(replay, (sequences: number[], options: ReplayOptions) => replayDeadLetters(sequences, options, io));
+    .description(
+      'republishes dead letters to their subject, for every service, or sends them to the handler that failed',
+    )
+    .option('--handler', 'only to the handler that failed')
+    .option('--edit', 'open a single payload in $EDITOR first; the dead letter keeps the original')
+    .option('--contract <file>', 'an AsyncAPI document, as JSON or YAML, that the edited payload must match');
+  onRun(replay, async (sequences: number[], options: Unresolved<ReplayOptions>) =>
+    replayDeadLetters(sequences, await resolve(options, io), io),
+  );
   const drop = withSelection(withConnection(program.command('drop'), io)).description(
     'marks dead letters as done without sending them',
   );
-  onRun(drop, (sequences: number[], options: SettleOptions) => dropDeadLetters(sequences, options, io));
+  onRun(drop, async (sequences: number[], options: Unresolved<SettleOptions>) =>
+    dropDeadLetters(sequences, await resolve(options, io), io),
+  );
+}
+
+function addRequesting(program: Command, io: CliIo): void {
+  const add = addConnectionFlags(program.command('add'), io)
+    .description('has a service dead-letter an event at its next delivery, without running the handler')
+    .argument('<subject>', 'the subject of the event', toSubject)
+    .requiredOption('--service <name>', 'its queue group, or its durable name if it has no group')
+    .requiredOption('--sequence <numbers>', 'the sequence of the event, or several joined by commas', collectSequences)
+    .option('--control <channel>', "the service's option control (default: <service>:control)", toSubject)
+    .option('--json', 'print JSON');
+  onRun(add, (subject: string, options: AddOptions) => addDeadLetters(subject, options, io));
 }
 
 function withConnection(command: Command, io: CliIo): Command {
-  command.requiredOption(
-    '--subject <subject>',
-    'the dead-letter subject of the service, such as orders:dead',
-    toSubject,
-  );
+  command
+    .option('--service <name>', 'the service whose dead letters to use')
+    .option('--subject <subject>', 'the dead-letter subject itself, such as orders:dead', toSubject);
   return addConnectionFlags(command, io).option('--json', 'print JSON');
+}
+
+type Unresolved<Options> = Omit<Options, 'subject' | 'isKnown'> & TargetFlags;
+
+async function resolve<Flags extends TargetFlags>(
+  flags: Flags,
+  io: CliIo,
+): Promise<Flags & { subject: string; isKnown: boolean }> {
+  return { ...flags, subject: await resolveSubject(flags, io), isKnown: flags.subject === undefined };
 }
 
 function withSelection(command: Command): Command {
@@ -65,4 +96,8 @@ function withSelection(command: Command): Command {
 /** Commander calls the parser of a variadic argument once per value, with the previous result. */
 function collectSequence(text: string, previous: number[] | undefined): number[] {
   return [...(previous ?? []), toSequence(text)];
+}
+
+function collectSequences(text: string, previous: number[] | undefined): number[] {
+  return [...(previous ?? []), ...text.split(',').map((part) => toSequence(part.trim()))];
 }

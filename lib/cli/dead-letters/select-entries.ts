@@ -36,7 +36,7 @@ export function selectEntries(entries: readonly EntrySummary[], selection: Selec
 
 /** On a channel of live events, every done marker would be delivered to its subscribers. */
 function assertDeadLetterChannel(entries: readonly EntrySummary[]): void {
-  if (entries.length === 0 || entries.some(({ isDeadLetter: isLetter }) => isLetter)) return;
+  if (entries.length === 0 || entries.some(({ isDeadLetter }) => isDeadLetter)) return;
   throw new CommandError(
     `none of the ${entries.length} events there is a dead letter: --subject wants the dead-letter subject of a service, such as orders:dead; nothing was sent`,
   );

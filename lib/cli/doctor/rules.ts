@@ -8,6 +8,7 @@ import { diffHandlers, haveCommonSubject, listHandlers } from '../../core/group-
 import type { GroupHandlers, HandlerBySubject } from '../../core/group-members.js';
 import { formatBytes, formatTime } from '../shared/output.js';
 import { toDelayedFinding } from './delayed-events.js';
+import { findFailingEvents } from './failing-events.js';
 import { isWaiting } from './snapshot.js';
 import type { Snapshot, LimitedChannel } from './snapshot.js';
 
@@ -303,6 +304,8 @@ const rules: Readonly<Record<string, Rule>> = {
         }
       : undefined,
   ),
+
+  failing: findFailingEvents,
 
   deadLetters: ({ deadLetters, typedFlags = [] }) =>
     [...deadLetters]

@@ -5,6 +5,8 @@ import { getServiceName } from '../../core/channel-info.js';
 import type { ChannelInfo, ChannelLimitInfo, SubscriptionFacts } from '../../core/channel-info.js';
 import { activePauses } from '../../core/delivery/pauses.js';
 import type { StanPause } from '../../core/delivery/pauses.js';
+import { queryFailingEvents } from '../../core/failing-events.js';
+import type { FailingEvent } from '../../core/failing-events.js';
 import { MemberDiscovery } from '../../core/group-members.js';
 import type { GroupHandlers } from '../../core/group-members.js';
 import { inParallel } from '../../core/in-parallel.js';
@@ -35,6 +37,8 @@ export interface Snapshot {
   readonly typedFlags?: readonly string[];
   /** The handlers that each running instance announces. */
   readonly members?: readonly GroupHandlers[];
+  /** The events past `maxDeliveries` that running instances report. */
+  readonly failing?: readonly FailingEvent[];
   readonly delayed?: readonly DelayedEventsProblem[];
 }
 
@@ -94,16 +98,18 @@ async function readSessionState(
   channels: readonly ChannelInfo[],
   connect: Connect,
   cluster: string,
-): Promise<Pick<Snapshot, 'deadLetters' | 'pauses' | 'members'>> {
+): Promise<Pick<Snapshot, 'deadLetters' | 'pauses' | 'members' | 'failing'>> {
   const isGroup = channels.some(({ subscriptions }) =>
     subscriptions.some(({ queueGroup, isOffline }) => queueGroup !== undefined && !isOffline),
   );
-  const [deadLetters, pauses, members] = await Promise.all([
+  const hasUnacked = channels.some(({ subscriptions }) => subscriptions.some(({ unacked }) => unacked > 0));
+  const [deadLetters, pauses, members, failing] = await Promise.all([
     openDeadLetters(channels, connect),
     readPausesOfOffline(channels, connect),
     isGroup ? discoverMembers(connect, cluster) : [],
+    hasUnacked ? connect().then(({ driver }) => queryFailingEvents(driver, cluster)) : [],
   ]);
-  return { deadLetters, pauses, members };
+  return { deadLetters, pauses, members, failing };
 }
 
 /** How long to wait for instances to reply. */

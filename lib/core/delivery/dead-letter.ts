@@ -81,9 +81,11 @@ export function createDeadLetter(message: Omit<DriverMessage, 'ack'>, info: Dead
 function describeWithCauses(error: unknown): DeadLetter['error'] {
   const description = describeError(error);
   if (description.stack === undefined) return description;
-  const causes = describeCauses(error).map((cause) => `    Caused by: ${cause}`);
-  return { ...description, stack: [description.stack, ...causes].join('\n') };
+  return { ...description, stack: [description.stack, ...describeCauses(error)].join(causePrefix) };
 }
+
+/** Precedes each cause at the end of a dead letter's stack. */
+export const causePrefix = '\n    Caused by: ';
 
 function toSubscriptionField({ queueGroup, durableName, pattern }: DeadLetterSubscription = {}): Pick<
   DeadLetter,

@@ -128,17 +128,21 @@ export class NoReplicaSetError extends StanError {
 }
 
 /**
- * The event store's database is a replica, or read-only. Thrown at startup, before subscribing.
+ * The event store's database is a replica, or read-only: thrown at startup, before subscribing. Also the reason that health
+ * gives if the database user may not write.
  * @publicApi
  */
 export class StoreReadOnlyError extends StanError {
   readonly code = 'STAN_STORE_READ_ONLY';
 
-  constructor(options?: ErrorOptions) {
+  constructor(options: ErrorOptions & { readonly missingGrant?: string } = {}) {
+    const { missingGrant, ...errorOptions } = options;
     super(
-      'the database of the event store is read-only: give the store the address of the primary, or allow writes ' +
-        '(on Postgres default_transaction_read_only)',
-      options,
+      missingGrant === undefined
+        ? 'the database of the event store is read-only: give the store the address of the primary, or allow writes ' +
+            '(on Postgres default_transaction_read_only)'
+        : `the database user of the event store may not write: grant it ${missingGrant}`,
+      errorOptions,
     );
   }
 }

@@ -126,6 +126,7 @@ export class HandlerPipelines {
     const observed = this.observe(handler);
     return new DeliveryPipeline({
       ...this.pipelineBasics(handler, observed.observer),
+      deadLetterRequests: this.setup.deadLetterRequests,
       decode: createDecode(handler, decoder),
       handle: gate ?? ((data, delivery) => runner.run(observed, delivery.message.sequence, data, delivery)),
       storeDeadLetter,
@@ -226,6 +227,7 @@ export interface PipelinesSetup {
   /** The event store failed while parked events were looked for. */
   readonly onStoreFailure: (error: unknown) => void;
   readonly onAckDropped: (subscribed: Subscribed, message: DriverMessage) => void;
+  readonly deadLetterRequests?: DeliveryPipelineSetup['deadLetterRequests'];
   readonly storeDeadLetter: (subject: string, deadLetter: DeadLetter) => Promise<void>;
 }
 

@@ -1,4 +1,6 @@
 import { isDoneWithin } from '../../core/clock.js';
+import { parseDeadLetterRequests } from '../../core/delivery/dead-letter-requests.js';
+import type { DeadLetterRequests } from '../../core/delivery/dead-letter-requests.js';
 import {
   PauseHistory,
   encodeChangeHeader,
@@ -30,6 +32,8 @@ export class ControlChannel {
     private readonly store: (subject: string, data: Buffer, headerText: string) => Promise<void>,
     /** Called if the changes of others could not be stored again. */
     private readonly onFailure: (error: unknown) => void,
+    /** Kept up to date with the requests of `dead-letters add`, which share this channel. */
+    private readonly requests: DeadLetterRequests,
   ) {}
 
   /** Why its pauses are not followed here; `undefined` if they are. */
@@ -58,7 +62,10 @@ export class ControlChannel {
     const { hasEvents } = await this.driver.subscribe(request, ({ data, headerText }) => {
       const paused = parsePauses(data);
       this.newerVersion = newerPausesVersion(data);
-      if (paused !== undefined) onChange(this.history.add(paused, headerText));
+      if (paused !== undefined) {
+        this.requests.replace(parseDeadLetterRequests(data));
+        onChange(this.history.add(paused, headerText));
+      }
       if (this.own?.equals(data) === true) this.restore();
       found();
     });
@@ -75,7 +82,7 @@ export class ControlChannel {
   async publish(paused: readonly StanPause[], changed: string): Promise<void> {
     const { subject, newerVersion } = this;
     if (newerVersion !== undefined) throw new NewerEventVersionError(subject, undefined, newerVersion, pausesVersion);
-    this.own = encodePauses(paused);
+    this.own = encodePauses(paused, this.requests.all);
     await this.store(this.subject, this.own, encodeChangeHeader(this.subject, changed));
   }
 

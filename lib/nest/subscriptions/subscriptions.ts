@@ -1,5 +1,6 @@
 import { isDoneWithin, systemClock } from '../../core/clock.js';
 import { DeadLetterPublisher } from '../../core/delivery/dead-letter.js';
+import { DeadLetterRequests } from '../../core/delivery/dead-letter-requests.js';
 import { getServiceName } from '../../core/channel-info.js';
 import type { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
 import type { LossInfo } from '../../core/delivery/lost-events.js';
@@ -10,6 +11,7 @@ import { describeError } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { resumeCommand } from '../../core/errors/shell-command.js';
 import type { ParkedStream } from '../../core/event-store.js';
+import { serveFailingEvents } from '../../core/failing-events.js';
 import { getControlSubject } from '../../core/options/service.js';
 import { ControlChannel } from './control-channel.js';
 import { DeadLetterSubjects } from './dead-letter-subjects.js';
@@ -29,6 +31,7 @@ import { forcedCloseTimeoutMs, recordServerStop } from '../shutdown/drain-budget
 export class Subscriptions {
   private readonly outbox: DeadLetterPublisher;
   private readonly deadLetters: DeadLetterSubjects;
+  private readonly deadLetterRequests = new DeadLetterRequests();
   private readonly open: HandlerSubscription[] = [];
   private readonly pauses: Pauses;
   private readonly optional = new OptionalChannels();
@@ -54,6 +57,7 @@ export class Subscriptions {
             control,
             (subject, data, headerText) => this.outbox.storeBytes(subject, data, headerText),
             setup.onResumeFailure,
+            this.deadLetterRequests,
           );
     this.pauses = new Pauses(channel, (paused) => this.applyPauses(paused), setup.onResumeFailure);
   }
@@ -68,6 +72,7 @@ export class Subscriptions {
     const pipelines = new HandlerPipelines(checked, {
       ...this.setup,
       onAckDropped: (subscribed, message) => this.warnOfDroppedAck(subscribed, message),
+      deadLetterRequests: this.deadLetterRequests,
       storeDeadLetter: (subject, deadLetter) => this.deadLetters.store(subject, deadLetter),
     });
     this.pipelines = pipelines;
@@ -82,6 +87,10 @@ export class Subscriptions {
         ),
     ]);
     for (const problem of this.optional.problems) this.setup.warn(problem);
+    const { clusterId, driver: choice } = this.setup.options.connection;
+    serveFailingEvents(this.driver, choice === undefined ? clusterId : '', () =>
+      pipelines.listHandlers().map(([, pipeline]) => pipeline.failingEvents()),
+    );
     if (this.draining === undefined) pipelines.transactions?.start();
   }
 

@@ -4,17 +4,9 @@ import { toParkedEvent } from './documents.js';
 import { readAs } from './driver.js';
 import type { MongoCollection, MongoDatabase } from './driver.js';
 
-/**
- * Reads what the collections of a `MongoEventStore` have about one event. Resolves with `undefined` if the database has no store
- * with this prefix.
- */
-export async function readEventRecords(
-  database: unknown,
-  prefix: string,
-  event: RecordedEvent,
-): Promise<EventRecords | undefined> {
+/** Reads the records of one event from the collections of a `MongoEventStore`. */
+export async function readEventRecords(database: unknown, prefix: string, event: RecordedEvent): Promise<EventRecords> {
   const collection = (name: string) => (database as MongoDatabase).collection(`${prefix}.${name}`, readAs);
-  if ((await collection('migrations').findOne({})) === null) return undefined;
   return {
     inbox: await readInbox(collection('inbox'), event),
     parked: await readParked(collection('parked'), event),

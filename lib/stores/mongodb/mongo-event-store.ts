@@ -17,7 +17,7 @@ import type { OutboxStore } from '../../core/outbox-store.js';
 import { CommitListeners } from '../../core/outbox/commit-listeners.js';
 import type { StanMongo } from './adapters.js';
 import { entityId, foundDocument, toDocument, toKey, toParkedEvent, toVersionFilter } from './documents.js';
-import { duplicateKey, ignoreCode, loseRace, namespaceExists, readAs } from './driver.js';
+import { duplicateKey, hasCode, ignoreCode, loseRace, namespaceExists, readAs } from './driver.js';
 import type { MongoCollection, MongoDatabase, MongoDocument } from './driver.js';
 import { MongoEventStoreOptions } from './mongo-event-store.options.js';
 import { MongoOutbox } from './outbox.js';
@@ -64,11 +64,21 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     return this.preparing;
   }
 
-  /** @throws StoreReadOnlyError (STAN_STORE_READ_ONLY) if the client is connected to a secondary alone */
+  /** @throws StoreReadOnlyError (STAN_STORE_READ_ONLY) on a secondary, or for a user who may not write */
   override async assertWritable(): Promise<void> {
     const { database } = await this.mongo.connect();
     const { isWritablePrimary } = await (database as MongoDatabase).admin().command({ hello: 1 });
     if (isWritablePrimary === false) throw new StoreReadOnlyError();
+    // Explaining an update needs the same privilege as running it, and writes nothing.
+    const update = {
+      update: `${this.options.prefix}.inbox`,
+      updates: [{ q: { _id: null }, u: { $set: { by: null } } }],
+    };
+    await (database as MongoDatabase)
+      .command({ explain: update, verbosity: 'queryPlanner' })
+      .catch((cause: unknown) => {
+        if (hasCode(cause, unauthorized)) throw new StoreReadOnlyError({ missingGrant: 'the role readWrite', cause });
+      });
   }
 
   override transactionLimit(): Promise<TransactionLimit | undefined> {
@@ -369,6 +379,8 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     }
   }
 }
+
+const unauthorized = 13;
 
 /** The collections with their indexes. A change of what is stored in them gets the next number. */
 const newestMigration = 1;

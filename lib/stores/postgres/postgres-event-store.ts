@@ -89,6 +89,18 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
 
   /** @throws StoreReadOnlyError (STAN_STORE_READ_ONLY) */
   override async assertWritable(): Promise<void> {
+    await this.assertPrimary();
+    // A role may be limited to the tables of either `inbox` or `version`. No rows match before the tables exist.
+    const query = `SELECT CAST(bool_or(has_table_privilege(c.oid, 'INSERT')) AS text) AS allowed
+       FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
+      WHERE n.nspname = '${this.options.schema}' AND c.relname IN ('inbox', 'versions')`;
+    const [row = {}] = await this.sql.transaction((tx) => this.sql.query(tx, query, []));
+    if (getCells(row)[0] !== 'false') return;
+    const missingGrant = `INSERT, UPDATE and DELETE on the tables of the schema "${this.options.schema}"`;
+    throw new StoreReadOnlyError({ missingGrant });
+  }
+
+  private async assertPrimary(): Promise<void> {
     const found = { isReadOnly: false };
     const check = async (tx: Tx): Promise<void> => {
       found.isReadOnly = await this.isReadOnly(tx);
@@ -116,7 +128,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
       return committed;
     } catch (error) {
       const tookMs = performance.now() - run.begunAtMs;
-      if (error instanceof DatabaseError && error.code === readOnlyTransaction) await this.assertWritable();
+      if (error instanceof DatabaseError && error.code === readOnlyTransaction) await this.assertPrimary();
       const isGone = run.isGone || (run.isDone && isConnectionGone(error));
       throw (isGone ? await detectTimeout(this.sql, error, tookMs) : undefined) ?? error;
     }
@@ -400,12 +412,12 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     const { migrate } = this.options;
     if (migrate === 'off') {
       // Without a look at the tables, a service starts while the database is away.
-      await this.assertWritable().catch((error: unknown) => {
+      await this.assertPrimary().catch((error: unknown) => {
         if (error instanceof StoreReadOnlyError) throw error;
       });
       return;
     }
-    await this.assertWritable();
+    await this.assertPrimary();
     await (migrate === 'check' ? this.tables.check() : this.tables.create());
   }
 

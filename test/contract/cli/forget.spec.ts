@@ -1,10 +1,11 @@
-import { durableQueue } from 'nestjs-stan';
+import { durableQueue, NonRetriableException } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 
 import { runCli } from '../../../lib/cli/run-cli.js';
 import { contract, listenerFor } from '../../support/contract.js';
 import type { Contract } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
+import { runCommand } from '../../support/run-command.js';
 import { testIo } from '../../support/test-io.js';
 
 async function forget(t: Contract, argv: readonly string[], answer?: string) {
@@ -46,6 +47,38 @@ contract('nestjs-stan forget', (t) => {
     expect(await service.durables()).toHaveLength(1);
     expect(await forget(t, [service.name, '--yes'])).toMatchObject({ code: 2 });
     await other.close();
+  });
+
+  it('does not make old replays run again, and drops requests to dead-letter', async () => {
+    const [name, subject] = [fresh('mails'), fresh('placed')];
+    const runs: number[] = [];
+    const handle = (id: number) => {
+      if (runs.push(id) === 1) throw new NonRetriableException('no template');
+    };
+    const start = (options = {}) =>
+      t.app({ controllers: [listenerFor(subject, options, handle)], server: { service: name } });
+    const first = await start();
+    const client = await t.client();
+    await client.emitAsync(subject, 1);
+    await t.eventually(async () => {
+      await runCommand(t.broker, 'dead-letters', 'replay', '1', '--handler', '--service', name);
+      return runs.length === 2;
+    });
+    await first.close();
+    await client.emitAsync(subject, 2);
+    const added = await runCommand(t.broker, 'dead-letters', 'add', subject, '--service', name, '--sequence', '2');
+    expect(added).toMatchObject({ exitCode: 0 });
+    const forgotten = await forget(t, [name, '--yes']);
+    expect(forgotten).toMatchObject({ code: 0, text: expect.stringContaining(`--channel ${name}:dead.replay`) });
+    expect(await forget(t, [name, '--yes'])).toMatchObject({ code: 2 });
+
+    const second = await start({ startAt: 'lastReceived' });
+    await t.eventually(() => runs.includes(2));
+    await t.pass(300);
+    expect(runs).toEqual([1, 1, 2]);
+    await second.close();
+    expect(await forget(t, [name, '--yes', '--channel', `${name}:dead.replay`])).toMatchObject({ code: 0 });
+    expect(await t.broker.facts.subscriptions(`${name}:dead.replay`)).toEqual([]);
   });
 
   it('refuses while somebody is connected', async () => {

@@ -20,6 +20,7 @@ import type { TicketEvent } from '../../support/counting-world.js';
 import { ticketVersions } from '../../support/counting-world.js';
 import { fresh } from '../../support/fresh.js';
 import { MongoServer, describeWithMongo, useMongo } from '../../support/mongodb/use-mongodb.js';
+import { runCommand } from '../../support/run-command.js';
 import { startTcpProxy } from '../../support/tcp-proxy.js';
 import { testIo } from '../../support/test-io.js';
 import { eventually, latch, quietFor } from '../../support/wait.js';
@@ -377,6 +378,18 @@ describeWithMongo('MongoEventStore', () => {
       expect((await find('a.1')).records[0]).toEqual({ service, state: expect.stringMatching(/^handled .*as a.1$/) });
       const elsewhere = await find('a.1', '--schema', 'other');
       expect(elsewhere).toMatchObject({ exitCode: 2, err: expect.stringContaining('begin with "other"') });
+
+      const others = [`${service}-v2/${subject}`, `${service}/eu/${subject}`];
+      for (const other of others)
+        await store.transaction((session) => store.recordInbox(session, other, 'a.1', Date.now()));
+      await store.transaction((session) => store.recordInbox(session, `${service}/paid`, 'a.1', Date.now()));
+      await server.close();
+      await t.eventually(async () => {
+        const { out, err } = await runCommand(t.broker, 'forget', service, '--database', url, '--yes');
+        expect(out + err).toMatch(/1 versions, \d+ inbox ids, 1 parked/);
+      });
+      const left = async (name: string) => connection.collection(`nestjs_stan.${name}`).distinct('_id.consumer');
+      expect([await left('inbox'), await left('versions'), await parked.list()]).toEqual([others, [], []]);
     });
   });
 });

@@ -456,6 +456,21 @@ describe('the tables', () => {
     },
   );
 
+  it('are not writable for a role that may only read them', async () => {
+    const role = postgres.schema();
+    await postgres.pool.query(PostgresEventStore.migrationSql({ schema: role }));
+    await postgres.pool.query(`CREATE ROLE ${role} LOGIN PASSWORD 'secret'; GRANT USAGE ON SCHEMA ${role} TO ${role};
+      GRANT SELECT ON ALL TABLES IN SCHEMA ${role} TO ${role}`);
+    const url = Object.assign(new URL(postgres.url), { username: role, password: 'secret' });
+    const pool = new pg.Pool({ connectionString: url.href });
+    atEnd.push(() => pool.end());
+    const store = new PostgresEventStore(fromPg<pg.PoolClient>(pool), { schema: role, migrate: 'check' });
+    await store.prepare();
+    await expect(store.assertWritable()).rejects.toThrow(/may not write: grant it INSERT, UPDATE and DELETE/);
+    await postgres.pool.query(`GRANT INSERT, DELETE ON ${role}.inbox TO ${role}`);
+    await store.assertWritable();
+  });
+
   it('name what the role lacks, and who can help', async () => {
     const role = postgres.schema();
     await postgres.pool.query(`CREATE ROLE ${role} LOGIN PASSWORD 'secret'`);

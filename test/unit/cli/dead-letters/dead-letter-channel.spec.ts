@@ -31,15 +31,15 @@ describe('a channel of dead letters', () => {
     ['in parts if it is larger than the memory for it', 100, 4],
   ])('is read %s', async (_title, partBytes, readings) => {
     const driver = await driverWith(channel);
-    const opened = await DeadLetterChannel.open(driver, 'dead', partBytes);
-    expect(opened.letters.map(({ sequence, done: marker }) => [sequence, marker?.action])).toEqual([
+    const opened = await DeadLetterChannel.open(driver, 'dead', { partBytes });
+    expect(opened.entries.map(({ sequence, done: marker }) => [sequence, marker?.action])).toEqual([
       [1, undefined],
       [2, 'dropped'],
       [3, undefined],
       [5, undefined],
     ]);
     const read: string[] = [];
-    for await (const { sequence, bytes } of opened.read(opened.letters.filter((letter) => letter.done === undefined)))
+    for await (const { sequence, bytes } of opened.read(opened.entries.filter((letter) => letter.done === undefined)))
       read.push(`${String(sequence)}${bytes.toString().slice(0, 1)}`);
     expect(read).toEqual(['1a', '3c', '5d']);
     expect(driver.subscriptions).toHaveLength(readings);

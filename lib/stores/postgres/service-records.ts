@@ -1,0 +1,31 @@
+import { recordKinds } from '../../core/service-records.js';
+import type { ServiceRecords, ServiceSelector } from '../../core/service-records.js';
+import type { SqlRow } from './adapters.js';
+import { quoted } from './migrations.js';
+
+/** The rows of one service in the tables of a `PostgresEventStore`. */
+export function getServiceRecords(
+  query: (text: string, values: unknown[]) => Promise<readonly SqlRow[]>,
+  schema: string,
+  { service, consumers }: ServiceSelector,
+): ServiceRecords {
+  // A subject has no "/", so the consumer "a/b/c" belongs to the service "a/b", not to "a".
+  const isInboxOfService = `consumer = ANY($2) OR regexp_replace(consumer, '/[^/]*$', '') = $1`;
+  const rows = recordKinds.map(
+    (table) => `${quoted(schema)}.${table} WHERE ${table === 'inbox' ? isInboxOfService : 'consumer = $1'}`,
+  );
+  const values = [service, consumers];
+  return {
+    count: async () => {
+      const counts = rows.map((from, index) => `(SELECT count(*) FROM ${from}) AS n${index}`);
+      const [row = {}] = await query(`SELECT ${counts.join(', ')}`, values);
+      const [versions = 0, inbox = 0, parked = 0] = Object.values(row).map(Number);
+      return { versions, inbox, parked };
+    },
+    delete: async () => {
+      // One statement, so that it is atomic.
+      const deletes = rows.map((from, index) => `d${index} AS (DELETE FROM ${from})`);
+      await query(`WITH ${deletes.join(', ')} SELECT 1`, values);
+    },
+  };
+}

@@ -1,0 +1,47 @@
+import { expect, it } from 'vitest';
+import { contract } from '../../support/contract.js';
+import { countingWorld } from '../../support/counting-world.js';
+import { usePostgres } from '../../support/postgres/use-postgres.js';
+import { runCommand } from '../../support/run-command.js';
+
+const postgres = usePostgres();
+
+contract('forget --database', (t) => {
+  it('lets a service rebuild its read model, and leaves the records of others', async () => {
+    const w = await countingWorld(t, postgres);
+    const forget = (...argv: string[]) =>
+      runCommand(t.broker, 'forget', w.service, '--database', postgres.url, '--schema', w.schema, ...argv);
+    const consumers = async () => {
+      const { rows } = await postgres.pool.query(`SELECT consumer FROM ${w.schema}.inbox ORDER BY message_id`);
+      return rows.map(({ consumer }) => consumer);
+    };
+    const others = [`${w.service}-v2/placed`, `${w.service}/eu/placed`];
+    await w.store.transaction(async (tx) => {
+      for (const [id, consumer] of [...others, `${w.service}/placed`, `${w.service}/placed#runs`, 'mails'].entries())
+        await w.store.recordInbox(tx, consumer, String(id), Date.now());
+    });
+    const server = await w.start();
+    await w.publish(['a', 0], ['a', 1], ['a', 3]);
+    await t.eventually(async () => (await w.effects()).length === 2 && (await w.parked.list()).length === 1);
+    expect(await forget('--yes')).toMatchObject({ exitCode: 2, err: expect.stringContaining('still reads') });
+    await server.close();
+
+    await t.eventually(async () => (await forget()).err.includes('add --yes'));
+    expect(await forget('--yes', '--schema', 'nowhere')).toMatchObject({ exitCode: 2 });
+    expect(await forget('--yes', '--channel', w.subject)).toMatchObject({ exitCode: 2 });
+    expect([await consumers(), await t.broker.facts.subscriptions(w.subject)].map(({ length }) => length)).toEqual([
+      5, 1,
+    ]);
+
+    const forgotten = await forget('--yes');
+    expect(forgotten).toMatchObject({ exitCode: 0, out: expect.stringContaining('1 versions, 2 inbox ids, 1 parked') });
+    expect(await w.parked.list()).toEqual([]);
+    // The durables are gone already.
+    expect(await forget('--yes', '--consumer', 'mails')).toMatchObject({ exitCode: 0 });
+    expect(await consumers()).toEqual(others);
+
+    await postgres.pool.query(`TRUNCATE ${w.schema}.effects`);
+    await w.start();
+    await t.eventually(async () => expect(await w.effects()).toEqual(['a.0', 'a.1']));
+  });
+});

@@ -1,0 +1,113 @@
+import type { StanSubscriptionOptions } from 'nestjs-stan';
+import { RetryLaterException } from 'nestjs-stan';
+import { expect, it } from 'vitest';
+import { contract, emitAll, listenerFor } from '../../support/contract.js';
+import { fresh } from '../../support/fresh.js';
+import { runCommand } from '../../support/run-command.js';
+import { startServiceApp } from '../../support/service-app.js';
+import { eventually } from '../../support/wait.js';
+
+const patiently = { timeoutMs: 30_000 };
+
+contract(
+  'an event that keeps failing',
+  (t) => {
+    const run = (...argv: string[]) => runCommand(t.broker, ...argv);
+
+    /** A service whose handler throws for the event 'bad'. */
+    function setUp(options: StanSubscriptionOptions, error: Error = new Error('the partner timed out')) {
+      const [service, subject] = [fresh('orders'), fresh('placed')];
+      const runs: string[] = [];
+      const handle = (event: string) => {
+        runs.push(event);
+        if (event === 'bad') throw error;
+      };
+      const controllers = [listenerFor(subject, { ackWaitMs: 1_000, retry: false, ...options }, handle)];
+      return {
+        ...{ service, subject, runs },
+        start: () => startServiceApp(t.broker, { options: { service }, controllers }),
+        add: (sequence: string) => run('dead-letters', 'add', subject, '--service', service, '--sequence', sequence),
+        deadLetters: async () => JSON.parse((await run('dead-letters', 'list', '--service', service, '--json')).out),
+      };
+    }
+
+    it('is reported by doctor and find, and dead-lettered on request, which frees its lane', async () => {
+      const { service, subject, runs, start, add, deadLetters } = setUp({ maxDeliveries: 2, lane: () => 'one' });
+      const { client } = await start();
+      expect(await run('dead-letters', 'list', '--service', service)).toMatchObject({ exitCode: 0, out: '' });
+      await emitAll(client, subject, ['bad', 'good']);
+      const findings = async () =>
+        JSON.parse((await run('doctor', '--json')).out).filter(
+          (one: { service: string; rule: string }) => one.service === service && one.rule === 'failing',
+        );
+      await eventually(async () => {
+        expect(await findings()).toMatchObject([
+          {
+            subject,
+            finding: expect.stringMatching(/^event 1 is past maxDeliveries .*Error: the partner timed out/),
+            remedy: expect.stringContaining(`dead-letters add ${subject} --service ${service} --sequence 1`),
+          },
+        ]);
+      }, patiently);
+      await eventually(async () => {
+        expect((await run('find', subject, '--sequence', '1')).out).toMatch(/: failing, \d+ deliveries.*timed out/);
+      }, patiently);
+
+      expect(await add('1')).toMatchObject({ exitCode: 0 });
+      await eventually(() => runs.includes('good'), patiently);
+      expect(await deadLetters()).toMatchObject([
+        { letter: { subject, sequence: 1, error: { message: expect.stringMatching(/^requested by .*timed out/) } } },
+      ]);
+      await eventually(async () => expect((await add('1')).err).toContain('has already acked'), patiently);
+    });
+
+    it('is dead-lettered without a run by an instance that starts later, even after a pause in between', async () => {
+      const { service, subject, runs, start, add, deadLetters } = setUp({ maxInFlight: 1 });
+      await (await start()).close();
+      await emitAll(await t.client(), subject, ['bad', 'bad', 'good']);
+      expect(await add('1,2')).toMatchObject({ exitCode: 0 });
+      expect(await run('resume', subject, '--service', service)).toMatchObject({ exitCode: 0 });
+      await start();
+      await eventually(() => runs.length > 0, patiently);
+      expect(runs).toEqual(['good']);
+      expect(await deadLetters()).toHaveLength(2);
+
+      // The request does not apply to the replay.
+      await run('dead-letters', 'replay', '1', '--handler', '--service', service);
+      await eventually(() => runs.includes('bad'), patiently);
+    });
+
+    t.only('sessions', 'is dead-lettered on request before the delay that its handler asked for', async () => {
+      const { subject, runs, start, add, deadLetters } = setUp({}, new RetryLaterException(3_600_000));
+      await (await start()).client.emitAsync(subject, 'bad');
+      await eventually(() => runs.length === 1);
+      await add('1');
+      await eventually(async () => expect(await deadLetters()).toHaveLength(1), patiently);
+    });
+
+    it('cannot be dead-lettered by a wrong name or sequence, or without the option deadLetter', async () => {
+      const { subject, start, add, runs } = setUp({ deadLetter: false });
+      await (await start()).client.emitAsync(subject, 'bad');
+      await eventually(() => runs.length > 0);
+      const refusal = (text: string) => ({ exitCode: 1, err: expect.stringContaining(text) });
+      await eventually(async () => expect(await add('1')).toMatchObject(refusal('has no option deadLetter')));
+      expect(await add('9')).toMatchObject(refusal('has no event 9'));
+      const misspelled = ['--service', 'odrers'];
+      expect(await run('dead-letters', 'add', subject, ...misspelled, '--sequence', '1')).toMatchObject(
+        refusal('no service "odrers"'),
+      );
+      expect(await run('dead-letters', 'list', ...misspelled)).toMatchObject(refusal('no service "odrers"'));
+    });
+
+    it('is listed by --service on a subject of any name, without those of other services', async () => {
+      const options = { maxDeliveries: 1, sparesOutages: false, deadLetter: { subject: fresh('failed') } };
+      const [one, other] = [setUp(options), setUp(options)];
+      for (const { start, subject } of [one, other]) await (await start()).client.emitAsync(subject, 'bad');
+      await eventually(async () => expect(await other.deadLetters()).toHaveLength(1));
+      await eventually(async () =>
+        expect(await one.deadLetters()).toMatchObject([{ letter: { service: one.service } }]),
+      );
+    });
+  },
+  { clock: 'real' },
+);
