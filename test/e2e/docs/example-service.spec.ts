@@ -1,4 +1,4 @@
-import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NestFactory } from '@nestjs/core';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
@@ -8,17 +8,10 @@ import { StanTestHarness } from 'nestjs-stan/testing';
 import { violationsOf } from '../infra/kubernetes-schema.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
+import { root, writePageFiles } from './page-files.js';
 
-const root = join(import.meta.dirname, '../../..');
-// Inside the project, so that its packages resolve.
-const folder = join(root, '.cache', `example-service-${process.pid}`);
 const page = await readFile(join(root, 'docs/example-service.md'), 'utf8');
-
-await mkdir(folder, { recursive: true });
-// Without a tsconfig, the files would be compiled without decorator support.
-await writeFile(join(folder, 'tsconfig.json'), '{ "extends": "../../tsconfig.json", "include": ["."] }');
-for (const [, file, code] of page.matchAll(/```ts\n\/\/ (\S+)\n(.*?)```/gs)) await writeFile(join(folder, file), code);
-afterAll(() => rm(folder, { recursive: true, force: true }));
+const folder = await writePageFiles('example-service', page);
 
 describe('docs/example-service.md', () => {
   const postgres = usePostgres();
@@ -34,6 +27,7 @@ describe('docs/example-service.md', () => {
     let url;
     const harness = await StanTestHarness.start({
       broker: 'jetstream',
+      timeoutMs: 30_000,
       app: async () => {
         const app = await NestFactory.create(AppModule, { logger: false });
         await startService(app, 0, '127.0.0.1');
