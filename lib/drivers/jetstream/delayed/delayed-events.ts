@@ -124,13 +124,11 @@ export class DelayedEvents {
       );
     }
     const { usage } = this;
-    const isNearlyFull = (): boolean => usage.bytes > usage.maxBytes * maxFillRatio;
-    if (isNearlyFull()) throw new JetStreamApiError(`the stream "${route.stream.name}" may be nearly full`, 503);
     const storedBytes = ownBytes + scheduleOverheadBytes;
     if (usage.bytes + storedBytes > usage.maxBytes) throw toFullError(route.stream.name, 'max_bytes');
     usage.bytes += storedBytes;
     // The estimate ignores what was delivered or cancelled, so the next event asks the server.
-    if (isNearlyFull()) this.expireRoutes();
+    if (usage.bytes > usage.maxBytes * maxFillRatio) this.expireRoutes();
   }
 
   /** Call it after {@link find} for an event with an id, which may replace another. Rejects with a `JetStreamApiError`. */
@@ -171,12 +169,9 @@ export class DelayedEvents {
     // `connect` has purged what was delivered.
     if (maxBytes > 0 || maxMessages > 0) later = await this.api.streamInfo(name);
     this.usage = { bytes: later.state.bytes, maxBytes: maxBytes > 0 ? maxBytes : Infinity };
-    try {
-      assertCapacity(later);
-    } catch (error) {
-      this.expireRoutes();
-      throw error;
-    }
+    // Admissions in other routes must not rely on an older, lower figure.
+    if (this.usage.bytes > this.usage.maxBytes * maxFillRatio) this.expireRoutes();
+    assertCapacity(later);
     if ((target.config.duplicate_window ?? 0) === 0) {
       const reason = `the stream "${targetName}" has no duplicate window, so it stores events with the same id twice`;
       this.warnOnce(pattern, configurationError(reason, 'set its duplicate_window'));

@@ -215,7 +215,7 @@ export class JetStreamPublisher implements StreamRouter {
     publish.headerText = publish.eventId = '';
     const key = this.open.add(publish);
     const own = headerText === '' ? '' : `${headersName}: ${headerText}\r\n`;
-    const extra = options === undefined ? '' : toByteString(options.headers);
+    const extra = options === undefined ? '' : toByteString(options.headers + (options.replacement?.headers ?? ''));
     const headers = `NATS/1.0\r\nNats-Msg-Id: ${messageId}\r\n${own}${extra}\r\n`;
     const address = options?.address ?? subject;
     if (address !== this.commandSubject) {
@@ -276,7 +276,8 @@ export class JetStreamPublisher implements StreamRouter {
     // `{"seq":0,"duplicate":true}` means that the event is known, but not stored by a majority.
     if (ack.error !== undefined || ack.seq === undefined || ack.seq === 0)
       done(toPublishError(subject, ack), messageId);
-    else if (ack.duplicate === true || options?.isInTime?.() !== false) done(undefined, messageId, ack.duplicate);
+    else if (ack.duplicate === true || options?.replacement?.isInTime() !== false)
+      done(undefined, messageId, ack.duplicate);
     else done({ outcome: 'refused', cause: toLateReplacementError(subject) }, messageId);
   }
 }

@@ -1,5 +1,6 @@
 import type { PublishAttemptDone } from '../../../core/driver/driver.js';
 import type { EncodedData } from '../../../core/encoded-data.js';
+import type { Replacement } from '../delayed/pending-schedules.js';
 import type { KnownStream } from '../stream-cache.js';
 
 /** One attempt to publish an event. Its payload, headers and event id are released once it is sent. */
@@ -26,7 +27,7 @@ export interface SendOptions {
   readonly scheduleId: string | undefined;
   readonly expires: boolean;
   /** Complete header lines. */
-  headers: string;
-  /** For a replacement: false once the schedule that it replaces is due. */
-  isInTime?: () => boolean;
+  readonly headers: string;
+  /** Set just before an event with a `scheduleId` is sent. */
+  replacement?: Replacement;
 }

@@ -86,7 +86,8 @@ export class WaitingPublishes {
       }
       const results = await Promise.allSettled(batch.map(([publish]) => this.prepareReplacement(publish)));
       for (const [index, [publish, target]] of batch.entries()) {
-        if (queue[0] !== publish) break;
+        // Sending the previous events may have used up the free space that was known in the schedule stream.
+        if (queue[0] !== publish || (index > 0 && this.getReadyStream(publish) === undefined)) break;
         const result = results[index];
         if (result?.status === 'rejected') this.fail(queue, result.reason, (other) => other === publish);
         else {
@@ -100,9 +101,7 @@ export class WaitingPublishes {
 
   private async prepareReplacement({ subject, options }: Publish): Promise<void> {
     if (options?.scheduleId === undefined) return;
-    const { headers, isInTime } = await this.later.prepareSend(subject, options.scheduleId);
-    options.headers += headers;
-    options.isInTime = isInTime;
+    options.replacement = await this.later.prepareSend(subject, options.scheduleId);
   }
 
   /**

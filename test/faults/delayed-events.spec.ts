@@ -1,17 +1,17 @@
-// Events for later, while the server that keeps them or the process that waits for them is killed: each comes, and once.
+// Delayed events, while the server that stores them or the process that waits for them is killed: each arrives once.
 import { durableQueue } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 import { contract, listenerFor, Recorder, upTo } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
-import { natsServerMinor } from '../support/real-server.js';
+import { natsServerDelaySupport } from '../support/real-server.js';
 import { startServiceProcess } from '../support/service-process.js';
 import { eventually, quietFor } from '../support/wait.js';
 
 contract(
-  'events for later',
+  'delayed events',
   (t) => {
-    it.skipIf(t.name !== 'jetstream' || natsServerMinor() < 12)(
-      'all come once if the server is killed while they wait, and half of them are due meanwhile (nats-server 2.12 and later)',
+    it.skipIf(t.name !== 'jetstream' || !['plain', 'durable'].includes(natsServerDelaySupport()))(
+      'all come once if the server is killed while they wait, and half of them are due meanwhile (needs a nats-server that delivers them)',
       async ({ annotate }) => {
         const [subject, seen] = [fresh('order'), new Recorder<number>()];
         await t.app({
@@ -35,8 +35,8 @@ contract(
       },
     );
 
-    it.skipIf(t.name !== 'jetstream' || natsServerMinor() < 12)(
-      'all come once if thousands are due at one moment (nats-server 2.12 and later)',
+    it.skipIf(t.name !== 'jetstream' || !['plain', 'durable'].includes(natsServerDelaySupport()))(
+      'all come once if thousands are due at one moment (needs a nats-server that delivers them)',
       async ({ annotate }) => {
         const [subject, count, lateMs] = [fresh('order'), 5_000, [] as number[]];
         const at = new Date(Date.now() + 10_000);
