@@ -10,6 +10,8 @@ const channelFacts = '^lib/core/channel-info\\.ts$';
 const optionRules = '^lib/core/options/rules\\.ts$';
 /** Subject matching and time units, which the broker shares with the clients. */
 const natsBasics = '^lib/core/(clock|options/subject-patterns)\\.ts$';
+/** `StanModule.forRoot()`, which also builds the lag monitor and loads the JetStream driver. */
+const stanModule = '^lib/nest/(module/|stan\\.module\\.ts$)';
 const only = (name, from, to, comment) => ({
   name,
   comment,
@@ -101,16 +103,17 @@ module.exports = {
       folder('core/(observe|inbox|delivery|publishing|driver|options|errors|payload)'),
     ]),
     only('drivers-import-core', { path: '^lib/drivers/([^/]+)/' }, ['^lib/drivers/($1|shared)/', folder('core')]),
-    only('nest-imports-drivers-and-core', { path: folder('nest') }, [
-      folder('nest'),
-      folder('drivers'),
-      folder('core'),
+    only('nest-imports-drivers-and-core', { path: folder('nest'), pathNot: stanModule }, [
+      folder('(nest|drivers|core)'),
     ]),
-    only('service', { path: folder('service') }, [
-      folder('(service|nest|monitoring|environment|jetstream|core)'),
-      // With the names that the client of the default broker has for our options.
-      '^lib/drivers/stan/stan-option-names\\.ts$',
-    ]),
+    only('stan-module', { path: stanModule }, [folder('(nest|monitoring|jetstream|drivers|core)')]),
+    {
+      name: 'patches-know-no-server',
+      comment: 'Patches reach a server only through the hooks that it hands to them',
+      severity: 'error',
+      from: { path: folder('nest/patches') },
+      to: { path: folder('nest'), pathNot: [folder('nest/(patches|metadata)'), '^lib/nest/stan-context\\.ts$'] },
+    },
     only('telemetry', { path: folder('telemetry') }, [
       folder('telemetry'),
       folder('core'),
@@ -149,26 +152,11 @@ module.exports = {
       severity: 'error',
       from: {
         path: '^lib/',
-        pathNot: [
-          folder('drivers/jetstream'),
-          folder('jetstream'),
-          folder('migrate'),
-          folder('cli'),
-          folder('environment'),
-        ],
+        pathNot: [folder('drivers/jetstream'), folder('jetstream'), folder('migrate'), folder('cli')],
       },
       to: { path: folder('drivers/jetstream') },
     },
-    only(
-      'environment',
-      { path: folder('environment') },
-      [
-        folder('environment'),
-        '^lib/core/options/parse-settings\\.ts$',
-        '^lib/drivers/jetstream/connection/vendor-internals\\.ts$',
-      ],
-      'Which variables say where a server is: for services and commands alike',
-    ),
+    only('environment', { path: folder('core/environment') }, [folder('core/(environment|options)')]),
     only('monitoring', { path: folder('monitoring') }, [
       folder('monitoring'),
       folder('core'),
@@ -221,7 +209,7 @@ module.exports = {
       '^lib/cli/pause[.]ts$',
       '^lib/(?!cli/)',
     ]),
-    only('testing', { path: folder('testing') }, [folder('(testing|broker|nest|environment|jetstream|core)')]),
+    only('testing', { path: folder('testing') }, [folder('(testing|broker|nest|jetstream|core)')]),
     {
       name: 'only-testing-and-cli-use-the-broker',
       severity: 'error',
