@@ -1,21 +1,21 @@
 import type { Environment } from '../core/environment/environment.js';
 import { readPath, readSecret } from '../core/environment/environment.js';
 
-/** The login to the server, and its certificates. */
+/** Credentials and TLS certificates for the server. */
 export interface Login {
   readonly user?: string | undefined;
   readonly password?: string | undefined;
   readonly token?: string | undefined;
-  /** The file with the credentials of a user. */
+  /** Path of a `.creds` file. */
   readonly creds?: string | undefined;
-  /** The file with the certificates that the server is checked against. */
+  /** Path of the CA certificates that verify the server. */
   readonly ca?: string | undefined;
-  /** The files with the certificate to show to the server, and with its key. */
+  /** Paths of the client certificate and its key. */
   readonly cert?: string | undefined;
   readonly key?: string | undefined;
 }
 
-/** The variable for each part of a login, named as the `nats` command names its own. */
+/** The environment variable for each field, with the names that the `nats` CLI uses. */
 export const loginVariables = {
   user: 'NATS_USER',
   password: 'NATS_PASSWORD',
@@ -33,10 +33,12 @@ export function readLoginVariables(env: Environment): Login {
   return Object.fromEntries(Object.entries(loginVariables).map(([part, name]) => [part, read(part)(env, name)]));
 }
 
-/** Reads a file of the login; rejects with an error that names the flag or variable. */
+/** Reads a credentials or certificate file; rejects with an error that names the flag or variable. */
 export type ReadLoginFile = (part: 'creds' | 'ca' | 'cert' | 'key', path: string) => Promise<string>;
 
-/** A login as the option `connection` takes it. An empty part means none: a script has passed on a variable that is not set. */
+/**
+ * Converts a login to the option `connection`. An empty field counts as unset, since scripts pass on unset variables.
+ */
 export async function toClientOptions(
   { user, password, token, ...files }: Login,
   read: ReadLoginFile,
@@ -49,7 +51,7 @@ export async function toClientOptions(
     readGiven('ca'),
     readGiven('cert'),
     readGiven('key'),
-    // The client reads it at each login. Here it is only refused early.
+    // The client reads this file at each login. Reading it here only reports a bad path early.
     readGiven('creds'),
   ]);
   const tls = {

@@ -33,12 +33,12 @@ import { assertPattern } from './metadata/handler-metadata.js';
 import { forcedCloseTimeoutMs, getRemainingDrainMs } from './shutdown/drain-budget.js';
 
 /**
- * The Nest client that publishes. An event counts as emitted only when the server has acknowledged that it is stored.
+ * The Nest client that publishes events. A publish succeeds only when the server has acknowledged that it is stored.
  *
- * It connects with the first event, with `connect()`, or when the application has started, whichever comes first; a
- * start is not held up by an absent broker. It closes in `onApplicationShutdown`, which Nest calls after the handlers
- * of `ServerStan` have drained, so they can publish to the end. Server and client are two sessions with the server:
- * give each a `clientId` of its own.
+ * It connects on the first event, on `connect()`, or when the application has started, whichever comes first; an
+ * unreachable broker does not block the start. It closes in `onApplicationShutdown`, after the handlers of `ServerStan`
+ * have drained, so they can publish until they finish. Server and client are separate sessions: give each its own
+ * `clientId`.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) from the constructor, naming the option
  * @publicApi
  */
@@ -66,16 +66,16 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     registerIdleClient(this.options.connection);
   }
 
-  /** The connection's states as they happen, the current one first. */
+  /** Emits the current connection status, then each change. */
   override get status(): Observable<StanStatus> {
-    // The class's type argument says string, since Nest's ClientsModule would not accept our own union for a
-    // `customClass`. Only a driver's status is ever emitted.
+    // The class's type argument is `string`, since Nest's ClientsModule rejects a narrower type for a `customClass`.
+    // Only a `StanStatus` is ever emitted.
     return super.status as Observable<StanStatus>;
   }
 
   /**
-   * Resolves once a session is up, waiting for an absent broker until `reconnect.firstConnectTimeoutMs`. Idempotent;
-   * later session losses are mended without it. Opens a closed or given-up client again.
+   * Resolves once a session is open, retrying until `reconnect.firstConnectTimeoutMs`. Idempotent; a lost session is
+   * restored without another call. Reopens a client that was closed or has stopped reconnecting.
    */
   async connect(): Promise<void> {
     await this.resetIfClosed();
@@ -84,9 +84,8 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   }
 
   /**
-   * Waits until everything emitted has its outcome, at most `drainTimeoutMs`, fails the rest with `StanClosedError`, and
-   * closes the session. Events that come later fail with `StanClosedError`. Idempotent, callable at any time; never
-   * rejects.
+   * Waits up to `drainTimeoutMs` for pending publishes, fails the rest with `StanClosedError`, and closes the session.
+   * Later publishes fail with `StanClosedError`. Idempotent, callable at any time; never rejects.
    */
   close(): Promise<void> {
     unregisterIdleClient(this.options.connection);
@@ -95,10 +94,10 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   }
 
   /**
-   * Emits an event, even without a subscriber. The observable emits one {@link PublishReceipt} and completes when the
-   * server has stored the event, or it errors. If no subscriber handles the failure, it is logged and passed to
-   * `on('publishError')`. `data` may be a `StanRecord`, made by `StanRecordBuilder`, to give the event an id, a key or
-   * headers.
+   * Publishes an event, whether or not the result is subscribed to. The observable emits one {@link PublishReceipt} and
+   * completes when the server has stored the event, or it errors. If no subscriber handles the error, it is logged and
+   * passed to `on('publishError')`. To give the event an id, a key or headers, pass a `StanRecord` from
+   * `StanRecordBuilder` as `data`.
    */
   /* eslint-disable @typescript-eslint/no-unused-vars, @typescript-eslint/unified-signatures -- Nest's order of type arguments; a mistake is told about the payload, not about a union */
   override emit<TResult = PublishReceipt, _TInput = unknown, Subject extends SubjectOf<TEvents> = SubjectOf<TEvents>>(
@@ -117,7 +116,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     return emitted as unknown as Observable<TResult>;
   }
 
-  /** Emits an event; resolves once the server has stored it, else rejects. The fastest way. */
+  /** Publishes an event. Resolves once the server has stored it, and rejects otherwise. Faster than `emit()`. */
   emitAsync<Subject extends SubjectOf<TEvents>>(
     pattern: Subject,
     data: PayloadOf<TEvents, Subject>,
@@ -129,10 +128,11 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   }
 
   /**
-   * Takes back an event that was emitted with this `id` and `delayMs` or `at`. Resolves with false if none waits: it has gone
-   * out, or never was there.
-   * @throws InvalidOptionError (STAN_INVALID_OPTION) on NATS Streaming, or if the id is no text; InvalidSubjectError for a
-   * pattern; CancelFailedError if the server does not answer within `publishTimeoutMs`, or refuses: rejects with them
+   * Cancels a delayed event that was emitted with this `id` and `delayMs` or `at`. Resolves with false if it has
+   * already been delivered, or never existed.
+   * @throws InvalidOptionError (STAN_INVALID_OPTION) on NATS Streaming, or if the id is not a string;
+   * InvalidSubjectError for a wildcard; CancelFailedError if the server rejects the request or does not respond within
+   * `publishTimeoutMs`. All are rejections.
    */
   async cancel(pattern: SubjectOf<TEvents>, id: string): Promise<boolean> {
     const subject = assertPattern(pattern);
@@ -143,7 +143,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   }
 
   /**
-   * An event bus has no requests: this does not compile, and through `ClientProxy` it errors with
+   * Request-reply is not supported: a call does not compile, and through `ClientProxy` it errors with
    * `MessagePatternUnsupportedError`.
    */
   override send<TResult = never>(pattern: never): Observable<TResult> {
@@ -151,9 +151,9 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   }
 
   /**
-   * Adds a listener for one kind of event; see {@link StanClientEvents}. A listener that throws is logged. For an
-   * unknown name it logs a warning, since the listener is never called.
-   * @throws InvalidOptionError (STAN_INVALID_OPTION) if the listener is no function
+   * Adds a listener for one kind of event; see {@link StanClientEvents}. An error in a listener is logged. An unknown
+   * event name logs a warning, since the listener is never called.
+   * @throws InvalidOptionError (STAN_INVALID_OPTION) if the listener is not a function
    */
   override on<Type extends keyof StanClientEvents>(type: Type, listener: StanClientEvents[Type]): void {
     const warning = checkListener('ClientStan', clientEventNames, type, listener);
@@ -166,7 +166,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     this.clientEvents.hub.off(type, listener);
   }
 
-  /** Events without an outcome, and the bytes that count against `maxPendingPublishBytes`. */
+  /** The number of pending publishes, and the bytes that count against `maxPendingPublishBytes`. */
   pending(): { readonly count: number; readonly bytes: number } {
     const ledger = this.connection?.ledger;
     return { count: this.publisher.pendingCount + (ledger?.pendingCount ?? 0), bytes: ledger?.pendingBytes ?? 0 };
@@ -182,12 +182,12 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     return native as T;
   }
 
-  /** Nest's hook: starts to connect, without holding up the start of the application. */
+  /** Lifecycle hook: starts connecting, without blocking the start of the application. */
   onApplicationBootstrap(): void {
     if (this.closing === undefined) this.openConnection();
   }
 
-  /** Nest's hook: closes, after the servers of the application have. */
+  /** Lifecycle hook: closes the client, after the application's servers have closed. */
   onApplicationShutdown(): Promise<void> {
     this.closing ??= this.drainAndClose(getRemainingDrainMs(this.options.drainTimeoutMs));
     return this.closing;
@@ -219,11 +219,11 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     return this.options.connection.driver === undefined;
   }
 
-  /** Clears a closed or given-up connection away, so that a new one can be opened. */
+  /** Discards a connection that was closed or has stopped reconnecting, so that a new one can be opened. */
   private async resetIfClosed(): Promise<void> {
     const { closing, connection } = this;
     await closing;
-    // If close() was called again meanwhile, the client stays closed.
+    // If close() was called again in the meantime, the client stays closed.
     if (closing !== undefined && this.closing === closing) this.closing = undefined;
     if (connection?.isOver) await this.discard(connection);
   }
@@ -263,7 +263,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     });
   }
 
-  /** The current connection. Opens one at the start, and again if the last one could never connect. */
+  /** Returns the current connection. Opens one on first use, and again after one has failed to connect. */
   private openConnection(): ClientConnection {
     const { connection } = this;
     if (connection !== undefined) return connection;
@@ -274,7 +274,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
       this.clientEvents.onConnectionEvent(event, driver);
     });
     this.connection = opened;
-    // If close() has taken it already, close() also ends it.
+    // If close() has already taken the connection, it also closes it.
     opened.connected.catch(() => this.connection === opened && void this.discard(opened));
     return opened;
   }
@@ -295,7 +295,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   }
 
   private async drain(): Promise<void> {
-    // Events that a serializer still works on reach the ledger first.
+    // Events that are still being serialized must reach the ledger first.
     await this.publisher.drain();
     await this.connection?.ledger.drain();
   }

@@ -8,10 +8,10 @@ import { STAN_TRANSPORT, StanEventPattern } from './stan-event-pattern.js';
 /* eslint-disable @typescript-eslint/no-explicit-any -- a map of any events, and a handler with any further arguments */
 
 /**
- * Declares which payload travels on which subject, and checks it on publish and on receipt.
- * @param definitions - per subject a schema (zod, valibot, arktype …), a class with class-validator's decorators,
- * `payload<T>()` for the compiler alone, or `firstVersion(…).next(…)`
- * @throws InvalidOptionError (STAN_INVALID_OPTION), owner `defineEvents`, if a definition cannot work
+ * Declares the payload of each subject, and validates it on publish and on receipt.
+ * @param definitions - for each subject a schema (zod, valibot, arktype …), a class with class-validator decorators,
+ * `payload<T>()` for a compile-time check only, or `firstVersion(…).next(…)`
+ * @throws InvalidOptionError (STAN_INVALID_OPTION), owner `defineEvents`, for an invalid definition
  * @publicApi
  */
 export function defineEvents<const Definitions extends Readonly<Record<string, Definition>>>(
@@ -25,16 +25,16 @@ export function defineEvents<const Definitions extends Readonly<Record<string, D
 }
 
 /**
- * Which payload travels on which subject, checked by the compiler and at run time. Made by {@link defineEvents}.
+ * The payload of each subject, checked at compile time and at run time. Created by {@link defineEvents}.
  * @publicApi
  */
 export class EventContract<
   TEmitted extends Record<string, any>,
   THandled extends Record<keyof TEmitted, any>,
 > implements StanPublishContract<TEmitted> {
-  /** For {@link EmittedBy}; has no value. */
+  /** Type only, for {@link EmittedBy}. */
   declare readonly emitted: TEmitted;
-  /** For {@link HandledBy}; has no value. */
+  /** Type only, for {@link HandledBy}. */
   declare readonly handled: THandled;
 
   /** @internal */
@@ -46,27 +46,26 @@ export class EventContract<
   }
 
   /**
-   * Subscribes a controller's method to a subject of this contract. The method takes the payload first, as a whole; it is
-   * called with a valid one of the newest version, or not at all. May be taken out of the contract:
-   * `const { EventPattern } = shop`.
-   * @param subject - a subject of the contract; on JetStream also a pattern, whose handler takes the payloads of all
-   * subjects that fit
-   * @param options - over the server's defaults, as for `@StanEventPattern`
-   * @param transport - which server of an app with several, as for `@StanEventPattern`
+   * Subscribes a controller's method to a subject of this contract. The method's first parameter is the whole payload,
+   * which is always valid and of the newest version. Can be destructured: `const { EventPattern } = shop`.
+   * @param subject - a subject of the contract; on JetStream also a wildcard pattern, whose handler receives the
+   * payloads of all matching subjects
+   * @param options - override the server's defaults, as for `@StanEventPattern`
+   * @param transport - selects one of several servers in an app, as for `@StanEventPattern`
    */
   readonly EventPattern = <const Subject extends (keyof THandled & string) | SubjectPattern>(
     subject: Subject,
     options: StanSubscriptionOptions = {},
     transport: symbol = STAN_TRANSPORT,
   ): EventHandlerDecorator<PayloadFitting<THandled, Subject>> => {
-    // Refuses an unknown subject when the class is defined.
+    // Throws for an unknown subject, when the class is defined.
     const rules = this.rules.pickFitting(subject);
-    // Under a symbol, so that it is not checked as an option.
+    // A symbol key is not validated as an option.
     return StanEventPattern(subject, { ...options, [contractKey]: rules } as StanSubscriptionOptions, transport);
   };
 
   /**
-   * The same contract for some of its subjects: what one client may publish.
+   * A contract with only these subjects, to limit what a client may publish.
    * @throws SubjectNotInContractError (STAN_SUBJECT_NOT_IN_CONTRACT)
    */
   pick<Subject extends keyof TEmitted & string>(
@@ -76,17 +75,17 @@ export class EventContract<
   }
 
   /**
-   * Checks what a publish would check, for instance when an event is written into an outbox.
-   * @throws InvalidPayloadError (STAN_INVALID_PAYLOAD), SubjectNotInContractError: rejects with them
+   * Validates a payload as a publish would, without publishing it.
+   * @throws InvalidPayloadError (STAN_INVALID_PAYLOAD), SubjectNotInContractError, as rejections
    */
   async check<Subject extends keyof TEmitted & string>(subject: Subject, payload: TEmitted[Subject]): Promise<void> {
     await this.rules.toWire(subject, payload);
   }
 
   /**
-   * What a handler would get for this data: checked, upcast, with the schema's output.
-   * @param data - as the deserializer gives it
-   * @throws InvalidPayloadError, NewerEventVersionError, SubjectNotInContractError: rejects with them
+   * Returns what a handler would receive for this data: validated, upcast and transformed by the schema.
+   * @param data - the output of the deserializer
+   * @throws InvalidPayloadError, NewerEventVersionError, SubjectNotInContractError, as rejections
    */
   async read<Subject extends keyof THandled & string>(subject: Subject, data: unknown): Promise<THandled[Subject]> {
     return (await this.rules.read({ subject }, data)) as THandled[Subject];
@@ -110,7 +109,7 @@ export class EventContract<
 export type SubjectPattern = `${string}*${string}` | `${string}>`;
 
 /**
- * The payload of a subject, or those of all subjects that fit a pattern.
+ * The payload of a subject, or the union of the payloads of all subjects that match a pattern.
  * @publicApi
  */
 export type PayloadFitting<THandled, Subject extends string> = Subject extends keyof THandled
@@ -118,7 +117,7 @@ export type PayloadFitting<THandled, Subject extends string> = Subject extends k
   : { [One in keyof THandled & string]: Fits<One, Subject> extends true ? THandled[One] : never }[keyof THandled &
       string];
 
-/** Whether a subject fits a pattern, token by token. */
+/** Whether a subject matches a pattern, token by token. */
 type Fits<Subject extends string, Pattern extends string> = Pattern extends '>'
   ? true
   : Pattern extends `${infer Wanted}.${infer More}`
@@ -134,7 +133,7 @@ type Fits<Subject extends string, Pattern extends string> = Pattern extends '>'
         : false;
 
 /**
- * A decorator for handlers that take the payload `Payload`, or less of it, first; it does not compile on others.
+ * A decorator that compiles only on methods whose first parameter accepts `Payload`.
  * @publicApi
  */
 export type EventHandlerDecorator<Payload> = <Handler extends (payload: Payload, ...rest: any[]) => unknown>(
@@ -144,19 +143,19 @@ export type EventHandlerDecorator<Payload> = <Handler extends (payload: Payload,
 ) => void;
 
 /**
- * The payloads that publishers give, by subject.
+ * The payload types that publishers pass, by subject.
  * @publicApi
  */
 export type EmittedBy<Contract> = Contract extends EventContract<infer TEmitted, any> ? TEmitted : never;
 
 /**
- * The payloads that handlers get, by subject.
+ * The payload types that handlers receive, by subject.
  * @publicApi
  */
 export type HandledBy<Contract> = Contract extends EventContract<any, infer THandled> ? THandled : never;
 
 /**
- * The map of events from interfaces in the course's form, `{ subject: …; data: … }`.
+ * Builds a map of events from a union of interfaces of the form `{ subject: …; data: … }`.
  * @publicApi
  */
 export type EventMapOf<Event extends { readonly subject: string; readonly data: unknown }> = {
@@ -166,7 +165,7 @@ export type EventMapOf<Event extends { readonly subject: string; readonly data: 
 type Definition = PayloadSchema | VersionedPayload;
 
 /**
- * A contract for the compiler alone: nothing is checked at run time, and any subject is taken there.
+ * A compile-time contract: at run time nothing is validated, and any subject is accepted.
  * @publicApi
  */
 export function declareEvents<TEvents extends Record<keyof TEvents, unknown>>(): DeclaredEvents<TEvents> {
@@ -174,14 +173,14 @@ export function declareEvents<TEvents extends Record<keyof TEvents, unknown>>():
 }
 
 /**
- * Made by {@link declareEvents}.
+ * Created by {@link declareEvents}.
  * @publicApi
  */
 export class DeclaredEvents<TEvents extends Record<keyof TEvents, unknown>> {
-  /** For `ClientStan<…>`; has no value. */
+  /** Type only, for `ClientStan<…>`. */
   declare readonly emitted: TEvents;
 
-  /** Like `@StanEventPattern`, on handlers that take this subject's payload first. */
+  /** Like `@StanEventPattern`, for methods whose first parameter is this subject's payload. */
   readonly EventPattern = <const Subject extends (keyof TEvents & string) | SubjectPattern>(
     subject: Subject,
     options: StanSubscriptionOptions = {},
@@ -190,18 +189,18 @@ export class DeclaredEvents<TEvents extends Record<keyof TEvents, unknown>> {
 }
 
 /**
- * The key under which a contract's decorator passes its rules to the server. A symbol, so that it is not checked as an
+ * The key under which a contract's decorator passes its rules to the server. A symbol key is not validated as an
  * option.
  */
 export const contractKey: unique symbol = Symbol.for('nestjs-stan.contract') as never;
 
-/** What one client of an app publishes. */
+/** The contract of one client of an app. */
 export interface ClientContract {
   readonly name: string | undefined;
   readonly contract: StanPublishContract | undefined;
 }
 
-/** Each import of `StanModule` provides a {@link ClientContract} under it. */
+/** The token under which each import of `StanModule` provides a {@link ClientContract}. */
 export const clientContractToken = Symbol.for('nestjs-stan.clientContract');
 
 /* eslint-disable @typescript-eslint/no-explicit-any -- without a contract any subject and any payload is taken */

@@ -12,7 +12,7 @@ import type { BatchScope } from '../core/inbox/batch-inbox.js';
 import { mergeHeaders } from '../core/payload/codec.js';
 
 /**
- * What a handler can learn about its event, and how it acks one in the ack mode `'manual'`. Injected by `@Ctx()`.
+ * The metadata of a handler's event, and `ack()` for the ack mode `'manual'`. Injected by `@Ctx()`.
  * @publicApi
  */
 export class StanContext extends BaseRpcContext<ContextArgs> {
@@ -35,7 +35,7 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
     return this.args[0].message.subject;
   }
 
-  /** The event's number on its subject, from 1; the same in every delivery. */
+  /** The event's sequence number, from 1; the same in every delivery. */
   getSequence(): number {
     return this.args[0].message.sequence;
   }
@@ -45,19 +45,19 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
     return new Date(this.args[0].message.timestampNs / nsPerMs);
   }
 
-  /** Whether the server has sent it before, to this handler or to another member of its queue group. */
+  /** Whether the server has delivered the event before, to this handler or to another member of its queue group. */
   isRedelivered(): boolean {
     return this.args[0].message.redelivered;
   }
 
-  /** How often the server has sent it again: 0 in the first delivery. A restarted server begins at 0 again. */
+  /** How often the server has redelivered the event: 0 in the first delivery. A server restart resets the count. */
   getRedeliveryCount(): number {
     return this.args[0].message.redeliveryCount;
   }
 
   /**
-   * What the publisher has set beside the data: headers, `id` and `key`. The `metadata` that a deserializer returns
-   * goes over them. Empty if another client has published the event.
+   * The headers that the publisher set, including `id` and `key`. The `metadata` that a deserializer returns overrides
+   * them. Empty if another client library published the event.
    */
   getHeaders(): ReadonlyMap<string, string> {
     const [{ message, headers }] = this.args;
@@ -70,12 +70,12 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
     return this.getHeaders().get(name);
   }
 
-  /** The id that the publisher has given the event, or `undefined`. */
+  /** The id that the publisher gave the event, or `undefined`. */
   getEventId(): string | undefined {
     return this.getHeader('id');
   }
 
-  /** The key that the publisher has given the event, or `undefined`. */
+  /** The key that the publisher gave the event, or `undefined`. */
   getKey(): string | undefined {
     return this.getHeader('key');
   }
@@ -87,8 +87,8 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   }
 
   /**
-   * The transaction in which the event counts, with the option `version` or `inbox`: the object that the event store's
-   * adapter works with. Everything that the handler writes in it is stored together with the event, or not at all. Also
+   * The database transaction of a handler with the option `version` or `inbox`, as the event store's adapter provides
+   * it. The handler's writes commit together with the record of the event, or not at all. Also available as
    * `@StanTransaction()`.
    * @throws NoTransactionError (STAN_NO_TRANSACTION) if the handler has neither option
    */
@@ -98,34 +98,37 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
     return transaction as T;
   }
 
-  /** The event's bytes as they were published: a copy, to keep or to change. */
+  /** A copy of the event's bytes as they were published; safe to keep or modify. */
   getRawData(): Buffer {
-    // The bytes are a view of a network buffer of up to 64 KiB, which would stay in memory with them.
+    // The original is a view of a network buffer of up to 64 KiB, which it would keep in memory.
     return Buffer.from(this.args[0].message.data);
   }
 
-  /** The driver's own message object, here with the methods of node-nats-streaming's `Message`. Do not ack through it. */
+  /**
+   * The driver's own message object; on STAN it has the methods of node-nats-streaming's `Message`. Do not ack through
+   * it.
+   */
   getMessage<T = unknown>(): T {
     return this.args[0].message.native as T;
   }
 
   /**
-   * Tells the server that the event is done. For the ack mode `'manual'`; in the other modes the transport does it.
-   * Never throws. A second call has no effect; a call that comes too late, or after the session has closed, only keeps the
-   * event from being handled here again.
+   * Acknowledges the event. For the ack mode `'manual'`; in the other modes the transport does it. Never throws, and a
+   * second call has no effect. If the session has closed or was lost, the ack is not sent: a warning is logged, and the
+   * server redelivers the event.
    */
   ack(): void {
     this.args[0].ack();
   }
 
-  /** Whether it was acked, here or by the transport. */
+  /** Whether the event has been acked, by the handler or by the transport. */
   isSettled(): boolean {
     return this.args[0].isSettled();
   }
 
   /**
-   * What a log shows of it. Apps log the arguments of their handlers, and the delivery leads to the connection with its
-   * password.
+   * Limits what is serialized. Apps log the arguments of their handlers, and the delivery references the connection and
+   * its password.
    */
   toJSON(): Record<string, unknown> {
     return {
@@ -143,16 +146,15 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   }
 }
 
-/** The delivery, and the transaction in which its event counts. */
 type ContextArgs = [delivery: HandlerDelivery, transaction?: unknown];
 
-/** Of any copy of this package. */
+/** Also recognizes the contexts of other copies of this package. */
 export function isStanContext(value: unknown): value is StanContext {
   return hasBrand(value, 'StanContext');
 }
 
 /**
- * Injects the transaction in which the event counts into a handler with the option `version` or `inbox`; see
+ * Injects the database transaction into a handler with the option `version` or `inbox`; see
  * `StanContext.getTransaction()`.
  * @publicApi
  */

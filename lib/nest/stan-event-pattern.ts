@@ -7,15 +7,15 @@ import type { DeclaredPattern, MethodDeclarations, NestPatterns } from './metada
 import { rememberDecorated } from './metadata/replaced-methods.js';
 
 /**
- * Subscribes a controller's method to a subject, or to each of several, only over this transport. Same options as the
- * extras of `@EventPattern(subject, extras)`, but typed, and it compiles on every method, whatever its arguments. A
- * method may have it more than once, also beside `@EventPattern`: each makes a subscription with its own options.
- * @param subject - the subject, or an array of them; on JetStream also a pattern, such as `orders.*.created`
- * @param options - over the server's defaults (`ServerStan`'s option `subscription`)
- * @param transport - which server of an app with several: the id given to it by `setTransportId()`; the same for all
- * decorators of one method
+ * Subscribes a controller's method to one or more subjects, on this transport only. It takes the same options as the
+ * extras of `@EventPattern(subject, extras)`, but typed, and it compiles on a method with any parameters. It can be
+ * repeated, and combined with `@EventPattern`: each decorator creates a subscription with its own options.
+ * @param subject - a subject or an array of subjects; on JetStream also a wildcard pattern, such as `orders.*.created`
+ * @param options - override the server's defaults (the option `subscription` of `ServerStan`)
+ * @param transport - selects one of several servers in an app, by the id from its `setTransportId()`; must be the same
+ * for all decorators of a method
  * @throws InvalidOptionError (STAN_INVALID_OPTION), MessagePatternUnsupportedError (STAN_MESSAGE_PATTERN_UNSUPPORTED)
- * for decorators that Nest cannot keep on one method
+ * for decorators that Nest cannot combine on one method
  * @publicApi
  */
 export function StanEventPattern(
@@ -33,20 +33,21 @@ export function StanEventPattern(
     const patterns = [...(below === undefined ? [] : getExistingPatterns(below)), ...declared];
     clearExtras(method);
     const declarations: MethodDeclarations = { handlerName, patterns };
-    // Nest keeps one transport for all patterns. A pattern of `@EventPattern` is for every server, and must stay so.
+    // Nest stores one transport for all patterns. A plain `@EventPattern` applies to every server, and must keep doing
+    // so.
     const shared = patterns.every((pattern) => pattern.transport === transport) ? transport : undefined;
     const decorate = EventPattern<unknown>(
       patterns.map(({ pattern }) => pattern),
       shared as symbol,
       { [declarationsKey]: declarations },
     );
-    // Nest types its decorator by the method's arguments; ours is for any method.
+    // Nest's decorator type constrains the method's parameters; ours accepts any method.
     decorate(target, propertyKey, descriptor);
   };
 }
 
 /**
- * The compiler refuses other members, but JavaScript does not, and a decorator below may have made the method an
+ * TypeScript rejects other members, but JavaScript does not, and a lower decorator may have turned the method into an
  * accessor.
  */
 function getMethod(descriptor: PropertyDescriptor | undefined, owner: string): object {
@@ -68,18 +69,18 @@ function assertCompatible(below: NestPatterns, transport: symbol, owner: string)
   );
 }
 
-/** The patterns that are on the method already. Those of an `@EventPattern` keep their own options. */
+/** The patterns that are already on the method. Those of an `@EventPattern` keep their own options. */
 function getExistingPatterns({ patterns, transport, extras }: NestPatterns): readonly DeclaredPattern[] {
   const ours = getDeclarations(extras)?.patterns ?? [];
   if (patterns.every((pattern) => ours.some((declared) => declared.pattern === pattern))) return ours;
-  // Only string keys: what is under our symbol is no option.
+  // String keys only: our symbol key is not an option.
   const options: StanSubscriptionOptions = Object.fromEntries(Object.entries(extras));
   return [...ours, ...patterns.map((pattern) => ({ pattern, options, transport }))];
 }
 
 /**
- * The id of this transport: other transports of a hybrid app ignore handlers with it. A registered symbol, so that it
- * is the same if an app loads the package twice.
+ * The id of this transport; other transports of a hybrid app ignore handlers that have it. It is a registered symbol,
+ * so it stays the same if an app loads the package twice.
  * @publicApi
  */
 export const STAN_TRANSPORT: unique symbol = Symbol.for('nestjs-stan.transport') as never;

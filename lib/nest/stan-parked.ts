@@ -4,14 +4,14 @@ import { inTransaction } from '../core/inbox/gated-handler.js';
 import { toStoreKey } from '../core/store-keys.js';
 
 /**
- * Lists the events of one service that are parked because an earlier version is missing, and ends gaps that do not
- * close by themselves. Works from any process that reaches the store; a running member of the service handles events
- * that have become due within the store's `sweepMs`.
+ * Lists the events of one service that are parked because an earlier version is missing, and resolves gaps that will
+ * not close by themselves. Works from any process that can reach the store; a running instance of the service handles
+ * the released events within the store's `sweepMs`.
  * @publicApi
  */
 export class StanParked {
   /**
-   * @param store - the store that the service's `ServerStan` has
+   * @param store - the store of the service's `ServerStan`
    * @param consumer - the service: its queue group, else its durable name, else its client id
    */
   constructor(
@@ -35,8 +35,8 @@ export class StanParked {
   }
 
   /**
-   * Gives up the versions of an entity up to `upTo`: they count as done, their parked events are removed, and the next
-   * ones run. If events of these versions still come, they are stale.
+   * Skips the versions of an entity up to `upTo`: they are recorded as applied, their parked events are removed, and
+   * the following events run. Events of these versions that arrive later are stale.
    * @throws InvalidOptionError (STAN_INVALID_OPTION), EventStoreError (STAN_EVENT_STORE_FAILED)
    */
   async skip(stream: string, key: string, upTo: number): Promise<void> {
@@ -48,7 +48,7 @@ export class StanParked {
   }
 
   /**
-   * Makes the parked events of an entity due at once, if their last run has failed; returns how many are parked.
+   * Retries the failed parked events of an entity without waiting for their backoff; returns how many are parked.
    * @throws InvalidOptionError (STAN_INVALID_OPTION), EventStoreError (STAN_EVENT_STORE_FAILED)
    */
   async retry(stream: string, key: string): Promise<number> {
@@ -76,14 +76,14 @@ function toLimit(limit: unknown, owner: string): number {
 const defaultLimit = 100;
 
 /**
- * What to list.
+ * The filter of `StanParked.list()`.
  * @publicApi
  */
 export interface StanParkedQuery {
   readonly stream?: string;
   readonly key?: string;
   /**
-   * The most events that are returned.
+   * The maximum number of events to return.
    * @defaultValue 100
    */
   readonly limit?: number;

@@ -28,18 +28,18 @@ const host = new ConfigurableModuleBuilder<StanClientOptions>({ moduleName: 'Sta
 export const StanModuleBase = host.ConfigurableModuleClass;
 
 /**
- * `forRoot()` provides a whole service by its name. `register()` provides one more `ClientStan` to the modules that import
- * it: each has options, a session and a `clientId` of its own.
+ * `forRoot()` sets up a complete service from its name. `register()` provides an additional `ClientStan` to the modules
+ * that import it, with its own options, session and `clientId`.
  * @publicApi
  */
 @Module({})
 export class StanModule extends StanModuleBase {
   /**
-   * Provides a `ServerStan`, a `ClientStan`, a `StanOutbox`, a `StanHealthIndicator` and a `StanLag` to every module of the app, made from
-   * the name of the service and the environment. `startService(app)` starts them.
+   * Provides a `ServerStan`, a `ClientStan`, a `StanOutbox`, a `StanHealthIndicator` and a `StanLag` to every module of
+   * the app, configured from the service name and the environment. `startService(app)` starts them.
    */
   static forRoot(options: StanServiceOptions): DynamicModule {
-    // Without options `settingsOf()` says what is needed.
+    // Missing options are reported by `resolveSettings()`.
     const known: Partial<StanServiceOptions> = (options as StanServiceOptions | undefined) ?? {};
     const settings = { provide: settingsToken, useFactory: () => resolveSettings(options) };
     return serviceModule(settings, known, provideContract(undefined, known.contract));
@@ -69,7 +69,7 @@ export class StanModule extends StanModuleBase {
     return super.register(options);
   }
 
-  /** Provides a client with the options that `useFactory`, `useClass` or `useExisting` give. */
+  /** Provides a client with the options from `useFactory`, `useClass` or `useExisting`. */
   static override registerAsync(options: StanModuleAsyncOptions): DynamicModule {
     return super.registerAsync(options);
   }
@@ -81,7 +81,7 @@ export class StanModule extends StanModuleBase {
  */
 export interface StanServiceAsyncOptions extends Pick<DynamicModule, 'imports'> {
   readonly inject?: FactoryProvider['inject'];
-  /** The name of the service, here or from `useFactory`. Only from here it is in documents of an app that is not started. */
+  /** The service name. `useFactory` may return it instead, but then `nestjs-stan asyncapi` cannot see it. */
   readonly service?: string | undefined;
   /** What the service may publish. `useFactory` may return it instead, but then `nestjs-stan asyncapi` cannot see it. */
   readonly contract?: StanPublishContract | undefined;
@@ -89,7 +89,7 @@ export interface StanServiceAsyncOptions extends Pick<DynamicModule, 'imports'> 
 }
 
 /**
- * What `StanModule` takes besides the options of the client.
+ * The options of `StanModule.register()` that are not options of the client.
  * @publicApi
  */
 export interface StanModuleExtras {
@@ -99,19 +99,19 @@ export interface StanModuleExtras {
    */
   readonly name?: string | undefined;
   /**
-   * True: every module of the app can inject the client without importing this one.
+   * If true, every module of the app can inject the client without importing this one.
    * @defaultValue false
    */
   readonly isGlobal?: boolean;
   /**
-   * What this client may publish, like `StanClientOptions.contract`. It is an option here, beside `useFactory`, so that
-   * documents can be made without starting the app.
+   * What this client may publish, like `StanClientOptions.contract`. A factory may return it instead, but then
+   * `nestjs-stan asyncapi` cannot see it.
    */
   readonly contract?: StanPublishContract | undefined;
 }
 
 /**
- * Makes the options of a client in `StanModule.registerAsync({ useClass })` and `useExisting`.
+ * Creates the options of a client for `StanModule.registerAsync()` with `useClass` or `useExisting`.
  * @publicApi
  */
 export interface StanOptionsFactory {
@@ -180,7 +180,7 @@ function withContract<Options extends Pick<StanClientOptions, 'contract'>>(
   contract: StanPublishContract | undefined,
   owner: string,
 ): Options {
-  // A factory returns nothing if its setting is missing, which is refused with all that is needed.
+  // A factory may return undefined if its configuration is missing. The caller rejects that with a full message.
   if ((options as Options | undefined) === undefined) return options;
   if (contract === undefined) return options;
   if (options.contract !== undefined && options.contract !== contract) {

@@ -59,9 +59,9 @@ async function start(app: INestApplication, watch: ServiceWatch, options: StartS
   const { port, hostname, enableShutdownHooks = true } = options;
   if (enableShutdownHooks) app.enableShutdownHooks();
   closeSseAtShutdown(app, watch);
-  // It is there if an earlier start has failed.
+  // It is already attached if an earlier start has failed.
   if (!server.isAttached()) app.connectMicroservice({ strategy: server }, { inheritAppConfig: true });
-  // Nest declares it as private.
+  // `serverInstance` is private in Nest.
   watch.findDoubles(app.getMicroservices().map((one): unknown => Reflect.get(one, 'serverInstance')));
   if (port === undefined) {
     log.log('started without a port, so the app answers no HTTP');
@@ -81,7 +81,7 @@ const trackedServers = new WeakSet<NetServer>();
 
 function closeSseAtShutdown(app: INestApplication, { server, log }: ServiceWatch): void {
   const http: unknown = app.getHttpServer();
-  // A custom HTTP adapter may have something else, and a failed start may be repeated.
+  // A custom HTTP adapter may not use a Node server, and a failed start may be repeated.
   if (!(http instanceof NetServer) || trackedServers.has(http)) return;
   trackedServers.add(http);
   const connections = new SseConnections(http as Server, (text) => log.warn(text));
@@ -95,7 +95,7 @@ function isListening(app: INestApplication): boolean {
 function findService(app: INestApplication): ServiceWatch {
   if (typeof (app as Partial<INestApplication>).connectMicroservice !== 'function')
     throw new InvalidOptionError('app', 'an app made by NestFactory.create()', app, { owner: 'startService()' });
-  // Not by app.get(), which ends the process if there is none.
+  // Not `app.get(ServiceWatch)`, which ends the process if the provider is missing.
   const found = [...app.get(ModulesContainer).values()].map(
     ({ providers }): unknown => providers.get(ServiceWatch)?.instance,
   );
@@ -106,7 +106,7 @@ function findService(app: INestApplication): ServiceWatch {
   return watch;
 }
 
-/** A missing variable is the likeliest reason why no server answers at the default address. */
+/** A missing variable is the most likely reason why no server responds at the default address. */
 function withMissingVariables(error: unknown, missing: readonly string[]): unknown {
   if (missing.length === 0) return error;
   const adviceAfter = (text: string, { message }: Error): string =>

@@ -1,19 +1,21 @@
 import { parseList, parsePath, parseSecret, parseText, parseKeyword } from '../options/parse-settings.js';
 
-/** The variables of a process, or those that a test gives instead. */
+/** `process.env`, or a test's replacement for it. */
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-/** A variable of the environment; `undefined` also if it is empty, as docker compose passes a variable without a value. */
+/**
+ * Reads an environment variable. An empty value counts as unset, since docker compose passes unset variables that way.
+ */
 export function readVariable(env: Environment, name: string): string | undefined {
   return parseText(env[name] ?? '') || undefined;
 }
 
-/** The same for a user or a password. */
+/** Like {@link readVariable}, for a user name or a password. */
 export function readSecret(env: Environment, name: string): string | undefined {
   return parseSecret(env[name] ?? '') || undefined;
 }
 
-/** The same for the path of a file. */
+/** Like {@link readVariable}, for a file path. */
 export function readPath(env: Environment, name: string): string | undefined {
   return parsePath(env[name] ?? '') || undefined;
 }
@@ -23,9 +25,9 @@ export function readDriverName(env: Environment): string {
   return parseKeyword(readVariable(env, 'NATS_DRIVER') ?? 'stan');
 }
 
-/** The addresses of monitoring ports. Host and port are enough, as for a server; so is the address of one of the pages. */
+/** Parses a list of monitoring URLs. `host:port` is accepted, and so is the URL of a `/streaming` page. */
 export function parseMonitoringUrls(text: string): string[] {
-  // A port alone would be taken for an IP address.
+  // With a scheme added, a bare port would be parsed as an IP address.
   const isUrl = (url: string) => url.includes('://') || /^\d+$/.test(url);
   return parseList(text).map((url) => (isUrl(url) ? url : `http://${url}`).replace(/\/streaming(\/.*)?$/, ''));
 }

@@ -4,14 +4,14 @@ import type { ResolvedClientOptions } from '../../core/options/server-and-client
 import { PublishLedger } from '../../core/publishing/publish-ledger.js';
 
 /**
- * One connection of a client with its ledger, from the first attempt to connect until it is closed or given up. A client
- * that connects again gets a new one.
+ * One connection of a client and its publish ledger, from the first connect attempt until it is closed or stops
+ * reconnecting. A client that connects again gets a new one.
  */
 export class ClientConnection {
   readonly ledger: PublishLedger;
-  /** Settles with the first session. */
+  /** Resolves when the first session is open. */
   readonly connected: Promise<void>;
-  /** True if it will have no further session. */
+  /** True once it will open no further session. */
   isOver = false;
   private readonly stopListening: () => void;
 
@@ -20,7 +20,7 @@ export class ClientConnection {
     options: ResolvedClientOptions,
     onEvent: (event: DriverEvent) => void,
   ) {
-    // Update our state before user listeners run: one may emit an event at once.
+    // Registered before the app's listeners, since one of them may publish immediately.
     const stopTracking = driver.on((event) => {
       if (event.type === 'gaveUp') this.isOver = true;
     });
@@ -33,7 +33,7 @@ export class ClientConnection {
     this.connected = driver.connect();
   }
 
-  /** Fails pending events and closes the connection, whose last events still reach the listeners. Never rejects. */
+  /** Fails pending publishes and closes the connection. Listeners still receive its last events. Never rejects. */
   async close(withinMs?: number): Promise<void> {
     this.isOver = true;
     this.ledger.close();
@@ -41,7 +41,7 @@ export class ClientConnection {
     this.stopListening();
   }
 
-  /** Closes a connection that has failed, without further events: the client itself is not closed. */
+  /** Closes a failed connection without notifying listeners, since the client itself stays open. */
   discard(): Promise<void> {
     this.stopListening();
     return this.close();

@@ -9,10 +9,10 @@ import type { EmitOutcome } from '../../core/publishing/publisher.js';
 type PartialObserver = Partial<Observer<PublishReceipt>>;
 
 /**
- * What `emit()` returns. Early and late subscribers get the same: the receipt and completion, or the error.
+ * The result of `emit()`. Early and late subscribers all receive the receipt and completion, or the error.
  *
- * An unhandled failure is reported once: if there is no subscriber when it comes, or one without an error callback, for
- * which rxjs would throw an uncaught exception.
+ * An error is reported as unhandled, once, if there is no subscriber at that time, or if a subscriber has no error
+ * callback, in which case rxjs would throw an uncaught exception.
  */
 export class EmittedEvent extends AsyncSubject<PublishReceipt> {
   private isReported = false;
@@ -60,7 +60,7 @@ export class EmittedEvent extends AsyncSubject<PublishReceipt> {
   }
 }
 
-// With a subscriber, whose classes of rxjs are kept too.
+// The subscriber makes V8 retain the shapes of rxjs's classes too.
 const exampleEvent = new EmittedEvent(() => undefined);
 exampleEvent.subscribe();
 retainShape(exampleEvent);
@@ -79,7 +79,7 @@ function toObserver(
   };
 }
 
-/** Calls a subscriber in the async context in which it subscribed, not in that of the connection. */
+/** Calls a subscriber in the async context in which it subscribed, instead of the connection's. */
 function inContext(observer: PartialObserver): PartialObserver {
   const context = new AsyncResource('StanEmittedEvent', { requireManualDestroy: true });
   return {
@@ -94,7 +94,8 @@ export class PromisedOutcome implements EmitOutcome {
   constructor(private readonly resolve: (receipt: PublishReceipt | Promise<never>) => void) {}
 
   settle(error: Error | undefined, receipt: PublishReceipt | undefined): void {
-    // Without an error there is a receipt. Resolving with a rejected promise rejects, and handles that promise.
+    // Without an error there is a receipt. Resolving with a rejected promise rejects, and marks that promise as
+    // handled.
     this.resolve(error === undefined ? (receipt as PublishReceipt) : Promise.reject(error));
   }
 }

@@ -1,7 +1,10 @@
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import { brokerNamesOf } from '../../drivers/choose-driver.js';
 
-/** Whether two servers with the same handlers get each event both: from one broker, at a position of their own. */
+/**
+ * Whether two servers with the same handlers both receive every event: they use the same broker, but different
+ * consumers.
+ */
 export function receiveSameEvents(one: ResolvedServerOptions, other: ResolvedServerOptions): boolean {
   return toBrokerKey(one) === toBrokerKey(other) && toConsumerKey(one) !== toConsumerKey(other);
 }

@@ -32,9 +32,9 @@ export function findIgnoredMethods(
 }
 
 /**
- * The handlers in an app's controllers that name one of Nest's own transports. A server without any other handler was most
- * likely put in the place of that transport, unless the app has it, too.
- * @param running - the ids of the transports that the app has
+ * Finds handlers that name one of Nest's own transports which the app does not run. If this server has no handlers, it
+ * has probably replaced that transport.
+ * @param running - the ids of the app's transports
  */
 export function findOtherTransportHandlers(
   modules: NestModules,
@@ -53,7 +53,7 @@ export function findOtherTransportHandlers(
   );
 }
 
-/** The handlers in an app's controllers that are for this server alone, as `Class.method`. */
+/** The handlers that name this server's transport id, as `Class.method`. */
 export function findHandlers(modules: NestModules, transportId: unknown): string[] {
   const prototypes = listPrototypes([...modules.values()], 'controllers');
   return prototypes.flatMap((prototype) =>
@@ -63,7 +63,7 @@ export function findHandlers(modules: NestModules, transportId: unknown): string
   );
 }
 
-/** The handlers in an app's controllers that Nest's own NATS transport has, if the app has that transport, too. */
+/** The handlers that Nest's own NATS transport would register. */
 export function findNatsHandlers(modules: NestModules): NatsHandler[] {
   return listPrototypes([...modules.values()], 'controllers').flatMap((prototype) =>
     listMethods(prototype).flatMap(({ key, method }) => {
@@ -81,13 +81,13 @@ export interface NatsHandler {
   /** `Class.method` */
   readonly name: string;
   readonly patterns: readonly unknown[];
-  /** It names no transport, so every server of the app has it. */
+  /** It names no transport, so every server of the app registers it. */
   readonly isShared: boolean;
-  /** It answers requests. */
+  /** True for `@MessagePattern`. */
   readonly isMessageHandler: boolean;
 }
 
-/** A method that is decorated like a handler and is none. */
+/** A method that is decorated like a handler, but not subscribed. */
 export interface IgnoredMethod {
   /** `Class.method` */
   readonly name: string;
@@ -112,7 +112,7 @@ function listPrototypes(modules: Iterable<NestModule>, kind: 'controllers' | 'pr
   return [...found];
 }
 
-/** The names of methods with a pattern that another decorator has replaced, so that no class has them. */
+/** The names of methods that had a pattern and were replaced by another decorator. */
 function findLostPatterns(prototypes: readonly object[], transportId: unknown): ReadonlySet<string> {
   const known = new Set(prototypes.flatMap(listMethods).flatMap(({ method, overridden }) => [method, ...overridden]));
   const lost = [...methodsWithPatterns].filter((method) => {
@@ -147,8 +147,8 @@ function findIgnoredInController(prototype: object, transportId: unknown, lost: 
 }
 
 /**
- * Nest's decorators store everything on the function, and lose it if the function is replaced. Only the metadata of
- * parameters is stored on the class, beside what the compiler writes for each method that is decorated.
+ * Nest's method decorators store their metadata on the function, so it is lost when the function is replaced. Parameter
+ * metadata and the compiler's `design:type` are stored on the class, and survive.
  */
 function hasLostItsDecorator(prototype: object, key: string, method: object, lost: ReadonlySet<string>): boolean {
   if (Reflect.hasMetadata('path', method)) return false;
@@ -158,10 +158,10 @@ function hasLostItsDecorator(prototype: object, key: string, method: object, los
   return Object.keys(parameters).some((name) => payloadOrContext.test(name));
 }
 
-/** Nest's RpcParamtype, and the place of the parameter. */
+/** Matches Nest's key for `@Payload()` and `@Ctx()`: the RpcParamtype, then the parameter index. */
 const payloadOrContext = /^[36]:\d+$/;
 
-/** Decorated members that Nest does not search. */
+/** Decorated members that Nest does not scan. */
 function findUnreachable(prototype: object, transportId: unknown): IgnoredMethod[] {
   const found: IgnoredMethod[] = [];
   const report = (key: PropertyKey, method: unknown, reason: string): void => {
@@ -207,7 +207,7 @@ function findEventHandlers(
 interface Method {
   readonly key: string;
   readonly method: object;
-  /** The methods of its name further up the chain. */
+  /** Methods of the same name in base classes. */
   readonly overridden: readonly object[];
 }
 
@@ -222,7 +222,6 @@ function listMethods(prototype: object): Method[] {
   return [...byKey].map(([key, [method, ...overridden]]) => ({ key, method: method as object, overridden }));
 }
 
-/** A prototype and those that it inherits from. */
 function getPrototypeChain(prototype: object): object[] {
   const chain: object[] = [];
   for (let current: object | null = prototype; current !== null && current !== Object.prototype;) {
@@ -232,7 +231,7 @@ function getPrototypeChain(prototype: object): object[] {
   return chain;
 }
 
-/** A pattern without a transport is for every server. */
+/** A pattern without a transport applies to every server. */
 function isFor({ transport }: NestPatterns, transportId: unknown): boolean {
   return transport === undefined || transport === transportId;
 }

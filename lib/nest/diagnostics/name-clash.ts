@@ -4,12 +4,12 @@ import type { GroupHandlers, HandlerBySubject } from '../../core/group-members.j
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import type { SubscribableHandler } from '../handlers/handlers.js';
 
-/** More of them, from a service that restarts with ever new handlers, are not worth the memory. */
+/** Bounds memory if another service keeps restarting with different handlers. */
 const maxReported = 100;
 
 /**
- * Notices other programs that are members of the same queue groups and have other handlers, such as a copied service whose
- * name was left as it was. Both sides say so.
+ * Detects other programs that join the same queue groups with different handlers, such as a copied service that was not
+ * renamed. Both programs log a warning.
  */
 export class NameClashDetector {
   private readonly own: GroupHandlers;
@@ -23,7 +23,7 @@ export class NameClashDetector {
     this.own = byGroup(handlers);
   }
 
-  /** Looks for those that run, and listens to those that start later. */
+  /** Queries the running members, and listens for those that start later. */
   find(driver: Driver): void {
     const { clusterId, driver: choice } = this.options.connection;
     if (this.own.size === 0) return;
@@ -33,7 +33,7 @@ export class NameClashDetector {
       this.own,
       (groups, isAsking) => {
         const others = [...groups].map(([group, handlers]) => this.compare(group, handlers));
-        // The doctor asks without handlers of its own.
+        // A query without handlers comes from `doctor`.
         if (isAsking && (groups.size === 0 || others.includes(true))) discovery.reply();
       },
     );
@@ -46,7 +46,7 @@ export class NameClashDetector {
     const found = own === undefined ? undefined : diffHandlers(own, others);
     if (own === undefined || found === undefined) return false;
     const isByName = group === this.options.service;
-    // Without a common subject only what follows from the name is shared: dead letters and pauses.
+    // Without a common subject, only a shared service name does harm: dead letters and pauses are derived from it.
     if (!isByName && !haveCommonSubject(own, others)) return false;
     const key = JSON.stringify([group, [...others]]);
     if (this.reported.has(key) || this.reported.size >= maxReported) return true;
@@ -71,7 +71,7 @@ function byGroup(handlers: readonly SubscribableHandler[]): GroupHandlers {
   return groups;
 }
 
-/** Members of one group share events only under the same durable name. */
+/** Members of a queue group share events only if they also have the same durable name. */
 function describeGroup({ queueGroup, durableName }: SubscribableHandler['options']): string | undefined {
   if (queueGroup === undefined || queueGroup === durableName) return queueGroup;
   return `${queueGroup} (${durableName === undefined ? 'not durable' : `durable ${durableName}`})`;

@@ -3,8 +3,8 @@ import { assertPattern } from '../metadata/handler-metadata.js';
 import type { NatsHandler } from './ignored-methods.js';
 
 /**
- * Warns of what goes wrong if Nest's own NATS transport listens on the server whose streams hold the events. Never rejects.
- * @param handlers - those of that transport; none if the app does not have it
+ * Warns about conflicts with Nest's own NATS transport on the same server. Never rejects.
+ * @param handlers - the handlers of that transport
  */
 export async function checkNatsTransport(
   handlers: readonly NatsHandler[],
@@ -32,7 +32,7 @@ export async function checkNatsTransport(
   }
 }
 
-/** Rejects if the server does not tell, and for a pattern that is no subject. */
+/** Rejects if the server cannot be queried, or if the pattern is not a subject. */
 async function findCapturingStream(
   driver: Pick<Driver, 'findRespondingStream'>,
   pattern: unknown,

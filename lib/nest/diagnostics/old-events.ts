@@ -4,7 +4,7 @@ import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 /** How long the server may take to send the first and the last event of a channel. */
 const readTimeoutMs = 5_000;
 
-/** Which subscription has got its first event. */
+/** A subscription that has received its first event. */
 export interface NewReader {
   readonly subject: string;
   readonly service: string;
@@ -13,8 +13,8 @@ export interface NewReader {
 }
 
 /**
- * Says so if a service handles all that a channel holds, as at its first start, and after it was renamed. Resolves with
- * undefined if the event is not the first of the channel, or has come since the start.
+ * Returns a warning if a service is reading a channel from the beginning, as it does on its first start and after a
+ * rename. Resolves with undefined if the event is not the channel's first, or was published after the start.
  */
 export async function findOldEvents(
   driver: Driver,
@@ -27,7 +27,7 @@ export async function findOldEvents(
   const last = (await readOne(driver, subject, 'lastReceived'))?.sequence ?? sequence;
   if (last === sequence) return undefined;
   const { isShared, events = last - sequence + 1 } = (await driver.channels?.channel(subject, () => undefined)) ?? {};
-  // A stream counts the events of all its subjects together.
+  // A stream's count includes all of its subjects.
   const stored = isShared === true ? 'the oldest is' : `${events} are stored, the oldest`;
   const from = new Date(timestampNs / nsPerMs).toISOString();
   return (
@@ -36,7 +36,7 @@ export async function findOldEvents(
   );
 }
 
-/** Reads without a trace: no durable, nothing acked for the service. */
+/** Reads through a temporary subscription, which does not affect the service's position. */
 async function readOne(
   driver: Driver,
   subject: string,

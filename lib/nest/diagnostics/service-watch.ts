@@ -6,7 +6,7 @@ import { findHandlers } from './ignored-methods.js';
 import { SafeLogger } from '../log/log.js';
 import { ServerStan } from '../server-stan.js';
 
-/** How long an app that answers HTTP may take to start its events. */
+/** How long after HTTP is listening the event handlers must have been started. */
 const startsWithinMs = 1_000;
 
 interface WatchedService {
@@ -15,11 +15,14 @@ interface WatchedService {
   readonly client: ClientStan | undefined;
   readonly modules: ModulesContainer;
   readonly http: HttpAdapterHost | undefined;
-  /** Variables of the environment that are not set, with what is taken instead. */
+  /** Unset environment variables, and the defaults used instead. */
   readonly missing: readonly string[];
 }
 
-/** Says so if a service cannot work as it was started: without its handlers, or without the address of its server. */
+/**
+ * Warns if a service cannot work the way it was started: its handlers are not running, or its server address is not
+ * set.
+ */
 export class ServiceWatch {
   readonly server: ServerStan;
   readonly missing: readonly string[];
@@ -40,7 +43,7 @@ export class ServiceWatch {
     });
   }
 
-  /** Returns the start that is under way, or was successful; one that has failed may be tried again. */
+  /** Returns the running or successful start; a failed one can be retried. */
   startOnce(start: () => Promise<void>): Promise<void> {
     this.starting ??= start().catch((error: unknown) => {
       this.starting = undefined;
@@ -49,7 +52,7 @@ export class ServiceWatch {
     return this.starting;
   }
 
-  /** Nest gives all handlers of an app to one server. */
+  /** Nest registers all handlers of an app on one server, so this service takes over those of the others. */
   standFor(others: readonly ServiceWatch[]): void {
     const names = others.filter(({ isDelegated: hasDeputy }) => !hasDeputy).map(({ server }) => `"${server.service}"`);
     for (const other of others) other.isDelegated = true;
@@ -60,7 +63,7 @@ export class ServiceWatch {
     );
   }
 
-  /** Such a server is often left from the time before `StanModule.forRoot()`. */
+  /** A second server is often left over from a migration to `StanModule.forRoot()`. */
   findDoubles(servers: readonly unknown[]): void {
     if (!servers.some((one) => one instanceof ServerStan && this.server.isDoubledBy(one))) return;
     this.log.warn(

@@ -3,10 +3,9 @@ import type { ResolvedConnectionOptions } from '../../core/options/connection.js
 
 type Identity = Pick<ResolvedConnectionOptions, 'clusterId' | 'clientId' | 'driver'>;
 
-/** Clients of this process that connect with their first event. */
+/** Clients of this process that have not connected yet. */
 const idle = new Set<string>();
 
-/** Notes a client that has not begun to connect. */
 export function registerIdleClient(identity: Identity): void {
   idle.add(toKey(identity));
 }
@@ -16,8 +15,8 @@ export function unregisterIdleClient(identity: Identity): void {
 }
 
 /**
- * What to say at the start of a listener whose id a waiting publisher has too, which STAN would refuse with its first event.
- * Other brokers do not mind.
+ * Returns a warning if an idle client has the same client id as a server. STAN would reject that client on its first
+ * publish; JetStream allows it.
  */
 export function checkSharedClientId(listener: Identity): string | undefined {
   if (listener.driver !== undefined || !idle.has(toKey(listener))) return undefined;

@@ -48,7 +48,7 @@ export class ClientEvents {
 }
 
 /**
- * An event is not known to be stored, and no subscriber has handled that.
+ * A publish failed or was not acknowledged, and no subscriber handled the error.
  * @publicApi
  */
 export interface PublishErrorEvent {

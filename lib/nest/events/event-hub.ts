@@ -10,7 +10,7 @@ import type { CountingEvent } from '../../core/inbox/gated-handler.js';
 /** An async listener is typed as a void function, but returns a promise. */
 type Listener = (event: never) => unknown;
 
-/** The application's listeners of `on()`. If one throws, that is reported, and the others still run. */
+/** The application's `on()` listeners. If a listener throws, the error is reported and the others still run. */
 export class EventHub {
   private readonly listeners = new Map<string, Set<Listener>>();
 
@@ -26,7 +26,7 @@ export class EventHub {
     if (listeners?.delete(listener) === true && listeners.size === 0) this.listeners.delete(type);
   }
 
-  /** Whether there are listeners to an event. */
+  /** Whether an event type has listeners. */
   has(type: string): boolean {
     // Hot path: called for each publish and delivery, mostly without any listener.
     return this.listeners.size > 0 && this.listeners.has(type);
@@ -35,14 +35,14 @@ export class EventHub {
   emit(event: { readonly type: string }): void {
     const listeners = this.listeners.get(event.type);
     if (listeners === undefined) return;
-    // A copy: listeners that are added meanwhile get only the next event.
+    // Iterates over a copy, so that a listener added during the call receives only the next event.
     for (const listener of [...listeners]) this.call(listener, event);
   }
 
   private call(listener: Listener, event: object): void {
     try {
       const result = listener(event as never);
-      // An unhandled rejection would end the process. `instanceof` does not know promises of another realm.
+      // An unhandled rejection would end the process. `instanceof` misses promises from another realm.
       if (types.isPromise(result)) result.catch(this.onListenerError);
     } catch (error) {
       this.onListenerError(error);
@@ -54,9 +54,9 @@ export class EventHub {
 export type EventNames<Events> = Readonly<Record<keyof Events, true>>;
 
 /**
- * Checks a listener. Returns a warning if it will never be called: Nest's docs listen to events of other transports, such
- * as `error`, and that must not keep an app from starting.
- * @throws InvalidOptionError (STAN_INVALID_OPTION) for a listener that is no function
+ * Returns a warning for an unknown event name. It does not throw, since examples in Nest's docs listen to events of
+ * other transports, such as `error`.
+ * @throws InvalidOptionError (STAN_INVALID_OPTION) if the listener is not a function
  */
 export function checkListener(owner: string, names: object, type: unknown, listener: unknown): string | undefined {
   const known = Object.keys(names);
@@ -75,7 +75,7 @@ export type CallbacksOf<Event extends { readonly type: string }> = {
 };
 
 /**
- * What happens to a connection; the status itself is on Nest's `status` observable.
+ * A connection event. The status itself is on Nest's `status` observable.
  * @publicApi
  */
 export type StanConnectionEvent = Exclude<DriverEvent, { readonly type: 'status' }>;

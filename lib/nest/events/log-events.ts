@@ -17,8 +17,8 @@ import { logLine } from '../log/log.js';
 import type { Line, LogFields, SafeLogger } from '../log/log.js';
 
 /**
- * Logs an event of a connection in one line, with its facts as fields. Of attempts that keep failing for one reason, only the
- * 1st, 2nd, 4th, 8th … is logged.
+ * Logs a connection event as one line with fields. If attempts keep failing for the same reason, only the 1st, 2nd,
+ * 4th, 8th … is logged.
  */
 export function logConnectionEvent(
   logger: SafeLogger,
@@ -82,7 +82,7 @@ function attemptLine(what: string, event: AttemptFailed): ConnectionLine | undef
   return { level: 'warn', text, fields: { subject, attempt, retryInMs, code: error.code } };
 }
 
-/** Logs an event of a delivery in one line. If an event keeps failing, only its 1st, 2nd, 4th, 8th … delivery is logged. */
+/** Logs a delivery event as one line. If an event keeps failing, only its 1st, 2nd, 4th, 8th … delivery is logged. */
 export function logDeliveryEvent(logger: SafeLogger, event: DeliveryEvent): void {
   const line = deliveryLine(event);
   if (line !== undefined) logLine(logger, { ...line, fields: toLogFields(event) });
@@ -142,7 +142,7 @@ function skippedLine(
   return { level: 'warn', text: `${prefix} ${stays} (delivery ${deliveries}): ${errorText(error)}` };
 }
 
-/** A handler that asks for a later run has not failed, so there is a warning without a stack. */
+/** A `RetryLaterException` is not a failure, so it is logged as a warning without a stack. */
 function failureLine(event: HandlerErrorEvent, prefix: string): Omit<Line, 'fields'> {
   const { error } = event;
   const text = `${prefix} ${failureText(event)}: ${errorText(error)}${isGuardRejection(error) ? guardAdvice : ''}`;
@@ -196,7 +196,7 @@ function getPrintableStack(error: unknown): string | undefined {
   return stack === undefined ? undefined : printableStack(stack);
 }
 
-/** Logs an event about early events in one line; a gap that stays open is a warning. */
+/** Logs parking and unparking at debug level, and a version gap that stays open as a warning. */
 export function logCountingEvent(logger: LoggerService, event: CountingEvent): void {
   if (event.type === 'gapOpen') {
     const { consumer, stream, key, expected, parked, since } = event;
@@ -213,7 +213,7 @@ export function logCountingEvent(logger: LoggerService, event: CountingEvent): v
   logger.debug?.(`${handler}: ${what} ${outcome}`);
 }
 
-/** Says which events a service never gets. */
+/** Logs the range of events that a service will never receive. */
 export function logEventsLost(logger: SafeLogger, event: EventsLostEvent): void {
   const { subject, queueGroup, durableName, from, to } = event;
   const service = queueGroup ?? durableName ?? 'this service';

@@ -8,8 +8,8 @@ import { isValidationFailure } from '../../core/errors/exception-detail.js';
 import { getThrowingPipe } from '../patches/pipe-errors.js';
 
 /**
- * Thrown by a handler that cannot handle the event yet, for example because it needs an earlier one. The event is not
- * acked, and not handled before the delay is over, even if the server delivers it sooner.
+ * Throw it from a handler that cannot handle the event yet, for example because it depends on an earlier one. The event
+ * is not acked, and is not handled again before the delay has passed, even if the server redelivers it sooner.
  * @publicApi
  */
 export class RetryLaterException extends RpcException {
@@ -18,9 +18,9 @@ export class RetryLaterException extends RpcException {
   }
 
   /**
-   * @param delayMs - earliest next try, in milliseconds from now; at least 0. Within ack wait it is tried again in this
-   * process, beyond it with the first redelivery after the delay. Another process that gets the redelivery does not know
-   * of it.
+   * @param delayMs - the minimum time until the next attempt, in milliseconds; at least 0. Within the ack wait the
+   * event is retried in this process; otherwise on the first redelivery after the delay. Another process that receives
+   * the redelivery does not know the delay.
    * @param reason - shown in logs and events
    */
   constructor(
@@ -35,14 +35,14 @@ export class RetryLaterException extends RpcException {
   }
 }
 
-/** Of any copy of this package. */
+/** Also recognizes the exceptions of other copies of this package. */
 export function isRetryLater(error: unknown): error is RetryLaterException {
   return hasBrand(error, 'RetryLaterException');
 }
 
 /**
- * Thrown by a handler when retrying cannot help. The event goes to the dead-letter subject; without one it stays pending
- * on the server, and this process does not retry it.
+ * Throw it from a handler when retrying cannot help. The event goes to the dead-letter subject; without one it stays
+ * pending on the server, and this process does not retry it.
  * @publicApi
  */
 export class NonRetriableException extends RpcException {
@@ -50,7 +50,7 @@ export class NonRetriableException extends RpcException {
     setBrand(this, 'NonRetriableException');
   }
 
-  /** @param error - what is wrong, as text or object; it is the cause that a dead letter shows */
+  /** @param error - a message or an object; the dead letter shows it as the cause */
   constructor(error: string | object) {
     super(error);
     this.name = new.target.name;
@@ -58,8 +58,8 @@ export class NonRetriableException extends RpcException {
 }
 
 /**
- * Says what the exceptions above and a failed validation mean for the next run. Recognizes them without `instanceof`,
- * since another copy of this package or of Nest may have made them.
+ * Classifies the exceptions above and validation failures. It avoids `instanceof` for them, since they may come from
+ * another copy of this package or of Nest.
  */
 export const exceptionClassifier: FailureClassifier = {
   isFinal: (error) =>
@@ -71,13 +71,13 @@ export const exceptionClassifier: FailureClassifier = {
   retryLaterMs: (error) => (isRetryLater(error) ? error.delayMs : undefined),
 };
 
-/** Nest's ValidationPipe throws 400 by default, or 422 by its option `errorHttpStatusCode`. */
+/** The statuses with which Nest's pipes reject a value: 400 by default, or 422 through `errorHttpStatusCode`. */
 const validationStatuses: readonly unknown[] = [400, 422];
 
 /**
- * Whether a pipe has refused the event, or the exception lists what is wrong with it, as a handler throws that validates by
- * itself. Any other 400 or 422 is a business error of code that also answers HTTP, such as "order 1 does not exist", and may
- * pass.
+ * True for a 400 or 422 that a pipe threw, or that lists validation errors, as a handler that validates its own input
+ * does. Any other 400 or 422 may be a transient business error from code shared with HTTP, such as "order 1 does not
+ * exist".
  */
 function isInvalidEvent(error: unknown): boolean {
   try {
@@ -86,11 +86,11 @@ function isInvalidEvent(error: unknown): boolean {
       if (!validationStatuses.includes(Reflect.apply(getStatus, error, []))) return false;
       return getThrowingPipe(error) !== undefined || listsProblems(Reflect.apply(getResponse, error, []));
     }
-    // The answer of a ValidationPipe, which a filter or a pipe of the app has made an RpcException of.
+    // The response of a ValidationPipe, wrapped in an RpcException by one of the app's filters or pipes.
     const given: unknown = typeof getError === 'function' ? Reflect.apply(getError, error, []) : undefined;
     return validationStatuses.includes((given as { statusCode?: unknown }).statusCode) && listsProblems(given);
   } catch {
-    // Not an object, or one with a getter that throws.
+    // Not an object, or it has a getter that throws.
     return false;
   }
 }

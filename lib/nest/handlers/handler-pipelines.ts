@@ -22,16 +22,15 @@ import type { CheckedHandlers, SubscribableHandler } from './handlers.js';
 import { ReplayInbox, toReplayGroups } from './replay-inbox.js';
 import type { HandlerRunner, ObservedHandler } from './run-handler.js';
 
-/** The ways into the handlers of a server: one pipeline each, and one for the dead letters that come back to a service. */
+/** The delivery pipelines of a server: one for each handler, and one for each inbox of replayed dead letters. */
 export class HandlerPipelines {
   private readonly pipelines: ReadonlyMap<SubscribableHandler, DeliveryPipeline>;
-  /** They only give dead letters to the pipelines of their handlers. */
+  /** These only forward dead letters to the pipelines of their handlers. */
   private readonly replays: ReadonlyMap<ReplayInbox, DeliveryPipeline>;
   /** Set once a handler or one of its batches needs the event store. */
   transactions: Gates | undefined;
   private readonly batchScopes: BatchScopes;
   private isStopped = false;
-  /** The handlers whose subject is a pattern. */
   private readonly wildcardHandlers: readonly SubscribableHandler[];
 
   constructor(
@@ -70,7 +69,7 @@ export class HandlerPipelines {
     return [...this.pipelines.values()].reduce((sum, pipeline) => sum + pipeline.runningCount(), 0);
   }
 
-  /** Begins nothing more. Resolves once nothing runs. */
+  /** Starts no new handlers. Resolves once none is running. */
   async stop(): Promise<void> {
     this.isStopped = true;
     const pipelines = [...this.pipelines.values(), ...this.replays.values()];
@@ -138,16 +137,16 @@ export class HandlerPipelines {
     return new DeliveryPipeline({
       ...basics,
       decode: ({ data }) => inbox.decode(data),
-      // The pipeline hands on what `decode` has returned.
+      // The pipeline passes on the result of `decode`.
       handle: (deadLetter, delivery) =>
         inbox.replay(deadLetter as DeadLetter, delivery, (handler, message, origin) =>
           this.getPipeline(handler).take(message, origin),
         ),
-      // A letter also waits while its handler has no free place, which says nothing about the handler.
+      // A dead letter also waits while its handler has no free slot, which does not mean that the handler is slow.
       emit: (event) => {
         if (event.type !== 'ackWaitNear') basics.emit(event);
       },
-      // What went well is reported by the pipeline of the handler.
+      // Successes are reported by the handler's own pipeline.
       hasListeners: () => false,
       storeDeadLetter: (target, deadLetter) => this.setup.storeDeadLetter(target, unwrapFailedReplay(deadLetter)),
     });
@@ -159,7 +158,7 @@ export class HandlerPipelines {
     return pipeline;
   }
 
-  /** Adds the pattern of its handler to an event of a gate. */
+  /** Adds the handler's wildcard pattern to an event from a gate. */
   private emit(event: DeliveryEvent | CountingEvent): void {
     if (this.wildcardHandlers.length > 0 && 'handler' in event) {
       const { handler, subject } = event;
@@ -205,15 +204,15 @@ export class HandlerPipelines {
 /** A handler or a replay inbox: each has a subscription and a pipeline. */
 export interface Subscribed {
   readonly subject: string;
-  /** As events and dead letters name it. */
+  /** The name in events and dead letters. */
   readonly name: string;
   readonly service: string;
   readonly options: ResolvedSubscriptionOptions;
-  /** True for an inbox, which only hands letters on to handlers. */
+  /** True for a replay inbox, which only forwards dead letters to handlers. */
   readonly isReplay?: boolean;
 }
 
-/** What the pipelines of a server need to know and to reach. */
+/** The options and dependencies of a server's pipelines. */
 export interface PipelinesSetup {
   readonly options: ResolvedServerOptions;
   /** For ack waits and retries. */
@@ -224,7 +223,7 @@ export interface PipelinesSetup {
   /** Whether the app listens to `handled`. */
   readonly hasListeners: () => boolean;
   readonly emit: (event: DeliveryEvent | CountingEvent) => void;
-  /** The event store failed while parked events were looked for. */
+  /** Polling the event store for parked events failed. */
   readonly onStoreFailure: (error: unknown) => void;
   readonly onAckDropped: (subscribed: Subscribed, message: DriverMessage) => void;
   readonly deadLetterRequests?: DeliveryPipelineSetup['deadLetterRequests'];

@@ -22,7 +22,7 @@ import { assertPattern, patternText } from '../metadata/handler-metadata.js';
 import type { RegisteredHandler } from './handler-registry.js';
 
 /**
- * Checks all handlers of a server, together, before anything is connected.
+ * Validates all handlers of a server, each alone and against the others, before anything is connected.
  * @throws InvalidOptionError, InvalidSubjectError, HandlerConflictError, MessagePatternUnsupportedError
  */
 export function checkHandlers(
@@ -40,30 +40,30 @@ export function countHandlers(count: number, state = ''): string {
   return count === 1 ? `1 ${state}handler` : `${count} ${state}handlers`;
 }
 
-/** The handlers of a server, checked together before anything is connected. */
+/** The result of {@link checkHandlers}. */
 export interface CheckedHandlers {
   readonly handlers: readonly SubscribableHandler[];
-  /** Those with the option `version` or `inbox`; `store` is there if there are any. */
+  /** The handlers with the option `version` or `inbox`. If there are any, `store` is set. */
   readonly transactional: readonly SubscribableHandler[];
   readonly store: StanEventStore | undefined;
 }
 
-/** A handler with all that its subscription needs. */
+/** A handler with its resolved subscription options. */
 export interface SubscribableHandler {
   readonly name: string;
   /**
-   * Its names in dead letters of earlier releases: after the class with the decorator, or after its place among the
+   * Its names in dead letters of earlier releases: by the class with the decorator, or by its position among the
    * handlers.
    */
   readonly formerNames: readonly string[];
   /** The service it belongs to, for dead letters: its queue group, else its durable name, else the client id. */
   readonly service: string;
-  /** False if the name of the service is new at each start. */
+  /** False if the service name is a client id that is generated at each start. */
   readonly hasStableService: boolean;
   readonly subject: string;
   readonly callback: MessageHandler;
   readonly options: ResolvedSubscriptionOptions;
-  /** Checks its events, if a contract has decorated the handler. */
+  /** Validates its events, if the handler has a contract's decorator. */
   readonly contract: ContractRules | undefined;
 }
 
@@ -90,7 +90,7 @@ function toSubscribable(handler: RegisteredHandler, index: number, server: Resol
   return { name, formerNames, service, hasStableService, subject, callback, options, contract: getContract(handler) };
 }
 
-/** A pattern may cover the subject of its own replays: each event would come back to it for ever. */
+/** A wildcard pattern may match its own replay subject, and would then receive each replayed event forever. */
 function assertNoReplayLoop(subject: string, { deadLetter }: ResolvedSubscriptionOptions, owner: string): void {
   if (deadLetter === undefined || !covers(subject, replaySubject(deadLetter.subject))) return;
   const expected = `a subject whose replays, on "${replaySubject(deadLetter.subject)}", are not handled by ${subject}`;
@@ -98,13 +98,13 @@ function assertNoReplayLoop(subject: string, { deadLetter }: ResolvedSubscriptio
 }
 
 function getContract({ options }: RegisteredHandler): ContractRules | undefined {
-  // Only a contract's own decorator puts anything there.
+  // Only a contract's decorator sets this key.
   return options[contractKey] as ContractRules | undefined;
 }
 
 /**
- * Two members of one queue group in one process would share its events, and a durable takes only one subscriber.
- * Without either, each subscription gets every event, so such handlers do not conflict.
+ * Two members of one queue group in one process would split its events, and a durable allows only one subscriber.
+ * Handlers with neither each receive every event, so they do not conflict.
  */
 function assertNoConflicts(handlers: readonly SubscribableHandler[]): void {
   const first = new Map<string, SubscribableHandler>();
@@ -121,7 +121,7 @@ function assertNoConflicts(handlers: readonly SubscribableHandler[]): void {
   }
 }
 
-/** The handlers of a server whose events count once, checked together. */
+/** Returns the handlers with the option `version` or `inbox`, after checking them against each other. */
 export function selectTransactionalHandlers(handlers: readonly SubscribableHandler[]): SubscribableHandler[] {
   const counted = handlers.filter(({ options }) => options.version !== undefined || options.inbox !== undefined);
   for (const handler of counted) assertStableService(handler);
@@ -150,7 +150,7 @@ export function requireStore({ store }: Pick<ResolvedServerOptions, 'store'>, ne
   return found;
 }
 
-/** Under a new name at each start everything would count again. */
+/** With a new service name at each start, every event would be applied again. */
 function assertStableService({ name, service, hasStableService, options }: SubscribableHandler): void {
   if (hasStableService || options.inbox?.consumer !== undefined) return;
   const option = options.version === undefined ? 'inbox' : 'version';
@@ -158,7 +158,7 @@ function assertStableService({ name, service, hasStableService, options }: Subsc
   throw new InvalidOptionError(option, expected, service, { owner: name });
 }
 
-/** One service counts a version, or an id, once: two handlers that share both would take each other's events. */
+/** A service applies each version or id once, so two handlers in the same scope would skip each other's events. */
 function assertNoStreamConflicts(handlers: readonly SubscribableHandler[]): void {
   const scopes = new Map<string, SubscribableHandler[]>();
   const streams = new Map<string, { readonly rules: string; readonly name: string }>();
@@ -194,7 +194,7 @@ function assertSameVersionRules(
   }
 }
 
-/** The name under which its events are counted, with `version` those of its subject; undefined if they are not. */
+/** The key under which the store records a handler's events; undefined if it records none. */
 function getDeduplicationScope(handler: SubscribableHandler): string | readonly string[] | undefined {
   const { version, inbox } = handler.options;
   if (version !== undefined) return [handler.service, version.stream];
@@ -202,8 +202,8 @@ function getDeduplicationScope(handler: SubscribableHandler): string | readonly 
 }
 
 /**
- * Returns the function that decodes a handler's events: by the deserializer, then checked and upcast if a contract has
- * decorated the handler. Its result is a {@link DecodedEvent} if the deserializer has returned headers too.
+ * Returns the function that decodes a handler's events: it deserializes, then validates and upcasts if the handler has
+ * a contract. The result is a {@link DecodedEvent} if the deserializer also returned headers.
  */
 export function createDecode(
   { contract }: SubscribableHandler,

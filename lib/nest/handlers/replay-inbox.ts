@@ -15,8 +15,8 @@ import { NonRetriableException } from './exceptions.js';
 import type { SubscribableHandler } from './handlers.js';
 
 /**
- * Takes dead letters back for the one handler that gave them up. Other handlers of the event, here and in other
- * services, do not get them. If a letter fails again, it returns to the dead-letter subject as the same letter.
+ * Delivers a replayed dead letter to the handler that failed it. Other handlers of the event, in this service or
+ * another, do not receive it. If it fails again, it returns to the dead-letter subject as the same dead letter.
  */
 export class ReplayInbox {
   readonly isReplay = true;
@@ -42,7 +42,7 @@ export class ReplayInbox {
     );
   }
 
-  /** Reads a letter. Throws if the bytes are none. */
+  /** Throws if the bytes are not a dead letter. */
   decode(bytes: Buffer): DeadLetter {
     const deadLetter = parseDeadLetter(bytes);
     if (deadLetter === undefined) throw new TypeError('not a dead letter');
@@ -50,8 +50,9 @@ export class ReplayInbox {
   }
 
   /**
-   * Gives the event of a letter to its handler. Resolves once the event has left it: with `left` if it is to come again. Other
-   * services on the same dead-letter subject get their own copy of each letter, so theirs are done at once.
+   * Dispatches the event of a dead letter to its handler. Resolves once the handler's pipeline is done with it, with
+   * `left` if it must be redelivered. Each service on a dead-letter subject receives its own copy, so those of other
+   * services are acked immediately.
    */
   replay(deadLetter: DeadLetter, delivery: Delivery, dispatch: Dispatch): Promise<'left' | undefined> | undefined {
     if (deadLetter.service !== this.service) return undefined;
@@ -83,8 +84,8 @@ export class ReplayInbox {
   }
 
   /**
-   * By subject and subscription; if there is none, by name, then by the names that earlier versions gave. A name that tells a
-   * handler's place among the others may have shifted since: then the subject's only plain `@EventPattern` is meant.
+   * Matches by subject and subscription, then by name, then by the names of earlier releases. A positional name may
+   * have shifted, so it falls back to the subject's plain `@EventPattern` handlers.
    */
   private findHandlers(deadLetter: DeadLetter): readonly SubscribableHandler[] {
     const ofSubject = this.group.handlers.filter(({ subject }) => covers(subject, deadLetter.subject));
@@ -99,21 +100,21 @@ export class ReplayInbox {
   }
 }
 
-/** Of handlers whose patterns overlap, the one that a letter is from; several if that is not known. */
+/** Among handlers with overlapping patterns, the one that produced a dead letter; several if that is ambiguous. */
 function resolveOverlap(
   handlers: readonly SubscribableHandler[],
   deadLetter: DeadLetter,
 ): readonly SubscribableHandler[] {
   const { pattern } = deadLetter.subscription ?? {};
   const named = handlers.filter(({ name }) => name === deadLetter.handler);
-  // Letters of earlier releases do not have the pattern.
+  // Dead letters of earlier releases do not record the pattern.
   if (pattern === undefined && named.length === 1) return named;
   const reader = handlers.find(({ subject }) => subject === (pattern ?? deadLetter.subject));
   if (reader !== undefined) return [reader];
   return named.length > 0 ? named : handlers;
 }
 
-/** Letters wait here for their handlers, as during a pause, and must not keep those of other handlers from coming. */
+/** Large, so that dead letters waiting for a paused handler do not block those of other handlers. */
 const maxInFlight = 1_024;
 
 /** Handlers of one service that share a dead-letter subject, and so its replay subject. */
@@ -123,7 +124,7 @@ interface ReplayGroup {
   readonly handlers: readonly SubscribableHandler[];
 }
 
-/** Gives an event to a handler; see `DeliveryPipeline`. */
+/** Hands an event to a handler's `DeliveryPipeline`. */
 type Dispatch = (handler: SubscribableHandler, message: DriverMessage, origin: Origin) => void;
 
 /** The replay groups of a server: one per dead-letter subject and service. */
@@ -145,8 +146,8 @@ function isPositionalName(handler: string): boolean {
 }
 
 /**
- * The inbox's queue group and durable. If the client id is generated at each start it has none, since each start would
- * leave a durable behind.
+ * The inbox's queue group and durable. With a generated client id it has neither, since each start would leave a
+ * durable behind.
  */
 function getConsumerOptions({ service, handlers }: ReplayGroup): StanSubscriptionOptions {
   if (!handlers.every((handler) => handler.hasStableService)) return { startAt: 'new' };

@@ -16,9 +16,10 @@ export class HandlerRunner {
   constructor(private readonly setup: RunnerSetup) {}
 
   /**
-   * Runs a handler to its end. Returns undefined if it has already finished; rejects if it failed, and never throws.
-   * @param sequence - by which the pipeline knows the delivery; a replay has one of its own
-   * @param transaction - in which the event counts, if the handler has the option `version` or `inbox`
+   * Runs a handler to completion. Returns undefined if it finished synchronously; rejects if it failed, and never
+   * throws.
+   * @param sequence - identifies the delivery in its pipeline; a replay has its own
+   * @param transaction - set if the handler has the option `version` or `inbox`
    */
   run(
     { handler, observer, batchScope }: ObservedHandler,
@@ -105,16 +106,16 @@ export class HandlerRunner {
   }
 }
 
-/** What stays the same for all runs of a server's handlers. */
+/** Shared by all handlers of a server. */
 interface RunnerSetup {
-  /** What telemetry learns about the connection of a run. */
+  /** The connection attributes for telemetry. */
   readonly connection: Pick<HandleAbout, 'clientId' | 'broker' | 'messagingSystem' | 'serverAddress' | 'serverPort'>;
-  /** Undefined if the app has set none; asked before each run, since an app may set them at any time. */
+  /** Undefined if the app has set none. Called before each run, since an app can set them at any time. */
   readonly hooks: () => ProcessingHooks | undefined;
   readonly onHookFailure: (what: string, error: unknown) => void;
 }
 
-/** Nest's hooks around each run; see `Server.setOnProcessingStartHook()`. An app may give async ones. */
+/** Nest's hooks around each run; see `Server.setOnProcessingStartHook()`. They may be async. */
 export interface ProcessingHooks {
   readonly transportId: symbol;
   readonly start: (transportId: symbol, context: StanContext, done: () => Promise<void>) => unknown;
@@ -141,7 +142,7 @@ function callHandler(
       return isThenable(result) ? Promise.resolve(result).then(untilComplete) : untilComplete(result);
     }
     const returned: unknown = callback(data, context);
-    // The `then` of a subclass may return anything; `Promise.resolve()` copes with that.
+    // `then()` of a Promise subclass may return anything; `Promise.resolve()` normalizes that.
     return Promise.resolve(returned).then(
       (result) => untilMethodEnds(context, ackWaitMs, untilComplete(result)),
       (error: unknown) => failOnceMethodEnds(context, ackWaitMs, error),

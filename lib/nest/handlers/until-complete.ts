@@ -1,13 +1,13 @@
 import { from, isObservable } from 'rxjs';
 import type { ObservableInput } from 'rxjs';
 
-/** The keys by which streams of other libraries, and of other copies of rxjs, are known. */
+/** The interop key of observables from other libraries, and from other copies of rxjs. */
 const observableKey = (Symbol as { readonly observable?: symbol }).observable ?? '@@observable';
 
 /**
- * Waits until the work that a handler has returned is done: a stream until it completes, a generator or any async iterable
- * (Node and web streams too) until its end, and likewise everything that these yield. Their values are not used. Returns
- * undefined for all other values, and rejects if the work fails.
+ * Waits for the work that a handler returned: an observable until it completes, an iterator or async iterable
+ * (including Node and web streams) until it ends, and recursively for the values they yield. Returns undefined for any
+ * other value, and rejects if the work fails.
  */
 export function untilComplete(result: unknown): Promise<void> | undefined {
   if (typeof result !== 'object' || result === null) return undefined;

@@ -1,16 +1,16 @@
 import { StanError } from '../../core/errors/base.js';
 import { Expect, ExpectGiven, ExpectWholeNumber, isObject, readOptionGroup } from '../../core/options/rules.js';
 
-/**
- * Checks the rules.
- * @throws InvalidOptionError (STAN_INVALID_OPTION)
- */
+/** @throws InvalidOptionError (STAN_INVALID_OPTION) */
 export function parseLagRules(options: HealthLagOptions): LagRules {
   // `readOptionGroup` has checked that the required options are there.
   return readOptionGroup(HealthLagOptions, options, { owner: 'StanHealthIndicator', path: 'lag' }) as LagRules;
 }
 
-/** Judges health by the lag of all subscriptions. Never rejects: an unknown lag is no reason to stop traffic. */
+/**
+ * Derives a health status from the lag of all subscriptions. Never rejects: an unknown lag is no reason to stop
+ * traffic.
+ */
 export async function checkLag(
   { of: source, degradedAbove = Infinity, downAbove = Infinity }: LagRules,
   subscriptions: readonly HealthSubscription[],
@@ -43,7 +43,7 @@ export interface HealthLag {
 }
 
 /**
- * Knows the lag of subscriptions: a `StanLag`.
+ * Reports the lag of subscriptions, as `StanLag` does.
  * @publicApi
  */
 export interface HealthLagSource {
@@ -66,13 +66,13 @@ export interface HealthSubscription {
  * @publicApi
  */
 export class HealthLagOptions {
-  /** Knows the lag of the subscriptions. Limits: a `StanLag`, or an object with a method `of`. */
+  /** The source of the lag. Limits: a `StanLag`, or an object with a method `of`. */
   @ExpectGiven('a StanLag')
   @Expect('a StanLag', (value) => isObject(value) && typeof (value as { of?: unknown }).of === 'function')
   declare readonly of: HealthLagSource;
   /**
-   * The subscriptions to check. Without this option: those of the `ServerStan`s among the sources. Limits: an array of
-   * `{ subject, queueGroup?, durableName?, clientId? }`.
+   * The subscriptions to check; by default those of the `ServerStan`s among the sources. Limits: an array of `{
+   * subject, queueGroup?, durableName?, clientId? }`.
    */
   @Expect('an array of { subject, queueGroup, durableName }', isSubscriptions)
   readonly subscriptions?: readonly HealthSubscription[];
@@ -93,25 +93,25 @@ export class HealthLagOptions {
 
 export type LagRules = Pick<HealthLagOptions, 'of' | 'subscriptions' | 'degradedAbove' | 'downAbove'>;
 
-/** A source that knows its own subscriptions, as `ServerStan` does. */
+/** A source that lists its own subscriptions, as `ServerStan` does. */
 export interface SubscribedSource {
   load(): readonly HealthSubscription[];
-  /** Gaps in the versions of entities that stay open; see `ServerStan.openGapCount()`. */
+  /** See `ServerStan.openGapCount()`. */
   openGapCount?(): number;
-  /** Why events stay unhandled; see `ServerStan.problems()`. */
+  /** See `ServerStan.problems()`. */
   problems?(): readonly string[];
 }
 
 /**
- * What a result says beside the connections.
+ * The fields of a health result other than the connection states.
  * @publicApi
  */
 export interface LagHealth {
-  /** Events that are not handled yet, by subscription; `null` for a subscription that the server does not know. */
+  /** Unhandled events by subscription; `null` for a subscription that does not exist on the server. */
   readonly lag?: Readonly<Record<string, number | null>>;
-  /** Why the lag is not known. */
+  /** Why the lag could not be read. */
   readonly lagError?: string;
-  /** Why events stay unhandled although the connections work; see `ServerStan.problems()`. */
+  /** Why events are not handled although the connections work; see `ServerStan.problems()`. */
   readonly problems?: readonly string[];
 }
 

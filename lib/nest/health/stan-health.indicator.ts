@@ -7,9 +7,9 @@ import type { StanOutbox } from '../stan-outbox.js';
 import type { HealthLagOptions, HealthSubscription, LagHealth, LagRules, SubscribedSource } from './lag-health.js';
 
 /**
- * Health of STAN connections, in the shape of @nestjs/terminus: `up` only while a session is open, its transport is
- * connected and every subscription is in place; `down` in all other states. Opens no connection of its own, but has a
- * client connect that was made by hand, which would otherwise wait for its first event.
+ * A health indicator for @nestjs/terminus: `up` only while each session is open, its transport is connected and every
+ * subscription is active; otherwise `down`. It opens no connection itself, but a check makes a client connect that was
+ * created with `new` and would otherwise wait for its first event.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) from the constructor
  * @publicApi
  */
@@ -20,12 +20,12 @@ export class StanHealthIndicator {
   private readonly sources: Readonly<Record<string, StanHealthSource>>;
   private readonly outbox: StanOutbox | undefined;
   private readonly servers: readonly SubscribedSource[];
-  /** Those that have not begun to connect. */
+  /** Sources that have not started connecting. */
   private readonly idle = new Set<StanHealthSource>();
 
-  /** @param sources - the connections to watch, by the name under which the result shows them */
+  /** @param sources - the connections to monitor, by their name in the result */
   constructor(sources: Readonly<Record<string, StanHealthSource>>, { lag, outbox }: StanHealthOptions = {}) {
-    // Nest makes it without an argument if it stands among the providers by its class.
+    // Nest passes no argument if the class is listed in `providers`.
     if ((sources as object | undefined) === undefined)
       throw new InvalidOptionError('sources', sourcesExpected, sources, { owner });
     this.lag = lag === undefined ? undefined : parseLagRules(lag);
@@ -63,10 +63,10 @@ export class StanHealthIndicator {
   }
 
   /**
-   * Checks the connections, the problems of the servers and, with the option `lag`, the lag of the subscriptions. Only
-   * for readiness: in a liveness probe a backlog would restart every replica at once, and grow with each restart. Never
-   * rejects: if the monitoring port does not answer, the result is `degraded`. `Status` is only for the compiler: the
-   * types of Terminus 11 know `up` and `down` only.
+   * Checks the connections, the servers' problems and, with the option `lag`, the lag of the subscriptions. Use it for
+   * readiness only: in a liveness probe a backlog would restart every replica at once, and grow with each restart.
+   * Never rejects: if the monitoring port does not respond, the result is `degraded`. `Status` exists for Terminus 11,
+   * whose types allow only `up` and `down`.
    */
   async check<Key extends string = 'stan', Status extends StanHealthStatus = StanHealthStatus>(
     key: Key = 'stan' as Key,
@@ -96,7 +96,7 @@ export class StanHealthIndicator {
     return { [key]: result } as unknown as Record<Key, StanHealthResult<Status>>;
   }
 
-  /** Stops watching. */
+  /** Unsubscribes from the sources. */
   close(): void {
     for (const subscription of this.subscriptions) subscription.unsubscribe();
   }
@@ -106,7 +106,7 @@ export class StanHealthIndicator {
   }
 }
 
-/** A probe is asked every few seconds, and a service may have thousands of handlers. */
+/** Probes run every few seconds, and a service may have thousands of handlers. */
 function truncateProblems(problems: readonly string[]): readonly string[] {
   const rest = problems.length - maxProblems;
   return rest > 0 ? [...problems.slice(0, maxProblems), `and ${rest} more: see problems() of the server`] : problems;
@@ -114,21 +114,21 @@ function truncateProblems(problems: readonly string[]): readonly string[] {
 
 const maxProblems = 20;
 
-/** Has a connection to watch: a `ServerStan`, a `ClientStan`, or a Nest app that runs on them. */
+/** A connection to monitor: a `ServerStan`, a `ClientStan`, or a Nest app that runs on them. */
 export interface StanHealthSource {
   readonly status: Observable<StanStatus>;
-  /** Begins to connect; Nest calls it of clients that it knows. */
+  /** Starts connecting. Nest calls it only on clients that are providers. */
   onApplicationBootstrap?(): void;
-  /** False if it has nothing to connect for; then health leaves it out. @internal */
+  /** False if it does not need a connection; health then leaves it out. @internal */
   isUsed?(): boolean;
 }
 
 /**
- * Further options of health.
+ * Options of `StanHealthIndicator`.
  * @publicApi
  */
 export interface StanHealthOptions {
-  /** `check()` also judges the lag of subscriptions. */
+  /** Makes `check()` include the lag of subscriptions. */
   readonly lag?: HealthLagOptions;
   /**
    * `check()` also reports the problems of this outbox, and is `degraded` instead of `down` while a lost connection is being
@@ -138,14 +138,15 @@ export interface StanHealthOptions {
 }
 
 /**
- * The result of `check()`: everything works; events are late, unhandled or of unknown lag; a connection is down.
+ * `up`: everything works. `degraded`: events are late or unhandled, or the lag is unknown. `down`: a connection is
+ * down.
  * @publicApi
  */
 export type StanHealthStatus = 'up' | 'degraded' | 'down';
 
 /**
- * One indicator's part of a health check. `degraded` is answered with 200: Terminus 12 shows it, Terminus 11 does not know
- * it and leaves the indicator out of its answer.
+ * One indicator's part of a health check. `degraded` responds with 200: Terminus 12 shows it, and Terminus 11 leaves
+ * the indicator out of its response.
  * @publicApi
  */
 export interface StanHealthResult<Status extends StanHealthStatus = StanHealthStatus> extends LagHealth {
@@ -160,7 +161,7 @@ const sourcesExpected =
   'the connections to watch. With StanModule.forRoot() leave the class out of "providers": the module provides it; without, ' +
   'provide it as { provide: StanHealthIndicator, useFactory: () => new StanHealthIndicator({ server, client }) }';
 
-/** What a result shows beside the connections. */
+/** Keys of the result that a source's name would overwrite. */
 const reservedNames: ReadonlySet<string> = new Set(['status', 'openGaps', 'lag', 'lagError', 'lagStatus']);
 
 function isSubscribed(source: StanHealthSource): source is StanHealthSource & SubscribedSource {

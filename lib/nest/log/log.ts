@@ -9,15 +9,15 @@ import { isPromise } from '../../core/payload/codec.js';
 type Level = 'log' | 'error' | 'warn' | 'debug' | 'verbose' | 'fatal';
 
 /**
- * Nest's logger in front of the application's own. If that one throws or rejects, neither a delivery nor the process
- * ends; a process warning says so once, since there is no log for it. Every text becomes one line.
+ * A Nest logger that shields the transport from the application's logger. If that logger throws or rejects, deliveries
+ * continue, and one process warning reports it. Every message is escaped to a single line.
  */
 export class SafeLogger extends Logger {
   private readonly guards = new WeakMap<LoggerService, LoggerService>();
   private hasWarned = false;
   private fieldsWanted: boolean | undefined;
 
-  /** A `target` gets the lines in place of the application's logger. */
+  /** If `target` is given, it receives the lines instead of the application's logger. */
   constructor(
     context?: string,
     private readonly target?: LoggerService,
@@ -33,23 +33,23 @@ export class SafeLogger extends Logger {
     return logger === this || logger === this.target;
   }
 
-  /** Whether the logger gets fields beside the text; undefined lets the kind of logger decide. */
+  /** Whether the logger receives structured fields; undefined decides by the kind of logger. */
   wantFields(wanted: boolean | undefined): void {
     this.fieldsWanted = wanted;
   }
 
-  /** Nest calls this logger, also for lines that it has buffered, and ignores the promise of an asynchronous one. */
+  /** Nest calls this logger, for buffered lines too, and ignores the promise that an asynchronous logger returns. */
   override get localInstance(): LoggerService {
     const logger = this.applicationLogger;
     return logger === undefined || logger.constructor === ConsoleLogger ? super.localInstance : this.getGuard(logger);
   }
 
-  /** The application's own logger; undefined if it has turned logging off. */
+  /** The application's own logger; undefined if logging is turned off. */
   get applicationLogger(): LoggerService | undefined {
     return this.target ?? super.localInstance;
   }
 
-  /** How the logger takes a line. */
+  /** The format in which the logger accepts a line. */
   get form(): LogFormat {
     if (this.fieldsWanted === false) return 'text';
     return detectFormat(this.applicationLogger) ?? (this.fieldsWanted === true ? 'object' : 'text');
@@ -75,7 +75,7 @@ export class SafeLogger extends Logger {
     super.debug(onOneLine(message), ...rest);
   }
 
-  /** Logs that a function of the application has failed, whatever it threw. */
+  /** Logs an error thrown by application code, which may be any value. */
   failed(what: string, thrown: unknown): void {
     const { message, stack } = describeError(thrown);
     this.error(`${what} failed: ${message}`, ...(stack === undefined ? [] : [printableStack(stack)]));
@@ -122,7 +122,7 @@ export class SafeLogger extends Logger {
 /** Every pino logger has this symbol, in all versions. */
 const pinoMark = Symbol.for('pino.serializers');
 
-/** Recognizes pino and winston, even inside the loggers of nestjs-pino (two steps) and nest-winston (one). */
+/** Recognizes pino and winston, also when wrapped by nestjs-pino (two levels) or nest-winston (one). */
 function takesObjects(logger: unknown, steps = 2): boolean {
   if (typeof logger !== 'object' || logger === null) return false;
   if (pinoMark in logger || ('transports' in logger && 'configure' in logger)) return true;
@@ -130,18 +130,18 @@ function takesObjects(logger: unknown, steps = 2): boolean {
 }
 
 /**
- * Nest's own logger from 12.5 on has fields as `params` in its JSON; nestjs-pino takes them before the text; pino and
- * winston take one object; any other logger may call methods of a string.
+ * `params`: Nest's own logger, from 12.5 on. `fieldsFirst`: nestjs-pino. `object`: pino and winston. `text`: any other
+ * logger, since it may call string methods on the message.
  */
 type LogFormat = 'params' | 'fieldsFirst' | 'object' | 'text';
 
-/** Undefined for a logger that is not known to take fields. */
+/** Undefined for a logger that is not known to accept fields. */
 function detectFormat(logger: LoggerService | undefined): LogFormat | undefined {
   if (logger instanceof ConsoleLogger) return 'stringifyParams' in logger ? 'params' : 'text';
   if (logger === undefined || !takesObjects(logger)) return undefined;
   // Both loggers of nestjs-pino have a `contextName`.
   if (!('contextName' in logger)) return 'object';
-  // Its NativeLogger takes what Nest's own logger takes.
+  // Its NativeLogger accepts the same arguments as Nest's own logger.
   if ('structuredParams' in logger) return logger.structuredParams === true ? 'params' : undefined;
   return 'fieldsFirst';
 }
@@ -150,22 +150,21 @@ function onOneLine(message: unknown): unknown {
   return typeof message === 'string' ? printable(message) : message;
 }
 
-/** The facts of a line as fields. Unknown ones are left out. */
+/** The structured fields of a log line. Undefined ones are left out. */
 export interface LogFields {
   readonly subject?: string | undefined;
   readonly sequence?: number | undefined;
   readonly handler?: string | undefined;
   readonly delivery?: number | undefined;
   readonly traceId?: string | undefined;
-  /** Of the connection. */
   readonly clientId?: string | undefined;
   /** The name of the event in `on()`. */
   readonly event?: string | undefined;
   readonly attempt?: number | undefined;
   readonly retryInMs?: number | undefined;
-  /** How long the session was away, or the server silent. */
+  /** How long the session was down, or the server unresponsive. */
   readonly downMs?: number | undefined;
-  /** Of a `StanError`. */
+  /** The code of a `StanError`. */
   readonly code?: string | undefined;
 }
 
@@ -173,17 +172,16 @@ type LineLevel = 'log' | 'warn' | 'error' | 'debug';
 
 const colors = { log: 'green', warn: 'yellow', error: 'red', debug: 'magentaBright' } as const;
 
-/** A line for the log. */
 export interface Line {
   readonly level: LineLevel;
   readonly text: string;
   readonly fields: LogFields;
   readonly stack?: string | undefined;
-  /** Of the error that has the stack; the text contains it. */
+  /** The message of the error that `stack` belongs to; `text` contains it. */
   readonly errorMessage?: string | undefined;
 }
 
-/** Writes a line. Its text is complete; loggers that show fields get the facts as fields too. */
+/** Writes a line. The text is complete by itself; structured loggers also receive the fields. */
 export function logLine(logger: SafeLogger, line: Line): void {
   const { level, text, fields, stack } = line;
   const message = fields.traceId === undefined ? text : `${text} [trace ${fields.traceId}]`;
@@ -194,11 +192,11 @@ export function logLine(logger: SafeLogger, line: Line): void {
       logger[level](message, hiddenInText(known), ...rest);
       break;
     case 'fieldsFirst':
-      // nestjs-pino takes the last argument for the context.
+      // nestjs-pino treats the last argument as the context.
       logger[level]({ ...known, ...errorField(line) }, printable(message), ...(logger.hasContext ? [] : [undefined]));
       break;
     case 'object':
-      // SafeLogger makes texts printable, not objects.
+      // SafeLogger escapes strings, but not objects.
       logger[level](new LogLine(level, printable(message), known), ...rest);
       break;
     case 'text':

@@ -20,7 +20,7 @@ export function getNestPatterns(method: object): NestPatterns | undefined {
   };
 }
 
-/** Nest's metadata of a method. It keeps only the topmost decorator. */
+/** Nest's metadata on a method. Only that of the topmost pattern decorator is kept. */
 export interface NestPatterns {
   readonly patterns: readonly unknown[];
   readonly transport: unknown;
@@ -28,7 +28,7 @@ export interface NestPatterns {
   readonly isMessageHandler: boolean;
 }
 
-/** Nest's names for the metadata of its decorators (@nestjs/microservices 11 and 12, constants). */
+/** Nest's metadata keys (@nestjs/microservices 11 and 12, constants). */
 const metadata = {
   pattern: 'microservices:pattern',
   transport: 'microservices:transport',
@@ -41,7 +41,7 @@ export const patternMetadataKey = metadata.pattern;
 /** Nest's PatternHandler.MESSAGE. */
 const messageHandler = 1;
 
-/** Removes the options of a decorator further down, so that they do not mix with those of the next one. */
+/** Removes the options of a lower decorator, so that they do not mix with those of the next one. */
 export function clearExtras(method: object): void {
   Reflect.defineMetadata(metadata.extras, {}, method);
 }
@@ -52,9 +52,9 @@ export function getDeclarations(extras: Readonly<Record<PropertyKey, unknown>>):
 }
 
 /**
- * The subject that a pattern stands for. An object has the subject that Nest's transports give it, such as
- * `{"event":"placed"}`. From a RegExp, a symbol or a class instance without fields Nest would make a subject that no
- * event has, or throw.
+ * Returns the subject for a pattern. An object is normalized as in Nest's transports, for example to
+ * `{"event":"placed"}`. A RegExp, a symbol or a class instance without fields is rejected, since Nest would throw or
+ * produce a subject that matches no event.
  * @throws InvalidSubjectError (STAN_INVALID_SUBJECT)
  */
 export function assertPattern(pattern: unknown, owner?: string): string {
@@ -79,7 +79,7 @@ function isObjectPattern(pattern: unknown): pattern is object {
   return Object.keys(pattern).length > 0;
 }
 
-/** A pattern as it appears in an error. */
+/** Formats a pattern for an error message. */
 export function patternText(pattern: unknown): string {
   return typeof pattern === 'string' ? `'${pattern}'` : describeValue(pattern);
 }
@@ -88,7 +88,7 @@ export function patternText(pattern: unknown): string {
 export interface DeclaredPattern {
   readonly pattern: unknown;
   readonly options: StanSubscriptionOptions;
-  /** The server that it is for; `undefined` for every server of the app. */
+  /** The transport id of its server; `undefined` for every server of the app. */
   readonly transport: unknown;
 }
 
@@ -103,7 +103,7 @@ export interface MethodDeclarations {
 }
 
 /**
- * The key under which `@StanEventPattern` adds its declarations to the extras of Nest's decorator. A symbol, so that it
- * is not checked as an option; registered, so that another copy of this package knows it too.
+ * The key under which `@StanEventPattern` adds its declarations to the extras of Nest's decorator. A symbol key is not
+ * validated as an option, and a registered symbol is shared with other copies of this package.
  */
 export const declarationsKey: unique symbol = Symbol.for('nestjs-stan.declarations') as never;

@@ -2,8 +2,8 @@ import { getNestPatterns } from './handler-metadata.js';
 
 /**
  * Restores the metadata of handlers whose method another decorator has replaced, for example to measure, trace or retry
- * it. Nest reads patterns, guards, interceptors, pipes and filters from the function that is on the class, and ignores
- * one without a pattern. Call this before Nest, or a document, reads a controller.
+ * it. Nest reads patterns, guards, interceptors, pipes and filters from the function on the class, and ignores a
+ * function without a pattern. Call this before Nest or the AsyncAPI generator reads a controller.
  * @param prototype - of the controller; its base classes are included
  */
 export function restoreReplacedMethods(prototype: object): void {
@@ -16,7 +16,7 @@ export function restoreReplacedMethods(prototype: object): void {
 }
 
 /**
- * Remembers the method that a decorator is applied to. If it has replaced a method that had decorators, it gets their
+ * Records the method that a decorator is applied to. A function that has replaced a decorated method inherits its
  * metadata. `target` is the prototype, or the class of a static method.
  */
 export function rememberDecorated(target: object, key: PropertyKey, method: object): void {
@@ -36,7 +36,7 @@ export function getDecoratedMethods(target: object): Map<PropertyKey, object> {
 /** Shared between copies of this package. */
 const decoratedKey = Symbol.for('nestjs-stan.decoratedMethods');
 
-/** Each decorator adds to these lists of Nest's; for all other metadata the topmost decorator wins. */
+/** Nest's decorators append to these lists; for all other metadata the topmost decorator wins. */
 const enhancerLists: readonly unknown[] = ['__guards__', '__interceptors__', '__pipes__', '__exceptionFilters__'];
 
 function copyMetadata(from: object, to: object): void {

@@ -21,8 +21,9 @@ import { StanLag, StanMonitoring } from '../../monitoring/index.js';
 import { isHttpUrls } from '../../monitoring/monitoring-options.js';
 
 /**
- * A service by its name. All else follows from the name and from the environment variables that the commands read too
- * (`NATS_URL`, `NATS_CLUSTER_ID`, `NATS_DRIVER` …), and can be set beside it: every option of `ServerStan` and `ClientStan`.
+ * Options of `StanModule.forRoot()`. Only `service` is required. Defaults come from that name and from the environment
+ * variables that the CLI also reads (`NATS_URL`, `NATS_CLUSTER_ID`, `NATS_DRIVER` …); every option of `ServerStan` and
+ * `ClientStan` overrides them.
  * @publicApi
  */
 export interface StanServiceOptions extends Partial<StanServerOptions>, Partial<StanClientOptions> {
@@ -39,12 +40,12 @@ class OwnServiceOptions {
   readonly outbox?: boolean;
 }
 
-/** What the parts of a service are made of. */
+/** The complete options for the providers of a service. */
 export interface ServiceSettings {
   readonly server: StanServerOptions;
   readonly client: StanClientOptions;
   readonly hasOutbox: boolean;
-  /** What a failed connection may be about: variables that are not set, with what was taken instead. */
+  /** Unset variables and the defaults used instead, for the message of a failed connection. */
   readonly missing: readonly string[];
 }
 
@@ -62,7 +63,7 @@ export async function resolveSettings(options: Partial<StanServiceOptions>): Pro
   const test = testEnvironment.getStore();
   const env = test?.variables ?? process.env;
   const given = pick(options, groups);
-  // In a test its broker wins over the address of the service.
+  // In a test, the harness's broker overrides the service's address.
   const own = test === undefined ? given : { ...without(given, getAddressOptionNames(test)), ...test.options };
   await test?.onControl?.(own.control ?? getControlSubject(service));
   const driver = own.driver ?? (await loadDriver(env));
@@ -93,8 +94,8 @@ function getAddressOptionNames({ keepsDriver }: TestEnvironment): readonly strin
 }
 
 /**
- * A pod keeps its name while its containers restart, in a StatefulSet also over deploys. Elsewhere, and for several
- * processes in one pod, each start gets an id of its own.
+ * A pod keeps its name when its containers restart, and in a StatefulSet also across deploys. Outside Kubernetes, and
+ * with several processes in one pod, each start gets a unique id.
  */
 export function defaultClientId(service: string, env: Environment, host: string = hostname()): string | (() => string) {
   const isAlone = cluster.isPrimary && readVariable(env, 'NODE_APP_INSTANCE') === undefined;
@@ -103,7 +104,7 @@ export function defaultClientId(service: string, env: Environment, host: string 
   return pod.startsWith(`${service}-`) ? pod : `${service}-${pod}`;
 }
 
-/** Server and client are two sessions, and STAN gives an id to one of them only. */
+/** Server and client are separate sessions, and STAN allows one session for each client id. */
 function toPublisherId(id: string | (() => string)): string | (() => string) {
   return typeof id === 'string' ? `${id}-publisher` : () => `${id()}-publisher`;
 }
@@ -118,7 +119,7 @@ async function loadDriver(env: Environment): Promise<StanDriverChoice | undefine
   if (name === 'stan') return undefined;
   if (name !== 'jetstream')
     throw new InvalidOptionError('NATS_DRIVER', 'stan or jetstream', name, { owner: 'the environment' });
-  // Loaded only by those who use it.
+  // Imported lazily, since it needs an optional peer dependency.
   const { jetstream } = await import('../../jetstream/jetstream.js');
   return jetstream();
 }
@@ -158,7 +159,7 @@ function findMissingVariables(
   ];
 }
 
-/** By name, so that the options may be an object of a class, as for the server and the client themselves. */
+/** Reads by name, so that the options may be a class instance with getters, as `ServerStan` and `ClientStan` allow. */
 function pick<Options extends object>(options: Options, wanted: readonly (new () => object)[]): Options {
   const names = [...new Set(wanted.flatMap(getOptionNames))];
   return Object.fromEntries(names.map((name) => [name, options[name as keyof Options]])) as Options;

@@ -3,9 +3,9 @@ import { createRequire } from 'node:module';
 import { isAbsolute } from 'node:path';
 
 /**
- * The copies of @nestjs/microservices on which the app may run: the one that this package imports, and those that the
- * calling files would import. They differ in a repository whose services use different versions of Nest, since npm
- * installs nestjs-stan once, beside one of them.
+ * The copies of @nestjs/microservices that the app may run on: the one that this package imports, and those that the
+ * calling files would import. They differ in a monorepo whose services use different versions of Nest, since npm hoists
+ * nestjs-stan next to one of them.
  */
 export function findNestCopies(): ReadonlySet<NestCopy> {
   const copies = new Map<string | undefined, NestCopy>([[resolveNest(import.meta.url), ownNest]]);

@@ -13,30 +13,30 @@ import type { StanPause } from '../../core/delivery/pauses.js';
 import type { Driver, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import { NewerEventVersionError } from '../../core/errors/delivery.js';
 
-/** How long a start waits for the last event of the control channel. STAN does not say that a channel is empty. */
+/** How long a start waits for the last event of the control channel. STAN does not report that a channel is empty. */
 const emptyAfterMs = 1_000;
-/** How long a slow server may take to send an event that it says it has. */
+/** How long a start waits for that event if the server has reported that there is one. */
 const sentAfterMs = 30_000;
 
-/** The channel of a service that says which of its subjects are paused; see {@link encodePauses}. */
+/** The channel on which a service stores which of its subjects are paused; see {@link encodePauses}. */
 export class ControlChannel {
-  /** Of the pauses that stand on the channel, if only a newer release can read them. */
+  /** The format version of the stored pauses, if only a newer release can read them. */
   private newerVersion: number | undefined;
   private readonly history = new PauseHistory();
-  /** What this instance has published last. */
+  /** The last message that this instance published. */
   private own: Buffer | undefined;
 
   constructor(
     private readonly driver: Driver,
     private readonly subject: string,
     private readonly store: (subject: string, data: Buffer, headerText: string) => Promise<void>,
-    /** Called if the changes of others could not be stored again. */
+    /** Called if a concurrent change by another instance could not be restored. */
     private readonly onFailure: (error: unknown) => void,
     /** Kept up to date with the requests of `dead-letters add`, which share this channel. */
     private readonly requests: DeadLetterRequests,
   ) {}
 
-  /** Why its pauses are not followed here; `undefined` if they are. */
+  /** Why this instance ignores the stored pauses; `undefined` if it applies them. */
   get problem(): string | undefined {
     if (this.newerVersion === undefined) return undefined;
     return (
@@ -45,7 +45,7 @@ export class ControlChannel {
     );
   }
 
-  /** Every instance reads the channel by itself, from its last event on. */
+  /** Every instance has its own subscription, which starts at the last event. */
   async open(onChange: (paused: readonly StanPause[]) => void): Promise<void> {
     let found: () => void;
     const first = new Promise<void>((resolve) => (found = resolve));
@@ -69,14 +69,14 @@ export class ControlChannel {
       if (this.own?.equals(data) === true) this.restore();
       found();
     });
-    // With an event in it, the next start need not wait.
+    // Publishing to an empty channel saves the next start this wait.
     const isEmpty =
       hasEvents === false || !(await isDoneWithin(hasEvents === true ? sentAfterMs : emptyAfterMs, first));
     if (isEmpty) await this.publish([], '');
   }
 
   /**
-   * Stores the pauses after a change of one subject, or after none.
+   * Stores the list of pauses. `changed` is the subject that changed, or empty.
    * @throws NewerEventVersionError (STAN_NEWER_EVENT_VERSION) if it would replace pauses of a newer release
    */
   async publish(paused: readonly StanPause[], changed: string): Promise<void> {
@@ -86,7 +86,10 @@ export class ControlChannel {
     await this.store(this.subject, this.own, encodeChangeHeader(this.subject, changed));
   }
 
-  /** Of two changes at the same time, the later list lacks the other one. The instance that has written it stores both. */
+  /**
+   * After two concurrent changes, the later list lacks the earlier change. The instance that wrote it stores the merged
+   * list.
+   */
   private restore(): void {
     const missing = this.history.undone();
     this.own = undefined;

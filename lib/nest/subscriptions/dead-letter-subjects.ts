@@ -4,16 +4,16 @@ import { describeError } from '../../core/errors/describe.js';
 import { getDeadLetterSubject } from '../../core/options/service.js';
 import type { OptionalChannels } from './optional-channels.js';
 
-/** The subjects to which the dead letters of a server go. */
+/** Checks the dead-letter subjects of a server, and publishes to them. */
 export class DeadLetterSubjects {
-  /** Why dead letters cannot be stored, by their subject. */
+  /** The last failure to store a dead letter, by subject. */
   private readonly unstored = new Map<string, string>();
 
   constructor(
     private readonly driver: Driver,
     private readonly outbox: DeadLetterPublisher,
     private readonly optional: OptionalChannels,
-    /** Its dead letters need not have a place before there are any. */
+    /** A service may start even if its default dead-letter subject cannot be created. */
     private readonly service: string | undefined,
   ) {}
 
@@ -21,7 +21,7 @@ export class DeadLetterSubjects {
     return [...this.unstored.values()];
   }
 
-  /** Rejects if what is stored there may be deleted before anybody has read it. */
+  /** Rejects if the broker may delete dead letters on this subject before they are read. */
   async check(subject: string): Promise<void> {
     const check = async (): Promise<void> => this.driver.assertKept?.(subject);
     if (this.service === undefined || subject !== getDeadLetterSubject(this.service)) await check();

@@ -1,12 +1,12 @@
 import type { Clock, ClockTimer } from '../../core/clock.js';
 import type { Driver, DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 
-/** How many times `maxInFlight` a handler may have at the most. */
+/** The largest window, as a multiple of `maxInFlight`. */
 const maxFactor = 16;
 
 /**
- * Gives a handler more room while events that fail take all of its places, so that the server sends some that have not been
- * tried: by more members of its queue group, which end when nothing fails.
+ * Widens a handler's window while failing events fill it, so that the server also sends untried events. It does so by
+ * adding members to the queue group, and removes them once nothing fails.
  */
 export class ExtraWindow {
   private readonly extra: DriverSubscription[] = [];
@@ -19,21 +19,21 @@ export class ExtraWindow {
     private readonly host: { readonly driver: Pick<Driver, 'subscribe'>; readonly clock: Clock },
     private readonly request: DriverSubscriptionRequest,
     private readonly accept: (message: DriverMessage) => void,
-    /** Whether events that have failed are still to come again. */
+    /** Whether failed events are still waiting for redelivery. */
     private readonly hasFailures: () => boolean,
   ) {}
 
-  /** Unacked events that the server allows now. */
+  /** How many unacked events the server currently allows. */
   get size(): number {
     return this.request.maxInFlight * this.factor;
   }
 
-  /** At once at first, then again after each ack wait, in which the server has used what was added. */
+  /** The first widening is immediate. Later ones are an ack wait apart, so that the server can fill the window. */
   mayWiden(): boolean {
     return this.factor < maxFactor && this.host.clock.nowMs() - this.widenedAtMs >= this.request.ackWaitMs;
   }
 
-  /** Doubles the room. */
+  /** Doubles the window. */
   widen(): void {
     this.widenedAtMs = this.host.clock.nowMs();
     const maxInFlight = this.size;
@@ -42,13 +42,13 @@ export class ExtraWindow {
       try {
         this.extra.push(await this.host.driver.subscribe({ ...this.request, maxInFlight }, this.accept));
       } catch {
-        // The server takes no further member, so what there is has to do.
+        // The server rejected another member, so the window stays as it is.
       }
     });
     this.closeWhenNothingFails();
   }
 
-  /** Goes back to `maxInFlight`. What was sent to the further members and is unacked, the server sends again. */
+  /** Returns to `maxInFlight`. The server redelivers the unacked events of the extra members. */
   close(): Promise<void> {
     this.timer?.cancel();
     this.timer = undefined;

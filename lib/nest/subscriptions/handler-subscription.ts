@@ -8,7 +8,7 @@ import type { Subscribed } from '../handlers/handler-pipelines.js';
 import { findOldEvents } from '../diagnostics/old-events.js';
 import { PausableSubscription } from './pausable-subscription.js';
 
-/** The subscription of a handler, or of an inbox for replayed dead letters, with what it has to do. */
+/** The subscription of a handler or a replay inbox, and its load. */
 export class HandlerSubscription extends PausableSubscription {
   readonly subject: string;
 
@@ -36,14 +36,14 @@ export class HandlerSubscription extends PausableSubscription {
       durableName,
       clientId: getClientId(this.of, this.host),
       concurrency,
-      // Replayed events are in the load of their handlers.
+      // Replayed events are counted in the load of their handlers.
       running: isReplay ? 0 : pipeline.runningCount(),
       waiting: pipeline.waitingCount(),
       lanes: pipeline.laneCount(),
     };
   }
 
-  /** Why it gets nothing new because of the events that have failed; `undefined` if it does. */
+  /** Describes why failed events keep it from receiving new ones; `undefined` if they do not. */
   describeStall(): string | undefined {
     const { subject, name, options } = this.of;
     if (this.pipeline.isFailingAll())
@@ -59,34 +59,33 @@ export class HandlerSubscription extends PausableSubscription {
   }
 }
 
-/** What a subscription needs of its server. */
+/** The dependencies of a subscription. */
 export interface SubscriptionHost {
   readonly driver: Driver;
   readonly clock: Clock;
   readonly options: ResolvedServerOptions;
-  /** The broker said what a subscription has missed. */
+  /** The broker reported events that the subscription has missed. */
   readonly onLost: (loss: LossInfo) => void;
-  /** Logs what somebody should know, once. */
   readonly warn: (text: string) => void;
 }
 
 /**
- * What one handler has to do now. Unit of the counts: deliveries, unless said otherwise.
+ * The current load of one handler. Counts are deliveries, unless stated otherwise.
  * @publicApi
  */
 export interface HandlerLoad {
   readonly subject: string;
-  /** The handler's method, as far as it is known. */
+  /** `Class.method`, if it is known. */
   readonly handler: string;
   readonly queueGroup: string | undefined;
   readonly durableName: string | undefined;
   /** Undefined for a queue group, which belongs to no single client. */
   readonly clientId: string | undefined;
-  /** How many may run at a time. */
+  /** How many handlers may run concurrently. */
   readonly concurrency: number;
-  /** Handlers that run. */
+  /** Handlers that are running. */
   readonly running: number;
-  /** Deliveries that wait here: for a free place, or for their turn in a lane. */
+  /** Deliveries that are waiting in this process, for a free slot or in a lane. */
   readonly waiting: number;
   /** Lanes that hold an event or wait for a redelivery; 0 without the option `lane`. Unit: lanes. */
   readonly lanes: number;
@@ -113,19 +112,22 @@ function getClientId({ options }: Subscribed, host: SubscriptionHost): string | 
   return options.queueGroup === undefined ? host.options.connection.clientId : undefined;
 }
 
-/** A service by its name begins with the first event. That surprises a team that has only renamed its service. */
+/**
+ * With `StanModule.forRoot()` a new durable starts at the first event, which surprises a team that has only renamed its
+ * service.
+ */
 function watchStart(
   { subject, options: { startAt, durableName } }: Subscribed,
   { driver, clock, options: { service }, warn }: SubscriptionHost,
 ): ((message: DriverMessage) => void) | undefined {
   if (service === undefined || startAt !== 'first' || durableName === undefined) return undefined;
-  // The clock of a test may stand still, so that its events look older than they are.
+  // A test's clock may be stopped, which makes its events seem older than they are.
   if (clock !== systemClock) return undefined;
   const since = Date.now();
   return (message) => {
     findOldEvents(driver, { subject, service, since }, message).then(
       (text) => text !== undefined && warn(text),
-      // The connection is away, or is being closed: it is no more than a remark.
+      // The connection is down or closing, and the warning is optional.
       () => undefined,
     );
   };

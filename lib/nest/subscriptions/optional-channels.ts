@@ -5,30 +5,29 @@ import { SubscribeFailedError } from '../../core/errors/connection.js';
 import { PublishRefusedError } from '../../core/errors/publish.js';
 import { isError } from '../../core/errors/describe.js';
 
-/** How long to wait before the server is asked again. */
 const retryIntervalMs = 60_000;
 
 /**
- * Opens channels that no option names: they follow from others. If the server refuses one, as a server does that has all the
- * channels that it allows, the service works without it, health says what is missing, and it is tried again.
+ * Opens the channels that a service uses by default, such as those for pauses and replays. If the server rejects one,
+ * for example at its channel limit, the service runs without it, health reports what is missing, and it is retried.
  */
 export class OptionalChannels {
   private readonly refused = new Map<string, string>();
   private readonly timers = new Map<string, ClockTimer>();
   private isClosed = false;
 
-  /** A sentence for each that is missing. */
+  /** One sentence for each missing channel. */
   get problems(): readonly string[] {
     return [...this.refused.values()];
   }
 
-  /** Makes the channels of these subjects first, so that the last free ones of the server are for them. */
+  /** Creates the channels of the handlers first, so that optional channels do not use up the server's limit. */
   async createRequiredChannels(driver: Pick<Driver, 'ensureChannel'>, subjects: ReadonlySet<string>): Promise<void> {
     const make = async (subject: string): Promise<void> => {
       try {
         await driver.ensureChannel(subject);
       } catch (error) {
-        // Its handler is refused with the same words.
+        // Subscribing its handler reports the same rejection.
         if (!isRefusal(error)) throw error;
       }
     };
@@ -36,8 +35,8 @@ export class OptionalChannels {
   }
 
   /**
-   * Rejects only if the channel was not refused.
-   * @param without - what does not work without it
+   * Resolves even if the server rejects the channel; rejects for any other error.
+   * @param without - what does not work without the channel
    */
   async open(subject: string, without: string, open: () => Promise<void>): Promise<void> {
     try {
@@ -58,7 +57,7 @@ export class OptionalChannels {
   private openLater(subject: string, without: string, open: () => Promise<void>): void {
     if (this.isClosed) return;
     const timer = systemClock.startTimer(retryIntervalMs, () => {
-      // Any other error comes from a connection that is away, and then it is tried again, too.
+      // Any other error means that the connection is down, so that is retried too.
       this.open(subject, without, open).catch(() => this.openLater(subject, without, open));
     });
     timer.unref();

@@ -4,13 +4,13 @@ import type { Driver, DriverMessage, DriverSubscription, DriverSubscriptionReque
 import { ExtraWindow } from './extra-window.js';
 
 /**
- * A subscription that can be paused: running handlers finish and ack, then it is closed, and later it goes on where it
- * was. A durable has its position on the server, any other in its pipeline.
+ * A subscription that can be paused: running handlers finish and ack, then it is closed, and later it resumes where it
+ * stopped. The server keeps the position of a durable; the pipeline keeps any other.
  */
 export class PausableSubscription {
   private open: DriverSubscription | undefined;
   private hasBeenOpen = false;
-  /** What it is, or is becoming; undefined before the first call of `setPaused()`. */
+  /** The target state; undefined before the first call of `setPaused()`. */
   private isPaused: boolean | undefined;
   private change: Promise<void> = Promise.resolve();
   private isEnding = false;
@@ -29,7 +29,7 @@ export class PausableSubscription {
     { driver, clock }: { readonly driver: Driver; readonly clock: Clock },
     private readonly request: DriverSubscriptionRequest,
     protected readonly pipeline: DeliveryPipeline,
-    /** Called with the first event that comes. */
+    /** Called with the first event that arrives. */
     private readonly onFirst?: (message: DriverMessage) => void,
   ) {
     this.driver = driver;
@@ -40,18 +40,18 @@ export class PausableSubscription {
     const { open, pipeline } = this;
     if (this.isPaused === true || this.failure !== undefined) return open === undefined ? 'paused' : 'pausing';
     if (open?.isPausedOnServer !== true) return 'running';
-    // What has come before the pause is still handled.
+    // Events that arrived before the pause are still handled.
     return pipeline.runningCount() + pipeline.waitingCount() > 0 ? 'pausing' : 'paused';
   }
 
-  /** Why it is not subscribed although its pause is over; undefined if it is. */
+  /** The error with which resubscribing after a pause failed, if it did. */
   get resumeError(): unknown {
     return this.failure;
   }
 
   /**
-   * Resolves once it is as wanted. Changes take place one after the other. Rejects if the server refuses the subscription,
-   * which the next call tries again.
+   * Resolves once the state is reached; changes are applied in order. Rejects if the server rejects the subscription,
+   * and the next call retries.
    */
   setPaused(isPaused: boolean): Promise<void> {
     if (isPaused !== this.isPaused || this.failure !== undefined) {
@@ -61,12 +61,12 @@ export class PausableSubscription {
     return this.change;
   }
 
-  /** Whether events that have failed take all places that there are. */
+  /** Whether failed events fill the whole window. */
   isStalled(): boolean {
     return this.pipeline.isStalled(this.extraWindow.size);
   }
 
-  /** Has the server send events that have not been tried, although so many fail. */
+  /** Makes the server send untried events although the window is full of failed ones. */
   widen(): void {
     if (this.open === undefined || this.isPaused === true || this.isEnding) return;
     if (this.extraWindow.mayWiden() && this.isStalled()) this.extraWindow.widen();
@@ -77,7 +77,7 @@ export class PausableSubscription {
     return this.pipeline.whenIdle();
   }
 
-  /** Keeps a resume that still waits for running handlers from subscribing again while the server stops. */
+  /** Prevents a queued resume from subscribing again during shutdown. */
   end(): void {
     this.isEnding = true;
   }
@@ -107,7 +107,7 @@ export class PausableSubscription {
 }
 
 /**
- * `pausing`: handlers that were running still do.
+ * `pausing`: handlers that had started are still running.
  * @publicApi
  */
 export type SubscriptionState = 'running' | 'pausing' | 'paused';

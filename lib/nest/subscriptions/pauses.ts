@@ -5,8 +5,8 @@ import { maxTimerMs } from '../../core/options/rules.js';
 import type { ControlChannel } from './control-channel.js';
 
 /**
- * The pauses of a service. With a control channel all of its instances share them, and later starts find them there;
- * without one they are this instance's, until it stops.
+ * The pauses of a service. With a control channel they are shared by all instances and survive restarts; without one
+ * they apply to this instance until it stops.
  */
 export class Pauses {
   private list: readonly StanPause[] = [];
@@ -15,18 +15,18 @@ export class Pauses {
 
   constructor(
     private readonly control: ControlChannel | undefined,
-    /** Called with the pauses that hold, whenever they have changed. */
+    /** Called with the active pauses whenever they change. */
     private readonly apply: (paused: readonly StanPause[]) => Promise<void>,
-    /** Called if `apply` rejects after a change that came from the control channel or with time. */
+    /** Called if `apply` rejects after a change from the control channel, or after a pause has expired. */
     private readonly onFailure: (error: unknown) => void,
   ) {}
 
-  /** Resolves once the pauses of earlier starts are known. */
+  /** Resolves once the stored pauses have been read. */
   async open(): Promise<void> {
     await this.control?.open((paused) => this.follow(paused));
   }
 
-  /** Why the pauses of the control channel are not followed here; `undefined` if they are. */
+  /** Why this instance ignores the stored pauses; `undefined` if it applies them. */
   get problem(): string | undefined {
     return this.control?.problem;
   }
@@ -50,7 +50,7 @@ export class Pauses {
 
   private async change(subject: string, edit: (paused: readonly StanPause[]) => readonly StanPause[]): Promise<void> {
     await this.control?.publish(edit(this.list), subject);
-    // Somebody else may have changed the list meanwhile.
+    // Another instance may have changed the list in the meantime.
     await this.become(edit(this.list));
   }
 
@@ -69,7 +69,7 @@ export class Pauses {
   }
 
   private wakeAt(time: number): void {
-    // A longer time than a timer can hold is waited for in parts.
+    // A delay above the timer limit is split into several timers.
     const ms = Math.min(Math.max(0, time - Date.now()) + 1, maxTimerMs);
     const timer = systemClock.startTimer(ms, () => this.follow(this.list));
     timer.unref();

@@ -62,7 +62,7 @@ export class Subscriptions {
     this.pauses = new Pauses(channel, (paused) => this.applyPauses(paused), setup.onResumeFailure);
   }
 
-  /** Subscribes each handler, and for the dead letters of each service an inbox that takes them back. */
+  /** Subscribes each handler, and a replay inbox for each service and dead-letter subject. */
   async start(checked: CheckedHandlers): Promise<void> {
     const { handlers } = checked;
     await this.openPauses(new Set(handlers.map(({ subject }) => subject)));
@@ -99,7 +99,7 @@ export class Subscriptions {
     if (this.draining !== undefined) throw new StanClosedError('listen');
   }
 
-  /** The pauses have to be known before any handler gets an event. */
+  /** The pauses must be known before any handler receives an event. */
   private async openPauses(subjects: ReadonlySet<string>): Promise<void> {
     const openPauses = (): Promise<void> => this.pauses.open();
     const { service, control } = this.setup.options;
@@ -111,7 +111,7 @@ export class Subscriptions {
     await this.optional.open(control, 'pauses of other instances are not followed', openPauses);
   }
 
-  /** What each subscription has to do now. */
+  /** See `ServerStan.load()`. */
   load(): HandlerLoad[] {
     return this.open.map((one) => one.load());
   }
@@ -141,7 +141,7 @@ export class Subscriptions {
     await this.pauses.resume(subject);
   }
 
-  /** A pause of one subject would change nothing for a handler that has it by a pattern. */
+  /** Pausing one subject would have no effect on a handler that receives it through a wildcard pattern. */
   private assertPausable(subject: string): void {
     if (this.open.some((one) => one.subject === subject)) return;
     const found = this.pipelines?.findWildcardHandler(subject);
@@ -168,7 +168,7 @@ export class Subscriptions {
     return this.open.flatMap((one) => one.describeStall() ?? []);
   }
 
-  /** A sentence for each pause that concerns a handler, and for each handler that could not go on after one. */
+  /** One sentence for each paused handler, and for each handler that could not resume. */
   private pauseProblems(): string[] {
     const paused = this.pauses.active.flatMap(({ subject, by, until }) => {
       const one = this.open.find((other) => other.subject === subject);
@@ -257,7 +257,7 @@ export class Subscriptions {
 
   private async subscribe(one: Subscribed, pipeline: DeliveryPipeline): Promise<void> {
     const isPaused = (): boolean => this.pauses.active.some(({ subject }) => subject === one.subject);
-    // A parked or replayed event may come before the subscription is paused.
+    // A parked or replayed event may arrive before the subscription is paused.
     if (isPaused()) pipeline.pause();
     const subscription = new HandlerSubscription(one, pipeline, { driver: this.driver, ...this.setup });
     this.open.push(subscription);
@@ -282,21 +282,21 @@ const releasedHandlerGraceMs = 300;
 const ackWarningIntervalMs = 10_000;
 
 /**
- * One subscription of a server: what it has to do, and whether it is paused.
+ * One subscription of a server: its load, and whether it is paused.
  * @publicApi
  */
 export interface SubscriptionInfo extends HandlerLoad {
   readonly state: SubscriptionState;
-  /** Who has paused it, and until when. `undefined` for a pause on the server, which `problems()` describes. */
+  /** Who paused it, and until when. `undefined` for a pause on the server, which `problems()` describes. */
   readonly pause: StanPause | undefined;
 }
 
-/** What the subscriptions of a server need to know and to reach. */
+/** The options and dependencies of a server's subscriptions. */
 export interface SubscriptionsSetup extends Omit<PipelinesSetup, 'storeDeadLetter' | 'onAckDropped'> {
-  /** The broker said what a subscription has missed. */
+  /** The broker reported events that a subscription has missed. */
   readonly onLost: (loss: LossInfo) => void;
   readonly log: (text: string) => void;
   readonly warn: (text: string) => void;
-  /** A pause has ended, but the server refused the subscription. */
+  /** A pause has ended, but the server rejected the subscription. */
   readonly onResumeFailure: (error: unknown) => void;
 }
