@@ -139,7 +139,8 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     assertCancelable(subject, id, this.isStan);
     if (this.closing !== undefined) throw new StanClosedError(`cancel an event for "${subject}"`);
     const { driver } = this.openConnection();
-    return (await driver.cancel?.(subject, id, this.options.publish.publishTimeoutMs)) ?? false;
+    const { publishTimeoutMs } = this.options.publish;
+    return this.publisher.cancel(subject, id, async () => (await driver.cancel?.(subject, id, publishTimeoutMs)) ?? false);
   }
 
   /**

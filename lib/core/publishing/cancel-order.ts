@@ -1,3 +1,9 @@
+import type { PublishReceipt } from '../options/publish.js';
+
+interface Outcome {
+  settle(error: Error | undefined, receipt: PublishReceipt | undefined): void;
+}
+
 /**
  * Keeps `cancel()` in call order with the delayed events of the same subject and id. A cancel starts once the earlier
  * calls have settled, and a later event waits for the cancel. Calls for other ids cannot affect each other.
@@ -13,13 +19,18 @@ export class CancelOrder {
     return this.cancels.get(toScheduleKey(subject, id));
   }
 
-  /** Registers the publish of a delayed event. Returns the function to call when it has settled. */
-  trackPublish(subject: string, id: string): () => void {
+  /** Registers the publish of a delayed event. Returns the outcome to settle in place of `outcome`. */
+  track(subject: string, id: string, outcome: Outcome): Outcome {
     const key = toScheduleKey(subject, id);
     let onSettled!: () => void;
     const settled = new Promise<void>((resolve) => (onSettled = resolve));
-    track(this.calls, key, this.calls.get(key)?.then(() => settled) ?? settled);
-    return onSettled;
+    setLatest(this.calls, key, this.calls.get(key)?.then(() => settled) ?? settled);
+    return {
+      settle: (error, receipt) => {
+        onSettled();
+        outcome.settle(error, receipt);
+      },
+    };
   }
 
   /** Runs `cancel` after the earlier calls for this event. */
@@ -27,8 +38,8 @@ export class CancelOrder {
     const key = toScheduleKey(subject, id);
     const result = this.calls.get(key)?.then(cancel) ?? cancel();
     const settled = result.catch(() => undefined);
-    track(this.calls, key, settled);
-    track(this.cancels, key, settled);
+    setLatest(this.calls, key, settled);
+    setLatest(this.cancels, key, settled);
     return result;
   }
 
@@ -43,7 +54,7 @@ export function toScheduleKey(subject: string, id: string): string {
   return `${subject} ${id}`;
 }
 
-function track(latest: Map<string, Promise<unknown>>, key: string, settled: Promise<unknown>): void {
+function setLatest(latest: Map<string, Promise<unknown>>, key: string, settled: Promise<unknown>): void {
   latest.set(key, settled);
   void settled.then(() => latest.get(key) === settled && latest.delete(key));
 }

@@ -14,6 +14,7 @@ import type { StanEmitOptions } from '../payload/headers.js';
 import { isPromise } from '../payload/codec.js';
 import type { Encoder } from '../payload/codec.js';
 import type { PublishReceipt } from '../options/publish.js';
+import { CancelOrder } from './cancel-order.js';
 import { isStanRecord, toGivenEvent, toOutgoingHeaders } from './outgoing-event.js';
 import { PendingEncodings } from './pending-encodings.js';
 import { parseOutboxTiming, parseTiming } from './publish-timing.js';
@@ -24,6 +25,7 @@ import { createUnknownOptionCheck } from './unknown-emit-options.js';
 /** Checks, encodes and observes the events of a client, and passes them to its ledger in the order of the calls. */
 export class Publisher {
   private readonly encodings = new PendingEncodings(systemClock);
+  private readonly cancelOrder = new CancelOrder();
   private readonly checkNames: (options: unknown) => void;
 
   constructor(private readonly setup: PublisherSetup) {
@@ -97,9 +99,14 @@ export class Publisher {
     return this.encodings.count;
   }
 
-  /** Resolves once every event has reached the ledger. */
-  drain(): Promise<void> {
-    return this.encodings.drain();
+  /** Calls `cancel` in call order with the delayed events of this subject and id. */
+  cancel(subject: string, id: string, cancel: () => Promise<boolean>): Promise<boolean> {
+    return this.cancelOrder.cancel(subject, id, cancel);
+  }
+
+  /** Resolves once every event has reached the ledger, and every cancel has settled. */
+  async drain(): Promise<void> {
+    await Promise.all([this.encodings.drain(), this.cancelOrder.drain()]);
   }
 
   /** Fails the events that have not reached the ledger with `StanClosedError`. */
@@ -143,6 +150,11 @@ export class Publisher {
     outcome: EmitOutcome,
     timing?: PublishSchedule,
   ): void {
+    if (timing?.id !== undefined) {
+      const pendingCancel = this.cancelOrder.getPendingCancel(subject, timing.id);
+      if (pendingCancel !== undefined) bytes = Promise.all([bytes, pendingCancel]).then(([encoded]) => encoded);
+      outcome = this.cancelOrder.track(subject, timing.id, outcome);
+    }
     if (isPromise(bytes) || this.encodings.count > 0) this.dispatchInOrder(subject, bytes, headerText, outcome, timing);
     else this.toLedger(subject, bytes, headerText, outcome, undefined, timing);
   }
