@@ -145,7 +145,8 @@ module.exports = {
       comment: 'An optional peer: only the driver behind its own entry point may load it',
       severity: 'error',
       from: { path: '^lib/', pathNot: folder('drivers/jetstream') },
-      to: { path: 'node_modules/@nats-io/' },
+      // nkeys is inlined by the build, and signs the logins of both drivers.
+      to: { path: 'node_modules/@nats-io/', pathNot: 'node_modules/@nats-io/nkeys/' },
     },
     {
       name: 'jetstream-behind-its-entry-point',

@@ -57,6 +57,11 @@ describe.each(['stan', 'jetstream'] as const)('credentials for a real server: %s
       'cannot be read: ENOENT': () => rmSync(file),
       'has no JWT of a user': () => writeFileSync(file, 'replace me'),
       'has no seed of a user': () => writeFileSync(file, creds.slice(0, creds.indexOf('-----BEGIN USER NKEY'))),
+      'has a damaged seed': () =>
+        writeFileSync(
+          file,
+          creds.replace(/(?<=^SU.{20})./m, (character) => (character === 'A' ? 'B' : 'A')),
+        ),
     };
     for (const [reason, spoil] of Object.entries(refusals)) {
       spoil();

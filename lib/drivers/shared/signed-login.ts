@@ -1,5 +1,8 @@
-import { createPrivateKey, sign } from 'node:crypto';
 import { readFileSync } from 'node:fs';
+
+import { fromSeed } from '@nats-io/nkeys';
+import type { KeyPair } from '@nats-io/nkeys';
+
 import { parsePath } from '../../core/options/parse-settings.js';
 
 /**
@@ -42,13 +45,13 @@ function loginWithFile(path: string): SignLogin {
       // A secret is away for a moment while it is replaced. The one before may still be valid.
       if (last === undefined) throw error;
     }
-    return { jwt: last.jwt, signature: sign(null, Buffer.from(nonce), last.key) };
+    return { jwt: last.jwt, signature: Buffer.from(last.key.sign(Buffer.from(nonce))) };
   };
 }
 
 interface Credentials {
   readonly jwt: string;
-  readonly key: ReturnType<typeof createPrivateKey>;
+  readonly key: KeyPair;
 }
 
 /** Reads a file as `nsc` writes it, whatever editors and secret stores have done to its lines. */
@@ -64,18 +67,9 @@ function readCredentials(path: string): Credentials {
   const [seed] = /(?<![\w.-])SU[A-Z2-7]{56}(?![\w.-])/.exec(text) ?? [];
   if (jwt === undefined) throw new Error(`${name} has no JWT of a user`);
   if (seed === undefined) throw new Error(`${name} has no seed of a user, which begins with SU`);
-  return { jwt, key: parseSeed(seed) };
+  try {
+    return { jwt, key: fromSeed(Buffer.from(seed)) };
+  } catch (cause) {
+    throw new Error(`${name} has a damaged seed: ${(cause as Error).message}`, { cause });
+  }
 }
-
-/** What comes before the 32 bytes of an Ed25519 key in PKCS #8. */
-const pkcs8Prefix = Buffer.from('302e020100300506032b657004220420', 'hex');
-
-/** Source: nkeys 0.4.16 crc16.go, strkey.go (two bytes that say what it is, the key, two bytes of a check sum; as base32). */
-function parseSeed(seed: string): Credentials['key'] {
-  const bits = [...seed].map((character) => base32.indexOf(character).toString(2).padStart(5, '0')).join('');
-  const bytes = Buffer.from((bits.match(/.{8}/g) ?? []).map((byte) => Number.parseInt(byte, 2)));
-  const key = Buffer.concat([pkcs8Prefix, bytes.subarray(2, 34)]);
-  return createPrivateKey({ key, format: 'der', type: 'pkcs8' });
-}
-
-const base32 = 'ABCDEFGHIJKLMNOPQRSTUVWXYZ234567';
