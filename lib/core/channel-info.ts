@@ -5,6 +5,8 @@ export interface ChannelSource {
    * `onUnavailable`; without that callback they cause a rejection.
    */
   channel(subject: string, onUnavailable?: (what: string) => void): Promise<ChannelInfo | undefined>;
+  /** The same for a view, by the name under which `channels()` lists it. Omitted by a broker that has no views. */
+  view?(name: string, onUnavailable?: (what: string) => void): Promise<ChannelInfo | undefined>;
   /**
    * Lists all channels with their subscriptions. A channel created or deleted meanwhile may be missing or repeated.
    * Anything whose servers are down is reported to `onUnavailable`, as in `the stream "orders"`; without that callback
@@ -143,4 +145,14 @@ export function findServicePattern(channel: ChannelInfo, service: string): strin
 function matchesSelector(one: SubscriptionLag, { queueGroup, durableName, clientId }: LagOf): boolean {
   if (one.queueGroup !== queueGroup || one.durableName !== durableName) return false;
   return queueGroup !== undefined || clientId === undefined || one.clientId === clientId;
+}
+
+/** Finds anything that `channels()` lists under this name: a view, such as `orders@backup` for a mirror, or a channel. */
+export async function findListedChannel(
+  source: ChannelSource,
+  name: string,
+  onUnavailable?: (what: string) => void,
+): Promise<ChannelInfo | undefined> {
+  const view = name.includes('@') ? await source.view?.(name, onUnavailable) : undefined;
+  return view ?? source.channel(name, onUnavailable);
 }

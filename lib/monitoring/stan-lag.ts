@@ -1,4 +1,4 @@
-import { findSubscription } from '../core/channel-info.js';
+import { findListedChannel, findSubscription } from '../core/channel-info.js';
 import { systemClock } from '../core/clock.js';
 import type { ChannelInfo, ChannelSource, LagOf, SubscriptionFacts, SubscriptionLag } from '../core/channel-info.js';
 import type { Driver } from '../core/driver/driver.js';
@@ -105,7 +105,7 @@ export class StanLag {
     const { channel, unavailable } = await this.channel(subject);
     const found = channel === undefined ? undefined : findSubscription(channel, who);
     // It may be the one that is away: this rejects then.
-    if (found === undefined && unavailable.length > 0) await (await this.source()).channel(subject);
+    if (found === undefined && unavailable.length > 0) await findListedChannel(await this.source(), subject);
     return found === undefined ? undefined : toLag(found);
   }
 
@@ -156,7 +156,7 @@ export class StanLag {
 
   private async fetchChannel(subject: string): Promise<ChannelResult> {
     const unavailable: string[] = [];
-    const channel = await (await this.source()).channel(subject, (what) => unavailable.push(what));
+    const channel = await findListedChannel(await this.source(), subject, (what) => unavailable.push(what));
     return { channel, unavailable };
   }
 

@@ -140,7 +140,11 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     if (this.closing !== undefined) throw new StanClosedError(`cancel an event for "${subject}"`);
     const { driver } = this.openConnection();
     const { publishTimeoutMs } = this.options.publish;
-    return this.publisher.cancel(subject, id, async () => (await driver.cancel?.(subject, id, publishTimeoutMs)) ?? false);
+    return this.publisher.cancel(
+      subject,
+      id,
+      async () => (await driver.cancel?.(subject, id, publishTimeoutMs)) ?? false,
+    );
   }
 
   /**

@@ -2,7 +2,6 @@ import { covers } from '../../core/options/subject-patterns.js';
 import { nsPerMs } from '../../core/clock.js';
 import { parseGoDuration } from '../base/go-duration.js';
 import type { Clock } from '../clock/clock.js';
-import { toBrokerTime } from './client-times.js';
 import { checkConsumerUpdate, getFilters } from './consumer-config.js';
 import type { ConsumerConfig } from './consumer-config.js';
 import { DueTimer } from './due-timer.js';
@@ -191,7 +190,7 @@ export class Consumer implements PullRequestHost {
     const config = { ...this.config };
     delete config.pause_until;
     this.config = until === undefined ? config : { ...config, pause_until: until };
-    this.pausedToMs = until === undefined ? -Infinity : toBrokerTime(Date.parse(until), this.host.clock);
+    this.pausedToMs = until === undefined ? -Infinity : Date.parse(until);
     this.announcePause();
     this.deliver();
   }

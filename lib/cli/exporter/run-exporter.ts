@@ -2,8 +2,8 @@ import { createServer } from 'node:http';
 import type { Server, ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { errorText } from '../../core/errors/describe.js';
-import type { ChannelInfo, ChannelSource } from '../../core/channel-info.js';
-import { findSubscription } from '../../core/channel-info.js';
+import type { ChannelInfo, ChannelSource, LagOf } from '../../core/channel-info.js';
+import { findListedChannel, findSubscription } from '../../core/channel-info.js';
 import { StanError } from '../../core/errors/base.js';
 import { parseText } from '../../core/options/parse-settings.js';
 import type { CliIo } from '../shared/cli-io.js';
@@ -61,7 +61,7 @@ class Exporter {
   async respond(url: URL, response: ServerResponse): Promise<void> {
     if (url.pathname === '/metrics') await this.serveMetrics(response);
     else if (url.pathname === '/lag') await this.serveLag(url.searchParams, response);
-    else send(response, 404, { error: 'there is /metrics, and /lag?channel=C&durable=D[&queue=Q]' });
+    else send(response, 404, { error: 'there is /metrics, and /lag?channel=C&durable=D[&queue=Q][&client=ID]' });
   }
 
   private async serveMetrics(response: ServerResponse): Promise<void> {
@@ -77,19 +77,19 @@ class Exporter {
 
   /** An unknown name must not report a lag of 0, or the service would be scaled to zero. */
   private async serveLag(query: URLSearchParams, response: ServerResponse): Promise<void> {
-    const [subject, durableName, queueGroup] = ['channel', 'durable', 'queue'].map(
+    const [subject, durableName, queueGroup, clientId] = ['channel', 'durable', 'queue', 'client'].map(
       (name) => query.get(name) || undefined,
     );
-    if (subject === undefined || (durableName === undefined && queueGroup === undefined)) {
-      send(response, 400, { error: 'channel, and durable or queue, are needed' });
+    if (subject === undefined || (durableName ?? queueGroup ?? clientId) === undefined) {
+      send(response, 400, { error: 'channel, and one of durable, queue or client, are needed' });
       return;
     }
     try {
       const unavailable: string[] = [];
-      const channel = await this.channels.channel(subject, (what) => unavailable.push(what));
-      const lag = channel === undefined ? undefined : findLag(channel, durableName, queueGroup);
+      const channel = await findListedChannel(this.channels, subject, (what) => unavailable.push(what));
+      const lag = channel === undefined ? undefined : findLag(channel, { durableName, queueGroup, clientId });
       // Rejects if the subscription may be on an unavailable server.
-      if (lag === undefined && unavailable.length > 0) await this.channels.channel(subject);
+      if (lag === undefined && unavailable.length > 0) await findListedChannel(this.channels, subject);
       if (lag === undefined) send(response, 404, { error: 'the server knows no such subscription' });
       else send(response, 200, { lag: lag.total, behind: lag.behind, unacked: lag.unacked });
     } catch (error) {
@@ -112,9 +112,10 @@ class Exporter {
 }
 
 /** `durableQueue('orders')` uses one name for both, so the durable name alone also matches. */
-function findLag(channel: ChannelInfo, durableName: string | undefined, queueGroup: string | undefined) {
-  const exact = findSubscription(channel, { durableName, queueGroup });
-  if (exact !== undefined || queueGroup !== undefined) return exact;
+function findLag(channel: ChannelInfo, query: LagOf) {
+  const { durableName, queueGroup } = query;
+  const exact = findSubscription(channel, query);
+  if (exact !== undefined || queueGroup !== undefined || durableName === undefined) return exact;
   return findSubscription(channel, { durableName, queueGroup: durableName });
 }
 

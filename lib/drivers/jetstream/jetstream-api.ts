@@ -220,6 +220,7 @@ export interface ConsumerInfo {
   /** The last event of the stream up to which all are acked. */
   readonly ack_floor?: { readonly stream_seq: number };
   readonly paused?: boolean;
+  readonly priority_groups?: readonly { readonly pinned_client_id?: string }[];
   /** The server's clock. */
   readonly ts?: string;
 }
@@ -236,6 +237,11 @@ export function getLastDelivered({ delivered, ack_floor: ackFloor, num_ack_pendi
 /** An event as a stream keeps it. */
 export interface StoredEvent {
   readonly message: { readonly subject: string; readonly seq: number; readonly time: string; readonly hdrs?: string };
+}
+
+/** The server's clock at the time of a response. Use it for every time that the server interprets or has written. */
+export function getServerTimeMs({ ts }: { readonly ts?: string | undefined }): number {
+  return ts === undefined ? Date.now() : Date.parse(ts);
 }
 
 export function decodeHeaders({ message }: StoredEvent): string {

@@ -9,12 +9,21 @@ import { MonitoringError } from '../../core/errors/stores-and-tools.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { isGapFromTtl } from './delayed/expired-events.js';
 import { isScheduleStream } from './delayed/schedule.js';
-import { holds, isMissing, JetStreamApiError, getLastDelivered, unlessMissing } from './jetstream-api.js';
+import {
+  getServerTimeMs,
+  holds,
+  isMissing,
+  JetStreamApiError,
+  getLastDelivered,
+  unlessMissing,
+} from './jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, StreamInfo } from './jetstream-api.js';
 import { copiedChannelKey, toStreamName } from './jetstream-streams.js';
 import { consumerMetadata, getConsumerOwner } from './reading/service-consumer.js';
 
 const hourMs = 3_600_000;
+/** Source: nats-server 2.15.2 server/jetstream_api.go (isValidName). */
+const legalStreamName = /^[^\s.*>/\\]{1,255}$/;
 
 /** Added to the ack wait when deciding whether a reader that requests nothing is still at work. */
 const graceMs = 1_000;
@@ -32,6 +41,21 @@ export class JetStreamChannels implements ChannelSource {
 
   channel(subject: string, onUnavailable?: (what: string) => void): Promise<ChannelInfo | undefined> {
     return this.withMonitoringError(() => this.find(subject, onUnavailable));
+  }
+
+  view(name: string, onUnavailable?: (what: string) => void): Promise<ChannelInfo | undefined> {
+    return this.withMonitoringError(async () => {
+      // Both the subject and the stream's name may contain an "@".
+      for (let at = name.indexOf('@'); at >= 0; at = name.indexOf('@', at + 1)) {
+        const streamName = name.slice(at + 1);
+        if (!legalStreamName.test(streamName)) continue;
+        const stream = await unlessMissing(this.api.streamInfo(streamName));
+        const channels = stream === undefined ? [] : await this.listChannels(stream, onUnavailable);
+        const view = channels.find(({ subject, isView }) => isView === true && subject === name);
+        if (view !== undefined) return view;
+      }
+      return undefined;
+    });
   }
 
   async *channels(onUnavailable?: (what: string) => void): AsyncGenerator<ChannelInfo, void, undefined> {
@@ -69,11 +93,18 @@ export class JetStreamChannels implements ChannelSource {
   }
 
   pauseService(subject: string, service: string, until: Date | undefined): Promise<number> {
-    return this.withEachConsumer(subject, service, (stream, name) => this.api.pauseConsumer(stream, name, until));
+    return this.withEachConsumer(subject, service, (stream, consumer) => {
+      const skewMs = getServerTimeMs(consumer) - Date.now();
+      return this.api.pauseConsumer(
+        stream,
+        consumer.name,
+        until === undefined ? undefined : new Date(until.getTime() + skewMs),
+      );
+    });
   }
 
   removeService(subject: string, service: string): Promise<number> {
-    return this.withEachConsumer(subject, service, (stream, name) => this.api.deleteConsumer(stream, name));
+    return this.withEachConsumer(subject, service, (stream, { name }) => this.api.deleteConsumer(stream, name));
   }
 
   private async find(subject: string, onUnavailable?: (what: string) => void): Promise<ChannelInfo | undefined> {
@@ -92,7 +123,7 @@ export class JetStreamChannels implements ChannelSource {
   private withEachConsumer(
     subject: string,
     service: string,
-    work: (stream: string, consumer: string) => Promise<unknown>,
+    work: (stream: string, consumer: ConsumerInfo) => Promise<unknown>,
   ): Promise<number> {
     return this.withMonitoringError(async () => {
       const stream = await this.findStream(subject);
@@ -106,7 +137,7 @@ export class JetStreamChannels implements ChannelSource {
       );
       // One of them may be the service's.
       if (matching.length === 0 && unavailable.length > 0) throw toUnavailableError(unavailable.join(', '));
-      for (const consumer of matching) await work(stream.config.name, consumer.name);
+      for (const consumer of matching) await work(stream.config.name, consumer);
       return matching.length;
     });
   }
@@ -119,7 +150,7 @@ export class JetStreamChannels implements ChannelSource {
     return copy !== undefined && getSubjects(copy).includes(subject) ? copy : undefined;
   }
 
-  private async listChannels(stream: StreamInfo, onUnavailable: (what: string) => void): Promise<ChannelInfo[]> {
+  private async listChannels(stream: StreamInfo, onUnavailable?: (what: string) => void): Promise<ChannelInfo[]> {
     // Its consumers feed other streams, and are not services.
     if (isScheduleStream(stream.config)) return [];
     const consumers = await this.listConsumers(stream, onUnavailable);
@@ -223,15 +254,14 @@ function toChannelInfo(subject: string, stream: StreamInfo, consumers: readonly 
       maxBytes: Math.max(0, config.max_bytes ?? 0),
       maxAgeMs: (config.max_age ?? 0) / nsPerMs,
     },
-    ...estimateGrowth(state),
+    ...estimateGrowth(stream),
   };
 }
 
 /** An hour is the least from which a day can be told. */
-function estimateGrowth({ bytes, messages, first_ts: first = '' }: StreamInfo['state']): {
-  readonly bytesPerDay?: number;
-} {
-  const hours = (Date.now() - Date.parse(first)) / hourMs;
+function estimateGrowth(stream: StreamInfo): { readonly bytesPerDay?: number } {
+  const { bytes, messages, first_ts: first = '' } = stream.state;
+  const hours = (getServerTimeMs(stream) - Date.parse(first)) / hourMs;
   return messages > 0 && hours >= 1 ? { bytesPerDay: Math.round((bytes / hours) * 24) } : {};
 }
 
@@ -277,8 +307,7 @@ function toSubscription(subject: string, consumer: ConsumerInfo, dropped: number
  */
 function hasActiveReader({ num_waiting: waiting, push_bound: isPushed = false, ...info }: ConsumerInfo): boolean {
   if (waiting > 0 || isPushed) return true;
-  const { num_ack_pending: unacked, delivered, config, ts } = info;
+  const { num_ack_pending: unacked, delivered, config } = info;
   if (unacked === 0 || delivered.last_active === undefined) return false;
-  const now = ts === undefined ? Date.now() : Date.parse(ts);
-  return now - Date.parse(delivered.last_active) < config.ack_wait / nsPerMs + graceMs;
+  return getServerTimeMs(info) - Date.parse(delivered.last_active) < config.ack_wait / nsPerMs + graceMs;
 }

@@ -59,7 +59,8 @@ contract(
       const ids = ['Office Suite', 'Office+Suite', 'café', 'caf%C3%A9'];
       // These two have the same low byte.
       const events = ['č', 'ȍ'].flatMap((token) => ids.map((id) => ({ id, subject: `${root}.${token}` })));
-      const emitAll = () => Promise.all(events.map(({ id, subject }, index) => client.emitAsync(subject, index, { id })));
+      const emitAll = () =>
+        Promise.all(events.map(({ id, subject }, index) => client.emitAsync(subject, index, { id })));
       expect((await emitAll()).map(({ duplicate }) => duplicate)).toEqual(events.map(() => undefined));
       expect((await emitAll()).map(({ duplicate }) => duplicate)).toEqual(events.map(() => true));
       await eventually(() => expect(seen).toEqual(upTo(events.length)));

@@ -163,7 +163,7 @@ export function classifyApiError(errorCode: number, status: number, description:
  * `lost`: the consumer has gone, or moved, and is looked for again. `limit`: the request asks for more than the consumer
  * allows, and is made again with less. `setup`: somebody has changed the consumer so that it cannot be read from.
  */
-export type PullStatusKind = 'alive' | 'over' | 'large' | 'busy' | 'lost' | 'limit' | 'setup';
+export type PullStatusKind = 'alive' | 'over' | 'large' | 'busy' | 'election' | 'lost' | 'limit' | 'setup';
 
 /** A status for a request for events. Source: nats-server 2.15.2 server/consumer.go, jetstream.go, client.go. */
 export interface PullStatus {
@@ -187,7 +187,7 @@ export const pullStatuses: readonly PullStatus[] = [
   { code: 408, text: 'Requests Pending', kind: 'over' },
   { code: 409, text: 'Batch Completed', kind: 'over' },
   { code: 409, text: 'Message Size Exceeds MaxBytes', kind: 'large' },
-  { code: 409, text: 'Leadership Change', kind: 'busy' },
+  { code: 409, text: 'Leadership Change', kind: 'election' },
   { code: 409, text: 'Server Shutdown', kind: 'busy' },
   { code: 409, text: 'Exceeded MaxWaiting', kind: 'busy', advice: 'raise max_waiting of the consumer' },
   { code: 409, text: 'Exceeded MaxRequestBatch', kind: 'limit' },

@@ -1,4 +1,5 @@
 import { nsPerMs } from '../../../core/clock.js';
+import type { Clock } from '../../../core/clock.js';
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StanError } from '../../../core/errors/base.js';
 import { resumeCommand } from '../../../core/errors/shell-command.js';
@@ -12,6 +13,7 @@ import { subscriptionProblem } from '../connection/jetstream-connection.js';
 /** What it needs of the driver. */
 interface ConsumerNoticesHost {
   readonly clientId: string;
+  readonly clock: Clock;
   readonly problems: Pick<Reconnector, 'note' | 'solve'>;
   onWarning(error: StanError): void;
 }
@@ -21,7 +23,7 @@ const endlessMs = 50 * 365 * 86_400_000;
 
 /** Reports what the server does with a consumer on its own: other limits, lost events, pauses. */
 export class ConsumerNotices {
-  private pausedUntilMs = 0;
+  private pausedUntilMs = -Infinity;
 
   constructor(
     private readonly request: DriverSubscriptionRequest,
@@ -29,7 +31,7 @@ export class ConsumerNotices {
   ) {}
 
   get isPaused(): boolean {
-    return Date.now() < this.pausedUntilMs;
+    return this.host.clock.nowMs() < this.pausedUntilMs;
   }
 
   warn(reason: string, advice: string): void {
@@ -58,18 +60,23 @@ export class ConsumerNotices {
   }
 
   /** Somebody's decision, and no failure: health shows it, and nothing warns. */
-  recordPause(until: string | undefined): void {
-    this.pausedUntilMs = until === undefined ? 0 : Date.parse(until);
+  recordPause(until: string | undefined, serverTimeMs: number): void {
     if (until === undefined) {
-      this.host.problems.solve(this);
+      this.clearPause();
       return;
     }
+    const leftMs = Date.parse(until) - serverTimeMs;
+    this.pausedUntilMs = this.host.clock.nowMs() + leftMs;
     const { subject, queueGroup, durableName } = this.request;
     const service = queueGroup ?? durableName ?? this.host.clientId;
-    const leftMs = this.pausedUntilMs - Date.now();
     const ends = leftMs > endlessMs ? '' : ` until ${until}`;
     const message = `"${subject}" is paused on the server${ends}; ${resumeCommand(subject, service)} ends it`;
     this.host.problems.note(this, { message }, leftMs);
+  }
+
+  clearPause(): void {
+    this.pausedUntilMs = -Infinity;
+    this.host.problems.solve(this);
   }
 
   /** A stream's `consumer_limits` count for durables, too. */

@@ -13,6 +13,9 @@ const timestampHeader = /^Stan-Timestamp: (\d+)/m;
 /** The last event that was copied, once publishers may write to the stream (`lib/migrate/endpoints/copied-stream.ts`). */
 const copiedToKey = 'nestjs-stan.copied-to';
 
+/** A start position that does not depend on any clock's current time. */
+export type AbsoluteStart = Exclude<StartAt, { readonly agoMs: number }>;
+
 /**
  * Where to begin in a stream that was copied from STAN: to the server all events in it are as young as the copy, so a time
  * becomes the sequence of the first event that STAN had stored by then or later. Rejects with a `JetStreamApiError`.
@@ -21,15 +24,17 @@ export async function startInCopy(
   api: JetStreamApi,
   { name, metadata }: StreamConfig,
   subject: string,
-  startAt: StartAt,
-): Promise<StartAt> {
+  startAt: AbsoluteStart,
+): Promise<AbsoluteStart> {
   if (typeof startAt !== 'object' || 'sequence' in startAt || metadata?.[stageKey] === undefined) return startAt;
-  const fromMs = 'time' in startAt ? startAt.time.getTime() : Date.now() - startAt.agoMs;
   const { state } = await api.streamInfo(name);
   const copiedTo = Number(metadata[copiedToKey] ?? state.last_seq);
-  const range = { from: state.first_seq, to: copiedTo };
-  const next = await firstWhere(api, { stream: name, subject, ...range }, ({ storedAtMs }) => storedAtMs >= fromMs);
-  return next > copiedTo ? startAt : { sequence: next };
+  if (state.first_seq > copiedTo) return startAt;
+  const search = (from: number, to: number): Promise<number> =>
+    firstWhere(api, { stream: name, subject, from, to }, ({ storedAtMs }) => storedAtMs >= startAt.time.getTime());
+  // The copied events and the later ones are searched separately, since their times come from different clocks.
+  const next = await search(Math.max(1, state.first_seq), copiedTo);
+  return { sequence: next <= copiedTo ? next : await search(next, state.last_seq) };
 }
 
 /** Events of one subject, between two sequences. */

@@ -5,10 +5,10 @@ import type { StanError } from '../../../core/errors/base.js';
 import type { StartAt } from '../../../core/options/subscription.js';
 import type { Reconnector } from '../../shared/reconnector.js';
 import { getNextEvent, firstWhere, sourceHeader } from './copied-times.js';
-import type { FoundEvent } from './copied-times.js';
+import type { AbsoluteStart, FoundEvent } from './copied-times.js';
 import { finishMovedSubject, findMovedSubject, hasEarlierEvents, getReadElsewhereMs } from './moved-subject.js';
 import type { MovedSubject, MovedSubjectReader } from './moved-subject.js';
-import { hasEvents, holds, isForbidden, unlessMissing } from '../jetstream-api.js';
+import { getServerTimeMs, hasEvents, holds, isForbidden, unlessMissing } from '../jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, StreamConfig, StreamInfo } from '../jetstream-api.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
 import { hasForeignSources } from '../delayed/schedule.js';
@@ -40,8 +40,8 @@ export interface ReadTarget {
 }
 
 /** Where a consumer begins that has to be made. */
-export interface NewStart {
-  readonly startAt: StartAt;
+export interface NewStart<Start = AbsoluteStart> {
+  readonly startAt: Start;
   /** Why the one before cannot go on; `undefined` if there was none. */
   readonly why?: string;
   /** What became of the events that it had sent, and that were not handled. */
@@ -59,7 +59,8 @@ const recheckMs = 1_000;
  */
 export class FollowedStream {
   private readonly position: StreamPosition;
-  private readonly beganAtMs = Date.now();
+  /** When the subscription started, by the server's clock. */
+  private beganAtMs = 0;
   /** The subject belonged to the stream. To mirrors, and to copies from STAN, it does not. */
   private hadSubject = false;
   /** Every event in the stream is handled, and the subject has left it. */
@@ -124,6 +125,7 @@ export class FollowedStream {
     for (let isSure = false; ; isSure = true) {
       const target = await this.findTarget();
       const { stream, consumer } = target;
+      this.beganAtMs ||= getServerTimeMs(stream);
       this.change =
         stream.config.name === this.between
           ? `its subject belonged to the stream "${this.between}" for a while`
@@ -154,7 +156,7 @@ export class FollowedStream {
     if (move !== undefined && stream.config.name === move.stream) return startInOtherStream(move, stream);
     const isFirst = this.position.name === undefined && this.outdated === undefined;
     const start = isFirst ? { startAt: this.request.startAt } : await this.startAgain(stream);
-    return { ...start, startAt: noLaterThanNext(start.startAt, stream) };
+    return { ...start, startAt: toAbsoluteStart(start.startAt, stream) };
   }
 
   /** Takes what was found, or made here to go on, for what is read from now. */
@@ -336,15 +338,16 @@ export class FollowedStream {
   }
 
   /** Where to go on if the consumer has gone, as a consumer that the server removes when it has no reader. */
-  private async startAgain(info: StreamInfo): Promise<NewStart> {
+  private async startAgain(info: StreamInfo): Promise<NewStart<StartAt>> {
     const { outdated, change } = this;
     const { config } = info;
     const why =
       change ?? (outdated === undefined ? 'its consumer was deleted' : 'its consumer would have skipped events');
     const notice = { why, advice: this.adviceFor(config) };
-    if (this.request.durableName === undefined) return { startAt: this.resumeAt(outdated !== undefined), why };
-    // A work queue has deleted what was handled, and the server accepts no other start.
-    if (config.retention === 'workqueue') return { startAt: 'first', ...notice };
+    const isDurable = this.request.durableName !== undefined;
+    // A work queue has deleted the handled events, and the server accepts no other start position.
+    if (config.retention === 'workqueue') return { startAt: 'first', ...(isDurable ? notice : { why }) };
+    if (!isDurable) return { startAt: this.resumeAt(outdated !== undefined), why };
     const { sequence, timestampNs } = this.position.handledTo;
     if (outdated !== undefined || (change !== undefined && this.position.isOlderCopy(info))) {
       const ackFloor = outdated?.ack_floor?.stream_seq ?? sequence;
@@ -424,10 +427,11 @@ export class FollowedStream {
   }
 }
 
-/** A start beyond the last event means the next new one, as in STAN. */
-function noLaterThanNext(startAt: StartAt, { state }: StreamInfo): StartAt {
-  if (typeof startAt !== 'object' || !('sequence' in startAt)) return startAt;
-  return { sequence: Math.min(startAt.sequence, state.last_seq + 1) };
+/** `agoMs` counts from the server's clock, and a sequence beyond the last event means the next new one, as on STAN. */
+function toAbsoluteStart(startAt: StartAt, stream: StreamInfo): AbsoluteStart {
+  if (typeof startAt !== 'object' || 'time' in startAt) return startAt;
+  if ('agoMs' in startAt) return { time: new Date(Math.max(0, getServerTimeMs(stream) - startAt.agoMs)) };
+  return { sequence: Math.min(startAt.sequence, stream.state.last_seq + 1) };
 }
 
 function startInOtherStream(

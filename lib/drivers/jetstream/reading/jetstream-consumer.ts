@@ -3,9 +3,9 @@ import { nsPerMs } from '../../../core/clock.js';
 import type { Clock } from '../../../core/clock.js';
 import { formatShellCommand, formatShellOption } from '../../../core/errors/shell-command.js';
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
-import type { StartAt } from '../../../core/options/subscription.js';
 import { pinnedClientPolicy } from './pinned-client.js';
 import { startInCopy } from './copied-times.js';
+import type { AbsoluteStart } from './copied-times.js';
 import { holds, isMissing, isAlreadyExists, JetStreamApiError, configurationError } from '../jetstream-api.js';
 import type { ConsumerConfig, ConsumerInfo, JetStreamApi, StreamConfig } from '../jetstream-api.js';
 import { stageKey } from '../jetstream-streams.js';
@@ -42,14 +42,14 @@ export interface ConsumerTarget {
 export interface OpenOptions {
   /** The consumer as it is; `undefined` if there is none. */
   readonly found: ConsumerInfo | undefined;
-  readonly startAt: () => Promise<StartAt>;
+  readonly startAt: () => Promise<AbsoluteStart>;
   /** Whether what is pending is to be sent at once, for a single reader. */
   readonly wantsPendingNow: boolean;
   /** Events come already: only what would make them wrong is put right. */
   readonly isReading: boolean;
   readonly clock: Clock;
   /** An operator makes the consumers, and they stay as they are. */
-  readonly isOperators: boolean;
+  readonly isExternal: boolean;
 }
 
 export interface OpenedConsumer {
@@ -66,10 +66,10 @@ export async function openConsumer(
   api: JetStreamApi,
   target: ConsumerTarget,
   request: DriverSubscriptionRequest,
-  { found, startAt, wantsPendingNow, isReading, clock, isOperators }: OpenOptions,
+  { found, startAt, wantsPendingNow, isReading, clock, isExternal }: OpenOptions,
 ): Promise<OpenedConsumer> {
   assertNoSubjectTransform(target.stream, request);
-  if (isOperators) {
+  if (isExternal) {
     if (found === undefined)
       throw toMissingConsumerError(target, createConsumerConfig(target, request, await startAt()));
     assertNotMigrating(found);
@@ -317,7 +317,7 @@ function getReaderMetadata(
 function createConsumerConfig(
   target: ConsumerTarget,
   request: DriverSubscriptionRequest,
-  startAt: StartAt,
+  startAt: AbsoluteStart,
 ): ConsumerConfig {
   const { stream, consumer, clientId, after } = target;
   const config = serviceConsumer(consumer, { ...request, clientId }, getConsumerLimits(request));
@@ -337,12 +337,11 @@ function createConsumerConfig(
 }
 
 function toDeliverPolicy(
-  startAt: StartAt,
+  startAt: AbsoluteStart,
 ): Pick<ConsumerConfig, 'deliver_policy' | 'opt_start_seq' | 'opt_start_time'> {
   if (startAt === 'new') return { deliver_policy: 'new' };
   if (startAt === 'first') return { deliver_policy: 'all' };
   if (startAt === 'lastReceived') return { deliver_policy: 'last' };
   if ('sequence' in startAt) return { deliver_policy: 'by_start_sequence', opt_start_seq: startAt.sequence };
-  const time = 'time' in startAt ? startAt.time : new Date(Date.now() - startAt.agoMs);
-  return { deliver_policy: 'by_start_time', opt_start_time: time.toISOString() };
+  return { deliver_policy: 'by_start_time', opt_start_time: startAt.time.toISOString() };
 }

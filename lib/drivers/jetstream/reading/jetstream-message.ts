@@ -24,6 +24,7 @@ export interface MessageOrigin {
   readNative(command: Uint8Array): NatsMessage | undefined;
 }
 
+export const ackText = Buffer.from('+ACK');
 export const nakText = Buffer.from('-NAK');
 
 const headerStart = `\r\n${headersName}: `;

@@ -3,7 +3,8 @@ import { isDoneWithin } from '../../../core/clock.js';
 import type { DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import { CloseTimeoutError } from '../../../core/errors/connection.js';
 import type { StanError } from '../../../core/errors/base.js';
-import type { StartAt } from '../../../core/options/subscription.js';
+import { AckConfirmations } from './ack-confirmations.js';
+import type { AbsoluteStart } from './copied-times.js';
 import { PinnedClient, pinnedClientPolicy } from './pinned-client.js';
 import { ConsumerNotices } from './consumer-notices.js';
 import { DeliveryFilter } from './delivery-filter.js';
@@ -13,11 +14,18 @@ import { FollowedStream } from './followed-stream.js';
 import type { NewStart } from './followed-stream.js';
 import { toInboundMessage } from '../connection/inbound-messages.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
-import { hasEvents, JetStreamApiError } from '../jetstream-api.js';
+import { getServerTimeMs, hasEvents, JetStreamApiError } from '../jetstream-api.js';
 import type { StreamConfig } from '../jetstream-api.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
 import { openConsumer, assertPinningSupported } from './jetstream-consumer.js';
-import { AckSubject, ExtendableMessage, JetStreamMessage, nakText, PinnedMessage } from './jetstream-message.js';
+import {
+  AckSubject,
+  ackText,
+  ExtendableMessage,
+  JetStreamMessage,
+  nakText,
+  PinnedMessage,
+} from './jetstream-message.js';
 import type { MessageOrigin } from './jetstream-message.js';
 import type { JetStreamStreams } from '../jetstream-streams.js';
 import { toConsumerName } from './service-consumer.js';
@@ -53,13 +61,13 @@ export interface SubscriptionHost extends RequestHost {
 export interface ConsumerAdvisory {
   readonly stream: string;
   readonly consumer: string;
+  readonly timestamp?: string;
   readonly paused?: boolean;
   readonly pause_until?: string;
   readonly stream_seq?: number;
   readonly deliveries?: number;
 }
 
-const ackText = Buffer.from('+ACK');
 const inProgressText = Buffer.from('+WPI');
 /** Acks kept while the connection is away. The server sends again what it does not hear of. */
 const maxBufferedAcks = 65_536;
@@ -77,6 +85,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   private readonly requests: PullRequests;
   private readonly consumer: string;
   private readonly filter: DeliveryFilter;
+  private readonly confirmations: AckConfirmations;
   private readonly notices: ConsumerNotices;
   private readonly followed: FollowedStream;
   /** Where its events are; `undefined` before the first consumer was found. */
@@ -112,13 +121,12 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     this.notices = new ConsumerNotices(request, host);
     this.inboxName = `${host.inboxPrefix}.${host.newName()}`;
     this.followed = new FollowedStream(request, this.consumer, host);
-    this.requests = new PullRequests(
-      request,
-      this.inboxName,
-      host,
-      () => this.lost(),
-      () => this.pinned?.standBy(),
-    );
+    this.confirmations = new AckConfirmations(request.subject, `${this.inboxName}.acks`, host);
+    this.requests = new PullRequests(request, this.inboxName, host, {
+      onLost: () => this.lost(),
+      onPinLost: () => this.pinned?.standBy(),
+      onLeaderChange: () => this.pinned?.onLeaderChange(),
+    });
     this.Message = host.extendAckWait ? ExtendableMessage : JetStreamMessage;
     if (request.singleActive === true) {
       this.Message = PinnedMessage;
@@ -162,17 +170,11 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     this.read();
   }
 
-  onAdvisory({
-    stream,
-    consumer,
-    paused,
-    pause_until: until,
-    stream_seq: sequence,
-    deliveries,
-  }: ConsumerAdvisory): void {
+  onAdvisory(advisory: ConsumerAdvisory): void {
+    const { stream, consumer, timestamp, paused, pause_until: until, stream_seq: sequence, deliveries } = advisory;
     if (stream !== this.stream?.name || consumer !== this.consumer) return;
     if (sequence === undefined) {
-      this.notices.recordPause(paused === true ? until : undefined);
+      this.notices.recordPause(paused === true ? until : undefined, getServerTimeMs({ ts: timestamp }));
       return;
     }
     const reason = `event ${sequence} was sent ${String(deliveries)} times, and is not sent again`;
@@ -201,7 +203,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
       clock,
       requests: this.requests,
       ackWaitMs: this.request.ackWaitMs,
-      pendingCount: async () => (await api.consumerInfo(this.stream?.name ?? '', this.consumer)).num_ack_pending,
+      consumerInfo: () => api.consumerInfo(this.stream?.name ?? '', this.consumer),
       deliver: (message) => this.onMessage(message),
       onPinLost: () => this.request.onPinLost?.(),
       onStalled: () => this.lost(),
@@ -226,13 +228,17 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     const isReading = this.isReading();
     const { stream, consumer: found } = await followed.find();
     let newStart: NewStart | undefined;
-    const startAt = async (): Promise<StartAt> => {
+    const startAt = async (): Promise<AbsoluteStart> => {
       newStart = await followed.start(stream);
       return newStart.startAt;
     };
-    const inbound = { stream: stream.config, consumer: this.consumer, clientId, inbox: this.inboxName };
-    const { consumer, isNew } = await openConsumer(api, { ...inbound, after: followed.consumerCreatedAt }, request, {
-      ...{ found, startAt, isReading, clock, isOperators: this.host.hasExternalConsumers },
+    const target = { stream: stream.config, consumer: this.consumer, clientId, inbox: this.inboxName };
+    const { consumer, isNew } = await openConsumer(api, { ...target, after: followed.consumerCreatedAt }, request, {
+      found,
+      startAt,
+      isReading,
+      clock,
+      isExternal: this.host.hasExternalConsumers,
       // Only a restarted process asks for its pending events at once: one that was cut off still has them.
       wantsPendingNow: isFirst,
     });
@@ -240,9 +246,13 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     if (newStart !== undefined && isNew) this.notices.reportRecreated(newStart);
     this.requests.applyLimits(consumer.config);
     if (isFirst) this.notices.reportLimits(consumer.config);
-    this.notices.recordPause(consumer.paused === true ? consumer.config.pause_until : undefined);
+    this.notices.recordPause(
+      consumer.paused === true ? consumer.config.pause_until : undefined,
+      getServerTimeMs(consumer),
+    );
     this.notices.reportLost(consumer, stream);
     followed.follow(stream, consumer, { isMadeHere: isNew, isReading });
+    this.confirmations.follow(stream.config.name, consumer);
     this.hadEvents ??= hasEvents(consumer);
     this.stream = stream.config;
   }
@@ -262,17 +272,21 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
       } catch (error) {
         // The next look, or the next connection, brings it to light.
         if (!(error instanceof JetStreamApiError) || error.isTransient) return;
-        const { message, classification: answer } = error;
-        problems.report(this.filter, subscriptionProblem(this.subject, message, answer.advice));
+        const { message, classification } = error;
+        problems.report(this.filter, subscriptionProblem(this.subject, message, classification.advice));
       }
     };
     this.checking = checking().finally(() => (this.checking = undefined));
   }
 
   ack(message: JetStreamMessage): boolean {
-    const wire = this.host.isReady() ? this.host.wire() : undefined;
-    if (wire === undefined || this.isDraining) return this.respond(message, ackText);
-    wire.ack(message);
+    if (!this.host.isReady() || this.isDraining) return this.respond(message, ackText);
+    const wire = this.host.wire();
+    // With `singleActive` a lost ack would break the order. Otherwise, a redelivery is the first sign of lost acks.
+    if (this.pinned !== undefined || (message.redelivered && this.confirmations.isIdle))
+      this.confirmations.ack(message);
+    else if (wire === undefined) return this.respond(message, ackText);
+    else wire.ack(message);
     this.requests.settled(message);
     return true;
   }
@@ -417,10 +431,11 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     // Those on their way are given back with the rest, so that another member need not wait for ack wait.
     if (inbox !== undefined && this.host.isReady()) await this.drain(inbox);
     this.isDraining = true;
+    this.confirmations.close();
     this.requests.forgetProblem();
     this.followed.clearProblem();
     this.host.problems.solve(this.filter);
-    this.notices.recordPause(undefined);
+    this.notices.clearPause();
     const unacked = this.requests.takeUnacked();
     for (const { reply } of unacked) this.send(reply, nakText);
     this.requests.close();

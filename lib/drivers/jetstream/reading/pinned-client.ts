@@ -2,17 +2,18 @@ import { nsPerMs, pauseFor } from '../../../core/clock.js';
 import type { Clock } from '../../../core/clock.js';
 import type { PullRequests } from './pull-requests.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
-import type { ConsumerConfig } from '../jetstream-api.js';
+import type { ConsumerConfig, ConsumerInfo } from '../jetstream-api.js';
 import type { PinnedMessage } from './jetstream-message.js';
 import { DeferredEvents } from './deferred-events.js';
+
+type PinState = Pick<ConsumerInfo, 'num_ack_pending' | 'priority_groups'>;
 
 /** What it needs of its subscription. */
 interface PinnedClientHost {
   readonly clock: Clock;
   readonly ackWaitMs: number;
   readonly requests: PullRequests;
-  /** How many events the server has sent to all readers, and has no answer for. */
-  pendingCount(): Promise<number>;
+  consumerInfo(): Promise<PinState>;
   deliver(message: PinnedMessage): void;
   /** Another member gets the events: what was delivered here and has not begun is to be given back. */
   onPinLost(): void;
@@ -112,6 +113,11 @@ export class PinnedClient {
     this.host.requests.setPolicy({ maxBatch: 1, group });
   }
 
+  /** A new leader has no pinned client, and would pin whichever member pulls first. */
+  onLeaderChange(): void {
+    if (!this.isPinned) this.yieldToPinnedClient();
+  }
+
   defer(message: PinnedMessage, ms: number): boolean {
     this.deferred.add(message, ms);
     return true;
@@ -158,42 +164,40 @@ export class PinnedClient {
 
   private waitForPending(pin: string): void {
     this.pin = pin;
-    const isWaiting = this.held !== undefined;
-    this.held ??= [];
     this.cancelPinTimer?.();
     this.host.requests.setPolicy({ maxBatch: 0, group, id: pin });
-    if (!isWaiting) void this.beginWhenComplete();
+    if (this.held !== undefined) return;
+    this.held = [];
+    void this.beginWhenComplete(this.held);
   }
 
   /** Never rejects. */
-  private async beginWhenComplete(): Promise<void> {
-    while (this.held !== undefined && !this.ended.signal.aborted) {
+  private async beginWhenComplete(held: PinnedMessage[]): Promise<void> {
+    const { requests, clock } = this.host;
+    // While a pull request is open, events arrive that the server's count may not include.
+    const isSettled = (): boolean => requests.isOpen() && !requests.isRequesting();
+    const isCurrent = (): boolean => this.held === held && !this.ended.signal.aborted;
+    while (isCurrent()) {
       this.extendHeld();
-      if (await this.isComplete()) {
-        this.beginHeld();
-        return;
-      }
-      await pauseFor(this.host.clock, pauseMs, this.ended.signal).catch(() => undefined);
+      const { pin } = this;
+      const info = isSettled() ? await this.host.consumerInfo().catch(() => undefined) : undefined;
+      if (info !== undefined && isCurrent() && pin === this.pin && !this.isStale(clock.nowMs()) && isSettled())
+        this.applyInfo(info);
+      if (isCurrent()) await pauseFor(clock, pauseMs, this.ended.signal).catch(() => undefined);
     }
   }
 
-  /** Whether all that the server has sent and has no answer for is here. Asks for the rest if not. */
-  private async isComplete(): Promise<boolean> {
+  /** Starts the held events if this member is still pinned and has all pending events. Otherwise pulls the missing ones. */
+  private applyInfo({ num_ack_pending: pendingCount, priority_groups: groups }: PinState): void {
     const { requests } = this.host;
-    // While a request is open, events come that the server's count does not have.
-    if (!requests.isOpen() || requests.isRequesting()) return false;
-    let pendingCount: number;
-    try {
-      pendingCount = await this.host.pendingCount();
-    } catch {
-      return false;
-    }
-    if (this.isStale(this.host.clock.nowMs()) || !requests.isOpen() || requests.isRequesting()) return false;
     const missingCount = pendingCount - requests.unackedCount();
-    if (missingCount <= 0) return true;
-    // Each request also keeps the place.
-    requests.sendPull(missingCount, pendingPullMs, { hasHeartbeats: false });
-    return false;
+    if (groups !== undefined && groups[0]?.pinned_client_id !== this.pin) {
+      // Another member may have handled the held events in the meantime.
+      this.standBy();
+      requests.pullIfIdle();
+    } else if (missingCount <= 0) this.beginHeld();
+    // Each pull request also renews the pin.
+    else requests.sendPull(missingCount, pendingPullMs, { hasHeartbeats: false });
   }
 
   /** The server would send them again after ack wait. */

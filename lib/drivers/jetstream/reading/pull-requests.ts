@@ -25,6 +25,14 @@ export interface RequestHost {
   isReady(): boolean;
 }
 
+interface PullListener {
+  /** The consumer was deleted, or does not respond. */
+  onLost(): void;
+  /** Another member of the group is pinned now. */
+  onPinLost(): void;
+  onLeaderChange(): void;
+}
+
 /**
  * How long after the ack wait the server may take to queue a redelivery. A pull that arrives earlier gets the next event
  * instead. Source: nats-server 2.15.2 server/consumer.go (checkPending).
@@ -37,6 +45,8 @@ export const heartbeatMs = 3_000;
 const silenceMs = heartbeatMs * 2.5;
 const pauseAfterRefusal = { delayMs: 250, maxDelayMs: 10_000, jitter: 0 };
 const minExpiresMs = 100;
+/** Pull requests that still exceed the consumer's limits after this many corrections are reported as a problem. */
+const maxLimitRejections = 5;
 /** The same after a request that had one answer: maybe no other can come. */
 const silenceAfterOneMs = heartbeatMs * 1.5;
 const silenceAdvice =
@@ -83,10 +93,7 @@ export class PullRequests {
     /** Where the events are sent to. */
     private readonly inboxName: string,
     private readonly host: RequestHost,
-    /** The consumer has gone, or does not answer. */
-    private readonly onLost: () => void,
-    /** Another member of the group is the reader now. */
-    private readonly onReplaced: () => void,
+    private readonly listener: PullListener,
   ) {
     // A test's virtual clock is never late, and a test expects the redelivery after exactly one ack wait.
     const needsMargin = isSingleSlotMember(request) && host.clock === systemClock;
@@ -180,24 +187,26 @@ export class PullRequests {
     if (headers === undefined) return;
     if (headers.code === pinMismatch && this.policy.group !== undefined) {
       this.credit.resetRequested();
-      this.onReplaced();
+      this.listener.onPinLost();
       this.pullLater();
       return;
     }
-    const { kind: means, advice } = classifyPullStatus(headers.code, headers.description);
-    if (means === 'alive') {
+    const { kind, advice } = classifyPullStatus(headers.code, headers.description);
+    if (kind === 'alive') {
       this.heartbeatCount += 1;
       if (this.refusalCount > 0) this.served();
       return;
     }
     const unsentCount = Number(headers.get('Nats-Pending-Messages')) || 0;
     this.credit.release(unsentCount);
-    if (means === 'large' && unsentCount >= this.lastBatch) this.pullOne();
-    else if (means === 'over' || means === 'large') this.pull();
-    else if (means === 'lost') this.onLost();
+    if (kind === 'large' && unsentCount >= this.lastBatch) this.pullOne();
+    else if (kind === 'over' || kind === 'large') this.pull();
+    else if (kind === 'lost') this.listener.onLost();
     else {
-      if (means === 'limit') this.lowerLimits(headers.description);
-      if (means === 'setup') this.reportUnread(headers.description, advice);
+      if (kind === 'limit') this.lowerLimits(headers.description);
+      if (kind === 'election') this.listener.onLeaderChange();
+      const isStuck = kind === 'setup' || (kind === 'limit' && this.refusalCount >= maxLimitRejections);
+      if (isStuck) this.reportUnread(headers.description, advice);
       this.credit.resetRequested();
       this.pullLater();
     }
@@ -215,7 +224,7 @@ export class PullRequests {
     this.refusalCount += 1;
     if (this.singleReplyCount > 1) this.reportUnread('each request for events has one answer only', singleReplyAdvice);
     else if (this.refusalCount > 1) this.reportUnread('no answer to requests for events', silenceAdvice);
-    this.onLost();
+    this.listener.onLost();
   }
 
   /** "Exceeded MaxRequestBatch of 50"; somebody has changed the consumer since it was opened. */
@@ -255,14 +264,14 @@ export class PullRequests {
 
   private pull(): void {
     if (this.cancelPause !== undefined) return;
-    const batch = Math.min(this.nextBatchSize(), this.maxBatch);
-    if (batch > 0) this.sendPull(batch, this.maxExpiresMs);
+    const batch = this.nextBatchSize();
+    if (batch > 0) this.sendPull(batch, pullExpiresMs);
   }
 
   /** An event is larger than a limit that was set since it was stored, or by an operator: it comes if the request has none. */
   private pullOne(): void {
     if (this.cancelPause === undefined && this.nextBatchSize() > 0)
-      this.sendPull(1, this.maxExpiresMs, { hasLimit: false });
+      this.sendPull(1, pullExpiresMs, { hasLimit: false });
     this.pull();
   }
 
@@ -271,15 +280,17 @@ export class PullRequests {
     return maxBatch === 1 && this.credit.isRequesting ? 0 : Math.min(this.credit.available(), maxBatch);
   }
 
-  /** Makes one request. A short one needs no heartbeats. */
-  sendPull(batch: number, expiresMs: number, { hasLimit = true, hasHeartbeats = true } = {}): void {
+  /** Sends one pull request, reduced to the consumer's limits. A short one needs no heartbeats. */
+  sendPull(wantedBatch: number, wantedExpiresMs: number, { hasLimit = true, hasHeartbeats = true } = {}): void {
     const { target, policy } = this;
     if (target === undefined || !this.host.isReady()) return;
+    const batch = Math.min(wantedBatch, this.maxBatch);
+    const expiresMs = Math.min(wantedExpiresMs, this.maxExpiresMs);
     const request = {
       batch,
-      expires: expiresMs * nsPerMs,
+      expires: Math.floor(expiresMs * nsPerMs),
       ...(hasLimit && { max_bytes: Math.min(bytesPerRequest(this.host.connection()), this.maxBytesPerPull) }),
-      ...(hasHeartbeats && { idle_heartbeat: Math.min(heartbeatMs, expiresMs / 2) * nsPerMs }),
+      ...(hasHeartbeats && { idle_heartbeat: Math.floor(Math.min(heartbeatMs, expiresMs / 2) * nsPerMs) }),
       ...(policy.group !== undefined && { group: policy.group, id: policy.id }),
     };
     try {

@@ -28,11 +28,14 @@ it.each([
   expect(messageId(id, subject, ['a', 'b.>'])).toBe(expected);
 });
 
-it.each([[['*']], [['a', 'b', 'a@b', 'b@b']]])('is different for all ids and subjects in a stream of %j', (patterns) => {
-  const ids = allTexts(['a', 'b', '@', ' ', '+', '%2B', '%40', 'é', '%C3%A9'], 4);
-  const all = ['a', 'b', 'a@b', 'b@b'].flatMap((subject) => ids.map((id) => messageId(id, subject, patterns)));
-  expect(new Set(all).size).toBe(all.length);
-});
+it.each([[['*']], [['a', 'b', 'a@b', 'b@b']]])(
+  'is different for all ids and subjects in a stream of %j',
+  (patterns) => {
+    const ids = allTexts(['a', 'b', '@', ' ', '+', '%2B', '%40', 'é', '%C3%A9'], 4);
+    const all = ['a', 'b', 'a@b', 'b@b'].flatMap((subject) => ids.map((id) => messageId(id, subject, patterns)));
+    expect(new Set(all).size).toBe(all.length);
+  },
+);
 
 it('tells subjects with an "@" apart if the subjects of the stream are unknown', () => {
   expect(messageId('1', 'x@b', undefined)).not.toBe(messageId('1@x', 'b', undefined));

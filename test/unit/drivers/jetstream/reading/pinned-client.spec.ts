@@ -1,44 +1,85 @@
 import { expect, it } from 'vitest';
 import type { InboundMessage } from '../../../../../lib/drivers/jetstream/connection/inbound-messages.js';
+import type { PinnedMessage } from '../../../../../lib/drivers/jetstream/reading/jetstream-message.js';
 import { PinnedClient } from '../../../../../lib/drivers/jetstream/reading/pinned-client.js';
 import type { PullRequests } from '../../../../../lib/drivers/jetstream/reading/pull-requests.js';
-import type { PinnedMessage } from '../../../../../lib/drivers/jetstream/reading/jetstream-message.js';
 import { FakeClock, settled } from '../../../../support/fake-clock.js';
 
 const ackWaitMs = 10_000;
-const bytes = Buffer.from('NATS/1.0\r\nNats-Pin-Id: one\r\n\r\n');
-const place = { bytes, headersFrom: 0, dataFrom: bytes.length } as InboundMessage;
 
-it('begins nothing that came while the process stood still, until it has asked the server anew', async () => {
+function setUp() {
   const clock = new FakeClock();
-  const [begun, dropped]: [number[], number[]] = [[], []];
-  let askedAnewCount = 0;
+  const seen = { begun: [] as number[], dropped: [] as number[], released: [] as number[], stalls: 0, maxBatch: 0 };
+  const infoRequests: ((info: object) => void)[] = [];
   const nothing = () => undefined;
   const requests = {
-    ...{ isOpen: () => true, isRequesting: () => false, unackedCount: () => 0 },
-    ...{ setPolicy: nothing, pullIfIdle: nothing, sendPull: nothing, msSinceLastPull: () => 0 },
-    settled: ({ sequence }: PinnedMessage) => void dropped.push(sequence),
+    ...{ isOpen: () => true, isRequesting: () => false, unackedCount: () => 1 },
+    ...{ pullIfIdle: nothing, sendPull: nothing, msSinceLastPull: () => 0 },
+    setPolicy: ({ maxBatch }) => void (seen.maxBatch = maxBatch),
+    settled: ({ sequence }: PinnedMessage) => void seen.dropped.push(sequence),
   } as unknown as PullRequests;
-  const reader = new PinnedClient({
+  const client = new PinnedClient({
     ...{ clock, requests, ackWaitMs, onPinLost: nothing, onUnpinnedDelivery: nothing },
-    pendingCount: () => Promise.resolve(0),
-    deliver: ({ sequence }) => void begun.push(sequence),
-    onStalled: () => (askedAnewCount += 1),
+    consumerInfo: () => new Promise((resolve) => infoRequests.push(resolve)),
+    deliver: ({ sequence }) => void seen.begun.push(sequence),
+    onStalled: () => (seen.stalls += 1),
   });
-  const take = (sequence: number, { afterMs = 0 } = {}) =>
-    reader.take({ sequence, arrivedAtMs: clock.nowMs() + afterMs, isOpen: true } as PinnedMessage, place);
-  reader.begin();
+  const take = (sequence: number, { afterMs = 0, pin = 'one' } = {}) => {
+    const bytes = Buffer.from(`NATS/1.0\r\nNats-Pin-Id: ${pin}\r\n\r\n`);
+    const release = () => seen.released.push(sequence);
+    const message = { sequence, arrivedAtMs: clock.nowMs() + afterMs, isOpen: true, release };
+    client.take(
+      message as unknown as PinnedMessage,
+      { bytes, headersFrom: 0, dataFrom: bytes.length } as InboundMessage,
+    );
+  };
+  /** Responds to the oldest request for the consumer's state. */
+  const respond = (pin: string | undefined, pending = 1) => {
+    infoRequests.shift()!({ num_ack_pending: pending, priority_groups: [{ pinned_client_id: pin }] });
+    return settled();
+  };
+  client.begin();
+  return { clock, client, seen, take, respond };
+}
+
+it('starts nothing that arrived during a stall of the process, until it has checked the consumer again', async () => {
+  const { clock, client, seen, take, respond } = setUp();
   take(1);
-  await settled();
+  await respond('one');
   // No timer has fired meanwhile.
   take(2, { afterMs: ackWaitMs });
   take(3, { afterMs: ackWaitMs });
-  await settled();
-  expect({ begun, dropped, askedAnewCount }).toEqual({ begun: [1], dropped: [2, 3], askedAnewCount: 1 });
-  reader.begin();
+  expect(seen).toMatchObject({ begun: [1], dropped: [2, 3], stalls: 1 });
+  client.begin();
   take(2);
-  await settled();
-  expect(begun).toEqual([1, 2]);
-  reader.end();
+  await respond('one');
+  expect(seen.begun).toEqual([1, 2]);
+  client.end();
   expect(clock.pendingCount()).toBe(0);
+});
+
+it.each(['other', undefined])('releases the held events if the server has pinned %s instead', async (pin) => {
+  const { seen, take, respond } = setUp();
+  take(1);
+  await respond(pin);
+  expect(seen).toMatchObject({ begun: [], released: [1], maxBatch: 1 });
+});
+
+it('ignores a pending count that it requested under an earlier pin', async () => {
+  const { client, seen, take, respond } = setUp();
+  take(1);
+  client.standBy();
+  take(5, { pin: 'two' });
+  await respond('two', 1);
+  await respond('two', 5);
+  expect(seen.begun).toEqual([]);
+});
+
+it('lets the pinned member pull first after a leader election', async () => {
+  const { clock, client, seen } = setUp();
+  client.onLeaderChange();
+  await clock.advance(1_999);
+  expect(seen.maxBatch).toBe(0);
+  await clock.advance(1);
+  expect(seen.maxBatch).toBe(1);
 });
