@@ -104,7 +104,7 @@ describe('what the nats-server would refuse later', () => {
   });
 
   it.each([
-    ['fewer consumers than services', account('max_consumers: 1'), 'needs 2 consumers, and may have 1'],
+    ['fewer consumers than services', account('max_consumers: 1'), 'needs 2 consumers, and the limit is 1'],
     [
       'a user who must not delete consumers',
       account('', publishing('$JS.API.INFO', '$JS.API.STREAM.>', '$JS.API.CONSUMER.INFO.>', '$JS.ACK.>', '_migrate.>')),
