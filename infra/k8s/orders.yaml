@@ -65,7 +65,7 @@ spec:
             failureThreshold: 60
           # Returns 503, and gets no traffic, while it cannot serve requests.
           readinessProbe:
-            httpGet: { path: /health, port: http }
+            httpGet: { path: /health/ready, port: http }
             periodSeconds: 5
             timeoutSeconds: 3
           # Not /health: a restart fixes neither the broker nor the database.

@@ -4,7 +4,7 @@ import type { HealthCheckResult } from '@nestjs/terminus';
 import { StanHealthIndicator } from 'nestjs-stan';
 import { Database } from '../database/database.js';
 
-/** Responds with 200 if this instance can do its work, otherwise with 503 and the reason. */
+/** Each check responds with 200, or with 503 and the reason. */
 @Controller('health')
 export class HealthController {
   constructor(
@@ -14,10 +14,18 @@ export class HealthController {
     private readonly database: Database,
   ) {}
 
+  /** Whether the event bus and the database are both connected. */
   @Get()
   @HealthCheck()
   check(): Promise<HealthCheckResult> {
     return this.health.check([() => this.stan.isHealthy('stan'), () => this.databaseIsHealthy()]);
+  }
+
+  /** The readiness probe. A broker outage is only `degraded`: requests still succeed, and their events wait in the outbox. */
+  @Get('ready')
+  @HealthCheck()
+  ready(): Promise<HealthCheckResult> {
+    return this.health.check([() => this.stan.check('stan'), () => this.databaseIsHealthy()]);
   }
 
   private async databaseIsHealthy() {

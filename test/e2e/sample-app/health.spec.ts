@@ -23,6 +23,28 @@ describe('GET /health', () => {
     await eventually(() => answers(200, 'up'), { what: 'the return to be told', timeoutMs: 30_000 });
   });
 
+  it('stays ready and accepts requests while the event bus is down, and publishes their events afterwards', async () => {
+    const broker = await brokers[0]!.start({ clock: 'real' });
+    const shop = await startTestShop(broker, postgres.url, 1);
+    const [url] = shop.instances.urlsOf('tickets');
+    const reports = async (status: string) => {
+      const response = await fetch(`${url!}/health/ready`);
+      expect([response.status, await response.json()]).toMatchObject([200, { details: { stan: { status } } }]);
+    };
+    await eventually(() => reports('up'), { timeoutMs: 30_000 });
+    await broker.kill();
+    await eventually(() => reports('degraded'), { timeoutMs: 30_000 });
+    expect(await shop.ask('tickets', 'POST', '/tickets', { title: 'Concert', price: 20 })).toMatchObject({
+      status: 201,
+    });
+    await broker.restart();
+    await eventually(
+      async () =>
+        expect((await shop.ask('orders', 'GET', '/ticket-copies')).body).toMatchObject([{ title: 'Concert' }]),
+      { timeoutMs: 60_000 },
+    );
+  });
+
   it('says 503 when the database is away, though the event bus is there', async () => {
     const broker = await brokers[0]!.start({ clock: 'real' });
     const shop = await startTestShop(broker, postgres.url, 1);
