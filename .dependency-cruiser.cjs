@@ -82,6 +82,7 @@ module.exports = {
     only('delivery', { path: folder('core/delivery') }, [
       channelFacts,
       clock,
+      '^lib/core/failing-events\\.ts$',
       folder('core/(delivery|publishing|driver|options|errors|payload)'),
     ]),
     only('inbox', { path: folder('core/inbox') }, [

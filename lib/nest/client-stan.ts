@@ -99,7 +99,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
    * passed to `on('publishError')`. To give the event an id, a key or headers, pass a `StanRecord` from
    * `StanRecordBuilder` as `data`.
    */
-  /* eslint-disable @typescript-eslint/no-unused-vars, @typescript-eslint/unified-signatures -- Nest's order of type arguments; a mistake is told about the payload, not about a union */
+  /* eslint-disable @typescript-eslint/no-unused-vars, @typescript-eslint/unified-signatures -- Nest's order of type arguments; separate overloads make a type error name the payload instead of a union */
   override emit<TResult = PublishReceipt, _TInput = unknown, Subject extends SubjectOf<TEvents> = SubjectOf<TEvents>>(
     pattern: Subject,
     record: StanRecord<PayloadOf<TEvents, Subject>>,

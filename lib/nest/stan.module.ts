@@ -184,7 +184,7 @@ function withContract<Options extends Pick<StanClientOptions, 'contract'>>(
   if ((options as Options | undefined) === undefined) return options;
   if (contract === undefined) return options;
   if (options.contract !== undefined && options.contract !== contract) {
-    const expected = 'one contract, either beside useFactory, useClass or useExisting or in their result';
+    const expected = 'one contract, either next to useFactory, useClass or useExisting, or in their result';
     throw new InvalidOptionError('contract', expected, options.contract, { owner });
   }
   return { ...options, contract };
@@ -197,7 +197,7 @@ function withName(
 ): Partial<StanServiceOptions> {
   if (service === undefined || (options as typeof options | undefined) === undefined) return options;
   if (options.service !== undefined && options.service !== service) {
-    throw new InvalidOptionError('service', `"${service}", as it stands beside useFactory`, options.service, { owner });
+    throw new InvalidOptionError('service', `"${service}", as set next to useFactory`, options.service, { owner });
   }
   return { ...options, service };
 }

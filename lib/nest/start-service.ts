@@ -64,7 +64,7 @@ async function start(app: INestApplication, watch: ServiceWatch, options: StartS
   // `serverInstance` is private in Nest.
   watch.findDoubles(app.getMicroservices().map((one): unknown => Reflect.get(one, 'serverInstance')));
   if (port === undefined) {
-    log.log('started without a port, so the app answers no HTTP');
+    log.log('started without a port, so the app does not serve HTTP');
     await app.init();
   } else if (!isListening(app)) {
     if (hostname === undefined) await app.listen(port);

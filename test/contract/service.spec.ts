@@ -75,7 +75,7 @@ contract('a service by its name', (t) => {
       ...{ options: { service: fresh('orders') }, controllers },
       start: (app) => app.listen(0, '127.0.0.1'),
     });
-    await eventually(() => log.some(({ text }) => text.includes('Listener.handle get no events: start the app by')));
+    await eventually(() => log.some(({ text }) => text.includes('Listener.handle get no events: start the app with')));
     expect(await health.check()).toMatchObject({
       stan: { status: 'down', problems: [expect.stringContaining('startService(app, port)')] },
     });
@@ -127,7 +127,9 @@ contract('a service by its name', (t) => {
       controllers: [listenerFor(subject, {}, () => undefined)],
     });
     await client.emitAsync(subject, 1);
-    await eventually(() => log.some(({ text }) => text.includes("returns true if context.getType() is not 'http'")));
+    await eventually(() =>
+      log.some(({ text }) => text.includes("must return true if context.getType() is not 'http'")),
+    );
   });
 
   it('says so if a server that the app connects by hand gets each event, too', async () => {
@@ -287,7 +289,7 @@ contract(
         stan: {
           status: 'degraded',
           problems: [
-            expect.stringContaining('pauses of other instances are not followed'),
+            expect.stringContaining('pauses from other instances are not received'),
             expect.stringContaining('dead letters cannot be replayed to their handlers'),
             expect.stringContaining('dead letters cannot be stored on "orders:dead", so their events stay'),
           ],
@@ -310,7 +312,7 @@ contract(
       const { client, health, log } = await startServiceApp(t.broker, { options: { service: 'orders' }, controllers });
       for (const subject of subjects) await client.emitAsync(subject, subject);
       await eventually(() => seen.count === 2);
-      const missing = 'pauses of other instances are not followed';
+      const missing = 'pauses from other instances are not received';
       expect(log.some(({ level, text }) => level === 'warn' && text.includes(missing))).toBe(true);
       expect((await health.check()).stan.problems).toContainEqual(expect.stringContaining(missing));
     });

@@ -83,7 +83,7 @@ export class Diagnostics {
 
   onLateGlobal(method: string): void {
     this.warnOnce(
-      `${method}() came too late: events are handled without what it sets; call it before startService(), or before ` +
+      `${method}() came too late: it does not apply to events; call it before startService(), or before ` +
         'connectMicroservice()',
     );
   }
@@ -134,5 +134,5 @@ interface Connected {
 
 const unpatchedNest =
   'this app runs on another copy of @nestjs/microservices than nestjs-stan: a failure of a handler arrives as "Internal ' +
-  'server error", so NonRetriableException and RetryLaterException have no effect; install nestjs-stan beside the Nest ' +
-  'of this app, or one version of Nest for all';
+  'server error", so NonRetriableException and RetryLaterException have no effect; install nestjs-stan in the folder ' +
+  'of this app, or use one version of Nest throughout';

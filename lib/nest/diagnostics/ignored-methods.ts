@@ -47,7 +47,7 @@ export function findOtherTransportHandlers(
       if (typeof patterns?.transport !== 'number' || running.has(patterns.transport)) return [];
       if (declaresFor(patterns, transportId)) return [];
       const id = `Transport.${Transport[patterns.transport] ?? patterns.transport}`;
-      const reason = `it is for ${id} alone; if this server has taken that place, call setTransportId(${id}) on it`;
+      const reason = `it is for ${id} only; if this server replaces that transport, call setTransportId(${id}) on it`;
       return [{ name: `${getClassName(prototype)}.${key}`, reason }];
     }),
   );
@@ -171,18 +171,18 @@ function findUnreachable(prototype: object, transportId: unknown): IgnoredMethod
   };
   for (const current of getPrototypeChain(prototype)) {
     for (const key of Object.getOwnPropertySymbols(current))
-      report(key, getOwnValue(current, key), 'Nest takes no method whose name is a symbol; give it a name');
+      report(key, getOwnValue(current, key), 'Nest ignores a method whose name is a symbol; give it a string name');
     for (const [key, method] of getDecoratedMethods(current)) {
       const isAccessor = Object.getOwnPropertyDescriptor(current, key)?.get !== undefined;
       if (isAccessor)
         report(
           key,
           method,
-          'a decorator has made it an accessor, which Nest passes over; remove that decorator: Nest binds handlers itself',
+          'a decorator has made it an accessor, which Nest ignores; remove that decorator: Nest binds handlers itself',
         );
     }
     for (const key of Object.getOwnPropertyNames(current.constructor))
-      report(key, getOwnValue(current.constructor, key), 'it is static; Nest takes methods of instances only');
+      report(key, getOwnValue(current.constructor, key), 'it is static; Nest registers only instance methods');
   }
   return found;
 }

@@ -26,7 +26,7 @@ export async function checkNatsTransport(
       if (found === undefined) continue;
       warn(
         `${name}: the stream "${found.stream}" stores requests to "${found.subject}", and its ack reaches the caller as ` +
-          'the answer; take the subject out of the stream, or give the requests another one',
+          'the reply; remove the subject from the stream, or use another subject for the requests',
       );
     }
   }

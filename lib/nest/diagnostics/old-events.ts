@@ -31,7 +31,7 @@ export async function findOldEvents(
   const stored = isShared === true ? 'the oldest is' : `${events} are stored, the oldest`;
   const from = new Date(timestampNs / nsPerMs).toISOString();
   return (
-    `"${service}" handles "${subject}" from its first event on: ${stored} of ${from}. If the ` +
+    `"${service}" handles "${subject}" from its first event on: ${stored} from ${from}. If the ` +
     'service had another name before, stop it, and set the old queueGroup and durableName in subscription'
   );
 }

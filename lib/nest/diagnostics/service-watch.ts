@@ -59,7 +59,7 @@ export class ServiceWatch {
     if (names.length === 0) return;
     this.log.warn(
       `this app imports StanModule.forRoot() for ${names.join(', ')}, too, but all its handlers run as ` +
-        `"${this.server.service}": make an app of its own for each service, by NestFactory.create()`,
+        `"${this.server.service}": create a separate app for each service with NestFactory.create()`,
     );
   }
 
@@ -67,7 +67,7 @@ export class ServiceWatch {
   findDoubles(servers: readonly unknown[]): void {
     if (!servers.some((one) => one instanceof ServerStan && this.server.isDoubledBy(one))) return;
     this.log.warn(
-      `each event is handled twice: this app connects another ServerStan beside "${this.server.service}"; remove its ` +
+      `each event is handled twice: this app connects another ServerStan in addition to "${this.server.service}"; remove its ` +
         'connectMicroservice(), or give it and its handlers a transport id of their own',
     );
   }
@@ -82,7 +82,7 @@ export class ServiceWatch {
     const { server } = this;
     const names = findHandlers(modules, server.transportId);
     if (names.length === 0 || server.isAttached() || this.isDelegated) return;
-    const problem = `${names.join(', ')} get no events: start the app by startService(app, port)`;
+    const problem = `${names.join(', ')} get no events: start the app with startService(app, port)`;
     server.notStarted(problem);
     this.log.error(problem);
   }

@@ -50,10 +50,10 @@ function connectionLine(event: DriverEvent, words: BrokerDescription | undefined
     case 'serverSilent':
       return {
         level: 'warn',
-        text: 'the server does not answer, although NATS is connected; waiting until it does',
+        text: 'the server does not respond, although NATS is connected; waiting until it does',
       };
     case 'serverAnswered': {
-      const text = `the server answers again after ${event.silentMs} ms`;
+      const text = `the server responds again after ${event.silentMs} ms`;
       return { level: 'log', text, fields: { downMs: event.silentMs } };
     }
     case 'sessionLost':
@@ -62,7 +62,7 @@ function connectionLine(event: DriverEvent, words: BrokerDescription | undefined
     case 'sessionRestored': {
       const text =
         `session restored after ${event.downMs} ms, ${event.attempts} attempts` +
-        (event.serverChanged ? '; the server may have started over' : '');
+        (event.serverChanged ? '; the server may have restarted' : '');
       return { level: 'log', text, fields: { downMs: event.downMs, attempt: event.attempts } };
     }
     case 'gaveUp': {
@@ -113,7 +113,7 @@ function deliveryLine(event: DeliveryEvent): Omit<Line, 'fields'> | undefined {
     case 'ackWaitNear': {
       if (event.orderAtRisk === true) return { level: 'warn', text: `${prefix} ${orderAtRisk(event)}` };
       const took = `took ${event.tookMs} ms of an ack wait of ${event.ackWaitMs} ms`;
-      const advice = 'past it the server sends events again: raise ackWaitMs or make the handler faster';
+      const advice = 'after that the server redelivers: raise ackWaitMs or make the handler faster';
       return { level: 'warn', text: `${prefix} ${took}; ${advice}` };
     }
     case 'deliverySkipped':
@@ -123,8 +123,8 @@ function deliveryLine(event: DeliveryEvent): Omit<Line, 'fields'> | undefined {
 
 function orderAtRisk({ tookMs, ackWaitMs }: AckWaitNearEvent): string {
   return (
-    `ended ${tookMs} ms after the server last heard of this process, with an ack wait of ${ackWaitMs} ms: another instance may ` +
-    'have begun beside it; raise ackWaitMs above such pauses, or add version'
+    `ended ${tookMs} ms after its last contact with the server, with an ack wait of ${ackWaitMs} ms: another instance may ` +
+    'have run concurrently; raise ackWaitMs above such pauses, or add version'
   );
 }
 
@@ -134,7 +134,7 @@ function skippedLine(
 ): Omit<Line, 'fields'> | undefined {
   if (counted !== undefined) {
     const which = `version ${counted.version} of ${counted.stream} ${JSON.stringify(counted.key)}`;
-    return { level: 'debug', text: `${prefix} not started: ${which} has counted before` };
+    return { level: 'debug', text: `${prefix} not started: ${which} was already applied` };
   }
   if (reason !== 'givenUp') return { level: 'debug', text: `${prefix} not started: ${reason}` };
   if (!isPowerOfTwo(deliveries)) return undefined;
@@ -156,7 +156,7 @@ function isGuardRejection(error: unknown): boolean {
 }
 
 const guardAdvice =
-  "; a guard refuses it: global guards run for events, too, so one for HTTP returns true if context.getType() is not 'http'";
+  "; a guard rejected it: global guards also run for events, so an HTTP guard must return true if context.getType() is not 'http'";
 
 const afterText: Readonly<Record<HandlerErrorEvent['next'], string>> = {
   retry: 'tried again here',
@@ -203,7 +203,7 @@ export function logCountingEvent(logger: LoggerService, event: CountingEvent): v
     logger.warn(
       `${consumer}: version ${expected} of ${stream} ${JSON.stringify(key)} is missing; ` +
         `${parked} parked events have waited for it since ${since.toISOString()}: ` +
-        'replay its dead letter, or give it up with StanParked.skip()',
+        'replay its dead letter, or skip it with StanParked.skip()',
     );
     return;
   }

@@ -30,7 +30,7 @@ export class RetryLaterException extends RpcException {
     super(reason);
     this.name = new.target.name;
     if (!Number.isFinite(delayMs) || delayMs < 0) {
-      throw new RangeError(`RetryLaterException: delayMs must be a number from 0 on, got ${delayMs}`);
+      throw new RangeError(`RetryLaterException: delayMs must be a finite number of at least 0, got ${delayMs}`);
     }
   }
 }

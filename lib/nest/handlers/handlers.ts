@@ -154,7 +154,7 @@ export function requireStore({ store }: Pick<ResolvedServerOptions, 'store'>, ne
 function assertStableService({ name, service, hasStableService, options }: SubscribableHandler): void {
   if (hasStableService || options.inbox?.consumer !== undefined) return;
   const option = options.version === undefined ? 'inbox' : 'version';
-  const expected = `a queueGroup, a durableName or a clientId that stays the same beside ${option}`;
+  const expected = `a queueGroup, a durableName or a clientId that stays the same across restarts, which ${option} needs`;
   throw new InvalidOptionError(option, expected, service, { owner: name });
 }
 

@@ -5,8 +5,8 @@ import { UnfinishedHandlerError } from '../../core/errors/delivery.js';
 import { patchMethod } from './patch-method.js';
 
 /**
- * Tracks when a handler's method ends, which can be after an interceptor has completed the call. The patch stays in
- * place, since Nest builds the call of a request-scoped controller for each event.
+ * Tracks when a handler's method ends, which can be after an interceptor has completed the call. The patch is
+ * permanent, since Nest builds the call of a request-scoped controller for each event.
  * @param creator - the RpcContextCreator of a microservice that runs on this transport
  */
 export function patchInterceptors(creator: InterceptingCreator | undefined): boolean {

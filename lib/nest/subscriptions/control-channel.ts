@@ -41,7 +41,7 @@ export class ControlChannel {
     if (this.newerVersion === undefined) return undefined;
     return (
       `the pauses on "${this.subject}" are of a newer release (version ${this.newerVersion}, this one reads ` +
-      `${pausesVersion}) and are not followed here; start that release`
+      `${pausesVersion}) and are ignored here; start that release`
     );
   }
 

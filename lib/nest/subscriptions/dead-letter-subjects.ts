@@ -34,7 +34,10 @@ export class DeadLetterSubjects {
       this.unstored.delete(subject);
     } catch (error) {
       const reason = describeError(error).message;
-      this.unstored.set(subject, `dead letters cannot be stored on "${subject}", so their events stay: ${reason}`);
+      this.unstored.set(
+        subject,
+        `dead letters cannot be stored on "${subject}", so their events stay pending: ${reason}`,
+      );
       throw error;
     }
   }

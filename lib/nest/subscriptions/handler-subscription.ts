@@ -48,13 +48,13 @@ export class HandlerSubscription extends PausableSubscription {
     const { subject, name, options } = this.of;
     if (this.pipeline.isFailingAll())
       return (
-        `every event of "${subject}" fails in ${name}: they stay on the server until one passes; look at what the handler ` +
-        'needs, such as its database'
+        `every event of "${subject}" fails in ${name}: they stay on the server until one succeeds; check the dependencies of the ` +
+        'handler, such as its database'
       );
     if (!this.isStalled()) return undefined;
     return (
-      `"${subject}" gets no new events in ${name}: ${options.maxInFlight} that have failed are to come again, as many as ` +
-      'maxInFlight allows; mend the handler, or set deadLetter, and maxDeliveries for errors that may pass'
+      `"${subject}" gets no new events in ${name}: ${options.maxInFlight} failed events await redelivery, as many as ` +
+      'maxInFlight allows; fix the handler, or set deadLetter, and maxDeliveries for transient errors'
     );
   }
 }

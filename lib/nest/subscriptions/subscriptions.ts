@@ -108,7 +108,7 @@ export class Subscriptions {
       return;
     }
     await this.optional.createRequiredChannels(this.driver, subjects);
-    await this.optional.open(control, 'pauses of other instances are not followed', openPauses);
+    await this.optional.open(control, 'pauses from other instances are not received', openPauses);
   }
 
   /** See `ServerStan.load()`. */

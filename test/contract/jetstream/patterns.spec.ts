@@ -239,7 +239,7 @@ contract(
         await client.emitAsync(`${root}.${subject}`, 1);
       const controllers = [listenerFor(`${root}.*.created`, {}, () => undefined)];
       const { log } = await startServiceApp(t.broker, { options: { service: fresh('mail'), driver }, controllers });
-      const told = /from its first event on: the oldest is of 2/;
+      const told = /from its first event on: the oldest is from 2/;
       await eventually(() => log.some(({ level, text }) => level === 'warn' && told.test(text)));
     });
 

@@ -198,7 +198,7 @@ describe('a decorated member that Nest does not subscribe', () => {
         }
         return Orders;
       },
-      'Orders.Symbol(handle) is not subscribed: Nest takes no method whose name is a symbol',
+      'Orders.Symbol(handle) is not subscribed: Nest ignores a method whose name is a symbol',
     ],
     [
       "a method that has lost Nest's own decorator",

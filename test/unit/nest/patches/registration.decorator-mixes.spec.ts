@@ -209,7 +209,7 @@ describe('controllers that inherit a handler', () => {
   });
 });
 
-describe('what Nest passes over without a word', () => {
+describe('what Nest silently ignores', () => {
   it.each([
     ['@StanEventPattern', StanEventPattern('a')],
     ['@EventPattern', PlainEventPattern('a')],
@@ -245,7 +245,7 @@ describe('what Nest passes over without a word', () => {
     }
     expect(await subscriptionsOf({ controllers: [Stock] })).toEqual([]);
     expect(warnings[0]).toBe(
-      'Stock.handle is not subscribed: it is for Transport.NATS alone; if this server has taken that place, ' +
+      'Stock.handle is not subscribed: it is for Transport.NATS only; if this server replaces that transport, ' +
         'call setTransportId(Transport.NATS) on it',
     );
   });

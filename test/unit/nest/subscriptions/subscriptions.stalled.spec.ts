@@ -35,7 +35,7 @@ describe('a handler whose failed events take all places of maxInFlight', () => {
     await deliver([1, 2]);
     expect(server.problems()).toEqual([]);
     await deliver([3]);
-    const heldUp = /^"ticket" gets no new events in .*: 3 that have failed are to come again.*deadLetter/;
+    const heldUp = /^"ticket" gets no new events in .*: 3 failed events await redelivery.*deadLetter/;
     expect(server.problems()).toEqual([expect.stringMatching(heldUp)]);
     await expect(new StanHealthIndicator({ server }).check('stan')).resolves.toMatchObject({
       stan: { status: 'degraded' },
