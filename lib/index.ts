@@ -75,6 +75,7 @@ export type {
 } from './nest/event-contract.js';
 
 // Options
+export { broadcast, type BroadcastOptions } from './core/options/broadcast.js';
 export { durableQueue, type DurableQueueOptions } from './core/options/resolve-subscription.js';
 export {
   uniqueClientId,

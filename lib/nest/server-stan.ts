@@ -117,6 +117,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   async listen(callback: (error?: unknown) => void): Promise<void> {
     try {
       if (this.isUsed()) await this.start();
+      else if (this.publishOnly) this.log.log('publishOnly is set: this instance subscribes no handlers');
       else {
         this.problems();
         this.log.log(`"${this.service}" only publishes: no controller of its modules has a handler`);
@@ -235,6 +236,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
    * `StanHealthIndicator.check()` is `degraded`.
    */
   problems(): readonly string[] {
+    if (this.publishOnly) return [];
     return [
       ...(this.whyNotStarted === undefined ? [] : [this.whyNotStarted]),
       ...this.diagnostics.findProblems(this.transportId, this.registry.handlers.length > 0),
@@ -282,6 +284,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
 
   /** False for a service that only publishes, whose server does not connect. @internal */
   isUsed(): boolean {
+    if (this.publishOnly) return false;
     return this.options.service === undefined || this.registry.handlers.length > 0 || this.whyNotStarted !== undefined;
   }
 
@@ -298,6 +301,11 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   /** The option `service`, or an empty string. @internal */
   get service(): string {
     return this.options.service ?? '';
+  }
+
+  /** The option `publishOnly`. @internal */
+  get publishOnly(): boolean {
+    return this.options.publishOnly;
   }
 
   /** The option `driver`, so that a test can publish with the same one. @internal */

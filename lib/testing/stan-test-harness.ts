@@ -18,6 +18,7 @@ import type { FactKind, FactPredicate, HarnessFact } from './harness-fact.js';
 import type { HarnessApp, StanTestHarnessOptions, WaitForFactOptions } from './harness-options.js';
 import { harnessDefaults } from './harness-options.js';
 import { observeBroker } from './observe-broker.js';
+import { observeRejectedPublishes } from './observe-rejected-publishes.js';
 import { startApp } from './start-app.js';
 import { watchHandlers } from './watch-handlers.js';
 import type { HandlerWatcher } from './watch-handlers.js';
@@ -36,6 +37,7 @@ export class StanTestHarness {
   private server: ServerStan | undefined;
   private readonly outboxes: StanOutbox[] = [];
   private startedApp: HarnessApp | undefined;
+  private stopObserving: (() => void) | undefined;
   private closing: Promise<void> | undefined;
 
   private constructor(
@@ -59,6 +61,7 @@ export class StanTestHarness {
     const harness = new StanTestHarness(broker, log, options.timeoutMs ?? harnessDefaults.timeoutMs, driver);
     const decoder = createDecoder(options.server?.deserializer);
     observeBroker(broker, log, (subject, data) => decoder.decode(subject, data));
+    harness.stopObserving = observeRejectedPublishes(broker, log);
     try {
       const connection = { broker, url: broker.url, clusterId: broker.clusterId };
       harness.startedApp = await startApp(options, connection, {
@@ -67,6 +70,7 @@ export class StanTestHarness {
         onOutbox: (outbox) => {
           if (outbox.isEnabled) harness.outboxes.push(outbox);
         },
+        onDriverReplaced: () => log.remark(driverReplaced),
         openControl: (subject) => harness.openControl(subject),
       });
     } catch (error) {
@@ -257,10 +261,14 @@ export class StanTestHarness {
       await this.startedApp?.close();
     } finally {
       await Promise.all([...this.emitters.values()].map((emitter) => emitter.close()));
+      this.stopObserving?.();
       await this.broker.close();
     }
   }
 }
+
+const driverReplaced =
+  "the app chooses JetStream, but runs on STAN here; to test it on JetStream, pass broker: 'jetstream'";
 
 const maxSettlePasses = 100;
 

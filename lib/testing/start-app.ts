@@ -36,6 +36,7 @@ export async function startApp(
     options: driver === undefined ? { ...options.server, driver } : { ...options.server },
     keepsDriver: driver !== undefined,
     onControl: harness.openControl,
+    onDriverReplaced: harness.onDriverReplaced,
     onOutbox: (outbox) => harness.onOutbox(outbox as StanOutbox),
     onServer: (server) => {
       own = server as ServerStan;
@@ -51,6 +52,8 @@ export interface HarnessParts {
   readonly driver: StanDriverChoice | undefined;
   /** Called with each `ServerStan` of the app before it listens. */
   readonly onServer: (server: ServerStan) => void;
+  /** Called if the app has chosen JetStream, but the broker is STAN. */
+  readonly onDriverReplaced: () => void;
   /** Called with the outbox of each service of the app. */
   readonly onOutbox: (outbox: StanOutbox) => void;
   /** Makes the channel on which a service keeps its pauses. */
@@ -60,12 +63,13 @@ export interface HarnessParts {
 async function startWithin(
   options: StanTestHarnessOptions,
   connection: HarnessConnection,
-  { driver, onServer }: HarnessParts,
+  { driver, onServer, onDriverReplaced }: HarnessParts,
   getModuleServer: () => ServerStan | undefined,
 ): Promise<HarnessApp> {
   const { clusterId, url } = connection;
   // On STAN, handlers and rules are the same, whichever driver the app has elsewhere.
   const chosen = driver === undefined ? undefined : (options.server?.driver ?? driver);
+  if (driver === undefined && options.server?.driver !== undefined) onDriverReplaced();
   const strategy = new ServerStan({ clusterId, servers: url, clientId: 'app', ...options.server, driver: chosen });
   onServer(strategy);
   if (options.app !== undefined) return options.app({ ...connection, strategy });

@@ -155,6 +155,15 @@ export class StanConnectionOptions {
 }
 
 /** Options whose type changes when they are resolved. */
+/**
+ * How `forRoot()` derived a client id: from the name of the `pod`, which may change with each deploy; or for the
+ * `publisher`, which owns no durables and may switch to another id.
+ */
+export type ClientIdSource = 'pod' | 'publisher';
+
+/** The key under which `forRoot()` passes a {@link ClientIdSource} along with the options. */
+export const clientIdSourceKey = Symbol('nestjs-stan.clientIdSource');
+
 interface ResolvedParts {
   /** Empty for JetStream. */
   clusterId: string;
@@ -162,6 +171,8 @@ interface ResolvedParts {
   clientId: string;
   /** True if the user gave a function, so the id may differ at the next start. */
   clientIdIsGenerated: boolean;
+  /** Absent if the user chose the id. */
+  clientIdSource?: ClientIdSource;
   /** Complete URLs; they may hold credentials, so show them only through an error or `redactServerUrl`. */
   servers: readonly string[];
   reconnect: ResolvedReconnectOptions;

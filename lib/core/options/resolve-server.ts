@@ -4,11 +4,17 @@ import {
   ReconnectOptions,
   StanConnectionOptions,
   clientIdExpected,
+  clientIdSourceKey,
   clusterIdExpected,
   isLegalClientId,
   parseServerUrls,
 } from './connection.js';
-import type { DriverOptionNames, ResolvedConnectionOptions, ResolvedReconnectOptions } from './connection.js';
+import type {
+  ClientIdSource,
+  DriverOptionNames,
+  ResolvedConnectionOptions,
+  ResolvedReconnectOptions,
+} from './connection.js';
 import { StanPublishOptions } from './publish.js';
 import type { ResolvedPublishOptions } from './publish.js';
 import { readSubscriptionOptions } from './resolve-subscription.js';
@@ -48,7 +54,7 @@ export function resolveServerOptions(input: StanServerOptions, names: DriverOpti
   const location = createOptionLocation('server', 'ServerStan', names);
   assertKnownOptions(serverOptionGroups, input, location);
   const given = readKnownOptions(OwnServerOptions, input, location);
-  const { service, subscription = {}, deserializer, store, lag, control } = given;
+  const { service, subscription = {}, deserializer, store, lag, control, publishOnly = false } = given;
   return Object.freeze({
     ...resolveSharedParts(input, names, location),
     subscription: readSubscriptionOptions(subscription, { ...location, path: 'subscription' }),
@@ -56,6 +62,7 @@ export function resolveServerOptions(input: StanServerOptions, names: DriverOpti
     store,
     lag,
     service,
+    publishOnly,
     control: control ?? (service === undefined ? undefined : getControlSubject(service)),
   });
 }
@@ -113,6 +120,7 @@ export function resolveConnectionPart(
     clusterId: resolveClusterId(given, location),
     clientId: callClientId(given.clientId, location),
     clientIdIsGenerated: typeof given.clientId === 'function',
+    ...(clientIdSourceKey in input && { clientIdSource: input[clientIdSourceKey] as ClientIdSource }),
     servers: parseServerUrls(complete.servers, location),
     reconnect: resolveReconnectOptions(reconnect, location),
     connection: copyClientOptions(connection, names, location),

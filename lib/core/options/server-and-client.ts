@@ -87,6 +87,13 @@ export class OwnServerOptions {
    */
   @Expect(legalSubjectExpected, (value) => subjectProblem(value) === undefined)
   readonly control?: string;
+  /**
+   * Subscribes no handlers, although the app has some: for the web half of a web/worker split. The server opens no
+   * session, and health ignores it.
+   * @defaultValue false
+   */
+  @Expect('true or false', (value) => typeof value === 'boolean')
+  readonly publishOnly?: boolean = false;
 }
 
 /**
@@ -153,6 +160,7 @@ export interface ResolvedServerOptions {
   readonly deserializer: StanDeserializer | undefined;
   readonly store: StanEventStore | (() => StanEventStore) | undefined;
   readonly control: string | undefined;
+  readonly publishOnly: boolean;
   readonly telemetry: StanTelemetry | undefined;
   readonly logFields: boolean | undefined;
   readonly lag: StanLagSource | undefined;

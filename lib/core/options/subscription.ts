@@ -128,6 +128,7 @@ export class StanSubscriptionOptions {
    * `:`, which STAN uses to join durable name and group.
    * With `forRoot()`: the service name.
    * Source: nats-streaming-server 0.25.6 server/server.go (processSub).
+   * `false` alone means `broadcast()`, unless you set a fixed `clientId`.
    * @defaultValue false
    */
   @Expect('a name, not empty, or false', (value) => value === false || isName(value))

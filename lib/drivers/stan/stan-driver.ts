@@ -1,3 +1,5 @@
+import { randomBytes } from 'node:crypto';
+
 import { isDoneWithin, queueMicrotask } from '../../core/clock.js';
 import type {
   BrokerNames,
@@ -60,7 +62,7 @@ export class StanDriver implements Driver {
   private readonly reconnector: Reconnector;
   private readonly vendorConnect: VendorConnect | undefined;
   private readonly subscriptions: StanSubscriptions;
-  private readonly dataLimit: DataLimit;
+  private dataLimit: DataLimit;
   private session: StanSession | undefined;
   private lastSession: StanSession | undefined;
   /**
@@ -73,7 +75,7 @@ export class StanDriver implements Driver {
   private unregister: () => void = () => undefined;
 
   constructor(
-    private readonly options: ResolvedConnectionOptions,
+    private options: ResolvedConnectionOptions,
     { vendorConnect, ...surroundings }: StanDriverSetup = {},
   ) {
     this.vendorConnect = vendorConnect;
@@ -196,6 +198,15 @@ export class StanDriver implements Driver {
     });
   }
 
+  /** A script or worker thread in a service's pod derives the same publisher id as the service. Switches at most once. */
+  private switchToUniqueId(): boolean {
+    const { clientIdSource, ...options } = this.options;
+    if (clientIdSource !== 'publisher') return false;
+    this.options = { ...options, clientId: `${options.clientId}-${randomBytes(4).toString('hex')}` };
+    this.dataLimit = new DataLimit(this.options.clientId);
+    return true;
+  }
+
   private async openOnce(): Promise<StanSession> {
     const listener: StanSessionListener = {
       onTransportLost: () => this.transportLost(session),
@@ -216,6 +227,7 @@ export class StanDriver implements Driver {
     try {
       await session.open(this.attemptCount - 1, this.reconnector.stopped);
     } catch (error) {
+      if (error instanceof DuplicateClientIdError && this.switchToUniqueId()) return this.openOnce();
       // NATS answered and STAN did not: the next answer may come from a restarted STAN server.
       if (error instanceof ConnectTimeoutError && session.receivedServerInfo()) this.possibleRestartCount += 1;
       throw error;

@@ -1,7 +1,15 @@
 import type { SubscribableHandler } from '../handlers/handlers.js';
 
 /** Warns about subscription options that are valid but probably a mistake. */
-export function checkHandlerOptions({ name, options }: SubscribableHandler, warn: (text: string) => void): void {
+export function checkHandlerOptions(
+  { name, options, hasOwnStartAt }: SubscribableHandler,
+  warn: (text: string) => void,
+): void {
+  if (options.durableName === undefined && options.startAt === 'first' && !hasOwnStartAt)
+    warn(
+      `${name} replays the whole history of its subject at every start: it has no durable, and a service starts at ` +
+        "'first'; use broadcast(), or set startAt",
+    );
   if (options.maxDeliveries !== undefined && options.deadLetter === undefined)
     warn(
       `${name}: maxDeliveries ${options.maxDeliveries} without deadLetter: an event that reaches the limit stays ` +

@@ -81,7 +81,7 @@ export class ServiceWatch {
   private findForgotten(modules: ModulesContainer): void {
     const { server } = this;
     const names = findHandlers(modules, server.transportId);
-    if (names.length === 0 || server.isAttached() || this.isDelegated) return;
+    if (names.length === 0 || server.isAttached() || server.publishOnly || this.isDelegated) return;
     const problem = `${names.join(', ')} get no events: start the app with startService(app, port)`;
     server.notStarted(problem);
     this.log.error(problem);

@@ -5,6 +5,7 @@ import type { DriverMessage } from '../../core/driver/driver.js';
 import { HandlerConflictError, InvalidOptionError, MessagePatternUnsupportedError } from '../../core/errors/options.js';
 import type { StanEventStore } from '../../core/event-store.js';
 import { getInboxConsumer } from '../../core/inbox/inbox-gate.js';
+import { withImpliedBroadcast } from '../../core/options/broadcast.js';
 import { assertSubscribable, resolveSubscriptionOptions } from '../../core/options/resolve-subscription.js';
 import { covers, overlaps } from '../../core/options/subject-patterns.js';
 import { isEventStore } from '../../core/options/server-and-client.js';
@@ -60,6 +61,10 @@ export interface SubscribableHandler {
   readonly service: string;
   /** False if the service name is a client id that is generated at each start. */
   readonly hasStableService: boolean;
+  /** Whether replayed dead letters wait for it while it is stopped. */
+  readonly hasDurableReplays: boolean;
+  /** False if `startAt` is a default. */
+  readonly hasOwnStartAt: boolean;
   readonly subject: string;
   readonly callback: MessageHandler;
   readonly options: ResolvedSubscriptionOptions;
@@ -76,18 +81,32 @@ function toSubscribable(handler: RegisteredHandler, index: number, server: Resol
   const defaults = { ...serviceDefaults(server, subject, handler.options), ...server.subscription };
   const options = resolveSubscriptionOptions(
     handler.options,
-    defaults,
+    withImpliedBroadcast(defaults, handler.options, server),
     createOptionLocation('handler', name, stanOptionNames),
   );
   const { hasPatterns } = server.connection.driver ?? {};
   assertSubscribable({ subject, subscription: options, connection: server.connection, where: name, hasPatterns });
   assertNoReplayLoop(subject, options, name);
-  const { clientId, clientIdIsGenerated } = server.connection;
+  const { clientId, clientIdIsGenerated, clientIdSource } = server.connection;
   const given = options.queueGroup ?? options.durableName;
   const service = given ?? clientId;
   const hasStableService = given !== undefined || !clientIdIsGenerated;
+  // A broadcast handler would leave a durable behind for each pod name.
+  const isBroadcastInPod = given === undefined && options.startAt === 'new' && clientIdSource === 'pod';
+  const hasOwnStartAt = (handler.options.startAt ?? server.subscription.startAt) !== undefined;
   const formerNames = [declaredName ?? positionalName];
-  return { name, formerNames, service, hasStableService, subject, callback, options, contract: getContract(handler) };
+  return {
+    name,
+    formerNames,
+    service,
+    hasStableService,
+    hasDurableReplays: hasStableService && !isBroadcastInPod,
+    hasOwnStartAt,
+    subject,
+    callback,
+    options,
+    contract: getContract(handler),
+  };
 }
 
 /** A wildcard pattern may match its own replay subject, and would then receive each replayed event forever. */

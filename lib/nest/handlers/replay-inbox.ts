@@ -150,6 +150,6 @@ function isPositionalName(handler: string): boolean {
  * durable behind.
  */
 function getConsumerOptions({ service, handlers }: ReplayGroup): StanSubscriptionOptions {
-  if (!handlers.every((handler) => handler.hasStableService)) return { startAt: 'new' };
+  if (!handlers.every((handler) => handler.hasDurableReplays)) return { startAt: 'new' };
   return { queueGroup: service, durableName: service.replaceAll(':', '-'), startAt: 'first' };
 }

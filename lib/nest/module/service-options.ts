@@ -5,7 +5,7 @@ import { hostname } from 'node:os';
 import { errorText } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { createOptionLocation } from '../../core/options/resolve-server.js';
-import { uniqueClientId, StanConnectionOptions } from '../../core/options/connection.js';
+import { clientIdSourceKey, uniqueClientId, StanConnectionOptions } from '../../core/options/connection.js';
 import type { StanDriverChoice } from '../../core/options/connection.js';
 import { clientOptionGroups, serverOptionGroups } from '../../core/options/server-and-client.js';
 import type { StanClientOptions, StanServerOptions } from '../../core/options/server-and-client.js';
@@ -65,6 +65,7 @@ export async function resolveSettings(options: Partial<StanServiceOptions>): Pro
   const given = pick(options, groups);
   // In a test, the harness's broker overrides the service's address.
   const own = test === undefined ? given : { ...without(given, getAddressOptionNames(test)), ...test.options };
+  if (test?.keepsDriver === false && given.driver !== undefined) test.onDriverReplaced?.();
   await test?.onControl?.(own.control ?? getControlSubject(service));
   const driver = own.driver ?? (await loadDriver(env));
   const servers = own.servers ?? readVariable(env, 'NATS_URL');
@@ -76,14 +77,20 @@ export async function resolveSettings(options: Partial<StanServiceOptions>): Pro
   };
   const clientId = own.clientId ?? defaultClientId(service, env);
   const id = typeof clientId === 'function' ? once(clientId) : clientId;
+  const isPodName = own.clientId === undefined && typeof clientId === 'string';
   const { outbox: hasOutbox = false } = readKnownOptions(OwnServiceOptions, options, { owner });
   // The server and the outbox have to get the same store.
   const store = hasOutbox && typeof own.store === 'function' ? { store: once(own.store) } : {};
   const all = { ...own, ...address, ...store };
   const lag = own.lag ?? (driver === undefined ? createLag(env) : undefined);
   return {
-    server: { ...pick(all, serverOptionGroups), clientId: id, ...(lag !== undefined && { lag }) },
-    client: { ...pick(all, clientOptionGroups), clientId: toPublisherId(id) },
+    server: {
+      ...pick(all, serverOptionGroups),
+      clientId: id,
+      ...(isPodName && { [clientIdSourceKey]: 'pod' }),
+      ...(lag !== undefined && { lag }),
+    },
+    client: { ...pick(all, clientOptionGroups), clientId: toPublisherId(id), ...{ [clientIdSourceKey]: 'publisher' } },
     hasOutbox,
     missing: findMissingVariables(own, driver, env),
   };

@@ -13,6 +13,8 @@ export interface TestEnvironment {
    * Called with the control subject of a service before its server is created, since an empty channel delays the start.
    */
   readonly onControl?: (subject: string) => Promise<void>;
+  /** Called if a service that has chosen another driver is put on STAN. */
+  readonly onDriverReplaced?: () => void;
   /** Called with the `ServerStan` of a service. */
   readonly onServer?: (server: object) => void;
   /** Called with the `StanOutbox` of a service. */

@@ -29,6 +29,7 @@ describe('resolveServerOptions', () => {
     expect(resolved).toEqual({
       connection: resolveConnectionOptions(required, stanOptionNames),
       publish: resolvePublishOptions(),
+      publishOnly: false,
       subscription: {},
       drainTimeoutMs: 10_000,
       deserializer: undefined,

@@ -1,0 +1,40 @@
+import type { ResolvedConnectionOptions } from './connection.js';
+import type { StanSubscriptionOptions } from './subscription.js';
+
+/**
+ * Options for a handler that runs in every instance, as for caches and WebSockets: no queue group, no durable, and only
+ * events that are published while the instance is running.
+ * @publicApi
+ */
+export function broadcast(): BroadcastOptions {
+  return Object.freeze({ queueGroup: false, durableName: false, startAt: 'new' });
+}
+
+/**
+ * The subscription options that {@link broadcast} sets.
+ * @publicApi
+ */
+export interface BroadcastOptions {
+  readonly queueGroup: false;
+  readonly durableName: false;
+  readonly startAt: 'new';
+}
+
+/**
+ * Makes `queueGroup: false` alone mean `broadcast()`. An inherited durable without a group would belong to the client
+ * id, so it is kept only if the user has fixed that id.
+ * @param defaults - the service's defaults with the option `subscription` applied
+ */
+export function withImpliedBroadcast(
+  defaults: StanSubscriptionOptions,
+  handler: StanSubscriptionOptions,
+  server: { readonly subscription: StanSubscriptionOptions; readonly connection: ResolvedConnectionOptions },
+): StanSubscriptionOptions {
+  const { queueGroup, durableName, startAt = 'new' } = handler.queueGroup === undefined ? server.subscription : handler;
+  const inheritsDurable =
+    typeof defaults.durableName === 'string' && (handler.durableName ?? durableName) === undefined;
+  const hasFixedId = !server.connection.clientIdIsGenerated && server.connection.clientIdSource !== 'pod';
+  return queueGroup === false && inheritsDurable && !hasFixedId
+    ? { ...defaults, durableName: false, startAt }
+    : defaults;
+}
