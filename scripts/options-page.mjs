@@ -17,6 +17,7 @@ const sections = [
   ['Dead letter', 'DeadLetterOptions', 'deadLetter.'],
   ['Version', 'VersionOptions', 'version.'],
   ['Inbox', 'InboxOptions', 'inbox.'],
+  ['Batch', 'StanBatchOptions', ''],
   ['Publishing', 'StanPublishOptions', ''],
   ['Shutdown', 'StanDrainOptions', ''],
   ['Server', 'StanServerOptions', ''],

@@ -7,6 +7,7 @@ import type { HandlerDelivery } from '../core/delivery/delivery.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import type { BatchFailure, InboxRecord } from '../core/inbox/batch-inbox.js';
 import { getMessageId } from '../core/inbox/gated-handler.js';
+import { checkForRoundedKey } from '../core/inbox/rounded-keys.js';
 import { resolveBatchOptions } from '../core/options/batch.js';
 import type { ResolvedBatchOptions, StanBatchOptions } from '../core/options/batch.js';
 import { isStanContext } from './stan-context.js';
@@ -21,8 +22,6 @@ import type { StanContext } from './stan-context.js';
 export class StanBatch<Item, Tx = unknown> {
   private readonly options: ResolvedBatchOptions;
   private readonly queue: Entry<Item>[] = [];
-  /** Queued and running items that have an inbox id, so that a duplicate shares the outcome of the original. */
-  private readonly unsettled = new Map<string, Entry<Item>>();
   private runningCount = 0;
   private isScheduled = false;
 
@@ -43,42 +42,26 @@ export class StanBatch<Item, Tx = unknown> {
    * `inbox` is set and the server has no `store`, or if one run of the handler adds the same inbox id twice
    */
   add(item: Item, context: StanContext): Promise<void> {
-    let record: InboxRecord | undefined;
-    try {
-      record = this.toRecord(item, context);
-    } catch (error) {
-      return Promise.reject(error as Error);
-    }
-    if (record === undefined) return this.enqueue(item, undefined).outcome;
-
-    const key = toKey(record);
-    const added = addedByRun.get(context) ?? new Map<string, Entry<unknown>>();
-    // An interceptor may run the handler again after a failure.
-    if (added.get(key)?.hasFailed === false) return Promise.reject(createRepeatedIdError(record));
-    let entry = this.unsettled.get(key);
-    if (entry?.record?.target.inbox !== record.target.inbox) {
-      entry = this.enqueue(item, record);
-      this.unsettled.set(key, entry);
-    }
-    addedByRun.set(context, added.set(key, entry));
-    return entry.outcome;
+    return new Promise((resolve, reject) => {
+      this.queue.push({ item, record: this.createRecord(item, context), resolve, reject });
+      this.schedule();
+    });
   }
 
-  private toRecord(item: Item, context: StanContext): InboxRecord | undefined {
+  private createRecord(item: Item, context: StanContext): InboxRecord | undefined {
     const { inbox } = this.options;
     const target = isStanContext(context) ? context.batchScope?.resolveTarget(inbox) : undefined;
     // Without an inbox, a unit test may pass a stub for the context.
     if (inbox === undefined) return undefined;
     if (target === undefined)
       throw new InvalidOptionError('context', "the handler's @Ctx() argument", context, { owner: 'StanBatch.add()' });
-    return { target, id: getMessageId(inbox, item, context.getArgByIndex(0) as HandlerDelivery) };
-  }
-
-  private enqueue(item: Item, record: InboxRecord | undefined): Entry<Item> {
-    const entry = new Entry(item, record);
-    this.queue.push(entry);
-    this.schedule();
-    return entry;
+    const delivery = context.getArgByIndex(0) as HandlerDelivery;
+    const id = getMessageId(inbox, item, delivery);
+    const record: InboxRecord = { target, id, message: delivery.message, isDuplicate: false, hasFailed: false };
+    context.batchRecords ??= [];
+    assertNotAdded(record, context.batchRecords);
+    context.batchRecords.push(record);
+    return record;
   }
 
   private schedule(): void {
@@ -115,10 +98,22 @@ export class StanBatch<Item, Tx = unknown> {
       await Promise.all([this.writeOrBisect(entries.slice(0, middle)), this.writeOrBisect(entries.slice(middle))]);
       return;
     }
-    for (const entry of entries) {
-      if (entry.record !== undefined) this.unsettled.delete(toKey(entry.record));
-      entry.settle(failure);
+    for (const entry of entries) this.settle(entry, failure);
+  }
+
+  private settle({ item, record, resolve, reject }: Entry<Item>, failure: BatchFailure | undefined): void {
+    const derive = this.options.inbox?.id;
+    if (failure === undefined && record?.isDuplicate === true && typeof derive === 'function') {
+      try {
+        const error = checkForRoundedKey({ option: 'inbox.id', derive, key: record.id }, item, record.message);
+        if (error !== undefined) throw error;
+      } catch (error) {
+        failure = { error, isOutage: false };
+      }
     }
+    if (record !== undefined) record.hasFailed = failure !== undefined;
+    if (failure === undefined) resolve();
+    else reject(failure.error);
   }
 
   private async tryWrite(entries: readonly Entry<Item>[]): Promise<BatchFailure | undefined> {
@@ -152,43 +147,22 @@ export type StanBatchWrite<Item, Tx = unknown> = (
   // eslint-disable-next-line @typescript-eslint/no-invalid-void-type -- a synchronous write returns nothing
 ) => PromiseLike<unknown> | Observable<unknown> | void;
 
-class Entry<Item> {
-  readonly outcome: Promise<void>;
-  hasFailed = false;
-  private resolve!: () => void;
-  private reject!: (error: unknown) => void;
-
-  constructor(
-    readonly item: Item,
-    readonly record: InboxRecord | undefined,
-  ) {
-    this.outcome = new Promise((resolve, reject) => {
-      this.resolve = resolve;
-      this.reject = reject;
-    });
-  }
-
-  settle(failure: BatchFailure | undefined): void {
-    this.hasFailed = failure !== undefined;
-    if (failure === undefined) this.resolve();
-    else this.reject(failure.error);
-  }
+interface Entry<Item> {
+  readonly item: Item;
+  /** Undefined without `inbox`. */
+  readonly record: InboxRecord | undefined;
+  readonly resolve: () => void;
+  readonly reject: (error: unknown) => void;
 }
 
 /** Captured at import: the tenant, trace or transaction of the first event must not apply to the rest of its batch. */
 const rootContext = new AsyncResource('StanBatch');
 
-/** Shared by all batches, since two batches in one handler have the same default consumer. */
-const addedByRun = new WeakMap<StanContext, Map<string, Entry<unknown>>>();
-
-/** An id contains no NUL. */
-function toKey({ target, id }: InboxRecord): string {
-  return `${id}\0${target.consumer}`;
-}
-
-function createRepeatedIdError({ id }: InboxRecord): InvalidOptionError {
+/** A failed `add()` may be repeated, for example by an interceptor that retries. */
+function assertNotAdded({ id, target }: InboxRecord, added: readonly InboxRecord[]): void {
+  if (!added.some((other) => other.id === id && other.target.consumer === target.consumer && !other.hasFailed)) return;
   const expected =
     'an id that this run of the handler has not added yet, since the item would be skipped as a duplicate; ' +
     'add one item per event, derive a distinct id from each item, or give each batch its own inbox.consumer';
-  return new InvalidOptionError('inbox.id', expected, id, { owner: 'StanBatch' });
+  throw new InvalidOptionError('inbox.id', expected, id, { owner: 'StanBatch' });
 }

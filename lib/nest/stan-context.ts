@@ -8,7 +8,7 @@ import { retainShape } from '../core/kept-shapes.js';
 import type { HandlerDelivery } from '../core/delivery/delivery.js';
 import { hasBrand, setBrand } from '../core/errors/base.js';
 import { NoTransactionError } from '../core/errors/delivery.js';
-import type { BatchScope } from '../core/inbox/batch-inbox.js';
+import type { BatchScope, InboxRecord } from '../core/inbox/batch-inbox.js';
 import { mergeHeaders } from '../core/payload/codec.js';
 
 /**
@@ -23,6 +23,8 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   private headers: ReadonlyMap<string, string> | undefined = undefined;
   /** @internal */
   readonly batchScope: BatchScope | undefined;
+  /** The inbox ids that this run has added to batches. @internal */
+  batchRecords: InboxRecord[] | undefined = undefined;
 
   /** @internal */
   constructor(delivery: HandlerDelivery, transaction?: unknown, batchScope?: BatchScope) {

@@ -109,12 +109,18 @@ contract('StanBatch', (t) => {
 
   it('fails a duplicate together with its original', async () => {
     const subject = await publish([1, 1]);
-    let writeCount = 0;
-    const write = () => Promise.reject(new Error(`write ${(writeCount += 1)}`));
-    const handle = addTogether(new StanBatch<number>(write, { inbox: byValue }), 2);
+    const handle = addTogether(new StanBatch<number>(() => Promise.reject(new Error('no')), { inbox: byValue }), 2);
     const service = await start(subject, handle, {}, { store: new MemoryEventStore() });
     await eventually(() => service.errors.length === 2);
-    expect({ writeCount, handled: service.handled }).toEqual({ writeCount: 1, handled: [] });
+    expect(service.handled).toEqual([]);
+  });
+
+  it('does not skip an event as a duplicate if JSON.parse may have rounded its id', async () => {
+    const subject = await publish([2 ** 60, 2 ** 60]);
+    const handle = addTogether(new StanBatch<number>(() => undefined, { inbox: byValue }), 2);
+    const service = await start(subject, handle, {}, { store: new MemoryEventStore() });
+    await eventually(() => service.errors.length === 1 && service.handled.length === 1);
+    expect(service.errors).toMatchObject([{ code: 'STAN_UNUSABLE_KEY' }]);
   });
 
   it('keeps the ids of handlers and of stores apart when they share a batch', async () => {

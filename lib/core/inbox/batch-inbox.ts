@@ -1,3 +1,4 @@
+import type { HandlerDelivery } from '../delivery/delivery.js';
 import { EventStoreError, isStoreUnavailable } from '../errors/stores-and-tools.js';
 import type { StanEventStore } from '../event-store.js';
 import type { InboxOptions } from '../options/exactly-once.js';
@@ -66,7 +67,9 @@ export class BatchInbox {
     // In a fixed order, like the ids, so that two instances do not deadlock.
     for (const [consumer, ids] of [...idsByConsumer].sort(([a], [b]) => (a < b ? -1 : 1)))
       newIds.set(consumer, new Set(await recordInboxIds(this.store, tx, consumer, ids)));
-    return entries.filter(({ record }) => newIds.get(record.target.consumer)?.delete(record.id));
+    // Deleting the id makes a second entry with it a duplicate.
+    for (const { record } of entries) record.isDuplicate = newIds.get(record.target.consumer)?.delete(record.id) !== true;
+    return entries.filter(({ record }) => !record.isDuplicate);
   }
 
   private async isWritable(): Promise<boolean> {
@@ -96,6 +99,10 @@ export interface InboxTarget {
 export interface InboxRecord {
   readonly target: InboxTarget;
   readonly id: string;
+  readonly message: HandlerDelivery['message'];
+  /** As of the latest attempt to write it. */
+  isDuplicate: boolean;
+  hasFailed: boolean;
 }
 
 /** What a `StanBatch` knows about the handler that adds to it. */
