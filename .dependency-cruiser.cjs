@@ -97,7 +97,7 @@ module.exports = {
       severity: 'error',
       from: { path: '^lib/stores/' },
       // @nestjs/common is for its Logger: a store also runs without a ServerStan.
-      to: { path: 'node_modules/', pathNot: 'node_modules/(class-validator|@types/node|@nestjs/common)/' },
+      to: { path: 'node_modules/', pathNot: 'node_modules/(class-validator|p-limit|@types/node|@nestjs/common)/' },
     },
     only('observe', { path: folder('core/observe') }, [
       clock,

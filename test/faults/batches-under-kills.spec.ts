@@ -47,7 +47,12 @@ describeWithMongo('MongoDB', () => {
 
 function writesOnce(t: Contract, open: () => Promise<Effects>): void {
   it('neither loses nor repeats an effect', { timeout }, async ({ annotate }) => {
-    const ledger = await run(t, await open(), upTo(rounds).flatMap(() => faults), true);
+    const ledger = await run(
+      t,
+      await open(),
+      upTo(rounds).flatMap(() => faults),
+      true,
+    );
     await annotate(JSON.stringify(ledger));
     expect(ledger).toMatchObject({ lost: 0, repeated: 0 });
   });

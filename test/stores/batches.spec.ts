@@ -43,7 +43,11 @@ describeWithMongo('StanBatch on MongoDB', () => {
     const rows = await mongo.client.db(name).createCollection('rows', { validator: { value: { $gte: 0 } } });
     return {
       store: new MongoEventStore(fromMongo(mongo.client, name)),
-      insert: (values, session) => rows.insertMany(values.map((value) => ({ value })), { session }),
+      insert: (values, session) =>
+        rows.insertMany(
+          values.map((value) => ({ value })),
+          { session },
+        ),
       commit: (session) => session.commitTransaction(),
       read: async () => (await rows.find().sort({ value: 1 }).toArray()).map(({ value }) => value),
     };

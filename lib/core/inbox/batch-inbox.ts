@@ -68,7 +68,8 @@ export class BatchInbox {
     for (const [consumer, ids] of [...idsByConsumer].sort(([a], [b]) => (a < b ? -1 : 1)))
       newIds.set(consumer, new Set(await recordInboxIds(this.store, tx, consumer, ids)));
     // Deleting the id makes a second entry with it a duplicate.
-    for (const { record } of entries) record.isDuplicate = newIds.get(record.target.consumer)?.delete(record.id) !== true;
+    for (const { record } of entries)
+      record.isDuplicate = newIds.get(record.target.consumer)?.delete(record.id) !== true;
     return entries.filter(({ record }) => !record.isDuplicate);
   }
 

@@ -250,7 +250,7 @@ export class JetStreamDriver implements Driver {
     const requestOnce = async (): Promise<void> => {
       await this.reconnector.untilUp('subscribe');
       try {
-        await this.subscriptions.semaphore.use(request);
+        await this.subscriptions.limit(request);
       } catch (error) {
         throw toSubscribeError(subject, this.options.connectTimeoutMs, error);
       }

@@ -1,4 +1,6 @@
-import { inParallel, Semaphore, subscribeConcurrency } from '../../core/in-parallel.js';
+import pLimit from 'p-limit';
+
+import { inParallel, subscribeConcurrency } from '../../core/in-parallel.js';
 import type { DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import type { StanError } from '../../core/errors/base.js';
 import { NotConnectedError } from '../../core/errors/connection.js';
@@ -10,7 +12,7 @@ import { StanSubscription } from './stan-subscription.js';
 /** The open subscriptions of a driver: made in the current session, and made again in each later one. */
 export class StanSubscriptions {
   private readonly open = new Set<StanSubscription>();
-  private readonly limit = new Semaphore(subscribeConcurrency);
+  private readonly limit = pLimit(subscribeConcurrency);
 
   constructor(
     private readonly options: ResolvedConnectionOptions,
@@ -79,7 +81,7 @@ export class StanSubscriptions {
   private async attach(subscription: StanSubscription, { isOver, isFinal, limitMs }: AttachAttempts): Promise<void> {
     const { subject } = subscription.request;
     const attachOnce = async (): Promise<void> => {
-      await this.limit.use(async () => {
+      await this.limit(async () => {
         if (isOver()) return;
         const session = await this.nextSession();
         // It may have been closed while it waited.

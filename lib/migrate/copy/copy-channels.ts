@@ -1,9 +1,9 @@
 import { setMaxListeners } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
+import pLimit from 'p-limit';
 import { pauseFor, systemClock } from '../../core/clock.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { DuplicateClientIdError } from '../../core/errors/connection.js';
-import { Semaphore } from '../../core/in-parallel.js';
 import type { Channelz, Storez } from '../../monitoring/index.js';
 import { getChannelLimits } from '../../monitoring/channel-limits.js';
 import { readChannels } from '../endpoints/channel-state.js';
@@ -68,7 +68,7 @@ class Copier {
   private readonly failed = new Map<string, Error>();
   private readonly writer: StreamWriter;
   private readonly clock: StanClock;
-  private readonly slots = new Semaphore(channelsCatchingUp);
+  private readonly slots = pLimit(channelsCatchingUp);
   private readonly stopped = new AbortController();
   private readonly running = new Set<Promise<void>>();
   private gaveUpWith: Error | undefined;
@@ -160,7 +160,7 @@ class Copier {
       wanted: { channel, limits: getChannelLimits(store, channel.name), replicas, maxBytes, isOpen },
       maxInFlight: computeMaxInFlight(channel, count),
       acquireSlot: () =>
-        new Promise((acquired) => void this.slots.use(() => new Promise<void>((release) => acquired(release)))),
+        new Promise((acquired) => void this.slots(() => new Promise<void>((release) => acquired(release)))),
       signal: this.stopped.signal,
       report: onWarning,
     });

@@ -51,7 +51,10 @@ function reach(step) {
 
 const batch = new StanBatch(
   async (events, tx) => {
-    await insert(events.map(({ id }) => id), tx);
+    await insert(
+      events.map(({ id }) => id),
+      tx,
+    );
     reach('insert');
   },
   hasInbox ? { inbox: { id: ({ id }) => id } } : {},

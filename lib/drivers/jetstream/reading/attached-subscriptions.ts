@@ -1,4 +1,6 @@
-import { Semaphore, subscribeConcurrency } from '../../../core/in-parallel.js';
+import pLimit from 'p-limit';
+
+import { subscribeConcurrency } from '../../../core/in-parallel.js';
 import { StanError } from '../../../core/errors/base.js';
 import type { ResolvedConnectionOptions } from '../../../core/options/connection.js';
 import type { Reconnector } from '../../shared/reconnector.js';
@@ -15,7 +17,7 @@ interface AttachedSubscriptionsHost {
 /** The subscriptions of a connection: each is attached to its consumer at the start, and again whenever that was lost. */
 export class AttachedSubscriptions {
   /** How many ask the server at a time. */
-  readonly semaphore = new Semaphore(subscribeConcurrency);
+  readonly limit = pLimit(subscribeConcurrency);
   private readonly subscriptions = new Set<JetStreamSubscription>();
   private readonly attaching = new Map<JetStreamSubscription, Promise<void>>();
 
@@ -82,7 +84,7 @@ export class AttachedSubscriptions {
     while (!subscription.isClosed()) {
       await this.reconnector.untilUp('subscribe');
       try {
-        await this.semaphore.use(() => subscription.attach());
+        await this.limit(() => subscription.attach());
         this.host.onAttached();
       } catch (error) {
         throw toSubscribeError(subscription.subject, this.options.connectTimeoutMs, error);
