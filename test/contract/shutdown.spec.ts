@@ -103,6 +103,23 @@ contract('shutdown', (t) => {
     });
   });
 
+  it('sends the acks that onModuleDestroy() makes for its last batch', async () => {
+    const subject = fresh('orders');
+    const batch: { ack(): void }[] = [];
+    const onModuleDestroy = () => batch.forEach((context) => context.ack());
+    const options = { ...durableQueue(fresh('orders')), ackMode: 'manual' } as const;
+    const app = await t.app({
+      controllers: [listenerFor(subject, options, (_id, context) => void batch.push(context))],
+      providers: [{ provide: 'batch', useValue: { onModuleDestroy } }],
+    });
+    await emitAll(await t.client(), subject, upTo(3));
+    await eventually(() => batch.length === 3);
+    await app.close();
+    await eventually(async () =>
+      expect(await t.broker.facts.subscriptions(subject)).toMatchObject([{ is_offline: true, pending_count: 0 }]),
+    );
+  });
+
   describe('G53 close', () => {
     it('is the same twice, and at the same time', async () => {
       const { app } = await t.app({ controllers: [listenerFor(fresh('orders'), {}, () => undefined)] });

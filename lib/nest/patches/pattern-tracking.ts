@@ -1,6 +1,3 @@
-// Nest's decorators need it too; this file may be loaded before them.
-import 'reflect-metadata';
-
 import { patternMetadataKey } from '../metadata/handler-metadata.js';
 
 /** Shared by all copies of this package, since the first one to load sees the most decorators. */

@@ -266,6 +266,22 @@ describe('a start that fails', () => {
     expect(driver.calls.connect).toBe(0);
   });
 
+  it('subscribes nothing if the app begins to shut down while it connects', async () => {
+    const driver = new FakeDriver({ connectsAtOnce: false });
+    const server = new ServerStan({ clusterId: 'test-cluster', clientId: 'orders-0' }, () => driver);
+    server.addHandler(
+      'ticket:created',
+      nestHandler(() => undefined),
+      true,
+    );
+    const listening = listen(server);
+    await settled();
+    await server.appShutdown.beforeLifecycleHooks();
+    driver.completeConnect();
+    await expect(listening).rejects.toMatchObject({ code: 'STAN_CLOSED' });
+    expect(driver.subscriptions).toEqual([]);
+  });
+
   it('names both handlers that would share a place on the server, before anything is connected', async () => {
     const { server, driver } = makeServer({ subscription: { queueGroup: 'orders', durableName: 'orders' } });
     server.addHandler(

@@ -283,6 +283,20 @@ describe('a handler that', () => {
     await app.close();
   });
 
+  it.each([
+    ['a guard', UseGuards({ canActivate: () => true })],
+    ['a pipe', UsePipes({ transform: (value: unknown) => value })],
+    ['an interceptor', UseInterceptors(Noting)],
+    ['a filter', UseFilters(RangeErrorsPass)],
+  ])('has %s is called by Nest, which takes a promise', async (_, decorator) => {
+    const { app, subscription } = await start(listener(() => undefined, [decorator]));
+    const message = subscription.deliver()!;
+    expect(message.acks).toBe(0);
+    await settled();
+    expect(message.acks).toBe(1);
+    await app.close();
+  });
+
   it('is wrapped by a subclass is called by what is around it', async () => {
     const { app, strategy, subscription } = await start(
       listener(() => undefined),

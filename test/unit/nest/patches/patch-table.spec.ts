@@ -1,11 +1,14 @@
 import { Controller, ValidationPipe } from '@nestjs/common';
-import type { INestApplication } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 
-import { StanEventPattern } from '../../../../lib/index.js';
+import { ServerStan, StanEventPattern } from '../../../../lib/index.js';
 import { nestPatches } from '../../../../lib/nest/patches/patch-table.js';
+import { cleanUpAfterTest } from '../../../support/cleanup.js';
 import { startFakeApp } from '../../../support/fake-app.js';
+import { FakeDriver } from '../../../support/fake-driver.js';
+import { moduleOf } from '../../../support/stan-app.js';
 
 const billing = Symbol('billing');
 
@@ -50,12 +53,13 @@ describe('the patches of Nest', () => {
   });
 
   it('let setTransportId() choose the handlers again after registration', async () => {
-    const { app, server } = await startFakeApp({ controllers: [Orders], isHybrid: true });
-    await server.close();
-    server.setTransportId(billing);
-    expect(server.transportId).toBe(billing);
-    expect((app as INestApplication).getMicroservices()).toHaveLength(1);
-    expect([...server.getHandlers().keys()]).toContain('paid');
+    const app = await NestFactory.create(moduleOf({ controllers: [Orders] }), { logger: false });
+    cleanUpAfterTest(() => app.close());
+    const strategy = new ServerStan({ clusterId: 'shop', clientId: 'orders-0' }, () => new FakeDriver());
+    app.connectMicroservice({ strategy });
+    strategy.setTransportId(billing);
+    await app.startAllMicroservices();
+    expect(strategy.load().map(({ handler }) => handler)).toEqual(['Orders.paid']);
   });
 
   it('are all documented', () => {
