@@ -1,4 +1,5 @@
 import { nearestName } from '../core/errors/nearest-name.js';
+import { redactSecrets } from '../core/errors/redact.js';
 import type { CliIo } from './shared/cli-io.js';
 import { printLine, printMessage, readVersion } from './shared/cli-io.js';
 
@@ -24,7 +25,7 @@ export async function runCli(words: readonly string[], io: CliIo): Promise<numbe
       printLine(io.stderr, help());
       return usageError;
     default:
-      printMessage(io.stderr, `error: no command "${name}"${suggestionFor(name)}`);
+      printMessage(io.stderr, `error: no command "${redactSecrets(name)}"${suggestionFor(name)}`);
       printLine(io.stderr, `\n${help()}`);
       return usageError;
   }

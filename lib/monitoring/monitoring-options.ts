@@ -1,4 +1,5 @@
 import { Expect, ExpectDurationMs, getDefaults, readOptionGroup } from '../core/options/rules.js';
+import { isKeyMaterial } from '../core/errors/redact.js';
 
 /**
  * Where the server's monitoring port is, and how long to wait for it.
@@ -46,5 +47,9 @@ export function isHttpUrls(value: unknown): boolean {
 }
 
 function isHttpUrl(value: unknown): boolean {
-  return typeof value === 'string' && URL.canParse(value) && /^https?:$/.test(new URL(value).protocol);
+  if (typeof value !== 'string' || !URL.canParse(value) || isKeyMaterial(value.slice(value.lastIndexOf('@') + 1)))
+    return false;
+  const { protocol, pathname, search, hash } = new URL(value);
+  // An unescaped "/", "?" or "#" in a password ends the authority early, and turns the credentials into the host name.
+  return /^https?:$/.test(protocol) && !/[^/]@/.test(pathname + search + hash);
 }

@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { InvalidArgumentError, Option } from 'commander';
 import { InvalidOptionError } from '../../core/errors/options.js';
-import { redactServerUrl } from '../../core/errors/describe.js';
+import { redactServerUrl } from '../../core/errors/redact.js';
 import { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
 import { describeWithAdvice } from '../../migrate/endpoints/copier-problems.js';
 import { MigrationError } from '../../migrate/endpoints/migration.error.js';
@@ -11,7 +11,7 @@ import { interruptedBy, InterruptedError, isUserFacing, printMessage } from '../
 import { parsePath } from '../../core/options/parse-settings.js';
 import { readPath, readVariable } from '../../core/environment/environment.js';
 import { parseSize } from '../shared/go-values.js';
-import { addServerFlags } from '../shared/connection.js';
+import { addServerFlags, shownDefault } from '../shared/connection.js';
 import { exitCodes, createProgram, onRun, runProgram } from '../shared/program.js';
 import { runCopy } from './copy-command.js';
 import { NextSteps } from './next-steps.js';
@@ -156,11 +156,10 @@ function addEndpointFlags(command: Command, io: CliIo): Command {
         .default(to, to && redactServerUrl(to))
         .makeOptionMandatory(),
     )
-    .option(
-      '--to-creds <file>',
-      'credentials file for the JetStream server (NATS_TO_CREDS)',
-      parsePath,
-      readPath(env, 'NATS_TO_CREDS'),
+    .addOption(
+      new Option('--to-creds <file>', 'credentials file for the JetStream server (NATS_TO_CREDS)')
+        .argParser(parsePath)
+        .default(readPath(env, 'NATS_TO_CREDS'), shownDefault),
     )
     .option('--json', 'print JSON');
 }

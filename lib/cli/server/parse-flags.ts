@@ -1,4 +1,5 @@
 import { nearestName } from '../../core/errors/nearest-name.js';
+import { redactSecrets } from '../../core/errors/redact.js';
 import type { DeclaredFlag } from '../../core/options/rules.js';
 import { applyFlag, foreignFlags, serverFlags, spell, valueName } from './server-flags.js';
 import { defaultSettings } from './server-settings.js';
@@ -17,7 +18,7 @@ export function parseFlags(argv: readonly string[]): ServerSettings {
   for (let index = 0; index < argv.length; index += 1) {
     const word = argv[index] ?? '';
     const [, shown = '', name = '', inline] = /^(--?([^-=][^=]*))(?:=(.*))?$/s.exec(word) ?? [];
-    if (name === '') throw new UsageError(`unexpected argument "${word}": flags begin with - or --`);
+    if (name === '') throw new UsageError(`unexpected argument "${redactSecrets(word)}": flags begin with - or --`);
     const flag = byName.get(name);
     if (flag === undefined) throw new UsageError(explainUnknown(shown, name));
     if (inline !== undefined) applyFlag(flag, settings, inline, shown);

@@ -4,6 +4,7 @@ import { parseBoolean, parseCount, parseDuration, parseSize } from '../shared/go
 import type { ServerSettings } from './server-settings.js';
 import { brokerFlags, commandFlags, limitFlags } from './server-settings.js';
 import { UsageError } from '../shared/cli-io.js';
+import { redactSecrets } from '../../core/errors/redact.js';
 
 /** Every flag, in the order of the help text. */
 export const serverFlags: readonly DeclaredFlag[] = [...brokerFlags, ...limitFlags, ...commandFlags];
@@ -45,7 +46,7 @@ export function applyFlag(flag: DeclaredFlag, settings: ServerSettings, text: st
   const { read, expected } = kinds[flag.kind];
   const value = flag.oneOf === undefined ? read(text) : parseChoice(flag.oneOf, text, shown);
   if (value === '') throw new UsageError(`${shown} needs a value`);
-  if (value === undefined) throw new UsageError(`${shown} takes ${expected}, got "${text}"`);
+  if (value === undefined) throw new UsageError(`${shown} takes ${expected}, got "${redactSecrets(text)}"`);
   Object.assign(settings, { [flag.option]: value });
 }
 
@@ -54,7 +55,7 @@ function parseChoice(allowed: readonly string[], text: string, shown: string): s
   if (allowed.includes(value)) return value;
   const names = allowed.join(' or ');
   if (value === 'SQL') throw new UsageError(`${shown} SQL: the embedded broker keeps its state in ${names}`);
-  throw new UsageError(`${shown} takes ${names}, got "${text}"`);
+  throw new UsageError(`${shown} takes ${names}, got "${redactSecrets(text)}"`);
 }
 
 /** Flags of nats-streaming-server that the embedded broker does not support. */

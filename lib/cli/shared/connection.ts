@@ -6,12 +6,13 @@ import { driverFor } from '../../drivers/choose-driver.js';
 import type { ChannelInfo, ChannelSource } from '../../core/channel-info.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { MonitoredChannels, StanMonitoring } from '../../monitoring/index.js';
+import { isHttpUrls } from '../../monitoring/monitoring-options.js';
 import { DuplicateClientIdError } from '../../core/errors/connection.js';
-import { errorText, redactServerUrl } from '../../core/errors/describe.js';
 import { formatShellOption } from '../../core/errors/shell-command.js';
+import { describeFileError, redactPath, redactSecrets, redactServerUrl } from '../../core/errors/redact.js';
 import { resolveConnectionOptions, resolvePublishOptions } from '../../core/options/resolve-server.js';
-import { uniqueClientId, StanConnectionOptions } from '../../core/options/connection.js';
-import { parseList, parsePath, parseSecret, parseText, parseKeyword } from '../../core/options/parse-settings.js';
+import { parseServerUrls, uniqueClientId, StanConnectionOptions } from '../../core/options/connection.js';
+import { parsePath, parseSecret, parseText, parseKeyword } from '../../core/options/parse-settings.js';
 import type { PublishOutcome } from '../../core/publishing/publish-queue.js';
 import { PublishLedger } from '../../core/publishing/publish-ledger.js';
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
@@ -63,13 +64,13 @@ const loginFlags = [
 ] as const;
 
 /** Shown in `--help` instead of a default that may be a secret. */
-const shownDefault = 'from the environment';
+export const shownDefault = 'from the environment';
 
 /** Adds the connection flags. Environment variables provide their defaults. */
 export function addConnectionFlags(command: Command, io: Pick<CliIo, 'env'>): Command {
   const driver = new Option('--driver <name>', 'which broker it is (NATS_DRIVER)')
     .choices(['stan', 'jetstream'])
-    .default(readDriverName(io.env));
+    .default(readDriverName(io.env), redactSecrets(readDriverName(io.env)));
   const parseChoice = driver.parseArg;
   driver.argParser((text) => parseChoice?.(parseKeyword(text), undefined));
   return addServerFlags(command, io)
@@ -78,12 +79,22 @@ export function addConnectionFlags(command: Command, io: Pick<CliIo, 'env'>): Co
 }
 
 const urlFlags: readonly string[] = ['servers', 'monitoring', 'to'];
+const fileFlags: readonly string[] = ['creds', 'to-creds', 'tls-ca', 'tls-cert', 'tls-key'];
 const secretFlags: readonly string[] = ['password', 'token'];
 
 /** Formats a flag for a suggested command, with secrets redacted. */
 export function typedFlag(name: string, value: string): string {
   if (secretFlags.includes(name)) return formatShellOption(name, '***');
-  return formatShellOption(name, urlFlags.includes(name) ? value.split(',').map(redactServerUrl).join() : value);
+  if (fileFlags.includes(name)) return formatShellOption(name, redactPath(value));
+  if (!urlFlags.includes(name)) return formatShellOption(name, redactSecrets(value));
+  // Only a comma before a scheme is certain to separate two URLs.
+  return formatShellOption(
+    name,
+    value
+      .split(/,(?=\s*[a-z]+:\/\/)/i)
+      .map(redactServerUrl)
+      .join(),
+  );
 }
 
 /** The connection flags (and `others`) that were passed to a command, for repeating in a suggested command. */
@@ -106,6 +117,7 @@ export function typedFlags(command: Command, others: readonly string[] = []): st
 export function addServerFlags(command: Command, { env }: Pick<CliIo, 'env'>): Command {
   const given = readVariable(env, 'NATS_MONITORING_URL');
   const monitoring = given && readMonitoring(given);
+  const cluster = readVariable(env, 'NATS_CLUSTER_ID') ?? 'test-cluster';
   const servers = readVariable(env, 'NATS_URL') ?? String(new StanConnectionOptions().servers);
   command
     .addOption(
@@ -115,11 +127,10 @@ export function addServerFlags(command: Command, { env }: Pick<CliIo, 'env'>): C
         redactServerUrl(servers),
       ),
     )
-    .option(
-      '--cluster <id>',
-      'cluster id of the server (NATS_CLUSTER_ID)',
-      parseText,
-      readVariable(env, 'NATS_CLUSTER_ID') ?? 'test-cluster',
+    .addOption(
+      new Option('--cluster <id>', 'cluster id of the server (NATS_CLUSTER_ID)')
+        .argParser(parseText)
+        .default(cluster, redactSecrets(cluster)),
     )
     .addOption(
       new Option('--monitoring <urls>', 'comma-separated monitoring URLs of all STAN servers (NATS_MONITORING_URL)')
@@ -137,7 +148,7 @@ export function addServerFlags(command: Command, { env }: Pick<CliIo, 'env'>): C
 export function isJetStream({ driver }: Pick<ConnectionFlags, 'driver'>): boolean {
   // Commander does not check a default from the environment against the choices.
   if (driver !== 'stan' && driver !== 'jetstream')
-    throw new UsageError(`there is no driver "${driver}": NATS_DRIVER takes stan or jetstream`);
+    throw new UsageError(`there is no driver "${redactSecrets(driver)}": NATS_DRIVER takes stan or jetstream`);
   return driver === 'jetstream';
 }
 
@@ -147,22 +158,17 @@ export function isJetStream({ driver }: Pick<ConnectionFlags, 'driver'>): boolea
  */
 export function resolveMonitoringUrl({ monitoring, servers }: Pick<ConnectionFlags, 'monitoring' | 'servers'>): string {
   if (monitoring !== undefined) {
-    monitoring.split(',').forEach(assertMonitoringUrl);
-    return readMonitoring(monitoring);
+    const urls = parseMonitoringUrls(monitoring);
+    if (isHttpUrls(urls)) return urls.join(',');
+    throw new UsageError(
+      `--monitoring (NATS_MONITORING_URL) takes a URL such as http://stan:8222, not "${redactServerUrl(monitoring)}"`,
+    );
   }
-  const [first = ''] = parseList(servers);
-  const url = URL.parse(first.includes('://') ? first : `nats://${first}`);
-  return `http://${url?.hostname || '127.0.0.1'}:8222`;
+  const [first = ''] = parseServerUrls(servers, {});
+  return `http://${new URL(first).hostname}:8222`;
 }
 
 const readMonitoring = (text: string): string => parseMonitoringUrls(text).join(',');
-
-function assertMonitoringUrl(url: string): void {
-  if (URL.canParse(url) && /^https?:$/.test(new URL(url).protocol)) return;
-  throw new UsageError(
-    `--monitoring (NATS_MONITORING_URL) takes a URL such as http://stan:8222, not "${redactServerUrl(url)}"`,
-  );
-}
 
 /**
  * Converts the flags to client options, reading the files that they name.
@@ -196,7 +202,7 @@ export async function readFlagFile(flag: string, path: string | undefined): Prom
 export async function readFlagFile(flag: string, path: string | undefined): Promise<string | undefined> {
   if (!path) return undefined;
   return readFile(path, 'utf8').catch((error: unknown) => {
-    throw new UsageError(`${flag} cannot be read: ${errorText(error)}`);
+    throw new UsageError(`${flag} cannot be read: ${describeFileError(path, error)}`);
   });
 }
 

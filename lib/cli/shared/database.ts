@@ -2,6 +2,7 @@ import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import type { Client } from 'pg';
 import { errorText } from '../../core/errors/describe.js';
+import { redactServerUrl } from '../../core/errors/redact.js';
 import type { MongoClientLike } from '../../stores/mongodb/adapters.js';
 import type { MongoDatabase } from '../../stores/mongodb/driver.js';
 import { isPrefix } from '../../stores/mongodb/mongo-event-store.options.js';
@@ -55,9 +56,11 @@ export async function withMongo<T>(
 ): Promise<T> {
   if (!isPrefix(schema)) throw new UsageError('--schema takes the option "prefix" that the event store was given');
   const Client = findMongoClient();
-  let client: InstanceType<MongoClientClass> | undefined;
+  const client = createClient(
+    url,
+    () => new Client(url, { serverSelectionTimeoutMS: timeoutMs, connectTimeoutMS: timeoutMs }),
+  );
   try {
-    client = new Client(url, { serverSelectionTimeoutMS: timeoutMs, connectTimeoutMS: timeoutMs });
     await client.connect();
     const database = client.db() as MongoDatabase;
     if ((await database.collection(`${schema}.migrations`, {}).findOne({})) === null)
@@ -69,7 +72,7 @@ export async function withMongo<T>(
   } catch (error) {
     throw toCommandError(error, access);
   } finally {
-    await client?.close().catch(() => undefined);
+    await client.close().catch(() => undefined);
   }
 }
 
@@ -93,7 +96,28 @@ async function createPgClient(url: string, access: Access): Promise<Client> {
     throw new UsageError('--database takes a URL such as postgres://user@host:5432/orders');
   // Deleting millions of rows takes minutes.
   const queryTimeout = access === 'read' ? { query_timeout: timeoutMs } : {};
-  return new pg.Client({ connectionString: url, connectionTimeoutMillis: timeoutMs, ...queryTimeout });
+  return createClient(
+    url,
+    () => new pg.Client({ connectionString: url, connectionTimeoutMillis: timeoutMs, ...queryTimeout }),
+  );
+}
+
+/**
+ * Keeps a malformed URL's password out of the output. The drivers quote such a URL in their errors or, after an
+ * unescaped "/", "?" or "#", take parts of the password for the host or the database name.
+ */
+function createClient<DatabaseClient>(url: string, create: () => DatabaseClient): DatabaseClient {
+  const invalid = new UsageError(
+    `--database is not a valid URL: "${redactServerUrl(url)}"; check its options, and percent-encode the password`,
+  );
+  // A query parameter may contain an "@", as in Azure's user names.
+  const afterAuthority = url.replace(/^[\w+]+:\/\/[^/?#]*/, '').replace(/\?\w+=.*/s, '');
+  if (/@|^\/\/.*:/.test(afterAuthority) && !url.startsWith('/')) throw invalid;
+  try {
+    return create();
+  } catch {
+    throw invalid;
+  }
 }
 
 type MongoClientClass = new (

@@ -2,6 +2,7 @@ import { Command, CommanderError, InvalidArgumentError } from 'commander';
 import { errorText } from '../../core/errors/describe.js';
 import { InvalidOptionError, InvalidSubjectError } from '../../core/errors/options.js';
 import { printableLines } from '../../core/errors/printable.js';
+import { redactSecrets } from '../../core/errors/redact.js';
 import { maxTimerMs } from '../../core/options/rules.js';
 import { assertSubject, handledSubjectProblem } from '../../core/options/subscription.js';
 import type { CliIo } from './cli-io.js';
@@ -28,9 +29,20 @@ export function createProgram(name: string, description: string, io: CliIo): Com
     .configureOutput({
       writeOut: (text) => io.stdout.write(text),
       writeErr: (text) => io.stderr.write(printableLines(text)),
+      outputError: (text, write) => write(redactUsageError(text)),
       getOutHelpWidth: () => io.stdout.columns ?? 80,
       getErrHelpWidth: () => 80,
     });
+}
+
+/** Commander quotes the offending argument. That of an unknown option may be anything, so it is always hidden. */
+function redactUsageError(text: string): string {
+  return text
+    .replace(/(unknown option '[^=']*=).*'/s, "$1***'")
+    .replace(
+      /(?<=(?:argument|value|unknown option|unknown command) ').*(?=' is invalid|'(?:\n\(Did you mean.*)?\n$)/s,
+      redactSecrets,
+    );
 }
 
 /**

@@ -1,4 +1,11 @@
-import { parseList, parsePath, parseSecret, parseText, parseKeyword } from '../options/parse-settings.js';
+import {
+  isSplitInCredentials,
+  parseList,
+  parsePath,
+  parseSecret,
+  parseText,
+  parseKeyword,
+} from '../options/parse-settings.js';
 
 /** `process.env`, or a test's replacement for it. */
 export type Environment = Readonly<Record<string, string | undefined>>;
@@ -29,5 +36,8 @@ export function readDriverName(env: Environment): string {
 export function parseMonitoringUrls(text: string): string[] {
   // With a scheme added, a bare port would be parsed as an IP address.
   const isUrl = (url: string) => url.includes('://') || /^\d+$/.test(url);
-  return parseList(text).map((url) => (isUrl(url) ? url : `http://${url}`).replace(/\/streaming(\/.*)?$/, ''));
+  const entries = parseList(text);
+  // A comma is legal in the password of an HTTP URL.
+  const urls = isSplitInCredentials(entries) ? entries.join(',').split(/,(?=https?:\/\/)/) : entries;
+  return urls.map((url) => (isUrl(url) ? url : `http://${url}`).replace(/\/streaming(\/.*)?$/, ''));
 }

@@ -1,5 +1,6 @@
 import { StanError } from './base.js';
-import { errorText, redactServerUrl } from './describe.js';
+import { errorText } from './describe.js';
+import { redactServerUrl } from './redact.js';
 import type { PublishFailureDetails } from './publish.js';
 
 /**

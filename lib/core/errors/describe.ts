@@ -1,6 +1,7 @@
 import { types } from 'node:util';
 import { isNativeError } from 'node:util/types';
 import { errorDetail } from './exception-detail.js';
+import { redactSecrets } from './redact.js';
 
 /** A thrown value in a bounded form that can be stored. */
 export interface ErrorDescription {
@@ -108,11 +109,6 @@ function toText(value: unknown): string {
 
 const maxShownLength = 80;
 
-/** Removes the credentials from a server URL, for messages and logs. */
-export function redactServerUrl(url: string): string {
-  return url.replace(/^([a-z][a-z0-9+.-]*:\/\/)?.*@/i, (_match, scheme: string | undefined) => `${scheme ?? ''}***@`);
-}
-
 /**
  * Describes a value briefly for an error message, and never throws. URLs are redacted, and objects are described only
  * by their keys, since values may be credentials.
@@ -151,8 +147,7 @@ function describe(value: unknown): string {
 }
 
 function describeString(value: string): string {
-  const shown = value.includes('://') ? redactServerUrl(value) : value;
-  return shorten(JSON.stringify(shown));
+  return shorten(JSON.stringify(redactSecrets(value)));
 }
 
 function describeObject(value: object): string {

@@ -1,5 +1,6 @@
 import { StanError } from './base.js';
 import { describeValue } from './describe.js';
+import { isSecretName } from './redact.js';
 
 /**
  * An option is unknown, or has an invalid value. Thrown before any connection is opened.
@@ -22,7 +23,9 @@ export class InvalidOptionError extends StanError {
     details: InvalidOptionDetails = {},
   ) {
     const { nearest, owner, cause } = details;
-    const shown = describeValue(received);
+    const isSecret = isSecretName(option) || isSecretName(nearest ?? '');
+    const isLiteral = ['string', 'number', 'bigint'].includes(typeof received) && received !== '';
+    const shown = isSecret && isLiteral ? `a ${typeof received} (not shown)` : describeValue(received);
     super(formatMessage({ option, expected, shown, nearest, owner }), cause === undefined ? undefined : { cause });
     this.received = shown;
     this.nearest = nearest;

@@ -1,5 +1,6 @@
 import { StanError } from './base.js';
-import { describeError, isError, redactServerUrl } from './describe.js';
+import { describeError, isError } from './describe.js';
+import { redactServerUrl } from './redact.js';
 
 /**
  * The event store failed, not the handler: no connection, a lost commit, or too many conflicts. The event is

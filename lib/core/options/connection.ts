@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 
-import { redactServerUrl } from '../errors/describe.js';
 import { InvalidOptionError } from '../errors/options.js';
+import { isKeyMaterial, redactServerUrl } from '../errors/redact.js';
 import {
   Expect,
   ExpectDurationMs,
@@ -15,7 +15,7 @@ import {
   optionName,
 } from './rules.js';
 import type { OptionLocation, Resolved } from './rules.js';
-import { parseList } from './parse-settings.js';
+import { isSplitInCredentials, parseList } from './parse-settings.js';
 import { subjectProblem } from './subscription.js';
 
 export const clusterIdExpected = 'the cluster id of the server (a legal subject)';
@@ -199,21 +199,35 @@ export function parseServerUrls(servers: string | readonly string[], location: O
   const entries = parseList(servers);
   // A list with only empty entries is rejected like an empty address.
   const texts = entries.length === 0 && (typeof servers === 'string' || servers.length > 0) ? [''] : entries;
-  return Object.freeze(texts.map((text) => parseServerUrl(text, location)));
+  if (isSplitInCredentials(texts)) {
+    const expected =
+      'a "," in a user, password or token percent-encoded ("%2C"), and each further URL to begin with nats://';
+    throw new InvalidOptionError(optionName(location, 'servers'), expected, redactServerUrl(texts.join(',')), {
+      owner: location.owner,
+    });
+  }
+  return Object.freeze(
+    texts.map((text, index) => {
+      // An entry before an "@" may be the first part of a password.
+      const rest = texts.slice(index + 1);
+      const quoted = rest.some((later) => later.includes('@')) ? [text, ...rest].join(',') : text;
+      return parseServerUrl(text, quoted, location);
+    }),
+  );
 }
 
 /** node-nats-streaming accepts any scheme, and many programs use `http://`. */
 const webScheme = /^http:(?=\/\/)/i;
 const monitoringPages = /^http:\/\/[^/]*:8222\/?$/i;
 
-function parseServerUrl(given: string, location: OptionLocation): string {
+function parseServerUrl(given: string, quoted: string, location: OptionLocation): string {
   const text = given.replace(webScheme, 'nats:');
   const url = toUrl(text.replace(userInfo, literalPercents));
   const problem =
     unreadableSecret(text) ??
     (monitoringPages.test(given) ? clientAddress : url === undefined ? anyUrl : findUrlProblem(url));
   if (url === undefined || problem !== undefined) {
-    throw new InvalidOptionError(optionName(location, 'servers'), problem ?? '', redactServerUrl(given), {
+    throw new InvalidOptionError(optionName(location, 'servers'), problem ?? '', redactServerUrl(quoted), {
       owner: location.owner,
     });
   }
@@ -261,7 +275,7 @@ function toUrl(text: string): URL | undefined {
 function findUrlProblem(url: URL): string | undefined {
   if (!schemes.includes(url.protocol)) return 'a URL with the scheme nats:// or tls://';
   // A bare port, or an unexpanded variable.
-  if (/^\d*$|[${}]/.test(url.hostname)) return 'a URL with a host name';
+  if (/^\d*$|[${}]/.test(url.hostname) || isKeyMaterial(url.hostname)) return 'a URL with a host name';
   if (url.port === '0') return 'a URL with a port from 1 to 65535';
   if (!['', '/'].includes(url.pathname) || url.search !== '' || url.hash !== '')
     return 'a URL that ends after the port';

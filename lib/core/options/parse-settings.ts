@@ -33,3 +33,14 @@ function withoutQuotes(text: string): string {
   const [, double, single] = /^(?:"([^"]*)"|'([^']*)')$/.exec(text) ?? [];
   return double ?? single ?? text;
 }
+
+/**
+ * Whether a list of URLs was cut at a comma inside a password or token, as in `nats://app:12,34@host`. The first part
+ * would be taken for a server, and printed as one. Only `token@a,token@b` legitimately has such an entry.
+ */
+export function isSplitInCredentials(entries: readonly string[]): boolean {
+  const hasTokenOnly = (entry = ''): boolean => /^(?:[a-z]+:\/\/)?[^:]*@[^@]*$/i.test(entry);
+  return entries.some(
+    (entry, index) => index > 0 && !entry.includes('://') && hasTokenOnly(entry) && !hasTokenOnly(entries[index - 1]),
+  );
+}

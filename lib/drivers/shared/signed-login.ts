@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { fromSeed } from '@nats-io/nkeys';
 import type { KeyPair } from '@nats-io/nkeys';
 
+import { describeFileError, redactPath } from '../../core/errors/redact.js';
 import { parsePath } from '../../core/options/parse-settings.js';
 
 /**
@@ -11,7 +12,9 @@ import { parsePath } from '../../core/options/parse-settings.js';
  * the user's throws.
  */
 export function createSignedLogin({ userCreds, nonceSigner, userJWT, nkey }: LoginOptions): SignLogin | undefined {
-  if (typeof userCreds === 'string') return loginWithFile(parsePath(userCreds));
+  // Left to the STAN client, a Buffer with the file's contents would end the process and be printed.
+  if (typeof userCreds === 'string' || Buffer.isBuffer(userCreds))
+    return loginWithFile(parsePath(userCreds.toString()));
   if (typeof nonceSigner !== 'function') return undefined;
   return (nonce) => {
     const signature = Buffer.from((nonceSigner as (nonce: Buffer) => Uint8Array)(Buffer.from(nonce)));
@@ -56,12 +59,13 @@ interface Credentials {
 
 /** Reads a file as `nsc` writes it, whatever editors and secret stores have done to its lines. */
 function readCredentials(path: string): Credentials {
-  const name = `the credentials file "${path}"`;
+  const name = `the credentials file "${redactPath(path)}"`;
   let text: string;
   try {
     text = readFileSync(path, 'utf8');
-  } catch (cause) {
-    throw new Error(`${name} cannot be read: ${(cause as Error).message}`, { cause });
+  } catch (error) {
+    // eslint-disable-next-line preserve-caught-error -- the cause quotes the path, which may be the secret itself
+    throw new Error(`${name} cannot be read: ${describeFileError(path, error)}`);
   }
   const [jwt] = /(?<![\w.-])eyJ[\w-]+\.[\w-]+\.[\w-]+/.exec(text) ?? [];
   const [seed] = /(?<![\w.-])SU[A-Z2-7]{56}(?![\w.-])/.exec(text) ?? [];

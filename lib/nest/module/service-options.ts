@@ -2,8 +2,8 @@ import cluster from 'node:cluster';
 import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 
-import { errorText } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
+import { describeFileError, redactPath, redactServerUrl } from '../../core/errors/redact.js';
 import { createOptionLocation } from '../../core/options/resolve-server.js';
 import { clientIdSourceKey, uniqueClientId, StanConnectionOptions } from '../../core/options/connection.js';
 import type { StanDriverChoice } from '../../core/options/connection.js';
@@ -134,8 +134,8 @@ async function loadDriver(env: Environment): Promise<StanDriverChoice | undefine
 function readLogin(env: Environment): Promise<Readonly<Record<string, unknown>>> {
   return toClientOptions(readLoginVariables(env), (part, path) =>
     readFile(path, 'utf8').catch((cause: unknown) => {
-      const expected = `a file that can be read (${errorText(cause)})`;
-      throw new InvalidOptionError(loginVariables[part], expected, path, { owner: 'the environment', cause });
+      const expected = `a file that can be read (${describeFileError(path, cause)})`;
+      throw new InvalidOptionError(loginVariables[part], expected, redactPath(path), { owner: 'the environment' });
     }),
   );
 }
@@ -145,7 +145,7 @@ function createLag(env: Environment): StanLag | undefined {
   if (given === undefined) return undefined;
   const url = parseMonitoringUrls(given);
   if (isHttpUrls(url)) return new StanLag({ monitoring: new StanMonitoring({ url }) });
-  throw new InvalidOptionError('NATS_MONITORING_URL', 'a URL such as http://stan:8222', given, {
+  throw new InvalidOptionError('NATS_MONITORING_URL', 'a URL such as http://stan:8222', redactServerUrl(given), {
     owner: 'the environment',
   });
 }

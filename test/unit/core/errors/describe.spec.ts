@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { describeValue, errorText, listed, redactServerUrl } from '../../../../lib/core/errors/describe.js';
+import { describeValue, errorText, listed } from '../../../../lib/core/errors/describe.js';
+import { redactServerUrl } from '../../../../lib/core/errors/redact.js';
 
 describe('describeValue', () => {
   it.each<[unknown, string]>([
