@@ -49,7 +49,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   readonly appShutdown: AppShutdown = new AppShutdown({
     drain: () => this.opened?.drain() ?? this.close(),
     close: () => this.close(),
-    onFailure: (error) => this.log.failed('a shutdown step', error),
+    onFailure: (error) => this.serverEvents.log.failed('a shutdown step', error),
   });
   private readonly options: ResolvedServerOptions;
   private readonly registry = new HandlerRegistry();
@@ -58,12 +58,9 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   private readonly setup: Omit<SubscriptionsSetup, 'clock'>;
   private readonly nestStartHook = this.onProcessingStartHook;
   private clock = systemClock;
-  private lagSource: StanLagSource | undefined;
-  private safeLogger: SafeLogger | undefined;
   private opened: Subscriptions | undefined;
   private closing: Promise<void> | undefined;
   private hasListened = false;
-  private whyNotStarted: string | undefined;
 
   constructor(
     options: StanServerOptions,
@@ -71,10 +68,9 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   ) {
     super();
     this.options = resolveServerOptions(options, stanOptionNames);
-    this.lagSource = this.options.lag;
     const findStalls = (): readonly string[] => this.opened?.findStalls() ?? [];
-    this.serverEvents = new ServerEvents(this.options.connection, () => this.log, findStalls);
-    this.diagnostics = new Diagnostics(this.options, (text) => this.log.warn(text));
+    this.serverEvents = new ServerEvents(this.options, () => this.logger, findStalls);
+    this.diagnostics = new Diagnostics(this.options, (text) => this.serverEvents.log.warn(text));
     this.setup = createSubscriptionsSetup(this.options, this.serverEvents, () => this.getProcessingHooks());
     patchNest();
   }
@@ -117,10 +113,10 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   async listen(callback: (error?: unknown) => void): Promise<void> {
     try {
       if (this.isUsed()) await this.start();
-      else if (this.publishOnly) this.log.log('publishOnly is set: this instance subscribes no handlers');
+      else if (this.publishOnly) this.serverEvents.log.log('publishOnly is set: this instance subscribes no handlers');
       else {
         this.problems();
-        this.log.log(`"${this.service}" only publishes: no controller of its modules has a handler`);
+        this.serverEvents.log.log(`"${this.service}" only publishes: no controller of its modules has a handler`);
       }
     } catch (error) {
       await this.close();
@@ -135,7 +131,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     this.diagnostics.beforeConnect(checked, this.transportId);
     await this.reopen();
 
-    const { clock, lagSource } = this;
+    const { clock } = this;
     const driver = this.makeDriver(this.options.connection, clock);
     const subscriptions = new Subscriptions(driver, { ...this.setup, clock });
     this.opened = subscriptions;
@@ -149,10 +145,10 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
 
     const { clientId } = this.options.connection;
     const handlers = countHandlers(checked.handlers.length);
-    this.log.log(`connected as "${clientId}", subscribing ${handlers}`);
-    if (lagSource !== undefined) await this.serverEvents.findLostEvents(lagSource, checked.handlers);
+    this.serverEvents.log.log(`connected as "${clientId}", subscribing ${handlers}`);
+    await this.serverEvents.findLostEvents(checked.handlers);
     await subscriptions.start(checked);
-    this.log.log(`listening as "${clientId}" with ${handlers}`);
+    this.serverEvents.log.log(`listening as "${clientId}" with ${handlers}`);
     this.diagnostics.afterSubscribe(checked, driver);
   }
 
@@ -212,7 +208,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
    */
   on<Type extends keyof StanServerEvents>(type: Type, listener: StanServerEvents[Type]): void {
     const warning = checkListener('ServerStan', serverEventNames, type, listener);
-    if (warning !== undefined) this.log.warn(warning);
+    if (warning !== undefined) this.serverEvents.log.warn(warning);
     this.serverEvents.hub.on(type, listener);
   }
 
@@ -238,7 +234,6 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   problems(): readonly string[] {
     if (this.publishOnly) return [];
     return [
-      ...(this.whyNotStarted === undefined ? [] : [this.whyNotStarted]),
       ...this.diagnostics.findProblems(this.transportId, this.registry.handlers.length > 0),
       ...(this.opened?.problems() ?? []),
     ];
@@ -267,10 +262,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   /** @internal */
   readonly [serverHooksKey]: ServerHooks = {
     shutdown: this.appShutdown,
-    onAttach: (app) => {
-      this.diagnostics.app = app;
-      this.whyNotStarted = undefined;
-    },
+    onAttach: (app) => this.diagnostics.attach(app),
     onController: (controller) => this.registry.setController(controller),
     onLateGlobal: (method) => {
       if (this.registry.handlers.length > 0) this.diagnostics.onLateGlobal(method);
@@ -285,17 +277,21 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   /** False for a service that only publishes, whose server does not connect. @internal */
   isUsed(): boolean {
     if (this.publishOnly) return false;
-    return this.options.service === undefined || this.registry.handlers.length > 0 || this.whyNotStarted !== undefined;
+    return (
+      this.options.service === undefined ||
+      this.registry.handlers.length > 0 ||
+      this.diagnostics.notStarted !== undefined
+    );
   }
 
   /** Whether another server of the app delivers the same events to the same handlers. @internal */
-  isDoubledBy(other: ServerStan): boolean {
+  isDuplicatedBy(other: ServerStan): boolean {
     return other !== this && other.transportId === this.transportId && receiveSameEvents(this.options, other.options);
   }
 
   /** Sets a problem that lasts until Nest registers the handlers. @internal */
-  notStarted(problem: string): void {
-    this.whyNotStarted = problem;
+  setNotStarted(problem: string): void {
+    this.diagnostics.notStarted = problem;
   }
 
   /** The option `service`, or an empty string. @internal */
@@ -325,21 +321,12 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
 
   /** Sets the source that is checked for lost events before subscribing, unless the option `lag` is set. @internal */
   lookAtLag(source: StanLagSource): void {
-    this.lagSource ??= source;
+    this.serverEvents.lagSource ??= source;
   }
 
   /** Reports the lost events in a lag that was read elsewhere, once. @internal */
   lagSeen(lag: SubscriptionLag): void {
     this.serverEvents.onLoss(lag);
-  }
-
-  /** Follows `logger`, which a subclass sets after this class's constructor has run. */
-  private get log(): SafeLogger {
-    if (this.safeLogger?.writesTo(this.logger) !== true) {
-      this.safeLogger = SafeLogger.of(this.logger);
-      this.safeLogger.wantFields(this.options.logFields);
-    }
-    return this.safeLogger;
   }
 
   private getProcessingHooks(): ProcessingHooks | undefined {

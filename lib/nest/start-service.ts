@@ -6,7 +6,7 @@ import { Server as NetServer } from 'node:net';
 import { ConnectFailedError, ConnectTimeoutError } from '../core/errors/connection.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { Expect, isObject, readOptionGroup } from '../core/options/rules.js';
-import { ServiceWatch } from './diagnostics/service-watch.js';
+import { ServiceDiagnostics } from './diagnostics/service-diagnostics.js';
 import { SseConnections } from './shutdown/sse-connections.js';
 
 /**
@@ -31,8 +31,8 @@ export async function startService(
   const options = isObject(portOrOptions)
     ? readOptionGroup(StartServiceOptions, portOrOptions, { owner: 'startService()' })
     : { port: portOrOptions as StartServiceOptions['port'], hostname };
-  const watch = findService(app);
-  await watch.startOnce(() => start(app, watch, options));
+  const service = findService(app);
+  await service.startOnce(() => start(app, service, options));
 }
 
 /**
@@ -54,15 +54,15 @@ export class StartServiceOptions {
   readonly enableShutdownHooks?: boolean | undefined;
 }
 
-async function start(app: INestApplication, watch: ServiceWatch, options: StartServiceOptions): Promise<void> {
-  const { server, missing, log } = watch;
+async function start(app: INestApplication, service: ServiceDiagnostics, options: StartServiceOptions): Promise<void> {
+  const { server, missing, log } = service;
   const { port, hostname, enableShutdownHooks = true } = options;
   if (enableShutdownHooks) app.enableShutdownHooks();
-  closeSseAtShutdown(app, watch);
+  closeSseAtShutdown(app, service);
   // It is already attached if an earlier start has failed.
   if (!server.isAttached()) app.connectMicroservice({ strategy: server }, { inheritAppConfig: true });
   // `serverInstance` is private in Nest.
-  watch.findDoubles(app.getMicroservices().map((one): unknown => Reflect.get(one, 'serverInstance')));
+  service.checkDuplicateServers(app.getMicroservices().map((one): unknown => Reflect.get(one, 'serverInstance')));
   if (port === undefined) {
     log.log('started without a port, so the app does not serve HTTP');
     await app.init();
@@ -79,7 +79,7 @@ async function start(app: INestApplication, watch: ServiceWatch, options: StartS
 
 const trackedServers = new WeakSet<NetServer>();
 
-function closeSseAtShutdown(app: INestApplication, { server, log }: ServiceWatch): void {
+function closeSseAtShutdown(app: INestApplication, { server, log }: ServiceDiagnostics): void {
   const http: unknown = app.getHttpServer();
   // A custom HTTP adapter may not use a Node server, and a failed start may be repeated.
   if (!(http instanceof NetServer) || trackedServers.has(http)) return;
@@ -92,18 +92,18 @@ function isListening(app: INestApplication): boolean {
   return (app.getHttpServer() as { readonly listening?: boolean } | undefined)?.listening === true;
 }
 
-function findService(app: INestApplication): ServiceWatch {
+function findService(app: INestApplication): ServiceDiagnostics {
   if (typeof (app as Partial<INestApplication>).connectMicroservice !== 'function')
     throw new InvalidOptionError('app', 'an app made by NestFactory.create()', app, { owner: 'startService()' });
-  // Not `app.get(ServiceWatch)`, which ends the process if the provider is missing.
+  // Not `app.get(ServiceDiagnostics)`, which ends the process if the provider is missing.
   const found = [...app.get(ModulesContainer).values()].map(
-    ({ providers }): unknown => providers.get(ServiceWatch)?.instance,
+    ({ providers }): unknown => providers.get(ServiceDiagnostics)?.instance,
   );
-  const [watch, ...others] = new Set(found.filter((one) => one instanceof ServiceWatch));
+  const [service, ...others] = new Set(found.filter((one) => one instanceof ServiceDiagnostics));
   const expected = 'an app whose module imports StanModule.forRoot({ service })';
-  if (watch === undefined) throw new InvalidOptionError('app', expected, app, { owner: 'startService()' });
-  watch.standFor(others);
-  return watch;
+  if (service === undefined) throw new InvalidOptionError('app', expected, app, { owner: 'startService()' });
+  service.takeOverHandlers(others);
+  return service;
 }
 
 /** A missing variable is the most likely reason why no server responds at the default address. */

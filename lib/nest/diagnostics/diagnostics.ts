@@ -18,7 +18,7 @@ import { checkSharedClientId } from './shared-client-id.js';
  * them. A check must not throw, and the start does not wait for it.
  *
  * Three more depend on something other than the start of a server: `old-events` on the first event of a subscription,
- * `service-watch` on `startService()`, and {@link Diagnostics.findProblems} on each health check.
+ * `service-diagnostics` on `startService()`, and {@link Diagnostics.findProblems} on each health check.
  */
 const checks: { readonly beforeConnect: readonly Check[]; readonly afterSubscribe: readonly Check<Connected>[] } = {
   beforeConnect: [
@@ -63,6 +63,8 @@ export class Diagnostics {
   app: AttachedApp | undefined;
   /** Set if Nest registered a handler without going through the patched registration. */
   isNestUnpatched = false;
+  /** Set, and logged, by `ServiceDiagnostics` if the app serves HTTP but has not started its handlers. */
+  notStarted: string | undefined;
   private ignored: { readonly app: AttachedApp; readonly moduleCount: number; readonly problems: string[] } | undefined;
   private readonly logged = new Set<string>();
 
@@ -70,6 +72,11 @@ export class Diagnostics {
     private readonly options: ResolvedServerOptions,
     private readonly warn: (text: string) => void,
   ) {}
+
+  attach(app: AttachedApp): void {
+    this.app = app;
+    this.notStarted = undefined;
+  }
 
   beforeConnect(checked: CheckedHandlers, transportId: unknown): void {
     const hasProblems = this.findProblems(transportId, checked.handlers.length > 0).length > 0;
@@ -99,7 +106,7 @@ export class Diagnostics {
       ...this.findIgnored(transportId, hasHandlers),
     ];
     for (const problem of problems) this.warnOnce(problem);
-    return problems;
+    return this.notStarted === undefined ? problems : [this.notStarted, ...problems];
   }
 
   /** Cached, since each health check asks. Only a new registration or a lazily loaded module changes the result. */

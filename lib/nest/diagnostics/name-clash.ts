@@ -31,10 +31,10 @@ export class NameClashDetector {
       driver,
       choice === undefined ? clusterId : '',
       this.own,
-      (groups, isAsking) => {
+      (groups, isQuery) => {
         const others = [...groups].map(([group, handlers]) => this.compare(group, handlers));
         // A query without handlers comes from `doctor`.
-        if (isAsking && (groups.size === 0 || others.includes(true))) discovery.reply();
+        if (isQuery && (groups.size === 0 || others.includes(true))) discovery.reply();
       },
     );
     discovery.ask();

@@ -24,15 +24,15 @@ export function logConnectionEvent(
   logger: SafeLogger,
   event: DriverEvent,
   clientId: string,
-  words: BrokerDescription | undefined,
+  broker: BrokerDescription | undefined,
 ): void {
-  const line = connectionLine(event, words);
+  const line = connectionLine(event, broker);
   if (line !== undefined) logLine(logger, { ...line, fields: { clientId, event: event.type, ...line.fields } });
 }
 
 type ConnectionLine = Pick<Line, 'level' | 'text'> & { readonly fields?: LogFields };
 
-function connectionLine(event: DriverEvent, words: BrokerDescription | undefined): ConnectionLine | undefined {
+function connectionLine(event: DriverEvent, broker: BrokerDescription | undefined): ConnectionLine | undefined {
   switch (event.type) {
     case 'status':
       return undefined;
@@ -45,7 +45,7 @@ function connectionLine(event: DriverEvent, words: BrokerDescription | undefined
     case 'transportLost':
       return {
         level: 'warn',
-        text: `connection to the server lost${words === undefined ? '' : `; ${words.afterTransportLost}`}`,
+        text: `connection to the server lost${broker === undefined ? '' : `; ${broker.afterTransportLost}`}`,
       };
     case 'serverSilent':
       return {
@@ -197,7 +197,7 @@ function getPrintableStack(error: unknown): string | undefined {
 }
 
 /** Logs parking and unparking at debug level, and a version gap that stays open as a warning. */
-export function logCountingEvent(logger: LoggerService, event: CountingEvent): void {
+export function logParkingEvent(logger: LoggerService, event: CountingEvent): void {
   if (event.type === 'gapOpen') {
     const { consumer, stream, key, expected, parked, since } = event;
     logger.warn(

@@ -1,3 +1,5 @@
+import type { Logger } from '@nestjs/common';
+
 import type { SubscriptionLag } from '../../core/channel-info.js';
 import { isDoneWithin } from '../../core/clock.js';
 import type { DeliveryEvent } from '../../core/delivery/delivery-event.js';
@@ -6,12 +8,11 @@ import type { LossInfo } from '../../core/delivery/lost-events.js';
 import type { Driver, DriverEvent } from '../../core/driver/driver.js';
 import type { CountingEvent } from '../../core/inbox/gated-handler.js';
 import { publishConnectionEvent, publishDeliveryEvent } from '../../core/observe/telemetry.js';
-import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
-import type { StanLagSource } from '../../core/options/server-and-client.js';
+import type { ResolvedServerOptions, StanLagSource } from '../../core/options/server-and-client.js';
 import type { SubscribableHandler } from '../handlers/handlers.js';
-import type { SafeLogger } from '../log/log.js';
+import { SafeLogger } from '../log/log.js';
 import { EventHub } from './event-hub.js';
-import { logConnectionEvent, logCountingEvent, logDeliveryEvent, logEventsLost } from './log-events.js';
+import { logConnectionEvent, logParkingEvent, logDeliveryEvent, logEventsLost } from './log-events.js';
 
 /** Reports what happens in a server to the log, the listeners of `on()` and the diagnostics channels. */
 export class ServerEvents {
@@ -20,32 +21,43 @@ export class ServerEvents {
     logEventsLost(this.log, event);
     this.hub.emit(event);
   });
+  /** Queried for lost events before subscribing. */
+  lagSource: StanLagSource | undefined;
+  private safeLogger: SafeLogger | undefined;
   private loggedStalls: ReadonlySet<string> = new Set();
 
   constructor(
-    private readonly connection: ResolvedConnectionOptions,
-    private readonly getLog: () => SafeLogger,
+    private readonly options: ResolvedServerOptions,
+    private readonly getLogger: () => Logger,
     /** Describes each subscription that receives nothing new because of failed events. */
     private readonly findStalls: () => readonly string[],
-  ) {}
+  ) {
+    this.lagSource = options.lag;
+  }
 
+  /** Follows the server's `logger`, which a subclass sets after the base constructor has run. */
   get log(): SafeLogger {
-    return this.getLog();
+    const logger = this.getLogger();
+    if (this.safeLogger?.writesTo(logger) !== true) {
+      this.safeLogger = SafeLogger.of(logger);
+      this.safeLogger.wantFields(this.options.logFields);
+    }
+    return this.safeLogger;
   }
 
   onConnectionEvent(event: DriverEvent, driver: Driver): void {
     if (event.type !== 'status') this.hub.emit(event);
-    publishConnectionEvent(event, this.connection.clientId);
-    logConnectionEvent(this.log, event, this.connection.clientId, driver.describe());
+    publishConnectionEvent(event, this.options.connection.clientId);
+    logConnectionEvent(this.log, event, this.options.connection.clientId, driver.describe());
   }
 
   onDeliveryEvent(event: DeliveryEvent | CountingEvent): void {
     if (event.type === 'parked' || event.type === 'unparked' || event.type === 'gapOpen')
-      logCountingEvent(this.log, event);
+      logParkingEvent(this.log, event);
     else logDeliveryEvent(this.log, event);
     if (event.type !== 'handled') this.logNewStalls();
     this.hub.emit(event);
-    publishDeliveryEvent(event, this.connection.clientId);
+    publishDeliveryEvent(event, this.options.connection.clientId);
   }
 
   /** Reports, once, the events that the limits of a channel dropped before a subscription read them. */
@@ -54,12 +66,14 @@ export class ServerEvents {
   }
 
   /** Must run before subscribing: afterwards the server does not show which events are missing. */
-  async findLostEvents(source: StanLagSource, handlers: readonly SubscribableHandler[]): Promise<void> {
-    const { clientId, connectTimeoutMs } = this.connection;
+  async findLostEvents(handlers: readonly SubscribableHandler[]): Promise<void> {
+    const { lagSource } = this;
+    if (lagSource === undefined) return;
+    const { clientId, connectTimeoutMs } = this.options.connection;
     const queries = handlers.map(async ({ subject, options: { queueGroup, durableName } }) => {
       if (durableName === undefined) return;
       const consumer = { queueGroup, durableName, clientId: queueGroup === undefined ? clientId : undefined };
-      const lag = await source.of(subject, consumer);
+      const lag = await lagSource.of(subject, consumer);
       if (lag !== undefined) this.onLoss(lag);
     });
     // An unresponsive monitoring port must not delay the handlers for long.

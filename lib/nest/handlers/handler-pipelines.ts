@@ -39,11 +39,11 @@ export class HandlerPipelines {
   ) {
     this.batchScopes = new BatchScopes(handlers, (handler) => this.openBatchInbox(handler, store));
     this.wildcardHandlers = handlers.filter(({ subject }) => isPattern(subject));
-    const counts = new Map(transactional.map((handler) => [handler, this.toTransactional(handler)]));
-    this.transactions = store === undefined ? undefined : this.openTransactions(store, [...counts.values()]);
+    const gated = new Map(transactional.map((handler) => [handler, this.toTransactional(handler)]));
+    this.transactions = store === undefined ? undefined : this.openTransactions(store, [...gated.values()]);
     this.pipelines = new Map(
       handlers.map((handler) => {
-        const itself = counts.get(handler);
+        const itself = gated.get(handler);
         const gate = itself === undefined ? undefined : this.transactions?.createGate(itself);
         return [handler, this.handlerPipeline(handler, gate)];
       }),

@@ -142,10 +142,10 @@ function assertNoConflicts(handlers: readonly SubscribableHandler[]): void {
 
 /** Returns the handlers with the option `version` or `inbox`, after checking them against each other. */
 export function selectTransactionalHandlers(handlers: readonly SubscribableHandler[]): SubscribableHandler[] {
-  const counted = handlers.filter(({ options }) => options.version !== undefined || options.inbox !== undefined);
-  for (const handler of counted) assertStableService(handler);
-  assertNoStreamConflicts(counted);
-  return counted;
+  const transactional = handlers.filter(({ options }) => options.version !== undefined || options.inbox !== undefined);
+  for (const handler of transactional) assertStableService(handler);
+  assertNoStreamConflicts(transactional);
+  return transactional;
 }
 
 /**

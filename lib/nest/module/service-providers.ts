@@ -4,7 +4,7 @@ import { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import { MissingLag, StanLag } from '../../monitoring/index.js';
 import { ClientStan } from '../client-stan.js';
 import { hasStatus, isRealClient } from '../client/mock-client.js';
-import { ServiceWatch } from '../diagnostics/service-watch.js';
+import { ServiceDiagnostics } from '../diagnostics/service-diagnostics.js';
 import { StanHealthIndicator } from '../health/stan-health.indicator.js';
 import { ServerStan } from '../server-stan.js';
 import { StanOutbox } from '../stan-outbox.js';
@@ -39,10 +39,10 @@ export function createServiceProviders(): FactoryProvider[] {
         new StanHealthIndicator({ server, ...(hasStatus(client) && { client }) }, { outbox }),
     ),
     oncePerService(
-      ServiceWatch,
+      ServiceDiagnostics,
       [serverToken, ClientStan, ModulesContainer, HttpAdapterHost],
       ({ missing }, server: ServerStan, client: ClientStan, modules: ModulesContainer, http?: HttpAdapterHost) =>
-        new ServiceWatch({ server, client: isRealClient(client) ? client : undefined, modules, http, missing }),
+        new ServiceDiagnostics({ server, client: isRealClient(client) ? client : undefined, modules, http, missing }),
     ),
   ];
 }

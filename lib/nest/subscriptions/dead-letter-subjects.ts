@@ -11,7 +11,7 @@ export class DeadLetterSubjects {
 
   constructor(
     private readonly driver: Driver,
-    private readonly outbox: DeadLetterPublisher,
+    private readonly publisher: DeadLetterPublisher,
     private readonly optional: OptionalChannels,
     /** A service may start even if its default dead-letter subject cannot be created. */
     private readonly service: string | undefined,
@@ -30,7 +30,7 @@ export class DeadLetterSubjects {
 
   async store(subject: string, deadLetter: DeadLetter): Promise<void> {
     try {
-      await this.outbox.store(subject, deadLetter);
+      await this.publisher.store(subject, deadLetter);
       this.unstored.delete(subject);
     } catch (error) {
       const reason = describeError(error).message;

@@ -13,20 +13,20 @@ export class HandlerSubscription extends PausableSubscription {
   readonly subject: string;
 
   constructor(
-    private readonly of: Subscribed,
+    private readonly subscribed: Subscribed,
     pipeline: DeliveryPipeline,
     private readonly host: SubscriptionHost,
   ) {
-    super(host, createRequest(of, pipeline, host), pipeline, watchStart(of, host));
-    this.subject = of.subject;
-    const { sparesOutages, queueGroup, singleActive, maxInFlight } = of.options;
+    super(host, createRequest(subscribed, pipeline, host), pipeline, createOldEventsCheck(subscribed, host));
+    this.subject = subscribed.subject;
+    const { sparesOutages, queueGroup, singleActive, maxInFlight } = subscribed.options;
     // Only a queue group can take extra members, and a wider window would break the order of `maxInFlight: 1`.
     if (sparesOutages === true && queueGroup !== undefined && singleActive !== true && maxInFlight > 1)
       pipeline.onFailures(() => this.widen());
   }
 
   load(): HandlerLoad {
-    const { subject, name, options, isReplay } = this.of;
+    const { subject, name, options, isReplay } = this.subscribed;
     const { queueGroup, durableName, concurrency } = options;
     const { pipeline } = this;
     return {
@@ -34,7 +34,7 @@ export class HandlerSubscription extends PausableSubscription {
       handler: name,
       queueGroup,
       durableName,
-      clientId: getClientId(this.of, this.host),
+      clientId: getClientId(this.subscribed, this.host),
       concurrency,
       // Replayed events are counted in the load of their handlers.
       running: isReplay ? 0 : pipeline.runningCount(),
@@ -45,7 +45,7 @@ export class HandlerSubscription extends PausableSubscription {
 
   /** Describes why failed events keep it from receiving new ones; `undefined` if they do not. */
   describeStall(): string | undefined {
-    const { subject, name, options } = this.of;
+    const { subject, name, options } = this.subscribed;
     if (this.pipeline.isFailingAll())
       return (
         `every event of "${subject}" fails in ${name}: they stay on the server until one succeeds; check the dependencies of the ` +
@@ -91,8 +91,12 @@ export interface HandlerLoad {
   readonly lanes: number;
 }
 
-function createRequest(of: Subscribed, pipeline: DeliveryPipeline, host: SubscriptionHost): DriverSubscriptionRequest {
-  const { subject, options } = of;
+function createRequest(
+  subscribed: Subscribed,
+  pipeline: DeliveryPipeline,
+  host: SubscriptionHost,
+): DriverSubscriptionRequest {
+  const { subject, options } = subscribed;
   const { queueGroup, durableName, startAt, ackWaitMs, maxInFlight, ackMode } = options;
   return {
     subject,
@@ -104,7 +108,8 @@ function createRequest(of: Subscribed, pipeline: DeliveryPipeline, host: Subscri
     manualAck: ackMode !== 'onDelivery',
     ...(options.singleActive === true && { singleActive: true, onPinLost: () => pipeline.releaseWaiting() }),
     resumeAt: (serverChanged) => pipeline.resumeAt(serverChanged),
-    onLost: (loss) => host.onLost({ subject, queueGroup, durableName, clientId: getClientId(of, host), ...loss }),
+    onLost: (loss) =>
+      host.onLost({ subject, queueGroup, durableName, clientId: getClientId(subscribed, host), ...loss }),
   };
 }
 
@@ -116,7 +121,7 @@ function getClientId({ options }: Subscribed, host: SubscriptionHost): string | 
  * With `StanModule.forRoot()` a new durable starts at the first event, which surprises a team that has only renamed its
  * service.
  */
-function watchStart(
+function createOldEventsCheck(
   { subject, options: { startAt, durableName } }: Subscribed,
   { driver, clock, options: { service }, warn }: SubscriptionHost,
 ): ((message: DriverMessage) => void) | undefined {

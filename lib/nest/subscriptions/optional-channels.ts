@@ -12,13 +12,13 @@ const retryIntervalMs = 60_000;
  * for example at its channel limit, the service runs without it, health reports what is missing, and it is retried.
  */
 export class OptionalChannels {
-  private readonly refused = new Map<string, string>();
+  private readonly rejected = new Map<string, string>();
   private readonly timers = new Map<string, ClockTimer>();
   private isClosed = false;
 
   /** One sentence for each missing channel. */
   get problems(): readonly string[] {
-    return [...this.refused.values()];
+    return [...this.rejected.values()];
   }
 
   /** Creates the channels of the handlers first, so that optional channels do not use up the server's limit. */
@@ -28,7 +28,7 @@ export class OptionalChannels {
         await driver.ensureChannel(subject);
       } catch (error) {
         // Subscribing its handler reports the same rejection.
-        if (!isRefusal(error)) throw error;
+        if (!isRejection(error)) throw error;
       }
     };
     await Promise.all([...subjects].map(make));
@@ -41,10 +41,10 @@ export class OptionalChannels {
   async open(subject: string, without: string, open: () => Promise<void>): Promise<void> {
     try {
       await open();
-      this.refused.delete(subject);
+      this.rejected.delete(subject);
     } catch (error) {
-      if (!isRefusal(error)) throw error;
-      this.refused.set(subject, `${without}: ${error.message}`);
+      if (!isRejection(error)) throw error;
+      this.rejected.set(subject, `${without}: ${error.message}`);
       this.openLater(subject, without, open);
     }
   }
@@ -65,6 +65,6 @@ export class OptionalChannels {
   }
 }
 
-function isRefusal(error: unknown): error is Error {
+function isRejection(error: unknown): error is Error {
   return isError(error) && (error instanceof SubscribeFailedError || error instanceof PublishRefusedError);
 }

@@ -23,7 +23,7 @@ export class Pauses {
 
   /** Resolves once the stored pauses have been read. */
   async open(): Promise<void> {
-    await this.control?.open((paused) => this.follow(paused));
+    await this.control?.open((paused) => this.updateInBackground(paused));
   }
 
   /** Why this instance ignores the stored pauses; `undefined` if it applies them. */
@@ -51,15 +51,15 @@ export class Pauses {
   private async change(subject: string, edit: (paused: readonly StanPause[]) => readonly StanPause[]): Promise<void> {
     await this.control?.publish(edit(this.list), subject);
     // Another instance may have changed the list in the meantime.
-    await this.become(edit(this.list));
+    await this.update(edit(this.list));
   }
 
   /** Applies a change that no caller waits for. */
-  private follow(paused: readonly StanPause[]): void {
-    this.become(paused).catch(this.onFailure);
+  private updateInBackground(paused: readonly StanPause[]): void {
+    this.update(paused).catch(this.onFailure);
   }
 
-  private async become(paused: readonly StanPause[]): Promise<void> {
+  private async update(paused: readonly StanPause[]): Promise<void> {
     if (this.isClosed) return;
     this.list = paused;
     this.cancelTimer?.();
@@ -71,7 +71,7 @@ export class Pauses {
   private wakeAt(time: number): void {
     // A delay above the timer limit is split into several timers.
     const ms = Math.min(Math.max(0, time - Date.now()) + 1, maxTimerMs);
-    const timer = systemClock.startTimer(ms, () => this.follow(this.list));
+    const timer = systemClock.startTimer(ms, () => this.updateInBackground(this.list));
     timer.unref();
     this.cancelTimer = () => timer.cancel();
   }

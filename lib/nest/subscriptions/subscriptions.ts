@@ -29,7 +29,7 @@ import { forcedCloseTimeoutMs, recordServerStop } from '../shutdown/drain-budget
 
 /** The subscriptions of a server's handlers over one connection, from `listen()` to `close()`. */
 export class Subscriptions {
-  private readonly outbox: DeadLetterPublisher;
+  private readonly publisher: DeadLetterPublisher;
   private readonly deadLetters: DeadLetterSubjects;
   private readonly deadLetterRequests = new DeadLetterRequests();
   private readonly open: HandlerSubscription[] = [];
@@ -47,15 +47,15 @@ export class Subscriptions {
     private readonly setup: SubscriptionsSetup,
   ) {
     const { control, service, publish } = setup.options;
-    this.outbox = new DeadLetterPublisher(driver, publish);
-    this.deadLetters = new DeadLetterSubjects(driver, this.outbox, this.optional, service);
+    this.publisher = new DeadLetterPublisher(driver, publish);
+    this.deadLetters = new DeadLetterSubjects(driver, this.publisher, this.optional, service);
     const channel =
       control === undefined
         ? undefined
         : new ControlChannel(
             driver,
             control,
-            (subject, data, headerText) => this.outbox.storeBytes(subject, data, headerText),
+            (subject, data, headerText) => this.publisher.storeBytes(subject, data, headerText),
             setup.onResumeFailure,
             this.deadLetterRequests,
           );
@@ -215,7 +215,7 @@ export class Subscriptions {
     const startedAtMs = systemClock.nowMs();
     if (earlier?.hasTimedOut === true) await isDoneWithin(releasedHandlerGraceMs, earlier.idle);
     this.isClosed = true;
-    this.outbox.close();
+    this.publisher.close();
     await this.driver.close(this.drained?.hasTimedOut === true ? forcedCloseTimeoutMs : undefined);
     recordServerStop((this.drained?.tookMs ?? 0) + systemClock.nowMs() - startedAtMs);
   }
@@ -225,10 +225,10 @@ export class Subscriptions {
     const { drainTimeoutMs } = options;
     const startedAtMs = systemClock.nowMs();
     const running = (): number => this.pipelines?.runningCount() ?? 0;
-    if (running() > 0 || this.outbox.pendingCount() > 0)
+    if (running() > 0 || this.publisher.pendingCount() > 0)
       log(
         `stopping: waiting up to ${drainTimeoutMs} ms for ${countHandlers(running(), 'running ')} ` +
-          `and ${this.outbox.pendingCount()} dead letters in flight`,
+          `and ${this.publisher.pendingCount()} dead letters in flight`,
       );
     this.pauses.close();
     this.optional.close();
@@ -237,9 +237,9 @@ export class Subscriptions {
     const hasTimedOut = !(await isDoneWithin(drainTimeoutMs, idle));
     this.drained = { tookMs: systemClock.nowMs() - startedAtMs, hasTimedOut, idle };
     if (!hasTimedOut) return;
-    warn(new DrainTimeoutError(drainTimeoutMs, running(), this.outbox.pendingCount()).message);
+    warn(new DrainTimeoutError(drainTimeoutMs, running(), this.publisher.pendingCount()).message);
     // The providers are destroyed next. A handler that fails for that reason must not make a dead letter of its event.
-    this.outbox.close();
+    this.publisher.close();
   }
 
   /** An automatic ack that a lost session drops needs no warning: the loss is logged, and the redelivery is acked again. */

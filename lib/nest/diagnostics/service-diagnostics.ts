@@ -7,9 +7,9 @@ import { SafeLogger } from '../log/log.js';
 import { ServerStan } from '../server-stan.js';
 
 /** How long after HTTP is listening the event handlers must have been started. */
-const startsWithinMs = 1_000;
+const startTimeoutMs = 1_000;
 
-interface WatchedService {
+interface ServiceParts {
   readonly server: ServerStan;
   /** Undefined if a test has replaced it with a mock. */
   readonly client: ClientStan | undefined;
@@ -23,7 +23,7 @@ interface WatchedService {
  * Warns if a service cannot work the way it was started: its handlers are not running, or its server address is not
  * set.
  */
-export class ServiceWatch {
+export class ServiceDiagnostics {
   readonly server: ServerStan;
   readonly missing: readonly string[];
   readonly log = new SafeLogger(ServerStan.name);
@@ -32,14 +32,14 @@ export class ServiceWatch {
   /** Set if another service of the app runs the handlers. */
   private isDelegated = false;
 
-  constructor({ server, client, modules, http, missing }: WatchedService) {
+  constructor({ server, client, modules, http, missing }: ServiceParts) {
     this.server = server;
     this.missing = missing;
     server.on('connectAttemptFailed', () => this.logMissingVariables());
     client?.on('connectAttemptFailed', () => this.logMissingVariables());
     // An app without HTTP has no adapter.
     http?.listen$.subscribe(() => {
-      systemClock.startTimer(startsWithinMs, () => this.findForgotten(modules)).unref();
+      systemClock.startTimer(startTimeoutMs, () => this.checkHandlersStarted(modules)).unref();
     });
   }
 
@@ -53,8 +53,8 @@ export class ServiceWatch {
   }
 
   /** Nest registers all handlers of an app on one server, so this service takes over those of the others. */
-  standFor(others: readonly ServiceWatch[]): void {
-    const names = others.filter(({ isDelegated: hasDeputy }) => !hasDeputy).map(({ server }) => `"${server.service}"`);
+  takeOverHandlers(others: readonly ServiceDiagnostics[]): void {
+    const names = others.filter(({ isDelegated }) => !isDelegated).map(({ server }) => `"${server.service}"`);
     for (const other of others) other.isDelegated = true;
     if (names.length === 0) return;
     this.log.warn(
@@ -64,8 +64,8 @@ export class ServiceWatch {
   }
 
   /** A second server is often left over from a migration to `StanModule.forRoot()`. */
-  findDoubles(servers: readonly unknown[]): void {
-    if (!servers.some((one) => one instanceof ServerStan && this.server.isDoubledBy(one))) return;
+  checkDuplicateServers(servers: readonly unknown[]): void {
+    if (!servers.some((one) => one instanceof ServerStan && this.server.isDuplicatedBy(one))) return;
     this.log.warn(
       `each event is handled twice: this app connects another ServerStan in addition to "${this.server.service}"; remove its ` +
         'connectMicroservice(), or give it and its handlers a transport id of their own',
@@ -78,12 +78,12 @@ export class ServiceWatch {
     this.log.warn(`not set in the environment: ${this.missing.join(', ')}`);
   }
 
-  private findForgotten(modules: ModulesContainer): void {
+  private checkHandlersStarted(modules: ModulesContainer): void {
     const { server } = this;
     const names = findHandlers(modules, server.transportId);
     if (names.length === 0 || server.isAttached() || server.publishOnly || this.isDelegated) return;
     const problem = `${names.join(', ')} get no events: start the app with startService(app, port)`;
-    server.notStarted(problem);
+    server.setNotStarted(problem);
     this.log.error(problem);
   }
 }
