@@ -14,8 +14,8 @@ import {
 import type { DeclaredStream, StreamSettings } from '../drivers/jetstream/jetstream-options.js';
 
 /**
- * Chooses JetStream, for the option `driver` of `ServerStan`, `ClientStan` and `StanModule`: handlers, options and rules
- * stay. Needs the package `@nats-io/transport-node`, which is loaded when a connection is opened.
+ * Selects JetStream as the `driver` of `ServerStan`, `ClientStan` or `StanModule`. Handlers, options and delivery rules
+ * stay the same. Needs the package `@nats-io/transport-node`, which is loaded when a connection is opened.
  * @throws InvalidOptionError (STAN_INVALID_OPTION), naming the option
  * @publicApi
  */
@@ -53,7 +53,7 @@ function readDeclared(declare: readonly unknown[], location: OptionLocation): De
   return streams;
 }
 
-/** The server would refuse the second of two streams with the same subject. */
+/** The server would reject the second of two streams with the same subject. */
 function assertNoOverlaps(streams: readonly DeclaredStream[], { owner }: OptionLocation): void {
   for (const [index, { name, subjects }] of streams.entries())
     for (const other of streams.slice(index + 1)) {

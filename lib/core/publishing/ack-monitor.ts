@@ -10,26 +10,25 @@ const probeBackoff = [1, 1, 2, 4, 8] as const;
 /** While the whole server is silent, the wait is this many times longer. */
 const silentServerFactor = 3;
 
-/** What the watch needs. */
 export interface AckMonitorSetup {
   readonly clock: Clock;
   readonly queue: PublishQueue;
   readonly ackTimeoutMs: number;
   /** Sends the oldest publish again; returns the number of the attempt, or `undefined` if it cannot be sent now. */
   readonly sendProbe: () => number | undefined;
-  /** False if the whole server is silent: then the publishes of another subject probe already. */
+  /** False if the whole server is silent and another queue is already probing it. */
   readonly isSuspicious: () => boolean;
   /** Called whenever probing begins. */
   readonly onProbing: () => void;
 }
 
 /**
- * Notices missing acks although the connection works, and finds out whether the attempts in flight were lost.
+ * Detects missing acks on a working connection, and finds out whether the attempts in flight were lost.
  *
- * If the oldest publish has had no ack for `ackTimeoutMs`, only this one is sent again, as a probe; all others wait for
- * its answer. The server acks in the order in which it receives. If it was only slow, it acks the earlier attempts first,
- * and only the probe was sent twice. If it acks the probe first, the earlier attempts were lost. Probes without an answer
- * back off.
+ * If the oldest publish has had no ack for `ackTimeoutMs`, it alone is resent as a probe, and all others wait for the
+ * result. The server acks in the order of arrival. If it was only slow, it acks the earlier attempts first, and only
+ * the probe was sent twice. If it acks the probe first, the earlier attempts were lost. Probes without a reply back
+ * off.
  */
 export class AckMonitor {
   private timer: ClockTimer | undefined;
@@ -39,7 +38,7 @@ export class AckMonitor {
   private probeCount = 0;
   private watched: PublishEntry | undefined;
   private quietTicks = 0;
-  /** The last probe had an answer, so the next one finds out soon whether the server takes events again. */
+  /** The server rejected the last attempt, so it is reachable, and probes need no backoff. */
   private wasProbeRejected = false;
 
   constructor(private readonly setup: AckMonitorSetup) {}
@@ -59,7 +58,7 @@ export class AckMonitor {
     if (this.timer === undefined) this.startTimer();
   }
 
-  /** The server refused an attempt, but may accept a later one: probes after one tick, then once in each timeout. */
+  /** Call it after a transient rejection: probes after one tick, then once per timeout. */
   suspect(): void {
     this.wasProbeRejected = true;
     if (this.probing) return;
@@ -69,7 +68,7 @@ export class AckMonitor {
     this.setup.onProbing();
   }
 
-  /** Attempts in flight may be lost, as after the server was silent. Probes at once. */
+  /** Probes immediately. Call it when attempts in flight may be lost, such as after the server was silent. */
   probeNow(): void {
     if (this.setup.queue.sentCount === 0) return;
     this.probeCount = 0;
@@ -84,7 +83,7 @@ export class AckMonitor {
     return true;
   }
 
-  /** Starts over: after a reconnect, which sends everything again anyway, or if nothing is in flight. */
+  /** Call it after a reconnect, which resends everything anyway, or when nothing is in flight. */
   reset(): void {
     this.probing = false;
     this.wasProbeRejected = false;
@@ -126,7 +125,7 @@ export class AckMonitor {
     else this.quietTicks += 1;
   }
 
-  /** True after a refusal: the first probe follows at the next tick, whatever was acked. */
+  /** True after a rejection: the first probe follows at the next tick, regardless of acks. */
   private get awaitsFirstProbe(): boolean {
     return this.probing && this.probeCount === 0;
   }

@@ -16,7 +16,6 @@ export type PublishDriver = Pick<
   'publish' | 'isReady' | 'on' | 'maxDataBytes' | 'checkServer' | 'ordersAcksBySubject' | 'streamRouter'
 >;
 
-/** What the publishes to one subject need from their ledger. */
 export interface OrderedPublishesHost {
   readonly driver: PublishDriver;
   readonly options: ResolvedPublishOptions;
@@ -31,20 +30,20 @@ export interface OrderedPublishesHost {
   onAcked(entry: PublishEntry): void;
   /** The server has acked a probe, but not the attempts before it: they were lost. */
   onLossProven(publishes: OrderedPublishes): void;
-  /** False if the whole server is silent, and not only about these publishes. */
+  /** False if the whole server is silent, not just this queue's stream or channel. */
   isSuspicious(publishes: OrderedPublishes): boolean;
-  /** Why nothing can be sent now, if that is known. */
+  /** Why the driver is disconnected, if known. */
   getDisconnectCause(): StanError | undefined;
-  /** Sends what could not be sent before. */
+  /** Sends waiting publishes as far as the window allows. */
   pump(publishes: OrderedPublishes): void;
 }
 
-/** The pending publishes to one subject, or those that go out later. Their acks come in the order in which they were sent. */
+/** The pending publishes to one stream or channel. Their acks arrive in the order of sending. */
 export class OrderedPublishes {
   private readonly queue = new PublishQueue();
   private readonly deadlines: PublishDeadlines;
   private readonly ackMonitor: AckMonitor;
-  /** Grows whenever everything has to be sent again; within one epoch each pending publish is sent once. */
+  /** Increases whenever everything has to be resent. Each pending publish is sent once per epoch. */
   private epoch = 0;
   /** Numbers the attempts of all publishes, in order of sending. */
   private attemptCount = 0;
@@ -71,7 +70,7 @@ export class OrderedPublishes {
     return this.queue.count;
   }
 
-  /** How many wait for the server's ack. */
+  /** The number of publishes that wait for an ack. */
   get sentCount(): number {
     return this.queue.sentCount;
   }
@@ -101,8 +100,8 @@ export class OrderedPublishes {
   }
 
   /**
-   * Sends the next publish: one that must be sent again before a new one, which also needs room in the window. Returns
-   * false if there is none, or none may be sent now.
+   * Sends the next publish. Resends come first; a new publish also needs room in the window. Returns false if nothing
+   * can be sent now.
    */
   sendNext(windowHasRoom: boolean): boolean {
     if (this.ackMonitor.isProbing) return false;
@@ -115,13 +114,12 @@ export class OrderedPublishes {
     return true;
   }
 
-  /** After a reconnect: sends every unacked publish again. */
   resendAfterReconnect(): void {
     this.ackMonitor.reset();
     this.resendAll();
   }
 
-  /** The server answers again after a silence. */
+  /** Call it when the server responds again after a silence. */
   probeNow(): void {
     this.ackMonitor.probeNow();
   }
@@ -131,7 +129,7 @@ export class OrderedPublishes {
     this.queue.remove(entry);
     if (entry.timing?.id !== undefined && entry.attempts > 0)
       this.schedules?.delete(toScheduleKey(entry.subject, entry.timing.id));
-    // Without attempts in flight no answer to a probe will come, so the others must not wait for one.
+    // With nothing in flight no probe can be acked, so the waiting publishes must not depend on one.
     if (this.queue.sentCount === 0) this.ackMonitor.reset();
     if (this.queue.count === 0) this.deadlines.idle();
     this.host.onRemoved(this, entry);
@@ -206,15 +204,15 @@ export class OrderedPublishes {
   }
 
   /**
-   * Settles the publish only if no later attempt can succeed or the driver was closed. After any other failure it keeps
-   * its place and is sent again, over this connection or the next one, until it times out.
+   * Settles the publish only if the error is permanent or the driver was closed. Otherwise the publish keeps its
+   * position and is resent, on this connection or the next, until it times out.
    */
   private onAttemptFailed(entry: PublishEntry, attempt: number, { outcome, cause }: PublishAttemptError): void {
     if (entry.isSettled) return;
     entry.lastFailure = cause;
     if (outcome !== 'unknown') entry.failedAttempts += 1;
     if (outcome === 'not-sent') entry.unsentAttempts += 1;
-    // A later attempt is in flight, and decides.
+    // A later attempt is in flight and determines the outcome.
     if (attempt !== entry.attempts) return;
     const error = toFinalError(entry, outcome, cause);
     if (error === undefined) {

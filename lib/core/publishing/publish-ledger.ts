@@ -13,13 +13,12 @@ import { PublishEntry, closedError, notConnected, tooLarge } from './publish-que
 import type { PublishOutcome } from './publish-queue.js';
 import { UnroutedPublishes } from './unrouted-publishes.js';
 
-/** What a ledger needs. */
 export interface PublishLedgerSetup {
   readonly driver: PublishDriver;
   readonly options: ResolvedPublishOptions;
   /** @defaultValue the process's own clock */
   readonly clock?: Clock;
-  /** True for events that were stored before and must be stored again; see the port's `publish`. @defaultValue false */
+  /** True to bypass deduplication, for events that must be stored a second time. @defaultValue false */
   readonly isRepeated?: boolean;
 }
 
@@ -40,11 +39,11 @@ const queueOverheadBytes = 2_048;
 /**
  * Tracks every publish until it is settled: exactly once, and successfully only after the server's ack.
  *
- * At most `maxPublishInFlight` publishes are in flight; the rest wait in order. All of them together take at most
- * `maxPendingPublishBytes`. After a lost session or connection the unacked ones are sent again, in order and before the
- * waiting ones. If acks stop although the connection works, as when STAN fails over, each subject finds out by itself
- * what was lost ({@link OrderedPublishes}), since its events may go to another server than the others'. A publish fails
- * after `publishTimeoutMs`; a later ack changes nothing.
+ * At most `maxPublishInFlight` publishes are in flight; the rest wait in order. Together they take at most
+ * `maxPendingPublishBytes`. After a lost session or connection, the unacked publishes are resent in order, before the
+ * waiting ones. Each stream or channel has its own queue ({@link OrderedPublishes}) and detects lost publishes
+ * independently, because it may be on another server than the rest. A publish fails after `publishTimeoutMs`; a later
+ * ack changes nothing.
  */
 export class PublishLedger {
   private readonly driver: PublishDriver;
@@ -57,17 +56,17 @@ export class PublishLedger {
   private readonly unrouted: UnroutedPublishes | undefined;
   /** The newest publish that was acked. */
   private newestAckedId = 0;
-  /** Subjects with publishes that wait to be sent for the first time; the next in turn comes first. */
+  /** The queues with publishes that were never sent, in round-robin order. */
   private readonly unsent = new Set<OrderedPublishes>();
-  /** Subjects that began to probe; some may have finished. */
+  /** The queues that have started probing; some may have finished. */
   private readonly probing = new Set<OrderedPublishes>();
   private count = 0;
   private sentCount = 0;
   private bytes = 0;
   private closed = false;
-  /** Why the driver opens no further session. */
+  /** Why the driver has given up. */
   private fatalError: StanError | undefined;
-  /** Why there is no session, as the last attempt to open one has found. */
+  /** Why the last connection attempt failed. */
   private disconnectCause: StanError | undefined;
   private whenEmpty: (() => void)[] = [];
 
@@ -101,12 +100,11 @@ export class PublishLedger {
     this.stopListening = driver.on((event) => this.onDriverEvent(event));
   }
 
-  /** How many publishes are pending. */
   get pendingCount(): number {
     return this.count;
   }
 
-  /** How many of them wait for the server's ack. */
+  /** The number of publishes that wait for an ack. */
   get inFlightCount(): number {
     return this.sentCount;
   }
@@ -150,7 +148,7 @@ export class PublishLedger {
     return new Promise((resolve) => this.whenEmpty.push(resolve));
   }
 
-  /** Fails all pending publishes, oldest first, and refuses later ones. Idempotent. */
+  /** Fails all pending publishes, oldest first, and rejects later ones. Idempotent. */
   close(): void {
     if (this.closed) return;
     this.closed = true;
@@ -190,15 +188,15 @@ export class PublishLedger {
     this.pump(publishes);
   }
 
-  /** Sends as much as the window and the connection allow, these publishes first. */
+  /** Sends as much as the window and the connection allow, starting with this queue. */
   private pump(publishes: OrderedPublishes): void {
     const { driver, unsent } = this;
-    // The usual case: no other subject waits for room in the window.
+    // The usual case: no other queue waits for room in the window.
     const isAlone = unsent.size === 0;
     while (driver.isReady() && publishes.sendNext(isAlone && this.windowHasRoom()));
     if (isAlone && !publishes.hasUnsent) return;
     unsent.add(publishes);
-    // One publish of each subject in turn, so that no subject waits for the backlog of another.
+    // Round robin, so that no queue waits for the backlog of another.
     while (driver.isReady() && this.windowHasRoom()) {
       const [next] = unsent;
       if (next === undefined) return;
@@ -207,7 +205,7 @@ export class PublishLedger {
     }
   }
 
-  /** A subject that probes, such as one whose stream has no leader, takes no room from the others. */
+  /** A probing queue, such as that of a stream without a leader, does not count against the window. */
   private windowHasRoom(): boolean {
     const { probing } = this;
     let inFlight = this.sentCount;
@@ -226,8 +224,8 @@ export class PublishLedger {
   }
 
   /**
-   * Whether missing acks mean that these publishes were lost. If the server acks all publishes in one order and has not
-   * acked any newer one, it is slow or silent as a whole: then only the subject with the oldest publish probes.
+   * Whether missing acks suggest that this queue's publishes were lost. A server that acks all publishes in one order
+   * and has acked nothing newer is slow or silent as a whole, so only the queue with the oldest publish probes.
    */
   private isSuspicious(publishes: OrderedPublishes): boolean {
     const id = publishes.oldest?.id ?? 0;
@@ -265,7 +263,7 @@ export class PublishLedger {
 
   private failAll(createError: (entry: PublishEntry) => StanError): void {
     for (const publishes of [...this.queues.values()]) {
-      // If a callback publishes again, that publish is refused and settled later.
+      // If a callback publishes again, that publish is rejected asynchronously.
       for (let entry = publishes.oldest; entry !== undefined; entry = publishes.oldest) {
         const error = createError(entry);
         publishes.remove(entry);

@@ -14,12 +14,12 @@ import type { EncodedData } from '../encoded-data.js';
 export class PublishQueue {
   private head: PublishEntry | undefined;
   private tail: PublishEntry | undefined;
-  /** The first that was never sent. */
+  /** The first entry that was never sent. */
   private firstWaiting: PublishEntry | undefined;
   /** The next candidate to be sent again; `undefined` if there is none. */
   private resendCursor: PublishEntry | undefined;
   count = 0;
-  /** How many were sent at least once. */
+  /** The number of entries that were sent at least once. */
   sentCount = 0;
 
   get oldest(): PublishEntry | undefined {
@@ -97,7 +97,7 @@ function nextId(): number {
   return idCount;
 }
 
-/** One publish from acceptance to settlement, and its place in the {@link PublishQueue}. */
+/** One publish from acceptance to settlement, and a node of the {@link PublishQueue}. */
 export class PublishEntry {
   previous: PublishEntry | undefined = undefined;
   next: PublishEntry | undefined = undefined;
@@ -138,12 +138,11 @@ export class PublishEntry {
     return this.attempts - this.unsentAttempts;
   }
 
-  /** Reports the outcome. */
   settle(error: StanError | undefined, receipt: PublishReceipt | undefined): void {
     this.outcome.settle(error, receipt);
   }
 
-  /** Frees the payload: the driver may keep the entry until the session ends, in case of a late answer. */
+  /** Frees the payload. The driver may keep the entry until the session ends, in case of a late ack. */
   release(): void {
     this.isSettled = true;
     this.data = emptyPayload;
@@ -176,7 +175,7 @@ export class PublishDeadlines {
     this.isIdle = false;
   }
 
-  /** Call it when the queue is empty. The timer goes on, since that costs less than a new one. */
+  /** Call it when the queue is empty. The timer keeps running, which is cheaper than starting a new one. */
   idle(): void {
     this.isIdle = true;
     this.timer?.unref();

@@ -94,7 +94,7 @@ export class Publisher {
     }
   }
 
-  /** Events that a serializer still works on. */
+  /** The number of events that wait for a serializer or for a `cancel()`. */
   get pendingCount(): number {
     return this.encodings.count;
   }
@@ -172,7 +172,7 @@ export class Publisher {
     this.setup.openLedger().publish(subject, bytes, reported, headerText, deadline, timing);
   }
 
-  /** The time limit of an event begins now, and it takes room in the buffer, however long its serializer works. */
+  /** The event's timeout starts now, and it counts against the buffer, however long its serializer takes. */
   private dispatchInOrder(
     subject: string,
     bytes: EncodedData | Promise<EncodedData>,
@@ -181,7 +181,7 @@ export class Publisher {
     timing: PublishSchedule | undefined,
   ): void {
     const { options, openLedger, ledger } = this.setup;
-    // Connects meanwhile, unless a contract may still refuse the event: that must open no session.
+    // Connect in the meantime, unless a contract may still reject the event: a rejected event must not open a session.
     if (options.contract === undefined) openLedger();
     const { publishTimeoutMs: timeoutMs, maxPendingPublishBytes } = options.publish;
     const pendingBytes = this.encodings.bytes + (ledger()?.pendingBytes ?? 0);
@@ -219,7 +219,7 @@ export class Publisher {
     this.setup.observer.observe(attributes, send, (error, receipt) => outcome.settle(error, receipt));
   }
 
-  /** Observers also learn of an event that failed before anything could be sent. */
+  /** Observers also see events that failed before they could be sent. */
   private observeRejected(pattern: unknown, error: unknown): void {
     const attributes = this.createAttributes(patternText(pattern), new Map());
     const fail = (done: EmitOutcome['settle']): void => queueMicrotask(() => done(asError(error), undefined));
@@ -231,7 +231,7 @@ export class Publisher {
   }
 }
 
-/** Learns the outcome of one event, exactly once and never from inside the call that publishes it. */
+/** Receives the outcome of one event, exactly once and never from inside the call that publishes it. */
 export interface EmitOutcome {
   settle(error: Error | undefined, receipt: PublishReceipt | undefined): void;
 }
@@ -242,7 +242,6 @@ function withEmptiedPaths(outcome: EmitOutcome, emptied: readonly string[]): Emi
   };
 }
 
-/** What a publisher needs to know and to reach. */
 interface PublisherSetup {
   readonly options: ResolvedClientOptions;
   readonly encoder: Encoder;
@@ -252,11 +251,11 @@ interface PublisherSetup {
     inject(headers: Map<string, string>): void;
     observe(attributes: PublishAbout, send: (done: EmitOutcome['settle']) => void, done: EmitOutcome['settle']): void;
   };
-  /** What telemetry learns about the connection of a publish. */
+  /** The connection's attributes for telemetry. */
   readonly connection: Omit<PublishAbout, 'subject' | 'bytes' | 'headers' | 'receipt' | 'error'>;
-  /** The subject that a pattern stands for; throws if it is none. */
+  /** Converts a pattern to its subject; throws if that is not possible. */
   readonly toSubject: (pattern: unknown) => string;
-  /** The framework's hook that puts metadata beside the data. */
+  /** Nest's hook that attaches metadata to an event. */
   readonly dispatchHook: {
     readonly isSet: () => boolean;
     readonly getMetadata: (pattern: unknown, data: unknown) => unknown;
@@ -265,9 +264,9 @@ interface PublisherSetup {
   readonly warn: (text: string) => void;
   /** The broker is NATS Streaming. */
   readonly isStan: boolean;
-  /** The ledger of the connection that is open, if any. */
+  /** The ledger of the open connection, if any. */
   readonly ledger: () => PublishLedger | undefined;
-  /** The same; opens a connection if there is none. */
+  /** Returns the ledger, opening a connection if necessary. */
   readonly openLedger: () => PublishLedger;
 }
 
@@ -294,7 +293,7 @@ interface EncodedEvent extends StoredEvent {
   readonly atMs: number | undefined;
 }
 
-/** A pattern as log lines and telemetry name it. */
+/** Formats a pattern for logs and telemetry. */
 export function patternText(pattern: unknown): string {
   return typeof pattern === 'string' ? pattern : describeValue(pattern);
 }

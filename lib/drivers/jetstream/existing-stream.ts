@@ -5,7 +5,9 @@ import type { StreamConfig } from './jetstream-api.js';
 import type { JetStreamStreamOptions, ResolvedJetStreamOptions } from './jetstream-options.js';
 import { createStreamConfig, findDeclared } from './stream-config.js';
 
-/** A limit of a stream: its setting, the unit of the option in that of the setting, and the flag of `nats stream edit`. */
+/**
+ * A stream limit: its key in the configuration, the factor from the option's unit, and the flag of `nats stream edit`.
+ */
 interface Limit {
   readonly setting: 'num_replicas' | 'max_age' | 'max_msgs' | 'max_bytes' | 'duplicate_window';
   readonly unit: number;
@@ -20,19 +22,19 @@ const limits: Readonly<Record<keyof JetStreamStreamOptions, Limit>> = {
   duplicateWindowMs: { setting: 'duplicate_window', unit: nsPerMs, flag: (ms) => `--dupe-window=${ms / 1_000}s` },
 };
 
-/** What the options say of a stream that is there already, and the stream does not have. */
+/** An option whose value differs from the configuration of an existing stream. */
 export interface StreamDifference {
   readonly option: string;
   readonly wanted: unknown;
   readonly existing: unknown;
-  /** What would change the stream. */
+  /** The update that would apply the option. */
   readonly change: Partial<StreamConfig>;
   readonly flag: string;
-  /** It is only more than before, so no event is deleted by it. */
+  /** The update only raises a limit or adds subjects, so it deletes no events. */
   readonly isRaise: boolean;
 }
 
-/** Compares a stream with the options that were given for it; those with their defaults do not count. */
+/** Compares a stream with the options that were set explicitly; defaults are ignored. */
 export function findDifferences(
   options: ResolvedJetStreamOptions,
   subject: string,
@@ -70,13 +72,13 @@ function compareSubjects(
 ): StreamDifference | undefined {
   const missing = declared.filter((subject) => !existing.some((one) => covers(one, subject)));
   if (missing.length === 0) return undefined;
-  // The server takes no subject that another one of the same stream covers.
+  // The server rejects a subject that another subject of the same stream covers.
   const subjects = [...existing.filter((subject) => !missing.some((one) => covers(one, subject))), ...missing];
   const flag = `--subjects='${subjects.join(',')}'`;
   return { option: 'subjects', wanted: declared, existing, change: { subjects }, flag, isRaise: true };
 }
 
-/** Says what a stream does not have, and how to apply it. `reason`: why it could not be changed. */
+/** Lists the differences and how to apply them. `reason` is why the automatic update failed. */
 export function toWarning(
   name: string,
   differences: readonly StreamDifference[],

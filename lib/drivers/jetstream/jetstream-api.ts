@@ -5,14 +5,14 @@ import type { ApiErrorClass } from './connection/api-errors.js';
 import type { NatsConnection, NatsMessage } from './connection/vendor-internals.js';
 import { escapeName } from './escape-name.js';
 
-/** A request to JetStream did not do what was asked. */
+/** A JetStream API request failed. */
 export class JetStreamApiError extends Error {
-  /** What the user can do, if the server's code does not say it. */
+  /** Overrides the advice that follows from the error code. */
   private readonly advice: string | undefined;
 
   constructor(
     message: string,
-    /** As HTTP has them; 503 if JetStream, or the answer, is not there. */
+    /** An HTTP-like status; 503 if JetStream is unavailable or does not respond. */
     readonly status: number,
     /** JetStream's own code; 0 if there is none. */
     readonly errorCode = 0,
@@ -22,43 +22,43 @@ export class JetStreamApiError extends Error {
     this.advice = advice;
   }
 
-  /** What it means, and what the user can do. */
   get classification(): ApiErrorClass {
     const response = classifyApiError(this.errorCode, this.status, this.message);
     return this.advice === undefined ? response : { ...response, advice: this.advice };
   }
 
-  /** True if no answer came in time: the request may have been carried out all the same. */
+  /** True if no response arrived in time. The request may still have been executed. */
   get isTimeout(): boolean {
     return hasName(this.cause, 'TimeoutError');
   }
 
-  /** True if the request has no listener. */
   get isNoResponders(): boolean {
     return hasName(this.cause, 'NoResponders');
   }
 
-  /** Whether a later attempt may succeed without a change. */
+  /** Whether a retry may succeed without any change to the configuration. */
   get isTransient(): boolean {
     return this.classification.kind === 'passes';
   }
 }
 
-/** What cannot be done as things stand, and what the user can do about it. */
+/** A permanent error that the user can fix as `advice` says. */
 export function configurationError(message: string, advice: string): JetStreamApiError {
   return new JetStreamApiError(message, 400, 0, { advice });
 }
 
-/** As in HTTP: an answer that no later attempt changes. */
 const forbidden = 403;
 
-/** A server in a cluster waits 4 s for the others before it lists what has answered. Source: nats-server 2.15.2 server/jetstream_cluster.go. */
+/**
+ * A clustered server waits up to 4 s for its peers before it returns a list. Source: nats-server 2.15.2
+ * server/jetstream_cluster.go.
+ */
 const listTimeoutMs = 6_000;
 
-/** For each subject the server adds a line to its answer. */
+/** The response grows with every subject. */
 const maxListedSubjects = 1_000;
 
-/** The server answers at once if there is no listener. */
+/** Without a subscriber, the server replies "no responders" immediately. */
 const listenerTimeoutMs = 250;
 
 const permissionAdvice = "add it to the user's permissions to publish";
@@ -71,7 +71,7 @@ function hasName(error: unknown, name: string): boolean {
 export const isMissing = (error: unknown): boolean =>
   error instanceof JetStreamApiError && error.classification.kind === 'missing';
 
-/** What was asked for; `undefined` if the server says that it is missing. */
+/** Resolves with `undefined` instead of rejecting if the server reports "not found". */
 export async function unlessMissing<Found>(pending: Promise<Found>): Promise<Found | undefined> {
   try {
     return await pending;
@@ -85,18 +85,18 @@ export const isAlreadyExists = (error: unknown): boolean =>
 /** Another stream has some of the subjects. Source: nats-server 2.15.2 server/errors.json. */
 export const isOverlap = (error: unknown): boolean => error instanceof JetStreamApiError && error.errorCode === 10_065;
 /**
- * The stream would have the server's own subjects too, which it may only without acks for publishers.
+ * The stream's subjects would include the server's own, which is only allowed with `no_ack`.
  * Source: nats-server 2.15.2 server/stream.go (checkStreamCfg).
  */
 export const isTooWide = (error: unknown): boolean =>
   error instanceof JetStreamApiError && error.errorCode === 10_052 && error.message.includes('no-ack');
-/** The user may not make the request. */
+/** The user lacks the permission for the request. */
 export const isForbidden = (error: unknown): boolean =>
   error instanceof JetStreamApiError && hasName(error.cause, 'PermissionViolationError');
 
 /**
- * The object that a message holds as JSON; `undefined` for anything else. Any client may send to an inbox or to
- * the subject of an advisory, and an error in a callback would end our connection.
+ * Parses a message as a JSON object; `undefined` for anything else. Any client can publish to an inbox or an advisory
+ * subject, and an exception in a callback would close our connection.
  */
 export function parseJsonObject<Content extends object>(message: NatsMessage): Content | undefined {
   try {
@@ -169,7 +169,7 @@ export interface StreamSource {
   readonly consumer?: { readonly name: string; readonly deliver_subject: string };
 }
 
-/** Whether one of the subjects, which may have wildcards, is or covers the other. */
+/** Whether one of a stream's subjects equals or covers `subject`, which may be a pattern. */
 export function holds({ subjects = [] }: Pick<StreamConfig, 'subjects'>, subject: string): boolean {
   return subjects.some((pattern) => covers(pattern, subject));
 }
@@ -226,8 +226,8 @@ export interface ConsumerInfo {
 }
 
 /**
- * The last event that was sent to a consumer. nats-server 2.10 moves `delivered` past events that a full stream has dropped
- * before they were sent, and not the ack floor.
+ * The sequence of the last event delivered to a consumer. nats-server 2.10 advances `delivered`, but not the ack floor,
+ * past events that a full stream dropped before delivery.
  */
 export function getLastDelivered({ delivered, ack_floor: ackFloor, num_ack_pending: unacked }: ConsumerInfo): number {
   const isAllAcked = unacked === 0 && ackFloor !== undefined;
@@ -248,15 +248,14 @@ export function decodeHeaders({ message }: StoredEvent): string {
   return Buffer.from(message.hdrs ?? '', 'base64').toString('utf8');
 }
 
-/** Whether a consumer has events to send, or to hear of. */
+/** Whether a consumer has undelivered or unacked events. */
 export function hasEvents({ num_pending: unsent, num_ack_pending: unacked }: ConsumerInfo): boolean {
   return unsent + unacked > 0;
 }
 
-/** A part of a list. */
 export interface ListPage<Item> {
   readonly items: readonly Item[];
-  /** The names of those that are there, and whose servers are away or do not answer. */
+  /** The names of the items that exist, but whose servers are down or do not respond. */
   readonly missing: readonly string[];
 }
 
@@ -264,7 +263,7 @@ interface Reply {
   readonly error?: { readonly code?: number; readonly err_code?: number; readonly description?: string };
 }
 
-/** The requests to JetStream that this driver makes, as JSON over the core connection. */
+/** The JetStream API requests that this driver uses, as JSON over the core connection. */
 export class JetStreamApi {
   readonly prefix: string;
 
@@ -276,20 +275,20 @@ export class JetStreamApi {
     this.prefix = domain === undefined ? '$JS.API' : `$JS.${domain}.API`;
   }
 
-  /** Where a consumer is asked for its next events. */
+  /** The subject for pull requests. */
   nextSubject(stream: string, consumer: string): string {
     return `${this.prefix}.CONSUMER.MSG.NEXT.${stream}.${consumer}`;
   }
 
   /**
-   * The domain that its acks name, empty for none, as far as it is known here: the option may also hold
-   * the name by which another account's JetStream was imported.
+   * The best guess of the domain in acks; empty for none. The option `domain` may instead be the prefix under which
+   * another account's JetStream was imported.
    */
   get likelyDomain(): string {
     return this.domain ?? (this.connection().info as { readonly domain?: string } | undefined)?.domain ?? '';
   }
 
-  /** The same from the server; `undefined` if the user may not ask for it. */
+  /** The domain according to the server; `undefined` if the user lacks the permission. */
   async requestDomain(): Promise<string | undefined> {
     try {
       return (await this.request<{ readonly domain?: string }>('INFO')).domain ?? '';
@@ -299,19 +298,18 @@ export class JetStreamApi {
     }
   }
 
-  /** The name of the stream that stores what is published to a subject. */
   async findStreamName(subject: string): Promise<string | undefined> {
     return (await this.findStream(subject))?.config.name;
   }
 
-  /** The stream that stores what is published to a subject. */
+  /** The stream that stores a subject. */
   async findStream(subject: string): Promise<StreamInfo | undefined> {
     for (const name of await this.streamNames(subject)) {
       try {
         const info = await this.streamInfo(name);
         if (holds(info.config, subject)) return info;
       } catch (error) {
-        // Somebody has just deleted it.
+        // The stream was just deleted.
         if (!isMissing(error)) throw error;
       }
     }
@@ -319,8 +317,8 @@ export class JetStreamApi {
   }
 
   /**
-   * The streams that may store what is published to a subject. In a cluster one without subjects is among them if it is
-   * called like the subject, as a mirror may be.
+   * The streams that may store a subject. In a cluster this includes a stream without subjects, such as a mirror, whose
+   * name equals the subject.
    */
   async streamNames(subject: string): Promise<readonly string[]> {
     return (await this.request<{ streams?: readonly string[] | null }>('STREAM.NAMES', { subject })).streams ?? [];
@@ -335,8 +333,8 @@ export class JetStreamApi {
   }
 
   /**
-   * The subjects of which a stream has events, and takes no more. One that copies events, or stores them under other subjects,
-   * has none. `>` if it has too many subjects to list them.
+   * The subjects of stored events that a stream has stopped listening to. Empty for a stream with a mirror, sources or
+   * a subject transform; `>` if there are too many subjects to list.
    */
   async formerSubjects(stream: string): Promise<readonly string[]> {
     const { config, state } = await this.streamInfo(stream);
@@ -366,14 +364,12 @@ export class JetStreamApi {
     return this.request(`STREAM.INFO.${stream}`);
   }
 
-  /** All streams, page after page. */
   listStreams(): AsyncGenerator<ListPage<StreamInfo>, void, undefined> {
     return this.list('STREAM.LIST', 'streams', ({ config }) => config.name);
   }
 
-  /** All consumers of a stream, page after page. */
   listConsumers(stream: string): AsyncGenerator<ListPage<ConsumerInfo>, void, undefined> {
-    // Of a consumer that is away only the configuration is known.
+    // An offline consumer is listed with its configuration only.
     const getName = ({ name, config }: ConsumerInfo): string => (name === '' ? (config.name ?? '') : name);
     return this.list(`CONSUMER.LIST.${stream}`, 'consumers', getName);
   }
@@ -382,7 +378,7 @@ export class JetStreamApi {
     return this.request(`STREAM.CREATE.${config.name}`, config);
   }
 
-  /** Takes the whole configuration: what is left out gets its default. */
+  /** Needs the whole configuration: omitted settings are reset to their defaults. */
   updateStream(config: StreamConfig): Promise<StreamInfo> {
     return this.request(`STREAM.UPDATE.${config.name}`, config);
   }
@@ -391,7 +387,7 @@ export class JetStreamApi {
     return this.request(`CONSUMER.INFO.${stream}.${consumer}`);
   }
 
-  /** `create` fails if there is one of another configuration; `update` if there is none. */
+  /** `create` fails if the consumer exists with another configuration; `update` fails if it does not exist. */
   putConsumer(stream: string, config: ConsumerConfig, action: 'create' | 'update'): Promise<ConsumerInfo> {
     const { durable_name: name, filter_subject: filter } = config;
     return this.request(`CONSUMER.CREATE.${stream}.${name}.${filter}`, {
@@ -405,7 +401,7 @@ export class JetStreamApi {
     return this.request(`CONSUMER.DELETE.${stream}.${consumer}`);
   }
 
-  /** Until then it gets nothing; without a time it goes on. */
+  /** Pauses a consumer until a time on the server's clock, or resumes it if `until` is undefined. */
   async pauseConsumer(stream: string, consumer: string, until: Date | undefined): Promise<void> {
     const operation = until === undefined ? {} : { pause_until: until.toISOString() };
     try {
@@ -417,13 +413,13 @@ export class JetStreamApi {
     }
   }
 
-  /** Whether anybody listens to a subject; `undefined` if it must not be asked. */
+  /** Whether a subject has a subscriber; `undefined` if the user may not publish to it. */
   async hasListener(subject: string): Promise<boolean | undefined> {
     try {
       await this.connection().request(subject, '', { timeout: listenerTimeoutMs });
       return true;
     } catch (error) {
-      // A listener that does not answer is still there.
+      // A timeout means that a subscriber exists and does not reply.
       if (hasName(error, 'TimeoutError')) return true;
       return hasName(error, 'NoResponders') ? false : undefined;
     }
@@ -454,14 +450,14 @@ export class JetStreamApi {
       const timeoutMs = Math.max(this.timeoutMs, listTimeoutMs);
       const response = await this.request<Response>(operation, { offset }, timeoutMs);
       const { missing = [], total = 0, limit = 0 } = response;
-      // Some of those that are missing are listed as empty, too.
+      // Some missing items also appear as empty entries.
       yield { items: (response[key] ?? []).filter((item) => !missing.includes(getName(item))), missing };
       offset += limit;
       if (limit === 0 || offset >= total) return;
     }
   }
 
-  /** Any request, by its subject behind the prefix. Rejects with a `JetStreamApiError`. */
+  /** Sends a request to a subject below the API prefix. Rejects with a `JetStreamApiError`. */
   async request<Response>(subject: string, body?: unknown, timeoutMs = this.timeoutMs): Promise<Response> {
     const payload = body === undefined ? '' : JSON.stringify(body);
     const operation = subject.split('.', 2).join('.');

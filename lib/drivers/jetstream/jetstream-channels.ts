@@ -25,13 +25,12 @@ const hourMs = 3_600_000;
 /** Source: nats-server 2.15.2 server/jetstream_api.go (isValidName). */
 const legalStreamName = /^[^\s.*>/\\]{1,255}$/;
 
-/** Added to the ack wait when deciding whether a reader that requests nothing is still at work. */
+/** Added to the ack wait when deciding whether a client without pull requests is still working. */
 const graceMs = 1_000;
 
 /**
- * Shows streams and consumers as channels and subscriptions, as a STAN server has them. Streams that this driver creates
- * hold one subject. An operator's stream may hold several: then each subject with a reader is a channel, with the counts
- * of the whole stream.
+ * Presents streams and consumers as STAN-like channels and subscriptions. In a stream with several subjects, each
+ * subject with a consumer is a channel, with the counts of the whole stream.
  */
 export class JetStreamChannels implements ChannelSource {
   constructor(
@@ -79,7 +78,10 @@ export class JetStreamChannels implements ChannelSource {
       await this.withMonitoringError(() => Promise.reject(toUnavailableError(unavailable.join(', '))));
   }
 
-  /** In a stream of many subjects dead letters have no reader that shows them: only their replays have. */
+  /**
+   * In a stream with many subjects, a dead-letter subject has no consumer that would reveal it. Its replay subject has
+   * one.
+   */
   private async unreadDeadLetters(
     listed: ReadonlySet<string>,
     onUnavailable: (what: string) => void,
@@ -113,7 +115,7 @@ export class JetStreamChannels implements ChannelSource {
     const consumers = (await this.listConsumers(stream, onUnavailable)).filter((consumer) =>
       holds({ subjects: getFilterSubjects(consumer, stream) }, subject),
     );
-    // A stream with a pattern has a place for any subject that fits, a mistyped one too.
+    // A wildcard stream matches any subject that fits, including a mistyped one.
     const isNamed = getSubjects(stream).includes(subject);
     if (!isNamed && consumers.length === 0 && !(await this.api.hasEvents(stream.config.name, subject)))
       return undefined;
@@ -135,14 +137,16 @@ export class JetStreamChannels implements ChannelSource {
           getFilterSubjects(consumer, stream).includes(subject) &&
           getServiceName(toSubscription(subject, consumer, 0)) === service,
       );
-      // One of them may be the service's.
+      // An unavailable consumer may belong to the service.
       if (matching.length === 0 && unavailable.length > 0) throw toUnavailableError(unavailable.join(', '));
       for (const consumer of matching) await work(stream.config.name, consumer);
       return matching.length;
     });
   }
 
-  /** While a channel is being copied from STAN, its stream does not take its subject yet, only what the copier writes. */
+  /**
+   * While a channel is being copied from STAN, its stream listens to the copier's subjects instead of the channel's.
+   */
   private async findStream(subject: string): Promise<StreamInfo | undefined> {
     const stream = await this.api.findStream(subject);
     if (stream !== undefined) return stream;
@@ -158,7 +162,7 @@ export class JetStreamChannels implements ChannelSource {
     const literal = subjects.filter((subject) => !/[*>]/.test(subject));
     const read = consumers.flatMap((consumer) => getFilterSubjects(consumer, stream));
     const named = [...literal, ...read, ...(subjects.length === 0 ? [everything] : [])];
-    // It has no reader yet. Buckets of NATS, and events that wait, are no channels.
+    // Without consumers, the stream's own patterns are listed, except for NATS buckets and schedules.
     const all = new Set(named.length > 0 ? named : subjects.filter((subject) => !/^[$_]/.test(subject)));
     return [...all].map((subject) =>
       toChannelInfo(
@@ -169,7 +173,7 @@ export class JetStreamChannels implements ChannelSource {
     );
   }
 
-  /** Rejects if one of them is away, unless somebody wants to hear of it. */
+  /** Rejects if a consumer is unavailable, unless `onUnavailable` is given. */
   private async listConsumers(
     { config: { name }, state }: StreamInfo,
     onUnavailable: (what: string) => void = (what) => {
@@ -202,13 +206,16 @@ export class JetStreamChannels implements ChannelSource {
   }
 }
 
-/** The subjects of its events. While a STAN channel is being copied, its stream takes subjects of the copier instead. */
+/**
+ * The subjects of a stream's events. While a STAN channel is being copied, the stream listens to the copier's subjects
+ * instead.
+ */
 function getSubjects({ config }: StreamInfo): readonly string[] {
   const channel = config.metadata?.[copiedChannelKey];
   return channel === undefined || holds(config, channel) ? (config.subjects ?? []) : [channel];
 }
 
-/** What a consumer without a filter reads. */
+/** The filter of a consumer that has none. */
 const everything = '>';
 
 /** The subjects that a consumer reads; consumers of other programs may have several, or patterns. */
@@ -224,12 +231,11 @@ function toUnavailableError(what: string): JetStreamApiError {
   return new JetStreamApiError(`no server that has ${what} is there`, 503);
 }
 
-/** A subject of a stream, and the consumers that read it. */
 function toChannelInfo(subject: string, stream: StreamInfo, consumers: readonly ConsumerInfo[]): ChannelInfo {
   const { state, config } = stream;
   const subjects = getSubjects(stream);
   const isOnlyOne = subjects.length === 1 && subjects[0] === subject;
-  // Events are published to another stream, as those of a mirror, or to many subjects.
+  // Nothing can be published to this stream under that name: it is a mirror, or the name stands for several subjects.
   const isView = !holds({ subjects }, subject);
   const name = isView ? `${subject}@${config.name}` : subject;
   return {
@@ -258,7 +264,7 @@ function toChannelInfo(subject: string, stream: StreamInfo, consumers: readonly 
   };
 }
 
-/** An hour is the least from which a day can be told. */
+/** Extrapolating to a day needs at least an hour of events. */
 function estimateGrowth(stream: StreamInfo): { readonly bytesPerDay?: number } {
   const { bytes, messages, first_ts: first = '' } = stream.state;
   const hours = (getServerTimeMs(stream) - Date.parse(first)) / hourMs;
@@ -302,8 +308,8 @@ function toSubscription(subject: string, consumer: ConsumerInfo, dropped: number
 }
 
 /**
- * Whether a process reads from a consumer: it requests messages, or gets them without, or has unacked ones whose ack wait is
- * not over.
+ * Whether a client reads from a consumer: it has open pull requests, a push subscription, or unacked messages within
+ * their ack wait.
  */
 function hasActiveReader({ num_waiting: waiting, push_bound: isPushed = false, ...info }: ConsumerInfo): boolean {
   if (waiting > 0 || isPushed) return true;

@@ -61,8 +61,8 @@ export interface JetStreamDriverSetup extends DriverDependencies {
 }
 
 /**
- * The driver port over a core NATS connection and JetStream's API: one connection for good, which the client makes again
- * whenever it is lost. There is no session: streams and consumers live on the server.
+ * The driver for JetStream. It uses one core NATS connection, which the client reconnects indefinitely. There is no
+ * session: streams and consumers live on the server.
  */
 export class JetStreamDriver implements Driver {
   /** Each stream has a leader of its own [JS-PUB-3]. */
@@ -188,9 +188,9 @@ export class JetStreamDriver implements Driver {
     queueMicrotask(() => done({ outcome: 'not-sent', cause }, ''));
   }
 
-  /** Acks fail to come: looks whether the streams send any. */
+  /** Checks whether the stream of a subject without acks still exists, and whether it sends acks at all. */
   checkServer(subject: string): void {
-    // The client closes what permissions forbid, and they may have been wrong for a moment only.
+    // The client closes a subscription after a permissions violation, which may have been temporary.
     if (this.connection !== undefined && this.ackInbox?.isClosed() === true) this.openAckInbox(this.connection);
     this.publisher.discardAbandoned();
     if (this.isUp) void this.checkAcks(subject);
@@ -339,7 +339,7 @@ export class JetStreamDriver implements Driver {
     this.publisher.use(this.wire);
   }
 
-  /** Never rejects: every way out is an event. */
+  /** Never rejects: every outcome is reported as an event. */
   private async watch(connection: NatsConnection): Promise<void> {
     for await (const status of connection.status()) {
       if (status.type === 'disconnect') this.transportLost();
@@ -376,7 +376,7 @@ export class JetStreamDriver implements Driver {
     this.wire?.transportRestored();
     this.streams.forgetAll();
     this.later.onConnected();
-    // Refused by permissions, which may be others by now.
+    // These were closed after a permissions violation, and the permissions may have changed.
     for (const [subject, advisory] of this.advisorySubscriptions)
       if (advisory.isClosed()) this.advisorySubscriptions.delete(subject);
     this.reconnector.emit({ type: 'transportRestored' });
@@ -413,7 +413,7 @@ export class JetStreamDriver implements Driver {
     }
   }
 
-  /** The connection for a request, which goes out behind all that was sent before. */
+  /** The connection, after flushing buffered commands so that a request does not overtake them. */
   private flushedConnection(): NatsConnection {
     if (this.connection === undefined) throw new NotConnectedError('ask the server');
     this.wire?.flush();

@@ -16,21 +16,21 @@ export interface ConsumerIdentity {
 }
 
 /**
- * What the streams are like that the driver makes. For those that are there already see `JetStreamOptions.existing`.
+ * The settings of the streams that the driver creates. For existing streams, see `JetStreamOptions.existing`.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) for an illegal value
  * @publicApi
  */
 export class JetStreamStreamOptions {
   /**
-   * On how many servers each stream is kept.
-   * Unit: servers; 1, 3 or 5, no more than the cluster has. With 1 a lost server is a lost stream.
+   * The number of servers that store each stream.
+   * Unit: servers; 1, 3 or 5, at most the size of the cluster. With 1, losing the server loses the stream.
    * Source: nats-server 2.15.2 server/stream.go (StreamMaxReplicas).
    * @defaultValue 1
    */
   @Expect('1, 3 or 5', (value) => value === 1 || value === 3 || value === 5)
   readonly replicas?: 1 | 3 | 5 = 1;
   /**
-   * How long an event is kept. If left out: as long as there is room.
+   * How long an event is kept. No limit if omitted.
    * Unit: milliseconds, 100 to 2147483647.
    * Source: nats-server 2.15.2 server/stream.go (checkStreamCfg: at least 100 ms).
    * @defaultValue undefined
@@ -38,7 +38,7 @@ export class JetStreamStreamOptions {
   @ExpectDurationMs({ min: 100 })
   readonly maxAgeMs?: number | undefined = undefined;
   /**
-   * How many events a stream keeps; the oldest are dropped first. No limit if left out.
+   * The maximum number of events in a stream; the oldest are dropped first. No limit if omitted.
    * Unit: count, from 1.
    * Source: nats-server 2.15.2 server/stream.go (StreamConfig.MaxMsgs).
    * @defaultValue undefined
@@ -46,7 +46,7 @@ export class JetStreamStreamOptions {
   @ExpectWholeNumber({ min: 1 })
   readonly maxMessages?: number | undefined = undefined;
   /**
-   * How many bytes a stream takes, headers included; the oldest events are dropped first. No limit if left out.
+   * The maximum size of a stream, including headers; the oldest events are dropped first. No limit if omitted.
    * Unit: bytes, from 1.
    * Source: nats-server 2.15.2 server/stream.go (StreamConfig.MaxBytes).
    * @defaultValue undefined
@@ -54,8 +54,9 @@ export class JetStreamStreamOptions {
   @ExpectWholeNumber({ min: 1 })
   readonly maxBytes?: number | undefined = undefined;
   /**
-   * How long the server knows an event again that is sent twice since its ack was lost. Keep it above `publishTimeoutMs`.
-   * Unit: milliseconds, 100 to 2147483647; no more than `maxAgeMs`.
+   * The duplicate window: how long the server recognizes an event that is resent after a lost ack. Keep it above
+   * `publishTimeoutMs`.
+   * Unit: milliseconds, 100 to 2147483647; at most `maxAgeMs`.
    * Source: nats-server 2.15.2 server/stream.go (StreamDefaultDuplicatesWindow).
    * @defaultValue 120000
    */
@@ -64,7 +65,7 @@ export class JetStreamStreamOptions {
 }
 
 /**
- * A stream that is made under a name of its own, for several subjects.
+ * A named stream for several subjects.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) for an illegal value
  * @publicApi
  */
@@ -77,7 +78,7 @@ export class JetStreamNamedStreamOptions extends JetStreamStreamOptions {
   @Expect('letters, digits, "-" and "_"', (value) => typeof value === 'string' && /^[\w-]{1,255}$/.test(value))
   readonly name!: string;
   /**
-   * What it holds: subjects, and patterns such as `orders.>`.
+   * The stream's subjects, which may be patterns such as `orders.>`.
    * Limits: no subject may be in two streams.
    */
   @Expect('a list of subjects, which may be patterns', isSubjectList)
@@ -96,50 +97,50 @@ function isSubjectList(value: unknown): boolean {
  */
 export class JetStreamOptions {
   /**
-   * `create`: a subject's stream is made when it is first needed. `require`: streams are the operator's, and a subject
-   * without one is refused.
+   * `create`: a subject's stream is created when it is first needed. `require`: the operator manages the streams, and a
+   * subject without one is rejected.
    * @defaultValue 'create'
    */
   @Expect('"create" or "require"', (value) => value === 'create' || value === 'require')
   readonly streams?: 'create' | 'require' = 'create';
   /**
-   * What becomes of a stream that is there already, and not as `stream` or `declare` say. `keep`: a warning tells what
-   * differs, and how to apply it. `update`: limits are raised and subjects added; a limit that would be lowered deletes
-   * events at once, so it is left to you, with a warning.
+   * What to do if an existing stream differs from `stream` or `declare`. `keep`: log a warning with the differences and
+   * how to apply them. `update`: raise limits and add subjects. Lowering a limit deletes events immediately, so that
+   * only logs the warning.
    * Limits: not `update` with `streams: 'require'`.
    * @defaultValue 'keep'
    */
   @Expect('"keep" or "update"', (value) => value === 'keep' || value === 'update')
   readonly existing?: 'keep' | 'update' = 'keep';
-  /** What the streams are like that are made; each option left out has its default. */
+  /** The settings of the streams that the driver creates; omitted options have their defaults. */
   @ExpectObject()
   readonly stream?: JetStreamStreamOptions;
   /**
-   * Streams for several subjects, each made when one of its subjects is first needed. Handlers by pattern need one. Give
-   * the same list to services and publishers.
+   * Streams for several subjects, each created when one of its subjects is first needed. Wildcard handlers need one,
+   * and so do subjects that contain an id. Give services and publishers the same list.
    * @defaultValue undefined
    */
   @Expect('a list of streams with name and subjects', (value) => Array.isArray(value))
   readonly declare?: readonly JetStreamNamedStreamOptions[];
   /**
-   * The name of the stream of a subject, for one that is made.
-   * Limits: letters, digits, `-` and `_`; two subjects must not get one name.
+   * Names the stream that is created for a subject.
+   * Limits: letters, digits, `-` and `_`; two subjects must not get the same name.
    * @defaultValue the subject, with `_<hex>_` for every character but letters, digits and `-`
    */
   @Expect('a function that returns the name of a stream', (value) => typeof value === 'function')
   readonly streamName?: (subject: string) => string;
   /**
-   * `create`: a subscription makes its consumer and keeps its settings as the handler's options say. `require`: consumers
-   * of durables are the operator's and stay as they are; one that is missing, or would lose events, is refused. Only
-   * subscriptions without a durable name still make theirs.
+   * `create`: a subscription creates its consumer and keeps it in sync with the handler's options. `require`: the
+   * operator manages durable consumers and they are never changed; a consumer that is missing or would lose events is
+   * rejected. Subscriptions without a durable name still create their own.
    * @defaultValue 'create'
    */
   @Expect('"create" or "require"', (value) => value === 'create' || value === 'require')
   readonly consumers?: 'create' | 'require' = 'create';
   /**
-   * The name of the consumer of a durable.
-   * Limits: letters, digits, `-` and `_`; two subscriptions must not get one name.
-   * @defaultValue made of durable name, queue group (else client id) and subject
+   * Names the consumer of a durable subscription.
+   * Limits: letters, digits, `-` and `_`; two subscriptions must not get the same name.
+   * @defaultValue built from the durable name, the queue group (or client id) and the subject
    */
   @Expect('a function that returns the name of a consumer', (value) => typeof value === 'function')
   readonly consumerName?: (subscription: ConsumerIdentity) => string;
@@ -152,9 +153,8 @@ export class JetStreamOptions {
   @Expect('one token of a subject', (value) => typeof value === 'string' && /^[^\s.*>]+$/.test(value))
   readonly domain?: string | undefined = undefined;
   /**
-   * Tells the server that an event is still here while its handler runs, or while it waits for one, so that it is not
-   * delivered a second time. Without it ack wait is a hard limit, as in STAN. A handler that never ends then keeps its event
-   * forever.
+   * Sends in-progress acks while an event waits for its handler or is being handled, so that it is not redelivered.
+   * Without it, the ack wait is a hard limit, as on STAN. With it, a handler that never ends keeps its event forever.
    * Source: nats-server 2.15.2 server/consumer.go (AckProgress).
    * @defaultValue false
    */
@@ -175,7 +175,7 @@ export interface ResolvedJetStreamOptions {
   readonly extendAckWait: boolean;
 }
 
-/** What streams are like, and which options say so: the others have their defaults. */
+/** Stream settings with defaults applied. `given` lists the options that were set explicitly. */
 export interface StreamSettings extends JetStreamStreamOptions {
   readonly given: readonly (keyof JetStreamStreamOptions)[];
 }

@@ -3,10 +3,12 @@ import { classifyConnectError } from '../shared/nats-errors.js';
 import type { Reconnector } from '../shared/reconnector.js';
 import type { JetStreamPublisher } from './publishing/jetstream-publisher.js';
 
-/** A problem that is not met again for so long is over: the server says nothing when it ends. */
+/** A problem that has not recurred for this long is considered over, since the server does not report its end. */
 export const transientProblemMs = 120_000;
 
-/** Without permission for them, a pause shows from the next connection on, and a changed consumer at the next start. */
+/**
+ * Without permission for these, a pause is noticed only after a reconnect, and a changed consumer at the next start.
+ */
 export const advisories = ['PAUSE', 'MAX_DELIVERIES'].map((kind) => `$JS.EVENT.ADVISORY.CONSUMER.${kind}.>`);
 
 interface ServerErrorsSetup {
@@ -15,7 +17,7 @@ interface ServerErrorsSetup {
   readonly inboxPrefix: string;
 }
 
-/** What the server says by `-ERR`: a refused login, and what permissions forbid. */
+/** Handles the server's `-ERR` messages: failed logins and permissions violations. */
 export class ServerErrors {
   private readonly optional = new Set(advisories);
 
@@ -25,12 +27,12 @@ export class ServerErrors {
     private readonly setup: ServerErrorsSetup,
   ) {}
 
-  /** Says nothing if this user must not listen to the subject. */
+  /** Marks a subscription as optional, so that a permissions violation for it is not reported. */
   allow(subject: string): void {
     this.optional.add(subject);
   }
 
-  /** Requests that the server refuses are rejected by the client, too. */
+  /** Forbidden API requests are ignored here, since the client rejects them itself. */
   handle(error: Error): void {
     const { servers, apiPrefix, inboxPrefix } = this.setup;
     const { subject } = error as { readonly subject?: string };

@@ -1,17 +1,16 @@
 /**
- * What a server's answer means for the request.
- * `passes`: the problem is temporary; repeat the request after a pause.
- * `setup`: the request fails until the configuration of the server, account or stream is changed.
- * `final`: the request itself is wrong.
+ * The kind of a server error.
+ * - `transient`: retry after a delay.
+ * - `setup`: the request fails until the server, account or stream is reconfigured.
+ * - `final`: the request itself is invalid.
  */
 export type ErrorKind = 'passes' | 'setup' | 'final';
 
-/** What is known about one answer. */
 export interface KnownError {
-  /** The beginning of the server's text; upper and lower case count as equal. */
+  /** The start of the server's text, compared case-insensitively. */
   readonly text: string;
   readonly kind: ErrorKind;
-  /** What the user can do about it. */
+  /** How the user can fix it. */
   readonly advice: string;
 }
 
@@ -67,7 +66,7 @@ export const natsErrors: readonly KnownError[] = [
   { text: 'Unknown Protocol Operation', kind: 'final', advice: report },
 ];
 
-/** Errors of the clients themselves: they do not log in to such a server. */
+/** Errors that the client libraries raise themselves, before they log in. */
 const clientErrors: readonly KnownError[] = [
   {
     text: 'server does not support a secure connection',
@@ -92,14 +91,17 @@ const clientErrors: readonly KnownError[] = [
 
 const certificateProblem = /certificate|ERR_TLS_|ERR_SSL_/i;
 
-/** Why a server or a client refused to connect; `undefined` for other errors, such as those of the network. */
+/**
+ * Classifies a connection that the server or the client library rejected; `undefined` for other errors, such as network
+ * errors.
+ */
 export function classifyConnectError(text: string): Omit<KnownError, 'text'> | undefined {
   const known = findKnownError(natsErrors, text) ?? findKnownError(clientErrors, text);
   if (known !== undefined || !certificateProblem.test(text)) return known;
   return { kind: 'final', advice: 'check connection.tls.ca, and that the certificate names the host in servers' };
 }
 
-/** The entry that a text of a server or client begins with; `undefined` if there is none. */
+/** The entry whose text the error starts with. */
 export function findKnownError<Known extends { readonly text: string }>(
   errors: readonly Known[],
   text: string,

@@ -1,11 +1,11 @@
 import { systemClock } from '../../core/clock.js';
 import type { Driver, DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 
-/** How long silence may last while a channel is read, in milliseconds. */
+/** How long to wait for events while reading a channel, in milliseconds. */
 export interface ReadTimeouts {
-  /** After which a channel that has sent nothing counts as empty, if the server does not say whether it is, as STAN. */
+  /** The wait for the first event if the server, like STAN, does not say whether the channel is empty. */
   readonly emptyAfterMs: number;
-  /** After which nothing more is expected. */
+  /** The wait for each further event. */
   readonly stalledAfterMs: number;
 }
 
@@ -13,30 +13,31 @@ export interface EventReading {
   readonly request: Omit<DriverSubscriptionRequest, 'resumeAt'>;
   readonly patience: ReadTimeouts;
   /**
-   * Takes an event, and returns true if it wants no more. Without a durable each event comes once, in
-   * order; a durable's come as the server sends them, redelivered ones too.
+   * Receives an event, and returns true to stop reading. Without a durable name, each event arrives once and in order;
+   * with one, redeliveries are passed on too.
    */
   readonly take: (event: DriverMessage) => boolean | Promise<boolean>;
-  /** What a silence means that has lasted too long; without an error it is the end. `last`: the highest sequence, 0 for none. */
+  /**
+   * Called after a timeout with the highest sequence so far, or 0. Returns an error, or `undefined` to end normally.
+   */
   readonly onSilence: (last: number) => Error | undefined;
 }
 
-/** Reading ended before the last event had come; the message says why, and what to do. */
+/** Reading ended before the last event arrived. The message says why, and what to do. */
 export class ReadError extends Error {
   override readonly name = 'ReadError';
 }
 
 /**
- * Reads events of a channel until `take` wants no more or no more come; then closes the subscription, which keeps a
- * durable.
- * @throws ReadError if events may be missing, since the connection was lost or the server was restarted
+ * Reads a channel until `take` returns true or no more events arrive, then closes the subscription. A durable is kept.
+ * @throws ReadError if events may be missing because the connection was lost or the server was restarted
  */
 export async function readEvents(driver: Driver, { request, patience, take, onSilence }: EventReading): Promise<void> {
   const { subject, startAt } = request;
   const isDurable = request.durableName !== undefined;
   const end = new ReadingEnd();
   let last = 0;
-  // What the server sends while the connection is lost comes again, but behind what follows.
+  // Events sent while the connection was lost are redelivered, but after later ones.
   let wasLost = false;
   const connectionLost = (): ReadError =>
     new ReadError(`the connection was lost while "${subject}" was read; try again`);
@@ -62,12 +63,12 @@ export async function readEvents(driver: Driver, { request, patience, take, onSi
     last = Math.max(last, sequence);
     const taken = take(event);
     if (typeof taken !== 'boolean') taken.then(onTaken, (error: unknown) => end.fail(error as Error));
-    // What comes a second time, after ack wait, is no sign of more.
+    // A redelivery does not suggest that more events will follow.
     else if (taken || isNew) onTaken(taken);
   };
   try {
     const subscription = await driver.subscribe({ ...request, resumeAt }, onEvent);
-    // Events may have come before this line runs; then the wait is theirs.
+    // Events may have arrived already, and started their own timeout.
     if (last === 0) {
       const limitMs = firstWithinMs(subscription, patience);
       end.expect(limitMs, () => (wasLost ? connectionLost() : onSilence(last)));
@@ -84,7 +85,7 @@ function firstWithinMs({ hasEvents }: DriverSubscription, { emptyAfterMs, stalle
   return hasEvents ? stalledAfterMs : 0;
 }
 
-/** Reached by the last event, a failure, or a silence that lasts too long; what comes after the first of them is ignored. */
+/** Settles on the last event, a failure or a timeout, whichever comes first. */
 class ReadingEnd {
   readonly reached: Promise<void>;
   isReached = false;
@@ -95,11 +96,11 @@ class ReadingEnd {
     this.reached = new Promise((resolve, reject) => {
       this.settle = (error) => (error === undefined ? resolve() : reject(error));
     });
-    // It may fail while the caller still awaits the subscription, before anybody awaits this.
+    // It may reject while the caller still awaits the subscription, before a handler is attached.
     this.reached.catch(() => undefined);
   }
 
-  /** Restarts the wait; ends it with the failure, if any, when it takes too long. */
+  /** Restarts the timeout. When it expires, reading ends with the result of `failure`. */
   expect(ms: number, failure: () => Error | undefined): void {
     if (this.isReached) return;
     this.cancel();

@@ -1,11 +1,11 @@
-/** A method of every `Buffer` that its types leave out. */
+/** A `Buffer` method that is missing from its type declarations. */
 interface Slicing {
   utf8Slice(from: number, to: number): string;
 }
 
 /**
- * A range of UTF-8 bytes as text. `toString()` does the same after checks, which take a twentieth of the time that a short
- * event needs in this process.
+ * Decodes a range of UTF-8 bytes. `toString()` first validates its arguments, which costs 5% of the time spent on a
+ * short event.
  */
 export const readText: (bytes: Buffer, from: number, to: number) => string =
   typeof (Buffer.prototype as Partial<Slicing>).utf8Slice === 'function'

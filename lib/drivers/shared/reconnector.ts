@@ -10,15 +10,14 @@ import { StanClosedError } from '../../core/errors/connection.js';
 import type { StanError } from '../../core/errors/base.js';
 import type { ResolvedReconnectOptions } from '../../core/options/connection.js';
 
-/** What it needs of its driver. */
 export interface ReconnectorHost {
   /** Whether requests can be sent now. */
   isUp(): boolean;
-  /** No further connection will be tried: called before anybody else hears of it. */
+  /** No further connection will be attempted. Called before any listener is notified. */
   onGivenUp(error: StanError): void;
 }
 
-/** What a driver takes from its surroundings; tests replace them. */
+/** Replaceable in tests. */
 export interface DriverDependencies {
   readonly random?: (() => number) | undefined;
   readonly clock?: Clock | undefined;
@@ -29,28 +28,27 @@ interface Problem {
   readonly untilMs: number;
 }
 
-/** An attempt that failed, and when the next one comes. */
 export interface FailedAttempt {
   readonly attempt: number;
   readonly retryInMs: number;
   readonly error: StanError;
-  /** True if the attempt before failed with the same words. */
+  /** True if the previous attempt failed with the same message. */
   readonly isRepeated: boolean;
 }
 
-/** How often something is tried, and what is called after each attempt. */
+/** A retry policy. */
 export interface Attempts {
-  /** What is tried, as in "the client was closed before it could …". */
+  /** The action, as in "the client was closed before it could …". */
   readonly action: string;
-  /** The time allowed. The last attempt begins when it is over, and may still succeed. Unit: milliseconds. */
+  /** The time limit in milliseconds. The last attempt starts when it expires, and may still succeed. */
   readonly limitMs?: number | undefined;
   readonly isFinal: (error: StanError) => boolean;
   readonly onFailed: (failed: FailedAttempt) => void;
 }
 
 /**
- * Keeps a driver connected: the first connect, its status, callers that wait for it, pauses between attempts, giving up
- * and closing. The driver opens the connections.
+ * The connection lifecycle that both drivers share: first connect, status, waiting callers, retry backoff, giving up
+ * and closing. The driver itself opens the connections.
  */
 export class Reconnector {
   readonly clock: Clock;
@@ -72,7 +70,7 @@ export class Reconnector {
   ) {
     this.random = random;
     this.clock = clock;
-    // Hundreds of subscriptions may pause at a time, and each pause listens to it.
+    // Hundreds of subscriptions may back off at once, each with a listener on this signal.
     setMaxListeners(0, this.stopping.signal);
   }
 
@@ -100,14 +98,15 @@ export class Reconnector {
   }
 
   /**
-   * Says once, by a warning, what keeps events from being handled or stored. `problems()` names it until it is solved, or
-   * has not been reported again for `lastsMs`. `about` tells one problem from another: a name, or the thing that has it.
+   * Records a problem that keeps events from being handled or stored, and emits a warning the first time. `problems()`
+   * lists it until it is cleared, or has not been reported again for `lastsMs`. `key` identifies the problem: a name,
+   * or the affected object.
    */
   report(key: string | object, error: StanError, lastsMs = Infinity): void {
     if (this.note(key, error, lastsMs)) this.emit({ type: 'warning', error });
   }
 
-  /** The same for a problem that another event tells of; returns false if it was known. */
+  /** Records a problem without a warning. Returns false if it was already known. */
   note(key: string | object, { message: text }: Pick<StanError, 'message'>, lastsMs = Infinity): boolean {
     const nowMs = this.clock.nowMs();
     const before = this.known.get(key);
@@ -119,13 +118,16 @@ export class Reconnector {
     this.known.delete(key);
   }
 
-  /** See the port's `problems`. */
+  /** See `Driver.problems`. */
   problems(): readonly string[] {
     const nowMs = this.clock.nowMs();
     return [...this.known.values()].filter(({ untilMs }) => untilMs >= nowMs).map(({ text }) => text);
   }
 
-  /** Tries to attach a subscription until it works or `isFinal` says so; meanwhile the reason is one of the problems. */
+  /**
+   * Retries attaching a subscription until it succeeds or `isFinal` returns true. Meanwhile, the last error is listed
+   * as a problem.
+   */
   async attach(
     subscription: object,
     subject: string,
@@ -143,13 +145,13 @@ export class Reconnector {
     }
   }
 
-  /** See the port's `connect`: `open` makes the first connection, and is called once. */
+  /** See `Driver.connect`. `open` opens the first connection, and is called once. */
   connect(open: () => Promise<void>): Promise<void> {
     this.connecting ??= this.connectFirst(open);
     return this.connecting;
   }
 
-  /** See the port's `close`: `end` says goodbye and closes what is open, and is called once. */
+  /** See `Driver.close`. `end` closes everything that is open, and is called once. */
   close(end: () => Promise<void>): Promise<void> {
     this.closing ??= this.closeOnce(end);
     return this.closing;
@@ -169,12 +171,12 @@ export class Reconnector {
     }
   }
 
-  /** Requests can be sent again. */
+  /** Call it when requests can be sent again. */
   wakeWaiters(): void {
     for (const wake of this.waiters.splice(0)) wake();
   }
 
-  /** Tries until it works, with growing pauses; rejects with the error of the last attempt. */
+  /** Retries with exponential backoff; rejects with the error of the last attempt. */
   async repeat<Result>(
     once: () => Promise<Result>,
     { action, limitMs = Infinity, isFinal, onFailed }: Attempts,
@@ -236,7 +238,7 @@ export class Reconnector {
     this.wakeWaiters();
   }
 
-  /** A test replaces it. */
+  /** Overridden in tests. */
   protected async pause(ms: number, action: string): Promise<void> {
     await pauseFor(this.clock, ms, this.stopped).catch(() => {
       throw this.givenUpWith ?? new StanClosedError(action);

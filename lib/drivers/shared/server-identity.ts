@@ -8,9 +8,9 @@ interface Connecting extends TLSSocketOptions {
 }
 
 /**
- * The TLS options for these servers: the user's own, and a check that accepts certificates for IP addresses. Both NATS
- * clients upgrade an open socket. For a server that is given by its IP address, Node then compares the certificate with
- * "localhost". Returns undefined if neither the URLs nor the user ask for TLS.
+ * The user's TLS options, plus an identity check that accepts certificates for IP addresses. Both NATS clients upgrade
+ * an open socket, and Node then compares the certificate of a server given by IP address with "localhost". Returns
+ * undefined if neither the URLs nor the options ask for TLS.
  */
 export function createTlsOptions(servers: readonly string[], own: unknown): object | undefined {
   if (typeof own === 'object' && own !== null) return { checkServerIdentity: checkAddressToo, ...own };

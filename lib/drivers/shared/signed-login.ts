@@ -7,9 +7,9 @@ import { describeFileError, redactPath } from '../../core/errors/redact.js';
 import { parsePath } from '../../core/options/parse-settings.js';
 
 /**
- * Signs the nonce of a server that asks for it, with the options of the STAN client: a file `userCreds`, or a `nonceSigner` with
- * `userJWT` or `nkey`. Undefined if they are not given. Whatever it returns throws if the file is unusable, or a function of
- * the user's throws.
+ * Creates a function that signs the server's nonce, from the STAN client's options: a `userCreds` file, or a
+ * `nonceSigner` with `userJWT` or `nkey`. Returns undefined without these options. The function throws if the file is
+ * unusable or a user's callback throws.
  */
 export function createSignedLogin({ userCreds, nonceSigner, userJWT, nkey }: LoginOptions): SignLogin | undefined {
   // Left to the STAN client, a Buffer with the file's contents would end the process and be printed.
@@ -38,14 +38,14 @@ export interface SignedLogin {
   readonly nkey?: string;
 }
 
-/** Reads the file at each login, since operators replace it. */
+/** Reads the file at each login, since operators rotate it. */
 function loginWithFile(path: string): SignLogin {
   let last: Credentials | undefined;
   return (nonce) => {
     try {
       last = readCredentials(path);
     } catch (error) {
-      // A secret is away for a moment while it is replaced. The one before may still be valid.
+      // The file is briefly missing while a secret is rotated, and the previous credentials may still be valid.
       if (last === undefined) throw error;
     }
     return { jwt: last.jwt, signature: Buffer.from(last.key.sign(Buffer.from(nonce))) };
@@ -57,7 +57,7 @@ interface Credentials {
   readonly key: KeyPair;
 }
 
-/** Reads a file as `nsc` writes it, whatever editors and secret stores have done to its lines. */
+/** Reads a file as `nsc` writes it, regardless of how editors and secret stores have changed its line breaks. */
 function readCredentials(path: string): Credentials {
   const name = `the credentials file "${redactPath(path)}"`;
   let text: string;

@@ -1,4 +1,4 @@
-/** What a member of another package's object may have to be. */
+/** The types that a member of another package's object can be checked for. */
 const kinds = {
   'a function': (value: unknown) => typeof value === 'function',
   'an object': (value: unknown) => typeof value === 'object' && value !== null,
@@ -17,7 +17,7 @@ export interface WrongMember {
   readonly got: unknown;
 }
 
-/** The first member of an object of another package that is not of the kind that a driver relies on. */
+/** The first member of another package's object that does not have the type a driver relies on. */
 export function findWrongMember(
   members: Readonly<Record<string, MemberKind | undefined>>,
   owner: object,

@@ -1,12 +1,12 @@
 import type { ErrorKind } from '../../shared/nats-errors.js';
 
 /**
- * Beside what every server's answers mean, `missing`: what is asked for is not there, and is looked for or made again.
- * `taken`: somebody has just made it.
+ * Adds two kinds to those of every NATS server. `missing`: the stream, consumer or message does not exist. `exists`:
+ * another client has just created it.
  */
 export type JetStreamErrorKind = ErrorKind | 'missing' | 'taken';
 
-/** What one of JetStream's errors means, and what the user can do about it. */
+/** The kind of a JetStream API error, and how the user can fix it. */
 export interface ApiErrorClass {
   readonly kind: JetStreamErrorKind;
   readonly advice?: string;
@@ -26,8 +26,8 @@ const noSources = 'give the subject another stream: one with allow_msg_schedules
 const upgrade = 'upgrade the server that has the stream';
 
 /**
- * JetStream's own error codes (`err_code`), with the server's words. All that need an unusual request are in
- * {@link codesOfOtherRequests}.
+ * JetStream's error codes (`err_code`), each with the server's description. Codes that only other kinds of requests can
+ * cause are in {@link codesOfOtherRequests}.
  * Source: nats-server 2.15.2 server/errors.json.
  */
 export const apiErrors: ReadonlyMap<number, ApiErrorClass> = new Map([
@@ -46,10 +46,10 @@ export const apiErrors: ReadonlyMap<number, ApiErrorClass> = new Map([
   [10_167, transient], // too many requests
   [10_202, transient], // cluster member change is in progress
   [10_226, transient], // stream reconfiguration already in progress
-  // From a cluster that does not know all its servers yet, or is too small for the replicas [JS-CONN-3].
+  // The cluster has not discovered all its servers yet, or is too small for the replicas [JS-CONN-3].
   [10_005, { kind: 'passes', advice: 'ask for no more replicas than servers with room are there' }],
 
-  // What could not be written or made, for a reason that the text gives; see `storeProblems`.
+  // Generic codes whose description gives the reason; see `storeProblems`.
   [10_012, transient], // {why the consumer could not be made}
   [10_049, transient], // {why the stream could not be made}
   [10_051, transient], // {a reason}
@@ -67,7 +67,7 @@ export const apiErrors: ReadonlyMap<number, ApiErrorClass> = new Map([
   [10_105, alreadyExists], // consumer already exists and is still active
   [10_148, alreadyExists], // consumer already exists
 
-  // Limits and set-ups of an operator.
+  // Limits and settings of the operator.
   [10_002, setup(accountLimits)], // resource limits exceeded for account
   [10_023, setup(moreResources)], // insufficient resources
   [10_028, setup(moreResources)], // insufficient memory resources available
@@ -98,7 +98,7 @@ export const apiErrors: ReadonlyMap<number, ApiErrorClass> = new Map([
   [10_187, setup(noSources)], // stream source can not also schedule messages
   [10_169, setup('publish to another stream: this one counts')], // message counter increment is missing
 
-  // A request that is wrong in itself.
+  // Invalid requests.
   [10_003, final], // bad request
   [10_025, final], // invalid JSON: {a reason}
   [10_052, final], // {what is wrong with the configuration of the stream}
@@ -113,8 +113,8 @@ export const apiErrors: ReadonlyMap<number, ApiErrorClass> = new Map([
 ]);
 
 /**
- * The codes for what this driver never asks for, such as mirrors, counters, batches and push consumers, and for sources and
- * schedules that are wrong in themselves. If one comes all the same, it is final.
+ * The codes for features that this driver never uses, such as mirrors, counters, batches and push consumers, and for
+ * invalid sources and schedules. They are treated as permanent.
  */
 export const codesOfOtherRequests: ReadonlySet<number> = new Set([
   10_006, 10_011, 10_015, 10_016, 10_017, 10_018, 10_019, 10_020, 10_021, 10_022, 10_024, 10_029, 10_030, 10_031,
@@ -131,7 +131,7 @@ export const codesOfOtherRequests: ReadonlySet<number> = new Set([
   10_224, 10_225, 10_227, 10_228,
 ]);
 
-/** Texts of the server's stores, which stand in an error of a general code. Source: nats-server 2.15.2 server/store.go. */
+/** Storage errors, which arrive under a generic code. Source: nats-server 2.15.2 server/store.go. */
 const storeProblems: readonly (readonly [RegExp, ApiErrorClass])[] = [
   [
     /^maximum (messages|bytes|messages per subject) exceeded/,
@@ -146,7 +146,7 @@ const storeProblems: readonly (readonly [RegExp, ApiErrorClass])[] = [
 
 const codesWithReason: ReadonlySet<number> = new Set([10_012, 10_049, 10_051, 10_077, 10_104]);
 
-/** What an error of JetStream means. A code that only newer servers know is judged by its status, as HTTP has them. */
+/** Classifies a JetStream API error. A code from a newer server is classified by its HTTP-like status. */
 export function classifyApiError(errorCode: number, status: number, description: string): ApiErrorClass {
   if (codesWithReason.has(errorCode)) {
     const known = storeProblems.find(([pattern]) => pattern.test(description));
@@ -157,18 +157,22 @@ export function classifyApiError(errorCode: number, status: number, description:
 }
 
 /**
- * What a status means that the server sends to the inbox of a request for events.
- * `alive`: a sign of life. `over`: the request has ended, and the next one is made. `busy`: the same after a pause.
- * `large`: the next event is larger than what is left of the request, and is asked for by itself.
- * `lost`: the consumer has gone, or moved, and is looked for again. `limit`: the request asks for more than the consumer
- * allows, and is made again with less. `setup`: somebody has changed the consumer so that it cannot be read from.
+ * How to react to a status message in a pull inbox.
+ * - `alive`: a heartbeat.
+ * - `over`: the pull request has ended; send the next one.
+ * - `busy`: send the next one after a delay.
+ * - `election`: the same, and the consumer has a new leader.
+ * - `large`: the next event exceeds the request's remaining bytes; pull it separately.
+ * - `lost`: the consumer was deleted or has moved; look it up again.
+ * - `limit`: the request exceeds a limit of the consumer; repeat it with less.
+ * - `setup`: the consumer was reconfigured so that it cannot be pulled from.
  */
 export type PullStatusKind = 'alive' | 'over' | 'large' | 'busy' | 'election' | 'lost' | 'limit' | 'setup';
 
-/** A status for a request for events. Source: nats-server 2.15.2 server/consumer.go, jetstream.go, client.go. */
+/** A status message for a pull request. Source: nats-server 2.15.2 server/consumer.go, jetstream.go, client.go. */
 export interface PullStatus {
   readonly code: number;
-  /** How its text begins. */
+  /** The start of its description. */
   readonly text: string;
   readonly kind: PullStatusKind;
   readonly advice?: string;
@@ -198,11 +202,11 @@ export const pullStatuses: readonly PullStatus[] = [
   { code: 412, text: 'Required Api Level', kind: 'setup', advice: upgrade },
   { code: 423, text: 'Nats-Wrong-Pin-Id', kind: 'setup', advice: pullConsumer },
   { code: 423, text: 'Nats-Pin-Id mismatch', kind: 'setup', advice: pullConsumer },
-  // No listener: the consumer, its stream or JetStream itself has gone.
+  // No responders: the consumer, its stream or JetStream itself is gone.
   { code: 503, text: '', kind: 'lost' },
 ];
 
-/** What a status means. An unknown one, from a newer server, ends the request; the next one follows after a pause. */
+/** An unknown status from a newer server ends the pull request, and the next one follows after a delay. */
 export function classifyPullStatus(code: number, text: string): PullStatus {
   return (
     pullStatuses.find((known) => known.code === code && text.startsWith(known.text)) ?? { code, text, kind: 'busy' }

@@ -3,7 +3,9 @@ import type { NatsOptions } from './vendor-internals.js';
 
 type Authenticator = Extract<NatsOptions['authenticator'], (...args: never[]) => unknown>;
 
-/** How the client logs in if the server asks for a signature: the user's `authenticator`, or the options of the STAN client. */
+/**
+ * The authenticator for servers that require a signature: the user's own, or one built from the STAN client's options.
+ */
 export function createAuthenticator(connection: Readonly<Record<string, unknown>>): Pick<NatsOptions, 'authenticator'> {
   const given = (connection['authenticator'] ?? fromStanOptions(connection)) as NatsOptions['authenticator'];
   return given === undefined ? {} : { authenticator: [given].flat().map((one) => withRetryOnError(one)) };
@@ -20,8 +22,8 @@ function fromStanOptions(connection: Readonly<Record<string, unknown>>): Authent
 }
 
 /**
- * If an authenticator throws while the client connects again, the client closes for good. Without a login the server refuses
- * the client, which then tries again.
+ * If an authenticator throws during a reconnect, the client closes permanently. If it returns no credentials, the
+ * server rejects the client, which then retries.
  */
 function withRetryOnError(authenticator: Authenticator): Authenticator {
   let hasLoggedIn = false;

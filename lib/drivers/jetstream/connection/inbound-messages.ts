@@ -42,7 +42,7 @@ function headerBytes(headers: NonNullable<NatsMessage['headers']>): Buffer {
 }
 
 /**
- * Gets a message and the time of its arrival. Returns false to leave it to the client, which calls the subscription's
+ * Receives a message and its arrival time. Returns false to pass it on to the client, which calls the subscription's
  * callback. Must not throw.
  */
 export type MessageReceiver = (message: InboundMessage, nowMs: number) => boolean;
@@ -58,12 +58,12 @@ const zero = 0x30;
 const lineEndLength = 2;
 const maxTokens = 5;
 
-/** What was found in the stream: a message for a receiver, another complete command, an incomplete or an unknown one. */
+/** The result of parsing: a message for a receiver, another complete command, an incomplete one or an unknown one. */
 type Found = 'message' | 'other' | 'part' | 'unknown';
 
 /**
- * Takes the messages of our subscriptions out of the stream before the client parses them: it reads byte by byte and makes
- * about ten objects per message. Everything else is left to the client, one command at a time.
+ * Intercepts the messages of our subscriptions before the client's parser, which reads byte by byte and allocates about
+ * ten objects per message. All other commands are passed to the client one at a time.
  */
 export class JetStreamInboundMessages {
   private readonly receivers = new Map<number, MessageReceiver>();
@@ -202,7 +202,7 @@ export class JetStreamInboundMessages {
 
 interface Line {
   readonly start: number;
-  /** How many words follow the first one. */
+  /** The number of tokens after the operation name. */
   readonly count: number;
   readonly lineEnd: number;
   readonly hasHeaders: boolean;
@@ -216,7 +216,7 @@ interface Rest {
 /** Joins chunks, so that each command is either read as a whole here, or passed to the client as a whole. */
 class StreamReader {
   private kept: Buffer | undefined;
-  /** How many of the next bytes belong to a command whose beginning the client has. */
+  /** The remaining bytes of a command whose start was passed to the client. */
   private owedToClient = 0;
 
   constructor(

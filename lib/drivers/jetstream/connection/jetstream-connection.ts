@@ -21,10 +21,9 @@ import { isOlder } from './server-version.js';
 
 const advice = 'check servers, credentials and that nats-server runs with JetStream (-js)';
 
-/** What `openConnection()` needs besides the user's options. */
 export interface OpenConnectionSetup {
   readonly domain: string | undefined;
-  /** The delay between two attempts of the client to reconnect; it asks again after it has waited. */
+  /** The delay between reconnect attempts. The client calls it again after waiting. */
   readonly reconnectDelayMs: () => number;
   /** Replaces the `connect()` of the installed package. */
   readonly vendorConnect: VendorConnect | undefined;
@@ -116,10 +115,12 @@ function parseLogin(servers: readonly string[]): Pick<NatsOptions, 'user' | 'pas
   return { user: decodeURIComponent(username), pass: decodeURIComponent(password) };
 }
 
-/** The first version with metadata of consumers, in which this driver records their readers. */
+/** The first version with consumer metadata, where this driver records a consumer's owner. */
 const oldestVersion = [2, 10] as const;
 
-/** Throws if JetStream cannot be used. INFO alone does not tell: the server may be a leaf node in front of JetStream. */
+/**
+ * Throws if JetStream is unusable. INFO alone is not enough, since the server may be a leaf node in front of JetStream.
+ */
 async function assertJetStream(
   connection: NatsConnection,
   options: ResolvedConnectionOptions,
@@ -131,7 +132,7 @@ async function assertJetStream(
     return;
   }
   try {
-    // A request that needs no further permissions than the driver itself.
+    // This request needs no permission beyond those of the driver.
     await new JetStreamApi(() => connection, options.connectTimeoutMs, domain).streamNames('nestjs-stan');
   } catch (cause) {
     const problem = cause instanceof JetStreamApiError ? cause : undefined;
@@ -177,12 +178,14 @@ function toTimeout({ servers, connectTimeoutMs }: ResolvedConnectionOptions, cau
   return new ConnectTimeoutError(servers, connectTimeoutMs, details);
 }
 
-/** What keeps events of a subscription from being handled, though the server has refused nothing. */
+/**
+ * An error for a condition that keeps a subscription from handling events, although the server has rejected no request.
+ */
 export function subscriptionProblem(subject: string, reason: string, advice: string | undefined): SubscribeFailedError {
   return new SubscribeFailedError(subject, reason, { advice, about: `subscription to "${subject}"` });
 }
 
-/** Why a subscription could not be made. */
+/** Converts the failure of a subscribe attempt. */
 export function toSubscribeError(subject: string, timeoutMs: number, error: unknown): StanError {
   if (error instanceof StanError) return error;
   if (error instanceof JetStreamApiError && error.isTimeout) {
@@ -192,22 +195,25 @@ export function toSubscribeError(subject: string, timeoutMs: number, error: unkn
   if (!(error instanceof JetStreamApiError))
     return new SubscribeFailedError(subject, reason, { retryable: true, cause: error });
   const { isTransient: retryable, classification: answer, errorCode } = error;
-  // Without a code it is no answer of the server.
+  // An error without a code did not come from the server.
   const about = errorCode === 0 ? { about: `cannot subscribe to "${subject}"` } : {};
   return new SubscribeFailedError(subject, reason, { retryable, advice: answer.advice, cause: error, ...about });
 }
 
 const opened = new AsyncLocalStorage<Set<Socket>>();
 
-/** The running connects. The storage is disabled after the last one, since it slows down every promise of the process. */
+/**
+ * The connects in progress. The async storage is disabled after the last one, since it slows down every promise in the
+ * process.
+ */
 const pendingConnects = new Set<Set<Socket>>();
 
 /** Node publishes each new socket on this channel, in the async context of the caller. */
 const channel = 'net.client.socket';
 
 /**
- * Runs `connect`, and destroys the sockets that it has opened if it rejects. After a timeout the client would leave the
- * socket open: one for each attempt at a port that accepts connections and never answers.
+ * Runs `connect`, and destroys the sockets it opened if it rejects. After a timeout the client leaks one socket per
+ * attempt on a port that accepts connections but never responds.
  * Source: @nats-io/transport-node 3.3.1 lib/node_transport.js (_closed returns at once if it was never connected).
  */
 export function withoutLeakedSockets<Result>(connect: () => Promise<Result>): Promise<Result> {

@@ -15,8 +15,8 @@ const carriageReturn = 0x0d;
 const lineFeed = 0x0a;
 
 /**
- * Collects the commands of one run of microtasks in one buffer, and passes them to the client at once. The client's own
- * `publish()` makes four buffers for each command, and copies them again when it sends.
+ * Buffers the commands of one microtask run and passes them to the client together. The client's own `publish()`
+ * allocates four buffers per command, and copies them again when it sends.
  */
 export class OutboundCommands {
   private slab = Buffer.allocUnsafeSlow(0);
@@ -110,8 +110,9 @@ export class OutboundCommands {
 const ackTailBytes = Buffer.from(ackTail);
 
 /**
- * The fast path around the NATS client, if the client's internals allow it: it reads deliveries and answers, and writes
- * publishes and acks, without an object or promise for each. It belongs to a connection object, and outlives reconnects.
+ * A fast path around the NATS client, used if the client's internals are as expected. It reads deliveries and replies,
+ * and writes publishes and acks, without an object or promise per message. It belongs to a connection object and
+ * survives reconnects.
  */
 export class JetStreamWire {
   private readonly inbound: JetStreamInboundMessages;
@@ -135,14 +136,16 @@ export class JetStreamWire {
     this.inbound.remove(subscription.getID());
   }
 
-  /** Sends an event; returns false if the client has to send or refuse it. The texts have one character per byte. */
+  /**
+   * Sends an event. Returns false if the client has to send or reject it instead. The strings have one character per
+   * byte.
+   */
   publish(command: string, headers: string, data: EncodedData): boolean {
     if (!this.outbound.takes(headers.length + data.length)) return false;
     this.outbound.publish(command, headers, data);
     return true;
   }
 
-  /** Acks a delivery. */
   ack({ bytes, replyFrom, replyTo }: Pick<InboundMessage, 'bytes' | 'replyFrom' | 'replyTo'>): void {
     this.outbound.ack(bytes, replyFrom, replyTo);
   }

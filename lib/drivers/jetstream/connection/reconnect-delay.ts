@@ -1,17 +1,17 @@
 import type { Clock } from '../../../core/clock.js';
 import type { ResolvedReconnectOptions } from '../../../core/options/connection.js';
 
-/** A server that was away for a minute is found seven to nine seconds after its return at the latest. */
+/** After an outage of one minute, the client reconnects within seven to nine seconds of the server's return. */
 const shareOfOutage = 1 / 8;
 
 /**
- * How long the NATS client waits between two attempts to come back. It asks on every turn of its loop, also when it has
- * just waited: a delay that grew with the questions would never be over before the longest one.
+ * The NATS client's delay between reconnect attempts, based on the length of the outage. The client calls the handler
+ * on every iteration of its loop, even right after waiting, so a delay that grew per call would jump to its maximum.
  * Source: @nats-io/nats-core 3.3.1 lib/protocol.js (dodialLoop).
  */
 export class ReconnectDelay {
   private lostAtMs: number | undefined;
-  /** One for each outage: many clients lose a server at the same moment, and must not all come back at one. */
+  /** Jitter, drawn once per outage, so that clients that lost a server together do not reconnect together. */
   private spread = 1;
 
   constructor(
@@ -29,7 +29,7 @@ export class ReconnectDelay {
     this.lostAtMs = undefined;
   }
 
-  /** The same until the outage has lasted much longer. */
+  /** Grows slowly with the length of the outage. */
   currentMs(): number {
     const { initialDelayMs, maxDelayMs } = this.options;
     const downMs = this.lostAtMs === undefined ? 0 : this.clock.nowMs() - this.lostAtMs;

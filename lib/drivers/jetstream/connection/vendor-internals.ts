@@ -6,8 +6,8 @@ import { IncompatibleDependencyError } from '../../../core/errors/options.js';
 import { findWrongMember } from '../../shared/vendor-check.js';
 
 /**
- * Everything that this driver uses of the NATS client beyond its typings. It only makes the driver faster: without it the
- * driver uses the client's public methods.
+ * The internals of the NATS client that this driver uses. They only make it faster: without them, it falls back to the
+ * client's public methods.
  * Source: @nats-io/nats-core 3.3.1 lib/protocol.js, lib/parser.js.
  */
 export interface ClientProtocol {
@@ -15,7 +15,7 @@ export interface ClientProtocol {
   readonly parser: ClientParser;
   /** The server's INFO in this connection. */
   readonly info: { readonly headers?: boolean; readonly max_payload?: number } | undefined;
-  /** The counts of `stats()`. */
+  /** The counters behind `stats()`. */
   outMsgs: number;
   outBytes: number;
   inMsgs: number;
@@ -125,8 +125,8 @@ export async function importNats(servers: readonly string[]): Promise<NatsPackag
 }
 
 /**
- * Headers for a publish from their text. The client only calls `encode()` on them; its own class would take as long as the
- * rest of the publish.
+ * Wraps header text for `publish()`, which only calls `encode()` on it. Building the client's own headers would double
+ * the cost of a publish.
  * Source: @nats-io/nats-core 3.3.1 lib/protocol.js (publish).
  */
 export function rawHeaders(text: string): Nats.MsgHdrs {

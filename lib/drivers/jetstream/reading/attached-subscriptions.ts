@@ -7,16 +7,14 @@ import type { Reconnector } from '../../shared/reconnector.js';
 import { toSubscribeError } from '../connection/jetstream-connection.js';
 import type { JetStreamSubscription } from './jetstream-subscription.js';
 
-/** What it needs of the driver. */
 interface AttachedSubscriptionsHost {
   isUp(): boolean;
-  /** A subscription has its consumer. */
   onAttached(): void;
 }
 
-/** The subscriptions of a connection: each is attached to its consumer at the start, and again whenever that was lost. */
+/** The subscriptions of a connection. Each is attached to its consumer at the start, and again after losing it. */
 export class AttachedSubscriptions {
-  /** How many ask the server at a time. */
+  /** Limits the concurrent API requests for subscribing. */
   readonly limit = pLimit(subscribeConcurrency);
   private readonly subscriptions = new Set<JetStreamSubscription>();
   private readonly attaching = new Map<JetStreamSubscription, Promise<void>>();
@@ -31,7 +29,7 @@ export class AttachedSubscriptions {
     return this.subscriptions;
   }
 
-  /** Resolves once it is attached; closes it if that cannot be. */
+  /** Resolves once the subscription is attached; closes it if that fails. */
   async begin(subscription: JetStreamSubscription): Promise<JetStreamSubscription> {
     this.subscriptions.add(subscription);
     try {
@@ -45,13 +43,13 @@ export class AttachedSubscriptions {
     return subscription;
   }
 
-  /** The connection is back. */
+  /** Call it after a reconnect. */
   attachAll(): void {
     for (const subscription of this.subscriptions) this.attachAgain(subscription);
     this.reportIfConnected();
   }
 
-  /** In a later connection nothing is final, since it worked before. */
+  /** No error is permanent here, since the subscription has worked before. */
   attachAgain(subscription: JetStreamSubscription): void {
     this.attach(subscription, () => subscription.isClosed())
       .catch((error: unknown) => {
@@ -65,7 +63,7 @@ export class AttachedSubscriptions {
     this.subscriptions.delete(subscription);
   }
 
-  /** One at a time for each subscription. */
+  /** Runs at most once at a time per subscription. */
   private attach(
     subscription: JetStreamSubscription,
     isFinal: (error: StanError) => boolean,
@@ -90,12 +88,12 @@ export class AttachedSubscriptions {
         throw toSubscribeError(subscription.subject, this.options.connectTimeoutMs, error);
       }
       if (this.host.isUp()) return;
-      // Lost again meanwhile: what it has asked for is gone.
+      // The connection was lost again, and the pull requests with it.
       subscription.detach();
     }
   }
 
-  /** A connection that was lost is back once every subscription is in place, whichever of them comes last. */
+  /** After a reconnect, the status becomes `connected` once the last subscription is attached. */
   private reportIfConnected(): void {
     if (!this.host.isUp() || this.reconnector.stopped.aborted) return;
     if ([...this.subscriptions].every((one) => one.isClosed() || one.isReading()))

@@ -10,7 +10,6 @@ import { getLastDelivered } from '../jetstream-api.js';
 import type { ConsumerConfig, ConsumerInfo, StreamInfo } from '../jetstream-api.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
 
-/** What it needs of the driver. */
 interface ConsumerNoticesHost {
   readonly clientId: string;
   readonly clock: Clock;
@@ -18,10 +17,10 @@ interface ConsumerNoticesHost {
   onWarning(error: StanError): void;
 }
 
-/** The server needs an end for each pause: `nestjs-stan pause` without one names a time in a hundred years. */
+/** The server requires an end for every pause, so an indefinite `nestjs-stan pause` ends in a hundred years. */
 const endlessMs = 50 * 365 * 86_400_000;
 
-/** Reports what the server does with a consumer on its own: other limits, lost events, pauses. */
+/** Reports server-side conditions of a consumer: unexpected limits, lost events and pauses. */
 export class ConsumerNotices {
   private pausedUntilMs = -Infinity;
 
@@ -38,13 +37,13 @@ export class ConsumerNotices {
     this.host.onWarning(subscriptionProblem(this.request.subject, reason, advice));
   }
 
-  /** At the start of the process. */
+  /** Call it once, at startup. */
   reportLimits(config: ConsumerConfig): void {
     this.warnOfInactiveThreshold(config);
     this.warnOfShortAckWait(config);
   }
 
-  /** With its consumer the server has forgotten what had still to be sent again. */
+  /** The server's list of pending redeliveries was deleted with the old consumer. */
   reportRecreated({ why, advice }: NewStart): void {
     if (why !== undefined && advice !== undefined) this.warn(why, advice);
   }
@@ -59,7 +58,7 @@ export class ConsumerNotices {
     if (lost > 0 && !isGapFromTtl(stream, consumer)) this.request.onLost?.({ lastSent, lost });
   }
 
-  /** Somebody's decision, and no failure: health shows it, and nothing warns. */
+  /** A pause is deliberate, so it shows in the health check without a warning. */
   recordPause(until: string | undefined, serverTimeMs: number): void {
     if (until === undefined) {
       this.clearPause();
@@ -79,7 +78,7 @@ export class ConsumerNotices {
     this.host.problems.solve(this);
   }
 
-  /** A stream's `consumer_limits` count for durables, too. */
+  /** A stream's `consumer_limits` also apply to durable consumers. */
   private warnOfInactiveThreshold({ inactive_threshold: thresholdNs = 0 }: ConsumerConfig): void {
     const { durableName } = this.request;
     if (durableName === undefined || thresholdNs === 0) return;
@@ -89,7 +88,7 @@ export class ConsumerNotices {
     );
   }
 
-  /** Only an operator's consumer has another one than the handler. */
+  /** Only an external consumer can have another ack wait than the handler. */
   private warnOfShortAckWait({ ack_wait: ackWaitNs }: ConsumerConfig): void {
     const ms = ackWaitNs / nsPerMs;
     if (ms >= this.request.ackWaitMs) return;

@@ -4,21 +4,27 @@ import { decodeHeaders, unlessMissing } from '../jetstream-api.js';
 import type { JetStreamApi, StoredEvent, StreamConfig } from '../jetstream-api.js';
 import { stageKey } from '../jetstream-streams.js';
 
-/** Stream and sequence from which an event was copied. Source: nats-server 2.15.2 server/stream.go (genSourceHeader). */
+/**
+ * The stream and sequence from which an event was sourced. Source: nats-server 2.15.2 server/stream.go
+ * (genSourceHeader).
+ */
 export const sourceHeader = /^Nats-Stream-Source: ([^\s:]+)\S* (\d+)/m;
 
-/** When STAN had stored an event, in nanoseconds since 1970 (`lib/migrate/copy/event-headers.ts`). */
+/** When STAN stored the event, in nanoseconds since 1970 (`lib/migrate/copy/event-headers.ts`). */
 const timestampHeader = /^Stan-Timestamp: (\d+)/m;
 
-/** The last event that was copied, once publishers may write to the stream (`lib/migrate/endpoints/copied-stream.ts`). */
+/**
+ * The metadata key for the last copied sequence, set once the stream accepts publishers
+ * (`lib/migrate/endpoints/copied-stream.ts`).
+ */
 const copiedToKey = 'nestjs-stan.copied-to';
 
 /** A start position that does not depend on any clock's current time. */
 export type AbsoluteStart = Exclude<StartAt, { readonly agoMs: number }>;
 
 /**
- * Where to begin in a stream that was copied from STAN: to the server all events in it are as young as the copy, so a time
- * becomes the sequence of the first event that STAN had stored by then or later. Rejects with a `JetStreamApiError`.
+ * Converts a start time to a sequence if the stream was copied from STAN. The server knows only when the events were
+ * copied, so this searches their original timestamps. Rejects with a `JetStreamApiError`.
  */
 export async function startInCopy(
   api: JetStreamApi,
@@ -46,8 +52,8 @@ interface EventRange {
 }
 
 /**
- * Finds the first event that is wanted, as all behind it are, in a few requests; the sequence behind the range if there is
- * none. Rejects with a `JetStreamApiError`.
+ * Binary search for the first event that satisfies `isWanted`, which must also hold for all later ones. Returns the
+ * sequence after the range if there is none. Rejects with a `JetStreamApiError`.
  */
 export async function firstWhere(
   api: JetStreamApi,
@@ -70,7 +76,7 @@ export interface FoundEvent {
   readonly headers: string;
 }
 
-/** The first event from a sequence on. Rejects with a `JetStreamApiError`. */
+/** The first event of a subject at or after a sequence. Rejects with a `JetStreamApiError`. */
 export function getNextEvent(
   api: JetStreamApi,
   stream: string,

@@ -3,11 +3,11 @@ import { maxTimerMs } from '../../../core/options/rules.js';
 import type { PinnedMessage } from './jetstream-message.js';
 
 /**
- * Events that the only reader of a group is to get again later. They stay here until they are due: if the server kept them,
- * the next reader would wait for them, and begin nothing meanwhile.
+ * The deferred events of a pinned client. They are held here until they are due. After a delayed nak they would stay
+ * pending on the server, and the next pinned client could start nothing until their redelivery.
  */
 export class DeferredEvents {
-  /** With what cancels their return. */
+  /** Each with the function that cancels its timer. */
   private readonly events = new Map<PinnedMessage, () => void>();
   private cancelExtending: (() => void) | undefined;
 
@@ -25,7 +25,7 @@ export class DeferredEvents {
     if (this.cancelExtending === undefined) this.extendLater();
   }
 
-  /** Returns them, for another reader. */
+  /** Removes and returns all events, so that they can be released to another member. */
   takeAll(): PinnedMessage[] {
     const taken = [...this.events.keys()];
     for (const cancel of this.events.values()) cancel();

@@ -2,11 +2,11 @@ import type { Clock } from '../../../core/clock.js';
 import type { JetStreamMessage } from './jetstream-message.js';
 
 /**
- * Calculates how many further messages one member may request: `maxInFlight`, minus those without an answer, minus those
- * already requested. A message whose ack wait is over does not count, since the server sends it again.
+ * Calculates how many more messages one member may request: `maxInFlight`, minus the unacked and the already requested
+ * ones. A message whose ack wait has expired does not count, since the server redelivers it.
  */
 export class DeliveryCredit {
-  /** The unanswered messages in order of arrival, and some answered ones that were not removed yet. */
+  /** The unacked messages in order of arrival, and some settled ones that were not removed yet. */
   private held: JetStreamMessage[] = [];
   private openCount = 0;
   private requestedCount = 0;
@@ -16,7 +16,7 @@ export class DeliveryCredit {
     private readonly maxInFlight: number,
     private readonly ackWaitMs: number,
     private readonly clock: Clock,
-    /** Called when the end of an ack wait makes room. */
+    /** Called when an expired ack wait frees a slot. */
     private readonly onRoom: () => void,
   ) {}
 
@@ -29,14 +29,14 @@ export class DeliveryCredit {
     return this.requestedCount;
   }
 
-  /** An event that came twice counts once. */
+  /** Without duplicates, even if an event was delivered twice. */
   unackedSequences(): ReadonlySet<number> {
     return new Set(this.held.filter(({ isOpen }) => isOpen).map(({ sequence }) => sequence));
   }
 
   /**
-   * How many messages to request now. While a request is open it returns 0 until a quarter of the room is free, since a
-   * request per ack would cost as much as the ack.
+   * How many messages to request now. While a pull request is open, returns 0 until a quarter of the slots is free,
+   * since a request per ack would double the cost.
    */
   available(): number {
     const room = this.maxInFlight - this.openCount - this.requestedCount;
@@ -53,7 +53,7 @@ export class DeliveryCredit {
     this.requestedCount = Math.max(0, this.requestedCount - count);
   }
 
-  /** The open requests are gone, with their connection or consumer. */
+  /** Call it when the open pull requests were lost with their connection or consumer. */
   resetRequested(): void {
     this.requestedCount = 0;
   }
@@ -66,13 +66,12 @@ export class DeliveryCredit {
     if (this.cancelSweep === undefined) this.watch(message);
   }
 
-  /** Records that a message is settled. */
   settled(message: JetStreamMessage): void {
     message.isOpen = false;
     this.openCount -= 1;
   }
 
-  /** Removes and returns all unanswered messages. */
+  /** Removes and returns all unacked messages. */
   takeUnacked(): JetStreamMessage[] {
     this.cancelSweep?.();
     this.cancelSweep = undefined;

@@ -3,23 +3,24 @@ import { readText } from '../../shared/read-text.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
 import type { JetStreamMessage } from './jetstream-message.js';
 
-/** What it needs of the subscription. */
 interface DeliveryFilterHost {
-  /** Then an ack deletes an event for everybody. */
+  /** In a work queue, an ack deletes the event for all consumers. */
   isWorkQueue(): boolean;
-  /** Somebody has changed a setting of the consumer, with this effect. */
+  /** A setting of the consumer was changed externally. */
   onChanged(effect: string, setting: string): void;
 }
 
-/** How long an event of another subject is left to the consumer that it is for, where an ack would delete it. */
+/** The nak delay for an event of another subject in a work queue, which its own consumer should get. */
 const notOursPauseMs = 30_000;
-/** How long an event is put off that came without its data. */
+/** The nak delay for an event that arrived without its payload. */
 const withoutDataPauseMs = 500;
-/** What the server adds if it leaves the data out. Source: nats-server 2.15.2 server/stream.go (JSMsgSize). */
+/**
+ * The header that replaces the payload with `headers_only`. Source: nats-server 2.15.2 server/stream.go (JSMsgSize).
+ */
 const sizeHeader = '\r\nNats-Msg-Size:';
 const markerHeader = '\r\nNats-Marker-Reason:';
 
-/** Keeps from a handler what is no event of its subject, and answers it. */
+/** Filters out deliveries that are not events of the subscription's subject, and acks or naks them. */
 export class DeliveryFilter {
   private readonly subjectBytes: Buffer;
   private readonly hasPattern: boolean;
@@ -40,25 +41,25 @@ export class DeliveryFilter {
     if (inbound.dataTo > inbound.dataFrom || inbound.dataFrom === inbound.headersFrom) return true;
     const headers = inbound.bytes.toString('latin1', inbound.headersFrom, inbound.dataFrom);
     if (headers.includes(sizeHeader)) {
-      // It comes again, with its data.
+      // It is redelivered with its payload once the consumer is restored.
       message.retryAfter(withoutDataPauseMs);
       this.host.onChanged('its consumer sends events without their data', 'headers_only');
       return false;
     }
-    // The server has put it where the last event of a subject expired or was purged.
+    // The server writes a marker when the last event of a subject expires or is purged.
     const isMarker = headers.includes(markerHeader);
     if (isMarker) message.ack();
     return !isMarker;
   }
 
-  /** With a pattern, each event has its own subject. Returns false if that does not fit the pattern. */
+  /** Sets the event's own subject for a wildcard subscription. Returns false if it does not match the pattern. */
   private takeSubject({ bytes, subjectFrom, subjectTo }: InboundMessage, message: JetStreamMessage): boolean {
     message.subject = readText(bytes, subjectFrom, subjectTo);
     return covers(this.subject, message.subject);
   }
 
   private rejectOtherSubject(message: JetStreamMessage): void {
-    // Out of a work queue an ack would delete it: that is for the consumer that it is meant for.
+    // In a work queue, an ack would delete the event before its own consumer gets it.
     if (this.host.isWorkQueue()) message.retryAfter(notOursPauseMs);
     else message.ack();
     this.host.onChanged('its consumer sends events of other subjects', 'its filter');

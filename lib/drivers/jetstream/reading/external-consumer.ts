@@ -3,8 +3,8 @@ import { configurationError } from '../jetstream-api.js';
 import type { ConsumerConfig, ConsumerInfo, StreamConfig } from '../jetstream-api.js';
 
 /**
- * Takes a consumer that belongs to an operator as it is. Refuses one that would lose events, and says what to change.
- * Rejects with a `JetStreamApiError`.
+ * Checks a consumer that the operator manages.
+ * @throws JetStreamApiError that says what to change, if the consumer would lose events
  */
 export function assertExternalConsumer(
   { name, config }: ConsumerInfo,

@@ -18,62 +18,69 @@ import { StreamPosition } from './stream-position.js';
 import type { FollowOptions } from './stream-position.js';
 import type { StreamIndex } from './stream-index.js';
 
-/** What it needs of the driver. */
 interface FollowedStreamHost {
   readonly api: JetStreamApi;
   readonly streams: JetStreamStreams;
   readonly consumersByStream: StreamIndex;
-  /** Subjects that a stream takes no more. */
+  /** The streams that still store events of subjects they have stopped listening to. */
   readonly formerSubjects: StreamIndex;
   readonly clock: Clock;
   readonly problems: Pick<Reconnector, 'report' | 'solve'>;
-  /** Then none is deleted here. */
+  /** External consumers are never deleted. */
   readonly hasExternalConsumers: boolean;
   onWarning(error: StanError): void;
 }
 
-/** Where a subscription reads. */
+/** The stream and consumer that a subscription reads from. */
 export interface ReadTarget {
   readonly stream: StreamInfo;
-  /** `undefined` if there is none, or none that can go on. */
+  /** `undefined` if there is none, or if it is unusable. */
   readonly consumer?: ConsumerInfo | undefined;
 }
 
-/** Where a consumer begins that has to be made. */
+/** The start position of a consumer that has to be created. */
 export interface NewStart<Start = AbsoluteStart> {
   readonly startAt: Start;
-  /** Why the one before cannot go on; `undefined` if there was none. */
+  /** Why the previous consumer is unusable; `undefined` if there was none. */
   readonly why?: string;
-  /** What became of the events that it had sent, and that were not handled. */
+  /** What happened to the events that the previous consumer had delivered without getting an ack. */
   readonly advice?: string;
 }
 
-/** How far the clock of a server may be behind that of the one before. What comes twice by that is known here. */
+/**
+ * The allowed clock skew between servers. The duplicates that this margin causes are recognized by the subscription.
+ */
 const clockDifferenceMs = 5_000;
-/** A server that has just started may not know yet how far a stream goes; an operator may be replacing a consumer. */
+/**
+ * The delay before a second check: a server that has just started may not know a stream's last sequence yet, and an
+ * operator may be replacing the consumer.
+ */
 const recheckMs = 1_000;
 
 /**
- * Where one subscription reads: operators move its subject to other streams, delete streams and consumers, and set them
- * back. Whether those are still the same is decided by {@link StreamPosition}.
+ * Decides where a subscription reads, while operators move its subject between streams and delete, recreate or restore
+ * streams and consumers. {@link StreamPosition} detects whether these have changed.
  */
 export class FollowedStream {
   private readonly position: StreamPosition;
   /** When the subscription started, by the server's clock. */
   private beganAtMs = 0;
-  /** The subject belonged to the stream. To mirrors, and to copies from STAN, it does not. */
+  /** The stream has listened to the subject. Mirrors and unfinished copies from STAN never have. */
   private hadSubject = false;
-  /** Every event in the stream is handled, and the subject has left it. */
+  /** The subject has moved elsewhere, and every event in the stream is handled. */
   private isDone = false;
-  /** Streams that the subject has left, and the last event that was sent there: it may come back. */
+  /** The streams that the subject has left, with the last delivered sequence, in case it returns. */
   private readonly left = new Map<string, { readonly created: string; readonly sentTo: number }>();
-  /** The stream that had the subject for a while, after the one that is followed and before the one that has it now. */
+  /** A stream that had the subject temporarily, between the followed stream and the current one. */
   private between: string | undefined;
-  /** What the subject has missed elsewhere, until the subscription is back in its stream. */
+  /**
+   * The events stored in other streams while the subject was moved; set until the subscription is back in its own
+   * stream.
+   */
   private move: (MovedSubject & { readonly home: string; readonly streams: readonly string[] }) | undefined;
-  /** What has become of the stream since it was followed; `undefined` if that is the same. */
+  /** How the stream has changed since it was last followed; `undefined` if it has not. */
   private change: string | undefined;
-  /** A consumer that could not go on, and was removed. */
+  /** An unusable consumer that was deleted. */
   private outdated: ConsumerInfo | undefined;
 
   constructor(
@@ -91,24 +98,24 @@ export class FollowedStream {
     return this.position.lastSequence;
   }
 
-  /** Whether it goes on elsewhere as soon as it has read what is left where it is. */
+  /** Whether the subscription switches streams as soon as it has drained the current one. */
   get isFollowingMove(): boolean {
     return this.move !== undefined;
   }
 
-  /** When the consumer was made that the next one goes on from. */
+  /** The creation time of the consumer whose position the next one continues. */
   get consumerCreatedAt(): string | undefined {
     return this.position.consumerCreatedAt;
   }
 
-  /** Returns false for an event that comes too early: others have to be read before it in another stream. */
+  /** Returns false if earlier events have to be read from another stream first. */
   arrived(message: JetStreamMessage): boolean {
     if (this.move !== undefined && message.timestampNs > (this.move.toMs + 1) * nsPerMs) return false;
     this.position.arrived(message);
     return true;
   }
 
-  /** Called at each heartbeat of a connection, `count` times within an ack wait. */
+  /** Called at every heartbeat; there are `count` heartbeats per ack wait. */
   heartbeat(count: number): void {
     this.position.heartbeat(count);
   }
@@ -118,8 +125,8 @@ export class FollowedStream {
   }
 
   /**
-   * Finds the stream to read from, and the consumer there if it can go on: the stream that has the subject; or the one that
-   * had it, as long as the consumer has events there, or no other has it. Rejects with a `JetStreamApiError`.
+   * Finds the stream to read from, and its consumer if that is usable. This is the stream with the subject, or the
+   * previous one while its consumer still has events or no stream has the subject. Rejects with a `JetStreamApiError`.
    */
   async find(): Promise<ReadTarget> {
     for (let isSure = false; ; isSure = true) {
@@ -133,13 +140,13 @@ export class FollowedStream {
       const isAhead =
         consumer !== undefined && (this.position.isAhead(stream, consumer, this.change) || this.hasSkipped(target));
       if (!isAhead && !this.mayComeBack(target)) {
-        // What was remembered of the stream before is of no use.
+        // The position in the previous stream is obsolete.
         if (consumer !== undefined && this.change !== undefined && this.request.durableName === undefined)
           this.request.resumeAt(true);
         return target;
       }
       if (isSure) {
-        // Asked once more, since it must have counted each event that the stream has.
+        // Requested again, because its pending count must include every event of the stream.
         this.outdated =
           (await unlessMissing(this.host.api.consumerInfo(stream.config.name, this.consumer))) ?? consumer;
         if (isAhead && !this.host.hasExternalConsumers)
@@ -150,7 +157,7 @@ export class FollowedStream {
     }
   }
 
-  /** Where to begin if there is no consumer, or none that can go on. Rejects with a `JetStreamApiError`. */
+  /** The start position for a new consumer. Rejects with a `JetStreamApiError`. */
   async start(stream: StreamInfo): Promise<NewStart> {
     const { move } = this;
     if (move !== undefined && stream.config.name === move.stream) return startInOtherStream(move, stream);
@@ -159,11 +166,12 @@ export class FollowedStream {
     return { ...start, startAt: toAbsoluteStart(start.startAt, stream) };
   }
 
-  /** Takes what was found, or made here to go on, for what is read from now. */
+  /** Records the stream and consumer that the subscription reads from now. */
   follow(stream: StreamInfo, consumer: ConsumerInfo, how: FollowOptions): void {
     const { name } = this.position;
     const isMoved = name !== undefined && name !== stream.config.name;
-    // Members that start later would look for events there. On a detour it shows them that there are none.
+    // Members that start later would search that consumer for events. During a temporary move it stays, to show them
+    // that none are left.
     if (isMoved && this.isDone && !this.host.hasExternalConsumers && this.move === undefined)
       this.host.api.deleteConsumer(name, this.consumer).catch(() => undefined);
     const ownsSubject = holds(stream.config, this.request.subject);
@@ -180,7 +188,6 @@ export class FollowedStream {
     if (ownsSubject) void this.position.loadTimestamp();
   }
 
-  /** The subscription has ended. */
   clearProblem(): void {
     this.host.problems.solve(this);
   }
@@ -218,14 +225,15 @@ export class FollowedStream {
     return this.inspect(next.name);
   }
 
-  /** At the start of the process: the subject may have been elsewhere, and be back. */
+  /** At startup: the subject may have been moved to another stream and back. */
   private async checkForMove(target: ReadTarget): Promise<ReadTarget | undefined> {
     const { formerSubjects, hasExternalConsumers } = this.host;
     const { stream, consumer } = target;
     if (this.position.name !== undefined || this.request.durableName === undefined) return undefined;
     this.move = undefined;
     if (consumer === undefined || hasExternalConsumers || !holds(stream.config, this.request.subject)) return undefined;
-    // If another member reads, the group was not stopped. Members that take turns look all the same: each may be the next reader.
+    // If another member is pulling, the group was not stopped. With `singleActive` every member checks, since any may
+    // be pinned next.
     if (consumer.num_waiting > 0 && this.request.singleActive !== true) return undefined;
     const move = await findMovedSubject(this.reader, formerSubjects, { stream, consumer });
     if (move === undefined) return undefined;
@@ -233,13 +241,13 @@ export class FollowedStream {
     return this.followMove(target);
   }
 
-  /** Resolves with the other stream, once all is handled here that was stored before. */
+  /** Resolves with the other stream once all earlier events in this one are handled. */
   private async followMove({ stream, consumer }: ReadTarget): Promise<ReadTarget | undefined> {
     const { move } = this;
     if (move === undefined || consumer === undefined || stream.config.name !== move.home) return undefined;
     if (await hasEarlierEvents(this.reader, stream, consumer, move)) return undefined;
     const target = await unlessMissing(this.inspect(move.stream));
-    // Other members may have been there, and be back.
+    // Other members may already have read the other stream.
     const isOver = async (): Promise<boolean> =>
       getReadElsewhereMs(await this.host.api.consumerInfo(move.home, this.consumer)) >= move.toMs;
     if (target === undefined || (target.consumer === undefined && (await isOver()))) {
@@ -260,8 +268,8 @@ export class FollowedStream {
   }
 
   /**
-   * The subject may have been moved more than once since the last look. Resolves with the first stream that had it after the one
-   * that is followed, if it has events of that time.
+   * The subject may have been moved several times since the last check. Resolves with the first stream that had it
+   * after the followed one and stored events for it.
    */
   private async findBetween(current: string | undefined): Promise<ReadTarget | undefined> {
     const { position, host } = this;
@@ -283,8 +291,8 @@ export class FollowedStream {
   }
 
   /**
-   * Whether somebody has taken the subject out of the consumer's filter while it was read: the consumer has passed over
-   * events then. A stream with retention "interest" has not kept them.
+   * Whether the subject was removed from the consumer's filter while it was being read, so that the consumer skipped
+   * events. A stream with retention "interest" has not kept these.
    */
   private hasSkipped({ stream, consumer }: ReadTarget): boolean {
     if (consumer === undefined || this.position.name === undefined || this.host.hasExternalConsumers) return false;
@@ -294,13 +302,18 @@ export class FollowedStream {
     return filters.length > 0 && !holds({ subjects: filters }, this.request.subject);
   }
 
-  /** The program that has deleted the consumer may be about to make another. With retention "interest" events are lost meanwhile. */
+  /**
+   * The program that deleted the consumer may be about to recreate it. With retention "interest", waiting for that
+   * would lose events.
+   */
   private mayComeBack({ stream, consumer }: ReadTarget): boolean {
     if (consumer !== undefined || this.position.name === undefined || this.change !== undefined) return false;
     return this.request.durableName !== undefined && stream.config.retention !== 'interest';
   }
 
-  /** The consumer is asked for first, so that the stream cannot seem to have fewer events than that has sent. */
+  /**
+   * Requests the consumer first, so that the stream cannot appear to have fewer events than the consumer has delivered.
+   */
   private async inspect(name: string): Promise<ReadTarget> {
     const { api } = this.host;
     const consumer = await unlessMissing(api.consumerInfo(name, this.consumer));
@@ -308,15 +321,15 @@ export class FollowedStream {
   }
 
   /**
-   * The subject may have been moved while there was no reader: then the consumer is in another stream, and what it has left there
-   * comes first. Resolves with `undefined` if nothing is left.
+   * If the subject was moved while the service was down, its consumer is in the old stream, and the events left there
+   * come first. Resolves with `undefined` if there are none.
    */
   private async findLeftBehind(current: string): Promise<ReadTarget | undefined> {
     const { api, consumersByStream } = this.host;
     const found: { readonly stream: string; readonly consumer: ConsumerInfo }[] = [];
     for (const stream of await consumersByStream.streamsWith(this.consumer)) {
       const consumer = stream === current ? undefined : await unlessMissing(api.consumerInfo(stream, this.consumer));
-      // With `consumerName` those of other subjects may have the same name.
+      // With `consumerName`, consumers of other subjects may have the same name.
       if (consumer?.config.filter_subject === this.request.subject) found.push({ stream, consumer });
     }
     found.sort((one, other) => Date.parse(one.consumer.created) - Date.parse(other.consumer.created));
@@ -337,7 +350,7 @@ export class FollowedStream {
     return { stream, consumer };
   }
 
-  /** Where to go on if the consumer has gone, as a consumer that the server removes when it has no reader. */
+  /** The start position after the consumer was lost, for example to its inactive threshold. */
   private async startAgain(info: StreamInfo): Promise<NewStart<StartAt>> {
     const { outdated, change } = this;
     const { config } = info;
@@ -359,12 +372,12 @@ export class FollowedStream {
     if (left?.created === info.created) return { startAt: { sequence: left.sentTo + 1 }, ...notice };
     if (hasForeignSources(config) || (await this.beginsWithCopies(info)))
       return { startAt: { sequence: await this.sequenceAfterCopies(info, sequence) }, ...notice };
-    // Sequences begin with 1 again there, but time goes on.
+    // Sequences restart at 1 in the new stream, so the position is a time.
     if (timestampNs === 0) return { startAt: 'first', ...notice };
     return { startAt: { time: new Date(timestampNs / nsPerMs - clockDifferenceMs) }, ...notice };
   }
 
-  /** With its consumer the server has forgotten what had still to be sent again. */
+  /** The server's list of pending redeliveries was deleted with the old consumer. */
   private adviceFor({ retention }: StreamConfig): string {
     if (this.isDone) return 'it goes on there';
     const { sequence } = this.position.handledTo;
@@ -375,21 +388,21 @@ export class FollowedStream {
     return `${forgotten}, and those of the time without it, which the stream has not kept`;
   }
 
-  /** Without a durable: the subscription itself knows where it was. */
+  /** Without a durable name, the subscription tracks its own position. */
   private resumeAt(hasLostEvents: boolean): StartAt {
     const isChanged = hasLostEvents || this.change !== undefined;
     const startAt = this.request.resumeAt(isChanged);
     const isNumber = typeof startAt === 'object' && 'sequence' in startAt;
-    // No event has come yet, and sequences begin with 1 again.
+    // No event has arrived yet, and sequences restart at 1.
     return isChanged && isNumber ? { time: new Date(this.beganAtMs - clockDifferenceMs) } : startAt;
   }
 
   /**
-   * Where a stream goes on that was set back, or has lost its last events: behind what is handled of the rest, and before all
-   * that was stored since. That has numbers which were handled under other events.
+   * Where to resume in a stream that was restored or has lost its last events: after the surviving handled events, and
+   * before all that were stored since. The new events reuse sequences that were already handled.
    */
   private async sequenceAfterLoss({ config, state }: StreamInfo, handledTo: number): Promise<number> {
-    // A consumer that has survived counts what was stored since as unsent.
+    // A surviving consumer counts the events stored since as pending.
     const next = Math.min(handledTo, state.last_seq - (this.outdated?.num_pending ?? 0)) + 1;
     const lastSentAtMs = Date.parse(this.outdated?.delivered.last_active ?? '');
     const sinceMs = this.position.name === undefined ? lastSentAtMs : (this.position.lastStoredAtMs ?? this.beganAtMs);
@@ -410,7 +423,7 @@ export class FollowedStream {
     }
   }
 
-  /** Where a stream goes on that has copied events of the one before: behind those that were handled there. */
+  /** Where to resume in a stream that has sourced the previous one: after the events that were handled there. */
   private sequenceAfterCopies({ config, state }: StreamInfo, handledTo: number): Promise<number> {
     const lastHandled = this.isDone ? Infinity : handledTo;
     const range = { stream: config.name, subject: this.request.subject, from: state.first_seq, to: state.last_seq };

@@ -18,49 +18,48 @@ import {
   serviceConsumer,
 } from './service-consumer.js';
 
-/** How long a consumer without a durable name outlives its last reader: a restart of the server must not cost it. */
+/** How long a consumer without a durable name outlives its last client. Long enough to survive a server restart. */
 const inactiveThresholdMs = 300_000;
 
-/** How long the server needs to see that the ack wait of what is pending is over. */
+/** How long the server needs to notice that pending events have exceeded a shortened ack wait. */
 export const shortAckWaitTakesMs = 150;
 
-/** JetStream's error code for more events in flight than it allows. Source: nats-server 2.15.2 server/errors.json. */
+/** The error code for a `max_ack_pending` above the limit. Source: nats-server 2.15.2 server/errors.json. */
 const tooManyAckPending = 10_121;
 
-/** Where the consumer is, and what it is for. */
+/** Identifies a consumer and its client. */
 export interface ConsumerTarget {
   readonly stream: StreamConfig;
   readonly consumer: string;
   readonly clientId: string;
-  /** The inbox of its current reader. */
+  /** The pull inbox of this subscription. */
   readonly inbox: string;
-  /** When the consumer was made whose position this one continues. */
+  /** The creation time of the consumer whose position this one continues. */
   readonly after: string | undefined;
 }
 
-/** How to open it. */
 export interface OpenOptions {
-  /** The consumer as it is; `undefined` if there is none. */
+  /** The existing consumer, if any. */
   readonly found: ConsumerInfo | undefined;
   readonly startAt: () => Promise<AbsoluteStart>;
-  /** Whether what is pending is to be sent at once, for a single reader. */
+  /** Whether pending events should be redelivered immediately. Applies only outside of a queue group. */
   readonly wantsPendingNow: boolean;
-  /** Events come already: only what would make them wrong is put right. */
+  /** Events are already being delivered, so only settings that would corrupt deliveries are restored. */
   readonly isReading: boolean;
   readonly clock: Clock;
-  /** An operator makes the consumers, and they stay as they are. */
+  /** The operator manages the consumer, and it is never changed. */
   readonly isExternal: boolean;
 }
 
 export interface OpenedConsumer {
   readonly consumer: ConsumerInfo;
-  /** It was made here, and was not there before. */
+  /** True if this call created the consumer. */
   readonly isNew: boolean;
 }
 
 /**
- * The server's side of one subscription: found, or made if it is not there. `startAt` counts only then, as in STAN.
- * Rejects with a `JetStreamApiError`.
+ * Finds or creates the consumer of a subscription. As on STAN, `startAt` applies only to a new one. Rejects with a
+ * `JetStreamApiError`.
  */
 export async function openConsumer(
   api: JetStreamApi,
@@ -98,7 +97,7 @@ export async function openConsumer(
       );
       return { consumer, isNew: true };
     } catch (error) {
-      // Another member of the group has just made it.
+      // Another member of the group has just created it.
       if (!isAlreadyExists(error) || isRetried) throw error;
     }
   }
@@ -118,7 +117,7 @@ function toMissingConsumerError(
   );
 }
 
-/** Consumers know events by the subject under which they are stored: this one would get none. */
+/** Consumers filter by the stored subject, so this one would get no events. */
 function assertNoSubjectTransform(
   { name, subject_transform: renamed }: StreamConfig,
   { subject }: DriverSubscriptionRequest,
@@ -131,7 +130,7 @@ function assertNoSubjectTransform(
 }
 
 /**
- * Until a service has moved, its durable is on STAN. A new one on JetStream would not have its position, and the service could
+ * Until a service is migrated, its durable is on STAN. A new consumer would lack its position, and the service could
  * handle every old event again.
  */
 function assertMigrated({ stream, clientId }: ConsumerTarget, request: DriverSubscriptionRequest): void {
@@ -146,7 +145,7 @@ function assertMigrated({ stream, clientId }: ConsumerTarget, request: DriverSub
   throw new JetStreamApiError(`its position is still on STAN; move it with "${command}" while it is stopped`, 503);
 }
 
-/** Makes or changes a consumer: with as many events in flight as the stream, the account or the server allows at most. */
+/** Creates or updates a consumer, lowering `max_ack_pending` to the limit of the stream, account or server. */
 export async function putWithinLimits(
   api: JetStreamApi,
   stream: string,
@@ -162,7 +161,7 @@ export async function putWithinLimits(
   }
 }
 
-/** The limit on unacked events that a refused consumer was above; `undefined` if that was not the reason. */
+/** The `max_ack_pending` limit that a rejected consumer exceeded; `undefined` for other errors. */
 export function parseAckPendingLimit(error: unknown): number | undefined {
   if (!(error instanceof JetStreamApiError) || error.errorCode !== tooManyAckPending) return undefined;
   // "consumer max ack pending exceeds system limit of 20"
@@ -171,8 +170,8 @@ export function parseAckPendingLimit(error: unknown): number | undefined {
 }
 
 /**
- * Gives a consumer its configuration, and has the server send again all that is unacked, in order and before anything new,
- * to the next reader that asks.
+ * Updates a consumer, and makes the server redeliver all its unacked events to the next pull request, in order and
+ * before any new ones.
  */
 export async function expireAckWait(
   api: JetStreamApi,
@@ -212,11 +211,11 @@ async function reuseConsumer(
   const settings = { ...limits, ...content, ...getPinSettings(request) };
   const ownMetadata = { ...getAckWaitMetadata(settings), ...getReaderMetadata(target, request) };
   const wanted = { ...settings, metadata: { ...config.metadata, ...ownMetadata } };
-  // One without a note of its ack wait is right as it is: this user may not be allowed to change it.
+  // A missing ack-wait entry is no reason to update: this user may lack the permission.
   const recorded: Readonly<Record<string, string>> = { ...getAckWaitMetadata(settings), ...config.metadata };
   const isRecorded = Object.entries(ownMetadata).every(([name, value]) => recorded[name] === value);
   if (isHurried && pendingCount > 0 && !(await hasOtherReader(api, info, target.inbox))) {
-    // STAN sends a reader that comes back what it has not acked at once; so does this.
+    // As on STAN, a returning client gets its unacked events immediately.
     return expireAckWait(api, stream, { ...config, ...wanted }, clock);
   }
   return hasAll(config, settings) && isRecorded
@@ -224,7 +223,7 @@ async function reuseConsumer(
     : putWithinLimits(api, stream, { ...config, ...wanted }, 'update');
 }
 
-/** Takes back what somebody has changed while events are read. */
+/** Reverts external changes to a consumer that is being read. */
 async function restoreSettings(
   api: JetStreamApi,
   stream: string,
@@ -232,12 +231,12 @@ async function restoreSettings(
   own: Partial<ConsumerConfig> & Pick<ConsumerConfig, 'ack_wait'>,
 ): Promise<ConsumerInfo> {
   const { config } = info;
-  // Another member of the group may have started with another one since.
+  // Another member of the group may have started with a different ack wait since.
   const ackWaitNs = Number(config.metadata?.[consumerMetadata.ackWait] ?? own.ack_wait);
   const settings = { ...own, ack_wait: ackWaitNs };
   if (hasAll(config, settings)) return info;
   const wanted = { ...config, ...settings };
-  // Events that have failed would wait as long as was set, if the server saw no other ack wait.
+  // Failed events keep their backoff delay unless the server sees the ack wait change.
   if (config.backoff !== undefined && config.ack_wait === ackWaitNs)
     await putWithinLimits(api, stream, { ...wanted, ack_wait: ackWaitNs + nsPerMs }, 'update');
   return putWithinLimits(api, stream, wanted, 'update');
@@ -261,7 +260,7 @@ function hasAll(config: ConsumerConfig, settings: Partial<ConsumerConfig>): bool
   );
 }
 
-/** A durable is not forgotten while its service is away, unless the stream asks for that. */
+/** A durable consumer survives any downtime of its service, unless the stream's limits forbid that. */
 function getRetentionSettings(
   { stream }: ConsumerTarget,
   { durableName }: DriverSubscriptionRequest,
@@ -270,7 +269,10 @@ function getRetentionSettings(
   return mayBeForgotten ? {} : { inactive_threshold: undefined };
 }
 
-/** The server would take every event for handled that it has sent, or every earlier one: what fails would not come again. */
+/**
+ * With any other ack policy, the server treats delivered or earlier events as handled, and never redelivers failed
+ * ones.
+ */
 function assertExplicitAck({ stream, consumer }: ConsumerTarget, { ack_policy: policy }: ConsumerConfig): void {
   if (policy === 'explicit') return;
   throw new JetStreamApiError(
@@ -280,7 +282,7 @@ function assertExplicitAck({ stream, consumer }: ConsumerTarget, { ack_policy: p
   );
 }
 
-/** Another process under the same client id: what it has not acked is in its hands. */
+/** Whether another process with the same client id is reading, and still holds the unacked events. */
 async function hasOtherReader(
   api: JetStreamApi,
   { config, num_waiting: waitingCount }: ConsumerInfo,
@@ -292,13 +294,16 @@ async function hasOtherReader(
   return hasListener ?? waitingCount > 0;
 }
 
-/** With `singleActive` the server holds back more than one member can have, since what is unacked stays in order. */
+/**
+ * With `singleActive`, no more events may be pending than one member can hold, because the next pinned client needs all
+ * of them before it starts.
+ */
 function getPinSettings({ singleActive = false, maxInFlight }: DriverSubscriptionRequest): Partial<ConsumerConfig> {
   if (singleActive) return { ...pinnedClientPolicy, max_ack_pending: maxInFlight };
   return { priority_groups: undefined, priority_policy: undefined, priority_timeout: undefined };
 }
 
-/** Older servers ignore what they do not know. */
+/** Older servers silently ignore unknown settings. */
 export function assertPinningSupported(
   { config }: ConsumerInfo,
   { singleActive = false }: DriverSubscriptionRequest,

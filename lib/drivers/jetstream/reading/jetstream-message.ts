@@ -5,20 +5,19 @@ import type { InboundMessage } from '../connection/inbound-messages.js';
 import { headersName } from '../publishing/jetstream-publisher.js';
 import type { NatsMessage } from '../connection/vendor-internals.js';
 
-/** What a message needs from its subscription. */
 export interface MessageOrigin {
   readonly subject: string;
   /** The clock of `arrivedAtMs`. */
   nowMs(): number;
   /** Acks a delivery; returns false if the subscription has ended. Never throws. */
   ack(message: JetStreamMessage): boolean;
-  /** Sends another answer to a delivery; returns false if the subscription has ended. Never throws. */
+  /** Sends a nak or another response; returns false if the subscription has ended. Never throws. */
   respond(message: JetStreamMessage, text: Uint8Array): boolean;
-  /** Has the ack wait of a delivery start over; resolves with whether the server has heard it. Never rejects. */
+  /** Restarts the ack wait of a delivery; resolves with whether the server confirmed it. Never rejects. */
   extend(message: JetStreamMessage): Promise<boolean>;
-  /** Keeps a delivery and has it sent again later; returns false if the subscription has ended. Never throws. */
+  /** Holds a delivery and has it redelivered after `ms`; returns false if the subscription has ended. Never throws. */
   defer(message: PinnedMessage, ms: number): boolean;
-  /** Whether the server sends a handled event as if for the first time, since somebody has set the consumer back. */
+  /** Whether a handled event is delivered as new because the consumer was reset to an earlier position. */
   isSetBack(message: JetStreamMessage): boolean;
   /** Parses a command with the client, and returns the client's message. */
   readNative(command: Uint8Array): NatsMessage | undefined;
@@ -29,11 +28,11 @@ export const nakText = Buffer.from('-NAK');
 
 const headerStart = `\r\n${headersName}: `;
 
-/** A message as it was delivered once. Its parts stay in the bytes of the network, and are read on demand. */
+/** One delivery of a message. Its parts stay in the network buffer and are read on demand. */
 export class JetStreamMessage implements DriverMessage {
-  /** True until it was answered or its ack wait is over. */
+  /** True until it is settled or its ack wait has expired. */
   isOpen = true;
-  /** That of the subscription, or the event's own if that is a pattern. */
+  /** The subscription's subject, or the event's own for a wildcard subscription. */
   subject: string;
   readonly sequence: number;
   readonly timestampNs: number;
@@ -73,7 +72,7 @@ export class JetStreamMessage implements DriverMessage {
     return this.given ?? this.origin.readNative(this.bytes.subarray(this.from, this.to));
   }
 
-  /** The subject for answers. */
+  /** The ack subject. */
   get reply(): string {
     return readText(this.bytes, this.replyFrom, this.replyTo);
   }
@@ -122,7 +121,7 @@ export class ExtendableMessage extends JetStreamMessage {
   }
 }
 
-/** A message for the only reader of a group. */
+/** A message delivered to the pinned client of a group. */
 export class PinnedMessage extends ExtendableMessage {
   override retryAfter(ms: number): boolean {
     return this.origin.defer(this, ms);
@@ -133,7 +132,10 @@ export class PinnedMessage extends ExtendableMessage {
   }
 }
 
-/** How many dots the two forms have. The long one has domain and account before the stream, and may get further parts. */
+/**
+ * The number of dots in the two forms. The long form has domain and account before the stream, and may gain further
+ * tokens.
+ */
 const shortForm = 8;
 const longFormAtLeast = 10;
 const maxDots = 16;
@@ -142,8 +144,8 @@ const dot = 0x2e;
 const zero = 0x30;
 
 /**
- * Reads the facts in the reply subject of a delivery, without making a string:
- * `$JS.ACK.<stream>.<consumer>.<deliveries>.<sequence>.<consumer sequence>.<ns>.<pending>`, or the longer form.
+ * Parses the ack subject of a delivery without allocating a string:
+ * `$JS.ACK.<stream>.<consumer>.<deliveries>.<sequence>.<consumer sequence>.<ns>.<pending>`, or the long form.
  * Source: nats-server 2.15.2 server/consumer.go (ackReplyInfo).
  */
 export class AckSubject {
@@ -152,7 +154,7 @@ export class AckSubject {
   timestampNs = 0;
   private readonly dots = new Int32Array(maxDots);
 
-  /** Reads a range of bytes; returns false if it is no such subject. */
+  /** Returns false if the range of bytes is not an ack subject. */
   read(bytes: Uint8Array, from: number, to: number): boolean {
     for (let index = 0; index < prefix.length; index += 1) if (bytes[from + index] !== prefix[index]) return false;
     const { dots } = this;

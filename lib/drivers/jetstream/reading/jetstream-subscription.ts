@@ -33,31 +33,26 @@ import type { ConsumerIdentity } from '../jetstream-options.js';
 import type { StreamIndex } from './stream-index.js';
 import type { NatsMessage, NatsSubscription } from '../connection/vendor-internals.js';
 
-/** What a subscription needs of the driver. */
 export interface SubscriptionHost extends RequestHost {
   readonly streams: JetStreamStreams;
   readonly consumersByStream: StreamIndex;
   readonly formerSubjects: StreamIndex;
   readonly clientId: string;
-  /** What the names of inboxes begin with. */
   readonly inboxPrefix: string;
   readonly extendAckWait: boolean;
   readonly consumerName: ((subscription: ConsumerIdentity) => string) | undefined;
-  /** An operator makes the consumers, and they stay as they are. */
+  /** The operator manages the consumers, and they are never changed. */
   readonly hasExternalConsumers: boolean;
   readonly closeTimeoutMs: number;
-  /** A name that no other inbox has. */
+  /** Returns a unique inbox token. */
   newName(): string;
-  /** Its consumer has gone, or does not answer: make it again. */
+  /** The consumer was deleted or does not respond, so the subscription has to be attached again. */
   onLost(subscription: JetStreamSubscription): void;
   onClosed(subscription: JetStreamSubscription): void;
   onWarning(error: StanError): void;
 }
 
-/**
- * What the server tells everybody when a consumer is paused, and when it goes on; or that it has sent an event as often as
- * the consumer allows, and sends it no more.
- */
+/** The server's advisory that a consumer was paused or resumed, or that an event has reached `max_deliver`. */
 export interface ConsumerAdvisory {
   readonly stream: string;
   readonly consumer: string;
@@ -69,18 +64,18 @@ export interface ConsumerAdvisory {
 }
 
 const inProgressText = Buffer.from('+WPI');
-/** Acks kept while the connection is away. The server sends again what it does not hear of. */
+/** The limit of acks buffered while disconnected. Events beyond it are redelivered. */
 const maxBufferedAcks = 65_536;
 
-/** After so many heartbeats without a new event a subscription looks whether it can still get any; then every minute. */
+/** An idle subscription checks its stream and consumer after this many heartbeats, and then every minute. */
 const checksAfter: ReadonlySet<number> = new Set([3, 6, 10]);
 const checksEvery = 20;
 
-/** How long an event is put off that has to wait for those in another stream. */
+/** The nak delay for an event that has to wait for earlier events in another stream. */
 const tooEarlyPauseMs = 1_000;
-/** How long an event is put off that came to more than one reader. */
+/** The nak delay for an event that was delivered without a pin despite `singleActive`. */
 const unpinnedPauseMs = 1_000;
-/** One subscription: a consumer of its own or of its group, and what becomes of the events that it sends. */
+/** One subscription: attaches to its own or its group's consumer, receives the deliveries, and acks them. */
 export class JetStreamSubscription implements DriverSubscription, MessageOrigin {
   private readonly requests: PullRequests;
   private readonly consumer: string;
@@ -88,11 +83,11 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   private readonly confirmations: AckConfirmations;
   private readonly notices: ConsumerNotices;
   private readonly followed: FollowedStream;
-  /** Where its events are; `undefined` before the first consumer was found. */
+  /** `undefined` until the first consumer is found. */
   private stream: StreamConfig | undefined;
   private inbox: NatsSubscription | undefined;
   private readonly inboxName: string;
-  /** With `singleActive`: whether this member is the reader. */
+  /** Only with `singleActive`. */
   private readonly pinned: PinnedClient | undefined;
   private readonly Message: typeof JetStreamMessage;
   private readonly ackSubject = new AckSubject();
@@ -155,12 +150,12 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     return this.requests.isOpen();
   }
 
-  /** The connection is away: all open requests have ended. */
+  /** Call it when the connection is lost, which ends all pull requests. */
   detach(): void {
     this.requests.close();
   }
 
-  /** Finds or makes the consumer and asks for messages. Rejects with a `JetStreamApiError`. */
+  /** Finds or creates the consumer and starts pulling. Rejects with a `JetStreamApiError`. */
   async attach(): Promise<void> {
     await this.checking;
     await this.findConsumer();
@@ -185,7 +180,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     this.checkConsumer();
   }
 
-  /** The server answers one that is sent again behind all others of this turn. */
+  /** Repeats one in-progress ack as a request after all others of this tick. Its reply confirms them all. */
   private async confirmExtensions(reply: string): Promise<boolean> {
     await Promise.resolve();
     this.extending = undefined;
@@ -214,7 +209,6 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     });
   }
 
-  /** Begins to ask for events where they are. */
   private read(): void {
     if (this.stream === undefined) return;
     this.pinned?.begin();
@@ -239,7 +233,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
       isReading,
       clock,
       isExternal: this.host.hasExternalConsumers,
-      // Only a restarted process asks for its pending events at once: one that was cut off still has them.
+      // Only a restarted process needs its pending events immediately; after a reconnect it still has them.
       wantsPendingNow: isFirst,
     });
     assertPinningSupported(consumer, request);
@@ -257,7 +251,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     this.stream = stream.config;
   }
 
-  /** Looks whether events can still come, and goes on where they are. */
+  /** Checks that the stream and consumer can still deliver, and switches to another stream if the subject has moved. */
   private checkConsumer(): void {
     if (this.checking !== undefined || !this.isReading() || this.isClosed()) return;
     const { problems } = this.host;
@@ -270,7 +264,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
         this.requests.close();
         this.read();
       } catch (error) {
-        // The next look, or the next connection, brings it to light.
+        // The next check or reconnect reports a lasting problem.
         if (!(error instanceof JetStreamApiError) || error.isTransient) return;
         const { message, classification } = error;
         problems.report(this.filter, subscriptionProblem(this.subject, message, classification.advice));
@@ -299,7 +293,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   }
 
   extend({ reply }: JetStreamMessage): Promise<boolean> {
-    // What is sent late extends nothing: another member may have the event by then.
+    // An extension is never buffered: by the time it is sent, another member may have the event.
     if (this.isDraining || !this.host.isReady() || !this.send(reply, inProgressText)) return Promise.resolve(false);
     this.extending ??= this.confirmExtensions(reply);
     return this.extending;
@@ -329,7 +323,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   private send(reply: string, text: Uint8Array): boolean {
     const connection = this.host.connection();
     if (connection === undefined || !this.host.isReady()) {
-      // Still good afterwards: an ack belongs to the consumer, not to the connection.
+      // An ack stays valid after a reconnect, since it belongs to the consumer and not to the connection.
       if (this.bufferedAcks.length < maxBufferedAcks) this.bufferedAcks.push([reply, text]);
       return true;
     }
@@ -349,13 +343,13 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   private openInbox(): void {
     if (this.inbox !== undefined) {
       if (!this.requests.isSilent()) return;
-      // The server may have refused it, by permissions or a limit that are others by now.
+      // The server may have rejected the inbox because of permissions or a limit that has changed since.
       this.host.wire()?.stopReceiving(this.inbox);
       this.inbox.unsubscribe();
     }
     const inbox = this.host.connection()?.subscribe(this.inboxName, {
       callback: (error, message) => {
-        // A refusal by permissions; the requests that follow are refused as well, and tell it.
+        // An error is a permissions violation, which is reported when the pull requests get no reply.
         if (error === null) this.receiveParsed(message);
       },
     });
@@ -364,7 +358,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     this.host.wire()?.receive(inbox, (message, nowMs) => this.receive(message, nowMs, undefined));
   }
 
-  /** What the client has parsed: statuses, and all if its internals are not the known ones. */
+  /** Receives what the client has parsed: status messages, and all deliveries if the fast path is unavailable. */
   private receiveParsed(native: NatsMessage): void {
     const { reply = '' } = native;
     if (reply !== '' && this.receive(toInboundMessage(native, reply), this.host.clock.nowMs(), native)) return;
@@ -390,7 +384,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     return true;
   }
 
-  /** An operator's own consumer stays as it is, and the look says what is wrong with it. */
+  /** An external consumer is not restored; the check reports what is wrong with it. */
   private checkAfterChange(effect: string, setting: string): void {
     if (this.checking !== undefined) return;
     if (!this.host.hasExternalConsumers)
@@ -428,7 +422,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     this.pinned?.end();
     this.requests.stopPulling();
     const { inbox } = this;
-    // Those on their way are given back with the rest, so that another member need not wait for ack wait.
+    // Messages in transit are nacked with the rest, so that another member gets them before their ack wait expires.
     if (inbox !== undefined && this.host.isReady()) await this.drain(inbox);
     this.isDraining = true;
     this.confirmations.close();
@@ -444,7 +438,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     this.host.onClosed(this);
   }
 
-  /** Otherwise the next reader would wait until this one is missed. */
+  /** Otherwise the next member would have to wait for the pin to time out. */
   private async unpin(): Promise<void> {
     if (this.stream === undefined || !this.host.isReady()) return;
     const { priority_groups: [group] = [] } = pinnedClientPolicy;
@@ -468,8 +462,8 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   }
 
   /**
-   * What the server sends to an inbox that has just gone, it sends again before what is given back here, so out of order
-   * [JS-CONS-7]. So the inbox of a single reader stays until no more of what it asked for comes.
+   * Messages sent to a closed inbox are redelivered before the ones nacked here, which breaks the order [JS-CONS-7]. So
+   * outside of a queue group, the inbox stays open until no more requested messages arrive.
    */
   private async untilNothingComes(): Promise<void> {
     let before: number;
@@ -479,7 +473,10 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     } while (this.requests.outstandingCount < before);
   }
 
-  /** Without a durable name it ends with its last reader; what cannot be said to the server ends by its own threshold. */
+  /**
+   * Deletes a consumer without a durable name when its last client leaves. If that fails, its inactive threshold
+   * removes it.
+   */
   private async remove(unackedCount: number): Promise<void> {
     const { stream, consumer } = this;
     if (stream === undefined || !this.host.isReady()) return;
@@ -491,7 +488,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
       }
       await api.deleteConsumer(stream.name, consumer);
     } catch {
-      // It has gone already, or there is no answer.
+      // The consumer is already gone, or the server does not respond.
     }
   }
 }

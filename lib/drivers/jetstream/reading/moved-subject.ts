@@ -5,15 +5,17 @@ import type { ConsumerInfo, JetStreamApi, StreamInfo } from '../jetstream-api.js
 import { consumerMetadata } from './service-consumer.js';
 import type { StreamIndex } from './stream-index.js';
 
-/** The subject of a stopped service was moved to another stream, and back: its events of that time are there. */
+/**
+ * The subject of a stopped service was moved to another stream and back. The events of that period are in the other
+ * stream.
+ */
 export interface MovedSubject {
   readonly stream: string;
-  /** When its first event there was stored that is unread, and its last one. */
+  /** When the first unread event and the last event were stored there. */
   readonly fromMs: number;
   readonly toMs: number;
 }
 
-/** Who reads what. */
 export interface MovedSubjectReader {
   readonly api: JetStreamApi;
   readonly subject: string;
@@ -21,8 +23,8 @@ export interface MovedSubjectReader {
 }
 
 /**
- * Finds the first detour that a consumer has missed: it was there all the time, and has no counterpart in the other stream that
- * has read the events there. Rejects with a `JetStreamApiError`.
+ * Finds the first move that a consumer has missed: the consumer existed throughout, and no counterpart in the other
+ * stream has read the events there. Rejects with a `JetStreamApiError`.
  */
 export async function findMovedSubject(
   reader: MovedSubjectReader,
@@ -37,18 +39,21 @@ export async function findMovedSubject(
       if (move !== undefined && !(await hasEventsDuring(reader, home, move))) moves.push(move);
     }
   } catch (error) {
-    // This user must not read single events, or a stream is away: the next start looks again.
+    // The user may not get single messages, or a stream is unavailable. The next start checks again.
     if (!isForbidden(error) && !(error instanceof JetStreamApiError && error.isTransient)) throw error;
   }
   return moves.sort((one, other) => one.fromMs - other.fromMs)[0];
 }
 
-/** Up to when a consumer has missed nothing of what was stored in other streams. */
+/** The time up to which a consumer has missed nothing that was stored in other streams. */
 export function getReadElsewhereMs({ created, config }: ConsumerInfo): number {
   return Date.parse(config.metadata?.[consumerMetadata.elsewhere] ?? created);
 }
 
-/** The detour is over: notes that at the consumer, and removes those of the other streams. Never rejects. */
+/**
+ * Records in the consumer's metadata that the move is handled, and deletes its counterparts in the other streams. Never
+ * rejects.
+ */
 export async function finishMovedSubject(
   { api, consumer: name }: MovedSubjectReader,
   { home, toMs, streams }: MovedSubject & { readonly home: string; readonly streams: readonly string[] },
@@ -59,11 +64,11 @@ export async function finishMovedSubject(
     await api.putConsumer(home, { ...config, metadata }, 'update');
     for (const stream of streams) await unlessMissing(api.deleteConsumer(stream, name));
   } catch {
-    // Those in the other streams show as well that their events were read.
+    // The remaining counterparts also show that their events were read.
   }
 }
 
-/** Whether a consumer still has events from before the detour. Rejects with a `JetStreamApiError`. */
+/** Whether a consumer still has events from before the move. Rejects with a `JetStreamApiError`. */
 export async function hasEarlierEvents(
   { api, subject }: MovedSubjectReader,
   { config }: StreamInfo,
@@ -87,7 +92,7 @@ async function unreadIn(
   return first === undefined ? undefined : { stream: name, fromMs: first.storedAtMs, toMs: last.storedAtMs };
 }
 
-/** Then the other stream has only copies, or is one: a subject has one place at a time. */
+/** If so, one of the two streams only has copies, since a subject belongs to one stream at a time. */
 async function hasEventsDuring(
   { api, subject }: MovedSubjectReader,
   home: StreamInfo,

@@ -8,57 +8,56 @@ import { DeferredEvents } from './deferred-events.js';
 
 type PinState = Pick<ConsumerInfo, 'num_ack_pending' | 'priority_groups'>;
 
-/** What it needs of its subscription. */
 interface PinnedClientHost {
   readonly clock: Clock;
   readonly ackWaitMs: number;
   readonly requests: PullRequests;
   consumerInfo(): Promise<PinState>;
   deliver(message: PinnedMessage): void;
-  /** Another member gets the events: what was delivered here and has not begun is to be given back. */
+  /** Another member is pinned. Delivered events whose handlers have not started must be released. */
   onPinLost(): void;
   /**
-   * This process has not run for so long that the server may have sent its events to another reader. The subscription asks the
-   * server anew, and calls `begin()` again.
+   * The process was stalled so long that the server may have redelivered its events to another member. The subscription
+   * attaches again and calls `begin()`.
    */
   onStalled(): void;
-  /** An event has come as if all members were to read: somebody has changed the consumer. */
+  /** An event arrived without a pin id, so the consumer's priority policy was changed externally. */
   onUnpinnedDelivery(message: PinnedMessage): void;
 }
 
-/** A reader that asks for nothing for so long loses its place to another. */
+/** The server unpins a client that sends no pull request for this long. */
 const pinTimeoutMs = 2_000;
 const renewPinEveryMs = pinTimeoutMs / 4;
-/** How long a request for what the reader before has left behind stays open, and the pause behind it. */
+/** The expiry of a pull request for the previous client's pending events, and the delay between checks. */
 const pendingPullMs = 300;
 const pauseMs = 50;
 
-/** All members are in the only group of the consumer. */
+/** The consumer's only priority group. */
 const group = 'active';
 
-/** Has the server send events to one reader at a time. Source: nats-server 2.15.2 server/consumer.go (nextWaiting). */
+/** Makes the server deliver to one client at a time. Source: nats-server 2.15.2 server/consumer.go (nextWaiting). */
 export const pinnedClientPolicy: Pick<ConsumerConfig, 'priority_groups' | 'priority_policy' | 'priority_timeout'> = {
   priority_groups: [group],
   priority_policy: 'pinned_client',
   priority_timeout: pinTimeoutMs * nsPerMs,
 };
 
-/** What the server calls its reader, in each event. */
 const pinHeader = /^Nats-Pin-Id: (\S+)/m;
 
 /**
- * One member of a queue group whose members take turns. A new reader may get new events before those that the
- * reader before has left behind. So nothing begins until each event that was sent before is acked, or is here.
+ * One member of a queue group with `singleActive`. A newly pinned client may receive new events before the previous
+ * client's pending ones are redelivered. So it starts no handler until every earlier event is either acked or has
+ * arrived here.
  */
 export class PinnedClient {
   private hasBegun = false;
   private pin: string | undefined;
-  /** Events that wait until they may begin; `undefined` if they begin as they come. */
+  /** Events that wait for the pending ones; `undefined` while events start as they arrive. */
   private held: PinnedMessage[] | undefined;
   private cancelPinTimer: (() => void) | undefined;
   private readonly deferred: DeferredEvents;
   private readonly ended = new AbortController();
-  /** When this process was last seen to run. */
+  /** When the event loop was last seen running. */
   private aliveAtMs: number;
   private hasStalled = false;
   private cancelWatch: () => void = () => undefined;
@@ -73,12 +72,12 @@ export class PinnedClient {
     return this.pin !== undefined;
   }
 
-  /** Called before the first request of each connection. */
+  /** Call it before the first pull request of each connection. */
   begin(): void {
     const isFirst = !this.hasBegun;
     this.hasBegun = true;
     this.hasStalled = false;
-    // Another one may have had its turn meanwhile.
+    // Another member may have been pinned in the meantime.
     if (this.pin !== undefined) this.waitForPending(this.pin);
     else if (isFirst) this.standBy();
     else this.yieldToPinnedClient();
@@ -86,7 +85,7 @@ export class PinnedClient {
 
   take(message: PinnedMessage, inbound: InboundMessage): void {
     if (this.isStale(message.arrivedAtMs)) {
-      // The server has sent it long ago, and sends it again.
+      // This delivery is old, and the server will redeliver the event.
       this.host.requests.settled(message);
       return;
     }
@@ -101,7 +100,7 @@ export class PinnedClient {
     else this.held.push(message);
   }
 
-  /** Another member is the reader, or the server is about to choose one. What has begun here may end. */
+  /** Gives up the pin and waits for the server to pin a member. Running handlers may finish. */
   standBy(): void {
     const wasPinned = this.isPinned;
     this.pin = undefined;
@@ -130,7 +129,7 @@ export class PinnedClient {
     this.deferred.takeAll();
   }
 
-  /** Whether what comes, or is known of the server, may be from before a standstill of this process. */
+  /** Whether incoming messages and responses may date from before a stall of this process. */
   private isStale(nowMs: number): boolean {
     const stalledMs = nowMs - this.aliveAtMs;
     this.aliveAtMs = nowMs;
@@ -149,8 +148,8 @@ export class PinnedClient {
   }
 
   /**
-   * A server that has crashed may send events again whose acks it had not stored. The reader before knows them; any other would
-   * handle them a second time.
+   * After a crash or an election, the server may redeliver events whose acks it had not stored. The previously pinned
+   * client recognizes them as handled; any other member would handle them again.
    */
   private yieldToPinnedClient(): void {
     const { clock, requests } = this.host;
@@ -200,7 +199,7 @@ export class PinnedClient {
     else requests.sendPull(missingCount, pendingPullMs, { hasHeartbeats: false });
   }
 
-  /** The server would send them again after ack wait. */
+  /** Otherwise the server would redeliver them after the ack wait. */
   private extendHeld(): void {
     const extendBeforeMs = this.host.clock.nowMs() - this.host.ackWaitMs / 3;
     for (const message of this.held ?? []) if (message.arrivedAtMs < extendBeforeMs) void message.extend();
@@ -208,7 +207,7 @@ export class PinnedClient {
 
   private beginHeld(): void {
     const { requests } = this.host;
-    // Of the others the ack wait is over: they come again, or another reader has them.
+    // Events whose ack wait has expired will be redelivered, possibly to another member.
     const held = inOrder(this.held ?? []).filter(({ isOpen }) => isOpen);
     this.held = undefined;
     requests.setPolicy({ maxBatch: Infinity, group, id: this.pin });
@@ -227,7 +226,7 @@ export class PinnedClient {
   }
 }
 
-/** In the order of the stream; of an event that came twice, the newer delivery. */
+/** Sorts by sequence, keeping the newer delivery of an event that arrived twice. */
 function inOrder(messages: readonly PinnedMessage[]): PinnedMessage[] {
   const newest = new Map(messages.map((message) => [message.sequence, message]));
   return [...newest.values()].sort((one, other) => one.sequence - other.sequence);

@@ -14,11 +14,10 @@ import type { JetStreamMessage } from './jetstream-message.js';
 import type { JetStreamWire } from '../connection/outbound-commands.js';
 import type { NatsConnection, NatsMessage } from '../connection/vendor-internals.js';
 
-/** What the requests of one subscription need of the driver. */
 export interface RequestHost {
   readonly api: JetStreamApi;
   readonly clock: Clock;
-  /** Takes the problems that keep events from being handled. */
+  /** Collects the problems that keep events from being handled. */
   readonly problems: Pick<Reconnector, 'report' | 'note' | 'solve'>;
   connection(): NatsConnection | undefined;
   wire(): JetStreamWire | undefined;
@@ -39,47 +38,47 @@ interface PullListener {
  */
 const redeliveryMarginMs = 500;
 const pullExpiresMs = 30_000;
-/** How often the server shows that a request is open. */
+/** The interval of the server's idle heartbeats. */
 export const heartbeatMs = 3_000;
-/** A server that sends nothing for so long has forgotten the request. */
+/** After this long without a message or heartbeat, the pull request is considered lost. */
 const silenceMs = heartbeatMs * 2.5;
 const pauseAfterRefusal = { delayMs: 250, maxDelayMs: 10_000, jitter: 0 };
 const minExpiresMs = 100;
 /** Pull requests that still exceed the consumer's limits after this many corrections are reported as a problem. */
 const maxLimitRejections = 5;
-/** The same after a request that had one answer: maybe no other can come. */
+/** A shorter limit after a pull request that got exactly one reply, since the account may allow only one. */
 const silenceAfterOneMs = heartbeatMs * 1.5;
 const silenceAdvice =
   'check that the user may publish to $JS.API.CONSUMER.MSG.NEXT.> and subscribe to its inboxes, and max_waiting of the consumer';
 const singleReplyAdvice =
   'if JetStream is imported from another account, export $JS.API.> there with response_type: stream';
-/** The status for a request by a name that is not, or no more, the reader's. */
+/** The status for a pull request with an outdated pin id. */
 const pinMismatch = 423;
 
-/** What may be asked for, by a group whose members take turns. */
+/** Restricts the pull requests of a member with `singleActive`. */
 interface PullPolicy {
-  /** How many events at a time. With 1, one request is open at most. */
+  /** The maximum batch size. With 1, at most one pull request is open. */
   readonly maxBatch: number;
   readonly group?: string;
-  /** The name that the server has given to the reader. */
+  /** The pin id. */
   readonly id?: string | undefined;
 }
 
-/** Asks a consumer for events, as many as there is room for, and watches that the server answers. */
+/** Sends pull requests for as many events as there are free slots, and monitors the server's heartbeats. */
 export class PullRequests {
   private readonly credit: DeliveryCredit;
   private target: { readonly stream: string; readonly consumer: string } | undefined;
-  /** The most that the consumer lets one request ask for, and for how long. */
+  /** The consumer's limits for one pull request. */
   private maxBatch = Infinity;
   private maxBytesPerPull = Infinity;
   private maxExpiresMs = pullExpiresMs;
-  /** How often in a row a request was refused, or had no answer. */
+  /** The number of consecutive pull requests that were rejected or got no reply. */
   private refusalCount = 0;
   private lastActivityAtMs = 0;
-  /** How many events the last request has asked for, and how many heartbeats have come since. */
+  /** The batch size of the last pull request, and the heartbeats received since. */
   private lastBatch = 0;
   private heartbeatCount = 0;
-  /** How many requests in a row had a single answer. */
+  /** The number of consecutive pull requests that got exactly one reply. */
   private singleReplyCount = 0;
   private cancelPause: (() => void) | undefined;
   private policy: PullPolicy = { maxBatch: Infinity };
@@ -90,7 +89,6 @@ export class PullRequests {
       DriverSubscriptionRequest,
       'subject' | 'maxInFlight' | 'ackWaitMs' | 'queueGroup' | 'singleActive'
     >,
-    /** Where the events are sent to. */
     private readonly inboxName: string,
     private readonly host: RequestHost,
     private readonly listener: PullListener,
@@ -109,7 +107,7 @@ export class PullRequests {
     return this.credit.isRequesting;
   }
 
-  /** How many different events are here without an answer. */
+  /** The number of distinct unacked events in this process. */
   unackedCount(): number {
     return this.credit.unackedSequences().size;
   }
@@ -127,14 +125,14 @@ export class PullRequests {
     return this.credit.outstandingCount;
   }
 
-  /** Begins to ask a consumer. */
+  /** Starts pulling from a consumer. */
   open(stream: string, consumer: string): void {
     this.target = { stream, consumer };
     this.lastActivityAtMs = this.host.clock.nowMs();
     this.pull();
   }
 
-  /** Asks for nothing more. What was asked for has gone with its connection or consumer. */
+  /** Stops pulling, after the open requests were lost with their connection or consumer. */
   close(): void {
     this.target = undefined;
     this.credit.resetRequested();
@@ -142,13 +140,12 @@ export class PullRequests {
     this.cancelPause = undefined;
   }
 
-  /** Asks for nothing more; what was asked for may still come. */
+  /** Stops pulling; requested events may still arrive. */
   stopPulling(): void {
     this.target = undefined;
     this.cancelPause?.();
   }
 
-  /** Forgets the problem. */
   forgetProblem(): void {
     this.host.problems.solve(this.problemName);
   }
@@ -165,7 +162,7 @@ export class PullRequests {
     if (this.refusalCount > 0) this.served();
   }
 
-  /** Asks for more if nothing is under way. */
+  /** Pulls unless a request is already open. */
   pullIfIdle(): void {
     if (!this.credit.isRequesting) this.pull();
   }
@@ -176,12 +173,12 @@ export class PullRequests {
     this.pull();
   }
 
-  /** In the order of the stream: the server sends them again in the order in which it gets them back. */
+  /** Sorted by sequence, because the server redelivers in the order of the naks. */
   takeUnacked(): JetStreamMessage[] {
     return this.credit.takeUnacked().sort((one, other) => one.sequence - other.sequence);
   }
 
-  /** Takes what the server sends to the inbox beside events. */
+  /** Handles a status message in the pull inbox. */
   onStatus({ headers }: NatsMessage): void {
     this.lastActivityAtMs = this.host.clock.nowMs();
     if (headers === undefined) return;
@@ -227,7 +224,7 @@ export class PullRequests {
     this.listener.onLost();
   }
 
-  /** "Exceeded MaxRequestBatch of 50"; somebody has changed the consumer since it was opened. */
+  /** Parses "Exceeded MaxRequestBatch of 50". The consumer was changed after it was opened. */
   private lowerLimits(refusal: string): void {
     const [, kind, limit] = /MaxRequest(Batch|MaxBytes) of (\d+)/.exec(refusal) ?? [];
     if (kind === 'Batch') this.maxBatch = Number(limit);
@@ -243,15 +240,15 @@ export class PullRequests {
     return `events of ${this.inboxName}`;
   }
 
-  /** The server has taken a request, or sends events. */
+  /** Call it when a heartbeat or an event shows that pull requests work. */
   private served(): void {
-    // An event a request is too little.
+    // One event per request does not mean that the problem is over.
     if (this.singleReplyCount > 1 && this.heartbeatCount < 2) return;
     this.refusalCount = 0;
     this.forgetProblem();
   }
 
-  /** The server has just refused one: not the next one at once. */
+  /** Backs off after a rejected pull request. */
   private pullLater(): void {
     if (this.cancelPause !== undefined) return;
     const pauseMs = backoffDelayMs(pauseAfterRefusal, this.refusalCount + 1);
@@ -268,7 +265,7 @@ export class PullRequests {
     if (batch > 0) this.sendPull(batch, pullExpiresMs);
   }
 
-  /** An event is larger than a limit that was set since it was stored, or by an operator: it comes if the request has none. */
+  /** Pulls without `max_bytes`, for an event that exceeds a lowered `max_payload` or the consumer's limit. */
   private pullOne(): void {
     if (this.cancelPause === undefined && this.nextBatchSize() > 0)
       this.sendPull(1, pullExpiresMs, { hasLimit: false });
@@ -304,7 +301,7 @@ export class PullRequests {
       this.lastBatch = batch;
       this.heartbeatCount = 0;
     } catch {
-      // The connection has just gone; it is asked again in the next one.
+      // The connection was just lost; pulling resumes after the reconnect.
     }
   }
 }

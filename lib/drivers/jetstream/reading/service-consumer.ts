@@ -3,36 +3,35 @@ import type { ConsumerConfig, ConsumerInfo } from '../jetstream-api.js';
 import type { ConsumerIdentity } from '../jetstream-options.js';
 import { escapeName } from '../escape-name.js';
 
-/** How long the server waits for an ack, and how many it waits for. */
 export type ConsumerLimits = Pick<ConsumerConfig, 'ack_wait' | 'max_ack_pending'>;
 
-/** What this package notes in the metadata of its consumers. */
+/** The metadata keys that this package sets on its consumers. */
 export const consumerMetadata = {
   client: 'nestjs-stan.client',
   durable: 'nestjs-stan.durable',
   group: 'nestjs-stan.group',
-  /** The inbox of the process that reads, if only one does. */
+  /** The inbox of the reading process, outside of a queue group. */
   reader: 'nestjs-stan.reader',
-  /** The ack wait that its service asked for last, in nanoseconds: somebody else may have changed it. */
+  /** The ack wait that the service last asked for, in nanoseconds, in case the setting is changed externally. */
   ackWait: 'nestjs-stan.ack-wait',
-  /** When the consumer was made that this one goes on from: it had been deleted. */
+  /** The creation time of the deleted consumer whose position this one continues. */
   after: 'nestjs-stan.after',
-  /** When the last event was stored that its readers have handled in other streams, to which its subject was moved for a while. */
+  /** The time of the last event that was handled in another stream, while the subject was temporarily moved there. */
   elsewhere: 'nestjs-stan.elsewhere',
   /** The owner of the lock, if the consumer is a lock; such a consumer has no readers. */
   lock: 'nestjs-stan.lock',
 } as const;
 
 /**
- * The name of the consumer that a subscription reads from, the same after every start; `undefined` if the subscription
- * has neither a durable nor a group, and so nothing to come back to.
+ * The stable name of a subscription's consumer; `undefined` without a durable name or queue group, where nothing is
+ * resumed.
  */
 export function toConsumerName({ clientId, subject, queueGroup, durableName }: ConsumerIdentity): string | undefined {
   if (queueGroup !== undefined) return escapeName(`${durableName ?? ''}|${queueGroup}|${subject}`);
   return durableName === undefined ? undefined : escapeName(`${clientId}|${durableName}|${subject}`);
 }
 
-/** The configuration of a service's consumer, but for its start position. */
+/** The configuration of a service's consumer, without its start position. */
 export function serviceConsumer(
   name: string,
   { clientId, subject, queueGroup, durableName }: ConsumerIdentity,
@@ -52,7 +51,10 @@ export function serviceConsumer(
   };
 }
 
-/** Which events a consumer sends, and how. If an operator has changed it, events come of other subjects, or without data. */
+/**
+ * The settings that decide which events are delivered, and how. If an operator changes them, events of other subjects
+ * or without a payload arrive.
+ */
 export function getDeliverySettings(
   subject: string,
 ): Pick<ConsumerConfig, 'filter_subject' | 'filter_subjects' | 'headers_only' | 'backoff' | 'max_deliver'> {
@@ -61,12 +63,11 @@ export function getDeliverySettings(
     filter_subjects: undefined,
     headers_only: undefined,
     backoff: undefined,
-    // How often an event is tried is this package's affair: the server would drop it without a word.
+    // This package counts attempts itself; the server would drop the event silently.
     max_deliver: -1,
   };
 }
 
-/** What is noted of the limits. */
 export function getAckWaitMetadata({ ack_wait: ackWaitNs }: Pick<ConsumerLimits, 'ack_wait'>): Record<string, string> {
   return { [consumerMetadata.ackWait]: String(ackWaitNs) };
 }
@@ -78,11 +79,11 @@ interface ServiceLimits {
 }
 
 export function getConsumerLimits({ queueGroup, ackWaitMs, maxInFlight }: ServiceLimits): ConsumerLimits {
-  // Each member of a group has its own limit, which it keeps itself: by what it asks for.
+  // In a queue group each member enforces its own limit through its pull requests.
   return { ack_wait: ackWaitMs * nsPerMs, max_ack_pending: queueGroup === undefined ? maxInFlight : -1 };
 }
 
-/** The service that owns the consumer. If another program has made it, only its name is known. */
+/** The service that owns a consumer. For another program's consumer, only the name is known. */
 export function getConsumerOwner({
   name,
   config: { metadata = {} },

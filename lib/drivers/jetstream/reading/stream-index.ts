@@ -3,15 +3,14 @@ import { covers, isPattern } from '../../../core/options/subject-patterns.js';
 import { isForbidden, unlessMissing } from '../jetstream-api.js';
 import type { JetStreamApi } from '../jetstream-api.js';
 
-/** In which streams each name is. */
+/** Maps a consumer name or subject to the streams that have it. */
 type StreamsByName = ReadonlyMap<string, readonly string[]>;
 
-/** Subscriptions that look at the same time share an answer for so long. */
+/** Subscriptions that start together share one scan for this long. */
 const cacheMs = 10_000;
-/** How many streams are asked at a time. */
 const concurrency = 64;
 
-/** Asks all streams for what they have: consumers, or subjects. */
+/** Scans all streams for their consumers or their subjects. */
 export class StreamIndex {
   private cached: { readonly index: Promise<StreamsByName>; readonly atMs: number } | undefined;
 
@@ -22,8 +21,8 @@ export class StreamIndex {
   ) {}
 
   /**
-   * The streams that have a consumer of that name, or a subject, which may be a pattern; none if this user must not ask for
-   * it. Those of which it is not known are among them. Rejects with a `JetStreamApiError`.
+   * The streams that have a consumer of this name, or this subject, which may be a pattern. Includes streams with too
+   * many subjects to list; empty if the user lacks the permission. Rejects with a `JetStreamApiError`.
    */
   async streamsWith(name: string): Promise<readonly string[]> {
     const nowMs = this.clock.nowMs();
@@ -47,7 +46,7 @@ export class StreamIndex {
     };
     const [first, ...others] = await this.api.allStreamNames();
     try {
-      // The server logs each forbidden request, so one is enough.
+      // The server logs every forbidden request, so the first stream is tried alone.
       if (first !== undefined) await scan(first);
       for (let from = 0; from < others.length; from += concurrency)
         await Promise.all(others.slice(from, from + concurrency).map(scan));

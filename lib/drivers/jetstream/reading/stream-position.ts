@@ -5,35 +5,33 @@ import type { JetStreamMessage } from './jetstream-message.js';
 import { stageKey } from '../jetstream-streams.js';
 import { consumerMetadata } from './service-consumer.js';
 
-/** An event of a stream. After a restore its sequence may belong to another event; its time does not. */
+/** Identifies an event. After a restore its sequence may belong to another event, but its time is unique. */
 interface Mark {
   readonly sequence: number;
   /** 0 if it is not known. */
   readonly timestampNs: number;
 }
 
-/** How a consumer came to be followed. */
 export interface FollowOptions {
-  /** It was made here, to go on where the one before was. */
+  /** This subscription created the consumer, to continue from the previous one. */
   readonly isMadeHere: boolean;
-  /** Its events have been coming all the time. */
+  /** Deliveries have not been interrupted. */
   readonly isReading: boolean;
 }
 
 /**
- * What a subscription remembers of its stream and its consumer. That holds only as long as both go on: operators delete them
- * and make them again, set them back, or restore an older copy of the disk. Only this class decides whether they are still
- * the ones whose events have come.
+ * A subscription's position in its stream and consumer. Operators may delete, recreate, reset or restore either one,
+ * which invalidates the position. Only this class decides whether that has happened.
  */
 export class StreamPosition {
   private stream: { readonly name: string; readonly created: string } | undefined;
   private consumerCreated: string | undefined;
   private last: Mark = { sequence: 0, timestampNs: 0 };
-  /** The last events at the heartbeats within the last ack wait, the oldest first. */
+  /** The last event at each heartbeat within the past ack wait, oldest first. */
   private servedTo: Mark[] = [];
-  /** Up to here the server may send again what it knows to be handled: it had lost some of its state. */
+  /** Up to this sequence the server may redeliver handled events as new, because it has lost some of its state. */
   private sentAgainTo = 0;
-  /** The last event when the consumer was followed that had sent nothing yet. */
+  /** The position at which a consumer without any deliveries was first followed. */
   private followedFrom: Mark | undefined;
   private mayReadEvents = true;
 
@@ -52,12 +50,12 @@ export class StreamPosition {
     return this.last.sequence;
   }
 
-  /** When the last event was stored that has come; `undefined` if that is not known. */
+  /** When the last received event was stored; `undefined` if unknown. */
   get lastStoredAtMs(): number | undefined {
     return this.last.timestampNs === 0 ? undefined : this.last.timestampNs / nsPerMs;
   }
 
-  /** Where it had been an ack wait ago: everything up to there was handled, was put off, or has failed for long. */
+  /** The position one ack wait ago. Every event up to there was handled or deferred, or keeps failing. */
   get handledTo(): Mark {
     return this.servedTo[0] ?? this.last;
   }
@@ -67,7 +65,7 @@ export class StreamPosition {
       this.last = { sequence, timestampNs };
       if (sequence > this.sentAgainTo) this.sentAgainTo = 0;
     } else if (redeliveryCount === 0 && this.sentAgainTo === 0) {
-      // Somebody has set the consumer back: from here it goes on.
+      // The consumer was reset to an earlier position.
       this.last = { sequence, timestampNs };
       this.servedTo = [this.last];
     }
@@ -78,12 +76,12 @@ export class StreamPosition {
     if (this.servedTo.length > count + 1) this.servedTo.shift();
   }
 
-  /** Whether an event that was handled here is to be handled again, since somebody has set the consumer back. */
+  /** Whether a handled event should be handled again because the consumer was reset. */
   isWantedAgain({ redelivered, sequence }: JetStreamMessage): boolean {
     return !redelivered && sequence > this.sentAgainTo;
   }
 
-  /** Why a stream is not the one that is followed; `undefined` if it is, or if none is. */
+  /** Describes how a stream differs from the followed one; `undefined` if it is the same, or if none is followed. */
   async whatChanged(info: StreamInfo): Promise<string | undefined> {
     const { name } = info.config;
     if (this.stream === undefined) return undefined;
@@ -93,29 +91,29 @@ export class StreamPosition {
     return isSetBack ? 'its stream was set back to an older copy' : undefined;
   }
 
-  /** Whether a stream is the one that is followed, as it was before. */
+  /** Whether a changed stream is an earlier state of the followed one, rather than a new stream. */
   isOlderCopy({ config, created }: StreamInfo): boolean {
     return this.stream?.name === config.name && isSameTime(created, this.stream.created);
   }
 
   /**
-   * Whether a consumer has survived while its stream has lost events. It would skip new ones until the stream has grown past
-   * the last event that it has sent.
+   * Whether a consumer has survived while its stream lost events. It would skip new events until the stream grows past
+   * its last delivered sequence.
    */
   isAhead({ state }: StreamInfo, consumer: ConsumerInfo, change: string | undefined): boolean {
     const { delivered, config } = consumer;
     const { stream_seq: position } = delivered;
     if (change !== undefined && this.isFollowed(consumer) && position >= this.last.sequence) return true;
-    // A start beyond the end was chosen by an operator, or by a migration whose copy is behind; never by a service.
+    // Only an operator, or a migration whose copy lags, starts a consumer beyond the end. A service never does.
     const isOfService =
       config.metadata?.[consumerMetadata.client] !== undefined && config.metadata[stageKey] === undefined;
     if (position > state.last_seq) return isOfService || position >= (config.opt_start_seq ?? 0);
-    // The stream has grown past that event since. The server has counted the new events as unsent, and would skip them.
+    // The stream has since grown past that sequence. The server counts the new events as pending, but would skip them.
     const unsentAtMost = state.last_seq - position;
     return isOfService && delivered.last_active === undefined && consumer.num_pending > unsentAtMost;
   }
 
-  /** Takes a stream and a consumer for those that are read from now. */
+  /** Records the stream and consumer that the subscription reads from now. */
   follow(
     { config, created }: StreamInfo,
     consumer: ConsumerInfo,
@@ -137,7 +135,7 @@ export class StreamPosition {
     this.followedFrom = sentCount > 0 ? undefined : this.last;
   }
 
-  /** Asks when the last event was stored if that came to others, or to a process before this one. Never rejects. */
+  /** Fetches the time of the last event if another member or an earlier process received it. Never rejects. */
   async loadTimestamp(which: object = { seq: this.last.sequence }): Promise<void> {
     const { stream, last } = this;
     if (stream === undefined || last.sequence === 0 || last.timestampNs > 0) return;
@@ -150,21 +148,21 @@ export class StreamPosition {
   }
 
   /**
-   * When the last event was stored that the followed stream has of a subject which it takes no more; or, if it has none, a time
-   * after which none has come.
+   * When the followed stream stored its last event of a subject that has moved. Without such an event, a time after
+   * which none was received.
    */
   async lastLeftAtMs(which: object): Promise<number> {
     const found = this.stream === undefined ? undefined : await this.storedAtMs(this.stream.name, which);
     return found ?? this.lastStoredAtMs ?? Date.parse(this.consumerCreated ?? '');
   }
 
-  /** When an event was stored; `undefined` if there is none, or if this user must not ask. */
+  /** When an event was stored; `undefined` if there is none, or if the user lacks the permission. */
   async storedAtMs(stream: string, which: object): Promise<number | undefined> {
     const timestampNs = await this.getStoredTimeNs(stream, which);
     return timestampNs === undefined ? undefined : timestampNs / nsPerMs;
   }
 
-  /** A stream that was set back may have grown since, and has another event in the place of the last one that came. */
+  /** A restored stream may have grown again, and have another event at the last received sequence. */
   private async hasAnotherEvent(stream: string): Promise<boolean> {
     const { sequence, timestampNs } = this.last;
     if (timestampNs === 0) return false;
@@ -172,7 +170,7 @@ export class StreamPosition {
     return found !== undefined && Math.abs(found - timestampNs) > nsPerMs;
   }
 
-  /** `undefined` if the event has gone, or if this user must not ask. */
+  /** `undefined` if the event was deleted, or if the user lacks the permission. */
   private async getStoredTimeNs(stream: string, which: object): Promise<number | undefined> {
     if (!this.mayReadEvents) return undefined;
     try {
@@ -189,18 +187,18 @@ export class StreamPosition {
     return this.consumerCreated !== undefined && isSameTime(created, this.consumerCreated);
   }
 
-  /** Whether a consumer is the one before, or was made by another member of the group to go on from there. */
+  /** Whether a consumer is the previous one, or was created by another member of the group to continue it. */
   private isContinuation(consumer: ConsumerInfo): boolean {
     const { config, delivered } = consumer;
     const madeAfter = config.metadata?.[consumerMetadata.after];
     if (!this.isFollowed(consumer)) return madeAfter !== undefined && isSameTime(madeAfter, this.consumerCreated ?? '');
-    // A server that was killed has lost what it had sent in the last moments, and no more.
+    // A killed server loses only its most recent deliveries.
     const isAsBefore = delivered.consumer_seq > 0 || this.last === this.followedFrom;
     return isAsBefore && delivered.stream_seq >= this.handledTo.sequence;
   }
 }
 
-/** nats-server 2.10 gives another fraction of a millisecond after it was started again. */
+/** nats-server 2.10 reports a slightly different creation time after a restart. */
 function isSameTime(one: string, other: string): boolean {
   return Math.abs(Date.parse(one) - Date.parse(other)) <= 1;
 }
