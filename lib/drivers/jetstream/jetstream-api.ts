@@ -4,6 +4,9 @@ import { classifyApiError } from './connection/api-errors.js';
 import type { ApiErrorClass } from './connection/api-errors.js';
 import type { NatsConnection, NatsMessage } from './connection/vendor-internals.js';
 import { escapeName } from './escape-name.js';
+import type { ConsumerConfig, ConsumerInfo, StoredEvent, StreamConfig, StreamInfo } from './jetstream-types.js';
+
+export type * from './jetstream-types.js';
 
 /** A JetStream API request failed. */
 export class JetStreamApiError extends Error {
@@ -107,122 +110,9 @@ export function parseJsonObject<Content extends object>(message: NatsMessage): C
   }
 }
 
-/** The parts of a stream's description that are read here. */
-export interface StreamInfo {
-  readonly config: StreamConfig;
-  readonly created: string;
-  /** The server's clock. */
-  readonly ts?: string;
-  readonly state: {
-    readonly messages: number;
-    readonly bytes: number;
-    readonly first_seq: number;
-    /** When its first event was stored; in the year 1 if it has none. */
-    readonly first_ts?: string;
-    readonly last_seq: number;
-    readonly consumer_count: number;
-    /** How many subjects it has events of; left out for none. */
-    readonly num_subjects?: number;
-  };
-  /** How it stands with each of its sources; `active`: nanoseconds since it was heard from, -1 for never. */
-  readonly sources?: readonly (Pick<StreamSource, 'name' | 'subject_transforms'> & {
-    readonly active: number;
-    readonly lag: number;
-  })[];
-}
-
-/** What this driver reads of a stream's configuration. Durations in nanoseconds. */
-export interface StreamConfig {
-  readonly name: string;
-  readonly subjects?: readonly string[];
-  readonly storage?: 'file' | 'memory';
-  readonly discard?: 'old' | 'new';
-  readonly retention?: 'limits' | 'interest' | 'workqueue';
-  readonly no_ack?: boolean;
-  /** The stream whose events it copies; then it has no subjects. */
-  readonly mirror?: { readonly name: string };
-  /** The streams whose events it copies beside its own. */
-  readonly sources?: readonly StreamSource[];
-  /** Whether it takes events that go out later, and events that expire one by one. */
-  readonly allow_msg_schedules?: boolean;
-  readonly allow_msg_ttl?: boolean;
-  /** Events are stored under another subject than they were published to; without `src` all of them. */
-  readonly subject_transform?: { readonly src?: string };
-  /** No limit: -1, and 0 for the age. */
-  readonly max_msgs?: number;
-  readonly max_bytes?: number;
-  readonly max_age?: number;
-  readonly max_msg_size?: number;
-  readonly num_replicas?: number;
-  readonly duplicate_window?: number;
-  readonly max_msgs_per_subject?: number;
-  readonly consumer_limits?: { readonly inactive_threshold?: number };
-  readonly metadata?: Readonly<Record<string, string>>;
-}
-
-/** A stream whose events another one copies, each under the subject that a transform gives it. */
-export interface StreamSource {
-  readonly name: string;
-  readonly subject_transforms?: readonly { readonly src: string; readonly dest: string }[] | null;
-  readonly opt_start_time?: string;
-  /** A durable consumer on the source stream, which the server acks once it has stored an event. */
-  readonly consumer?: { readonly name: string; readonly deliver_subject: string };
-}
-
 /** Whether one of a stream's subjects equals or covers `subject`, which may be a pattern. */
 export function holds({ subjects = [] }: Pick<StreamConfig, 'subjects'>, subject: string): boolean {
   return subjects.some((pattern) => covers(pattern, subject));
-}
-
-/** A consumer's configuration, as the server spells it. Durations in nanoseconds. */
-export interface ConsumerConfig {
-  readonly durable_name: string;
-  readonly name?: string;
-  readonly ack_policy: 'explicit' | 'all' | 'none' | 'flow_control';
-  readonly ack_wait: number;
-  readonly max_ack_pending: number;
-  readonly max_deliver: number;
-  readonly deliver_policy: string;
-  readonly opt_start_seq?: number;
-  readonly opt_start_time?: string;
-  /** Left out by the server if it is empty. */
-  readonly filter_subject?: string;
-  readonly filter_subjects?: readonly string[] | undefined;
-  readonly headers_only?: boolean | undefined;
-  /** Where a push consumer sends events; one that is asked for them has none. */
-  readonly deliver_subject?: string;
-  /** Instead of the ack wait, by delivery. */
-  readonly backoff?: readonly number[] | undefined;
-  readonly inactive_threshold?: number | undefined;
-  /** The most that one request may ask for, and for how long; by default the server's limits. */
-  readonly max_batch?: number;
-  readonly max_expires?: number;
-  readonly max_bytes?: number;
-  readonly metadata?: Readonly<Record<string, string>>;
-  readonly pause_until?: string;
-  /** Which of several readers gets the events. */
-  readonly priority_groups?: readonly string[] | undefined;
-  readonly priority_policy?: string | undefined;
-  readonly priority_timeout?: number | undefined;
-}
-
-export interface ConsumerInfo {
-  readonly name: string;
-  readonly config: ConsumerConfig;
-  readonly created: string;
-  /** The last event that it has sent; it counts its own deliveries, too. */
-  readonly delivered: { readonly stream_seq: number; readonly consumer_seq: number; readonly last_active?: string };
-  readonly num_pending: number;
-  readonly num_ack_pending: number;
-  readonly num_waiting: number;
-  /** Somebody listens where a push consumer sends events. */
-  readonly push_bound?: boolean;
-  /** The last event of the stream up to which all are acked. */
-  readonly ack_floor?: { readonly stream_seq: number };
-  readonly paused?: boolean;
-  readonly priority_groups?: readonly { readonly pinned_client_id?: string }[];
-  /** The server's clock. */
-  readonly ts?: string;
 }
 
 /**
@@ -232,11 +122,6 @@ export interface ConsumerInfo {
 export function getLastDelivered({ delivered, ack_floor: ackFloor, num_ack_pending: unacked }: ConsumerInfo): number {
   const isAllAcked = unacked === 0 && ackFloor !== undefined;
   return isAllAcked ? Math.min(delivered.stream_seq, ackFloor.stream_seq) : delivered.stream_seq;
-}
-
-/** An event as a stream keeps it. */
-export interface StoredEvent {
-  readonly message: { readonly subject: string; readonly seq: number; readonly time: string; readonly hdrs?: string };
 }
 
 /** The server's clock at the time of a response. Use it for every time that the server interprets or has written. */
