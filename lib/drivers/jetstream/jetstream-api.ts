@@ -84,7 +84,7 @@ export async function unlessMissing<Found>(pending: Promise<Found>): Promise<Fou
   }
 }
 export const isAlreadyExists = (error: unknown): boolean =>
-  error instanceof JetStreamApiError && error.classification.kind === 'taken';
+  error instanceof JetStreamApiError && error.classification.kind === 'exists';
 /** Another stream has some of the subjects. Source: nats-server 2.15.2 server/errors.json. */
 export const isOverlap = (error: unknown): boolean => error instanceof JetStreamApiError && error.errorCode === 10_065;
 /**
@@ -353,12 +353,12 @@ export class JetStreamApi {
       const reason = errorText(cause);
       if (hasName(cause, 'PermissionViolationError'))
         throw new JetStreamApiError(`${reason}; ${permissionAdvice}`, forbidden, 0, { cause });
-      throw new JetStreamApiError(`no answer to ${operation}: ${reason}`, 503, 0, { cause });
+      throw new JetStreamApiError(`no response to ${operation}: ${reason}`, 503, 0, { cause });
     }
     const response = parseJsonObject<Reply>(message);
     if (response === undefined)
       throw new JetStreamApiError(
-        `the answer to ${operation} is not from JetStream: somebody else answers it, too`,
+        `the response to ${operation} is not from JetStream: another client also replies on that subject`,
         503,
       );
     const { error } = response;

@@ -178,10 +178,10 @@ export class JetStreamDriver implements Driver {
     headerText: string,
     id: number,
     isRepeated?: boolean,
-    terms?: PublishSchedule,
+    schedule?: PublishSchedule,
   ): void {
     if (this.isUp) {
-      this.publisher.publish(subject, data, done, headerText, id, isRepeated, terms);
+      this.publisher.publish(subject, data, done, headerText, id, isRepeated, schedule);
       return;
     }
     const cause = this.reconnector.whyNotUp('publish');

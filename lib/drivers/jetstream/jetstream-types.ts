@@ -30,7 +30,11 @@ export type StreamInfo = Fields<
     config: StreamConfig;
     state: Fields<Js.StreamState, 'messages' | 'bytes' | 'first_seq' | 'last_seq' | 'consumer_count'>;
     /** `active` is the time since the source was last seen; -1 for never. */
-    sources?: readonly Fields<Js.StreamSourceInfo, 'name' | 'active' | 'lag', Pick<StreamSource, 'subject_transforms'>>[];
+    sources?: readonly Fields<
+      Js.StreamSourceInfo,
+      'name' | 'active' | 'lag',
+      Pick<StreamSource, 'subject_transforms'>
+    >[];
   }
 >;
 

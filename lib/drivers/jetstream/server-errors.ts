@@ -45,15 +45,15 @@ export class ServerErrors {
     const isPublish = (error as { readonly operation?: string }).operation === 'publish';
     if (isPublish && !subject.startsWith('$JS.')) this.publisher.rejectForbidden(subject, error.message);
     else if (isPublish && subject.startsWith('$JS.ACK.'))
-      this.reportForbidden('$JS.ACK.>', 'handled events come again');
+      this.reportForbidden('$JS.ACK.>', 'handled events are redelivered');
     else if (subject.includes('.CONSUMER.MSG.NEXT.'))
-      this.reportForbidden(`${apiPrefix}.CONSUMER.MSG.NEXT.>`, 'no events come');
+      this.reportForbidden(`${apiPrefix}.CONSUMER.MSG.NEXT.>`, 'no events arrive');
     else if (this.optional.has(subject)) return;
-    else if (!isPublish) this.reportForbidden(`${inboxPrefix}.>`, 'no answer arrives', 'subscribe');
+    else if (!isPublish) this.reportForbidden(`${inboxPrefix}.>`, 'no replies arrive', 'subscribe');
   }
 
   private reportForbidden(subject: string, effect: string, action = 'publish'): void {
-    const reason = `this user must not ${action} to it, so ${effect}`;
+    const reason = `this user may not ${action} to it, so ${effect}`;
     const advice = `add "${subject}" to its permissions to ${action}`;
     const error = new SubscribeFailedError(subject, reason, { advice, about: `permission for "${subject}"` });
     this.reconnector.report(`permission ${subject}`, error, transientProblemMs);

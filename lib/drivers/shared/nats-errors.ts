@@ -41,7 +41,7 @@ export const natsErrors: readonly KnownError[] = [
     advice: 'raise the connection limit of the account',
   },
   { text: 'Connection throttling is active', kind: 'passes', advice: 'the server takes new connections slowly' },
-  { text: 'Stale Connection', kind: 'passes', advice: 'this process did not answer the pings of the server' },
+  { text: 'Stale Connection', kind: 'passes', advice: "this process did not respond to the server's pings" },
   {
     text: 'Secure Connection - TLS Required',
     kind: 'final',

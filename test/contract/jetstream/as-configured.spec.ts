@@ -129,7 +129,7 @@ contract(
           () => '',
           (error: unknown) => (error as Error).message,
         );
-        const config = /consumers: 'require' makes none; add (\{.*\}), or name another/.exec(refused)?.[1];
+        const config = /consumers: 'require' does not create one; add (\{.*\}), or name another/.exec(refused)?.[1];
         await consumers.add(subject, JSON.parse(config!));
         await start();
         await emitAll(await t.client(), subject, upTo(2));
@@ -138,9 +138,9 @@ contract(
 
       it.each<[string, Partial<ConsumerConfig>, RegExp]>([
         ['drops events', { max_deliver: 5 }, /max_deliver 5, so .* is dropped; set it to -1/],
-        ['acks by itself', { ack_policy: 'all' }, /ack_policy "all", so .*does not come again/],
+        ['acks by itself', { ack_policy: 'all' }, /ack_policy "all", so .*is not redelivered/],
         ['has other events', { filter_subject: 'another' }, /the filter "another".*set its filter_subject/],
-        ['leaves out the data', { headers_only: true }, /headers_only, so events come without data/],
+        ['leaves out the data', { headers_only: true }, /headers_only, so events arrive without their payload/],
       ])('is refused if it %s', async (_, config, message) => {
         const { start, add } = await setUp();
         await add(config);

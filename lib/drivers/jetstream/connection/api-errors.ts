@@ -4,7 +4,7 @@ import type { ErrorKind } from '../../shared/nats-errors.js';
  * Adds two kinds to those of every NATS server. `missing`: the stream, consumer or message does not exist. `exists`:
  * another client has just created it.
  */
-export type JetStreamErrorKind = ErrorKind | 'missing' | 'taken';
+export type JetStreamErrorKind = ErrorKind | 'missing' | 'exists';
 
 /** The kind of a JetStream API error, and how the user can fix it. */
 export interface ApiErrorClass {
@@ -15,7 +15,7 @@ export interface ApiErrorClass {
 const transient: ApiErrorClass = { kind: 'passes' };
 const final: ApiErrorClass = { kind: 'final' };
 const missing: ApiErrorClass = { kind: 'missing' };
-const alreadyExists: ApiErrorClass = { kind: 'taken' };
+const alreadyExists: ApiErrorClass = { kind: 'exists' };
 const setup = (advice: string): ApiErrorClass => ({ kind: 'setup', advice });
 
 const moreResources = 'give JetStream more memory or storage, or remove streams';
@@ -47,7 +47,7 @@ export const apiErrors: ReadonlyMap<number, ApiErrorClass> = new Map([
   [10_202, transient], // cluster member change is in progress
   [10_226, transient], // stream reconfiguration already in progress
   // The cluster has not discovered all its servers yet, or is too small for the replicas [JS-CONN-3].
-  [10_005, { kind: 'passes', advice: 'ask for no more replicas than servers with room are there' }],
+  [10_005, { kind: 'passes', advice: 'use at most as many replicas as there are servers with free storage' }],
 
   // Generic codes whose description gives the reason; see `storeProblems`.
   [10_012, transient], // {why the consumer could not be made}
@@ -96,7 +96,7 @@ export const apiErrors: ReadonlyMap<number, ApiErrorClass> = new Map([
   [10_194, setup(upgrade)], // stream is offline: {a reason, mostly that the server is too old for it}
   [10_195, setup(upgrade)], // consumer is offline: {a reason}
   [10_187, setup(noSources)], // stream source can not also schedule messages
-  [10_169, setup('publish to another stream: this one counts')], // message counter increment is missing
+  [10_169, setup('publish to another stream: this one is a counter stream')], // message counter increment is missing
 
   // Invalid requests.
   [10_003, final], // bad request

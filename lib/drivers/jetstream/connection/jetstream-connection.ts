@@ -141,7 +141,7 @@ async function assertJetStream(
       // Behind a leaf node, or in a cluster, the servers with JetStream may still be starting.
       const retryable = domain !== undefined || info?.cluster !== undefined;
       const reason =
-        domain === undefined ? 'JetStream is not enabled there' : `no JetStream of domain "${domain}" answers`;
+        domain === undefined ? 'JetStream is not enabled there' : `no JetStream of domain "${domain}" responds`;
       const stanAdvice = `${advice}; for NATS Streaming leave out driver: jetstream()`;
       throw new ConnectFailedError(options.servers, reason, { retryable, advice: stanAdvice, cause });
     }
@@ -170,7 +170,7 @@ function toConnectError(error: unknown, options: ResolvedConnectionOptions): Sta
   const isWrongOption = error instanceof Error && error.name === 'InvalidArgumentError';
   const retryable = known === undefined ? !isWrongOption : known.kind === 'passes';
   const details = { retryable, advice: known?.advice ?? advice, cause: error };
-  return new ConnectFailedError(options.servers, reason === '' ? 'no answer' : reason, details);
+  return new ConnectFailedError(options.servers, reason === '' ? 'no response' : reason, details);
 }
 
 function toTimeout({ servers, connectTimeoutMs }: ResolvedConnectionOptions, cause: unknown): StanError {
@@ -194,10 +194,15 @@ export function toSubscribeError(subject: string, timeoutMs: number, error: unkn
   const reason = errorText(error);
   if (!(error instanceof JetStreamApiError))
     return new SubscribeFailedError(subject, reason, { retryable: true, cause: error });
-  const { isTransient: retryable, classification: answer, errorCode } = error;
+  const { isTransient: retryable, classification, errorCode } = error;
   // An error without a code did not come from the server.
   const about = errorCode === 0 ? { about: `cannot subscribe to "${subject}"` } : {};
-  return new SubscribeFailedError(subject, reason, { retryable, advice: answer.advice, cause: error, ...about });
+  return new SubscribeFailedError(subject, reason, {
+    retryable,
+    advice: classification.advice,
+    cause: error,
+    ...about,
+  });
 }
 
 const opened = new AsyncLocalStorage<Set<Socket>>();

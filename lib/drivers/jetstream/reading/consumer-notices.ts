@@ -83,7 +83,7 @@ export class ConsumerNotices {
     const { durableName } = this.request;
     if (durableName === undefined || thresholdNs === 0) return;
     this.warn(
-      `its stream forgets the position of "${durableName}" when nobody has read for ${thresholdNs / nsPerMs} ms`,
+      `its stream forgets the position of "${durableName}" after no client has read for ${thresholdNs / nsPerMs} ms`,
       'remove inactive_threshold from the consumer_limits of the stream, or events are missed after a longer stop',
     );
   }
@@ -92,6 +92,9 @@ export class ConsumerNotices {
   private warnOfShortAckWait({ ack_wait: ackWaitNs }: ConsumerConfig): void {
     const ms = ackWaitNs / nsPerMs;
     if (ms >= this.request.ackWaitMs) return;
-    this.warn(`its consumer sends an event again after ${ms} ms, while it may still run`, `set ackWaitMs: ${ms}`);
+    this.warn(
+      `its consumer redelivers an event after ${ms} ms, while its handler may still be running`,
+      `set ackWaitMs: ${ms}`,
+    );
   }
 }

@@ -28,16 +28,16 @@ function wrongSettings(config: ConsumerConfig, { subjects = [] }: StreamConfig, 
   } = config;
   const { filter_subject: filter = '', filter_subjects: filters = filter === '' ? subjects : [filter] } = config;
   const wrong: WrongSetting[] = [];
-  if (target !== '') wrong.push(['a deliver_subject', 'it cannot be asked for events', 'make it a pull consumer']);
+  if (target !== '') wrong.push(['a deliver_subject', 'it does not accept pull requests', 'make it a pull consumer']);
   if (policy !== 'explicit')
-    wrong.push([`ack_policy "${policy}"`, 'an event that fails does not come again', 'make it with "explicit"']);
+    wrong.push([`ack_policy "${policy}"`, 'a failed event is not redelivered', 'recreate it with "explicit"']);
   if (maxDeliver > 0)
     wrong.push([
       `max_deliver ${maxDeliver}`,
-      'an event that fails so often is dropped',
+      'an event that fails that many times is dropped',
       'set it to -1 and use maxDeliveries',
     ]);
-  if (isEmpty) wrong.push(['headers_only', 'events come without data', 'remove it']);
+  if (isEmpty) wrong.push(['headers_only', 'events arrive without their payload', 'remove it']);
   if (filters.length !== 1 || filters[0] !== subject)
     wrong.push([
       `the filter "${filters.join('", "')}"`,

@@ -379,13 +379,13 @@ export class FollowedStream {
 
   /** The server's list of pending redeliveries was deleted with the old consumer. */
   private adviceFor({ retention }: StreamConfig): string {
-    if (this.isDone) return 'it goes on there';
+    if (this.isDone) return 'the subscription continues there';
     const { sequence } = this.position.handledTo;
     const isKnown = this.change === undefined && this.outdated === undefined && sequence > 0;
     const which = isKnown ? `events up to ${sequence}` : 'events';
-    const forgotten = `its consumer was made again; publish ${which} again if they had failed or were put off`;
+    const forgotten = `its consumer was recreated; publish ${which} again if they had failed or were deferred`;
     if (retention !== 'interest') return forgotten;
-    return `${forgotten}, and those of the time without it, which the stream has not kept`;
+    return `${forgotten}, as well as those published in the meantime, which the stream has not kept`;
   }
 
   /** Without a durable name, the subscription tracks its own position. */
@@ -434,7 +434,7 @@ export class FollowedStream {
   }
 
   private reportNoStream(name: string): void {
-    const reason = `the stream "${name}" does not take its subject any more, and no other does, so no events come`;
+    const reason = `the stream "${name}" has lost its subject, and no other stream has it, so no events arrive`;
     const error = subscriptionProblem(this.request.subject, reason, 'add the subject to a stream');
     this.host.problems.report(this, error);
   }

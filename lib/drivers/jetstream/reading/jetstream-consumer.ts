@@ -80,7 +80,7 @@ export async function openConsumer(
       const info = isRetried ? await api.consumerInfo(target.stream.name, target.consumer) : found;
       const isHurried = wantsPendingNow && request.queueGroup === undefined;
       if (info !== undefined) {
-        const consumer = await reuseConsumer({ api, place: target, request, clock, isHurried, isReading }, info);
+        const consumer = await reuseConsumer({ api, target, request, clock, isHurried, isReading }, info);
         return { consumer, isNew: false };
       }
     } catch (error) {
@@ -112,7 +112,7 @@ function toMissingConsumerError(
   delete ownMetadata[consumerMetadata.reader];
   const wanted = JSON.stringify({ ...config, metadata: ownMetadata });
   return configurationError(
-    `the stream "${stream.name}" has no consumer "${consumer}", and consumers: 'require' makes none`,
+    `the stream "${stream.name}" has no consumer "${consumer}", and consumers: 'require' does not create one`,
     `add ${wanted}, or name another one by jetstream({ consumerName })`,
   );
 }
@@ -186,7 +186,7 @@ export async function expireAckWait(
 
 interface ReuseOptions {
   readonly api: JetStreamApi;
-  readonly place: ConsumerTarget;
+  readonly target: ConsumerTarget;
   readonly request: DriverSubscriptionRequest;
   readonly isHurried: boolean;
   readonly isReading: boolean;
@@ -194,7 +194,7 @@ interface ReuseOptions {
 }
 
 async function reuseConsumer(
-  { api, place: target, request, clock, isHurried, isReading }: ReuseOptions,
+  { api, target, request, clock, isHurried, isReading }: ReuseOptions,
   info: ConsumerInfo,
 ): Promise<ConsumerInfo> {
   const { config, num_ack_pending: pendingCount } = info;
@@ -249,7 +249,7 @@ function assertNotMigrating({ config }: ConsumerInfo): void {
   }
   if (stage !== undefined && stage !== 'ready')
     throw new JetStreamApiError(
-      'its consumer is being migrated; if that was interrupted, "nestjs-stan migrate status" names the command that goes on',
+      'its consumer is being migrated; if that was interrupted, "nestjs-stan migrate status" shows the command to resume it',
       503,
     );
 }
@@ -277,7 +277,7 @@ function assertExplicitAck({ stream, consumer }: ConsumerTarget, { ack_policy: p
   if (policy === 'explicit') return;
   throw new JetStreamApiError(
     `its consumer "${consumer}" in the stream "${stream.name}" has ack_policy "${policy}", and needs "explicit": delete ` +
-      'the consumer, and it is made again',
+      'the consumer, and it will be recreated',
     400,
   );
 }

@@ -137,7 +137,7 @@ export class PinnedMessage extends ExtendableMessage {
  * tokens.
  */
 const shortForm = 8;
-const longFormAtLeast = 10;
+const minLongForm = 10;
 const maxDots = 16;
 const prefix = Buffer.from('$JS.ACK.');
 const dot = 0x2e;
@@ -165,7 +165,7 @@ export class AckSubject {
       dots[count] = at;
       count += 1;
     }
-    const first = count === shortForm ? 3 : count >= longFormAtLeast ? 5 : -1;
+    const first = count === shortForm ? 3 : count >= minLongForm ? 5 : -1;
     if (first < 0) return false;
     this.deliveries = this.numberAfter(bytes, first);
     this.sequence = this.numberAfter(bytes, first + 1);

@@ -175,7 +175,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     const reason = `event ${sequence} was sent ${String(deliveries)} times, and is not sent again`;
     this.notices.warn(
       reason,
-      'publish it again; somebody has set max_deliver of the consumer, which is taken back now',
+      'publish it again; max_deliver of the consumer was set externally, and is being reverted',
     );
     this.checkConsumer();
   }
@@ -388,7 +388,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   private checkAfterChange(effect: string, setting: string): void {
     if (this.checking !== undefined) return;
     if (!this.host.hasExternalConsumers)
-      this.notices.warn(effect, `somebody has changed ${setting}, which is taken back now`);
+      this.notices.warn(effect, `${setting} was changed externally, and is being reverted`);
     this.checkConsumer();
   }
 

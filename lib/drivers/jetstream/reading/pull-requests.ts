@@ -42,7 +42,7 @@ const pullExpiresMs = 30_000;
 export const heartbeatMs = 3_000;
 /** After this long without a message or heartbeat, the pull request is considered lost. */
 const silenceMs = heartbeatMs * 2.5;
-const pauseAfterRefusal = { delayMs: 250, maxDelayMs: 10_000, jitter: 0 };
+const retryBackoff = { delayMs: 250, maxDelayMs: 10_000, jitter: 0 };
 const minExpiresMs = 100;
 /** Pull requests that still exceed the consumer's limits after this many corrections are reported as a problem. */
 const maxLimitRejections = 5;
@@ -73,7 +73,7 @@ export class PullRequests {
   private maxBytesPerPull = Infinity;
   private maxExpiresMs = pullExpiresMs;
   /** The number of consecutive pull requests that were rejected or got no reply. */
-  private refusalCount = 0;
+  private failureCount = 0;
   private lastActivityAtMs = 0;
   /** The batch size of the last pull request, and the heartbeats received since. */
   private lastBatch = 0;
@@ -159,7 +159,7 @@ export class PullRequests {
   arrived(message: JetStreamMessage, nowMs: number): void {
     this.lastActivityAtMs = nowMs;
     this.credit.arrived(message);
-    if (this.refusalCount > 0) this.served();
+    if (this.failureCount > 0) this.served();
   }
 
   /** Pulls unless a request is already open. */
@@ -191,7 +191,7 @@ export class PullRequests {
     const { kind, advice } = classifyPullStatus(headers.code, headers.description);
     if (kind === 'alive') {
       this.heartbeatCount += 1;
-      if (this.refusalCount > 0) this.served();
+      if (this.failureCount > 0) this.served();
       return;
     }
     const unsentCount = Number(headers.get('Nats-Pending-Messages')) || 0;
@@ -202,7 +202,7 @@ export class PullRequests {
     else {
       if (kind === 'limit') this.lowerLimits(headers.description);
       if (kind === 'election') this.listener.onLeaderChange();
-      const isStuck = kind === 'setup' || (kind === 'limit' && this.refusalCount >= maxLimitRejections);
+      const isStuck = kind === 'setup' || (kind === 'limit' && this.failureCount >= maxLimitRejections);
       if (isStuck) this.reportUnread(headers.description, advice);
       this.credit.resetRequested();
       this.pullLater();
@@ -218,15 +218,15 @@ export class PullRequests {
     if (!this.isOpen() || !this.credit.isRequesting || !this.isSilent()) return;
     const replyCount = this.lastBatch - this.credit.outstandingCount + this.heartbeatCount;
     this.singleReplyCount = replyCount === 1 ? this.singleReplyCount + 1 : 0;
-    this.refusalCount += 1;
-    if (this.singleReplyCount > 1) this.reportUnread('each request for events has one answer only', singleReplyAdvice);
-    else if (this.refusalCount > 1) this.reportUnread('no answer to requests for events', silenceAdvice);
+    this.failureCount += 1;
+    if (this.singleReplyCount > 1) this.reportUnread('each pull request gets only one reply', singleReplyAdvice);
+    else if (this.failureCount > 1) this.reportUnread('pull requests get no reply', silenceAdvice);
     this.listener.onLost();
   }
 
   /** Parses "Exceeded MaxRequestBatch of 50". The consumer was changed after it was opened. */
-  private lowerLimits(refusal: string): void {
-    const [, kind, limit] = /MaxRequest(Batch|MaxBytes) of (\d+)/.exec(refusal) ?? [];
+  private lowerLimits(description: string): void {
+    const [, kind, limit] = /MaxRequest(Batch|MaxBytes) of (\d+)/.exec(description) ?? [];
     if (kind === 'Batch') this.maxBatch = Number(limit);
     else if (kind === 'MaxBytes') this.maxBytesPerPull = Number(limit);
     else this.maxExpiresMs = Math.max(minExpiresMs, this.maxExpiresMs / 2);
@@ -244,15 +244,15 @@ export class PullRequests {
   private served(): void {
     // One event per request does not mean that the problem is over.
     if (this.singleReplyCount > 1 && this.heartbeatCount < 2) return;
-    this.refusalCount = 0;
+    this.failureCount = 0;
     this.forgetProblem();
   }
 
   /** Backs off after a rejected pull request. */
   private pullLater(): void {
     if (this.cancelPause !== undefined) return;
-    const pauseMs = backoffDelayMs(pauseAfterRefusal, this.refusalCount + 1);
-    this.refusalCount += 1;
+    const pauseMs = backoffDelayMs(retryBackoff, this.failureCount + 1);
+    this.failureCount += 1;
     this.cancelPause = this.host.clock.after(pauseMs, () => {
       this.cancelPause = undefined;
       this.pull();

@@ -88,7 +88,7 @@ export class StreamPosition {
     if (name !== this.stream.name) return `its subject belongs to the stream "${name}" now`;
     if (!isSameTime(info.created, this.stream.created)) return 'its stream was deleted';
     const isSetBack = info.state.last_seq < this.last.sequence || (await this.hasAnotherEvent(name));
-    return isSetBack ? 'its stream was set back to an older copy' : undefined;
+    return isSetBack ? 'its stream was restored from an older copy' : undefined;
   }
 
   /** Whether a changed stream is an earlier state of the followed one, rather than a new stream. */
@@ -109,8 +109,8 @@ export class StreamPosition {
       config.metadata?.[consumerMetadata.client] !== undefined && config.metadata[stageKey] === undefined;
     if (position > state.last_seq) return isOfService || position >= (config.opt_start_seq ?? 0);
     // The stream has since grown past that sequence. The server counts the new events as pending, but would skip them.
-    const unsentAtMost = state.last_seq - position;
-    return isOfService && delivered.last_active === undefined && consumer.num_pending > unsentAtMost;
+    const maxUnsent = state.last_seq - position;
+    return isOfService && delivered.last_active === undefined && consumer.num_pending > maxUnsent;
   }
 
   /** Records the stream and consumer that the subscription reads from now. */
