@@ -46,6 +46,7 @@ it.skipIf(natsServerDelaySupport() !== 'durable')(
     const client = await startStanClient(broker);
 
     const acknowledged: string[] = [];
+    const rejections: string[] = [];
     const emits: Promise<unknown>[] = [];
     const emitPair = () => {
       for (const [kind, subject] of Object.entries(subjects)) {
@@ -55,7 +56,7 @@ it.skipIf(natsServerDelaySupport() !== 'durable')(
         emits.push(
           client.emitAsync(subject, id, options).then(
             () => acknowledged.push(id),
-            () => undefined,
+            (error) => rejections.push(error.message),
           ),
         );
         // A plain source resumes at the time of the target's last event, so other traffic makes it skip due events.
@@ -102,6 +103,7 @@ it.skipIf(natsServerDelaySupport() !== 'durable')(
       return `${kind}: ${own.length} acknowledged, ${undelivered} undelivered, ${duplicated} duplicated`;
     });
     await annotate(`${emits.length} emitted; ${ledger.join('; ')}`);
+    if (rejections.length > 0) await annotate(`${rejections.length} rejected, the last with: ${rejections.at(-1)}`);
     expect(acknowledged.length).toBeGreaterThan(50);
     expect(findUndelivered()).toEqual([]);
   },

@@ -258,7 +258,7 @@ export class Consumer implements PullRequestHost {
 
   /**
    * For a durable source: offers each new message to the sourcing stream and acks it, until that stream rejects one. A real
-   * server does this over the deliver subject, and acks about a second later.
+   * server does this over the deliver subject, and acks in batches.
    */
   feed(store: (message: StoredMessage) => boolean): void {
     if (this.config.ack_policy !== 'flow_control' || this.isEnded || this.isPaused()) return;

@@ -254,6 +254,17 @@ contract(
         await emit(0);
       });
 
+      it('acks a steady flow of events without waiting for a pause in it', async () => {
+        const { operator, subject } = await setUp();
+        const client = await t.client();
+        const isAcked = async () =>
+          (await operator.request('CONSUMER.LIST.later')).consumers[0].ack_floor.stream_seq > 0;
+        await advanceUntil(async () => {
+          await client.emitAsync(subject, 1, { delayMs: 0 });
+          return isAcked();
+        });
+      });
+
       it('names a subject whose events no stream takes', async () => {
         const { operator, subject } = await setUp();
         await (await t.client()).emitAsync(subject, 1, { delayMs: hourMs });

@@ -19,7 +19,7 @@ const deliversDelayed = support === 'plain' || support === 'durable';
 contract(
   'delayed events',
   (t) => {
-    /** Acks follow about a second after the target has stored an event; until then a restart may repeat it. */
+    /** The target acks after an idle second; until then a restart may repeat it. */
     const untilAcked = (subject: string) =>
       eventually(
         async () => {
@@ -191,6 +191,16 @@ contract(
         await eventually(() => expect(seen.data).toEqual([2]));
       });
     });
+
+    it.runIf(support === 'plain' && t.name === 'jetstream')(
+      'come with one warning on nats-server 2.12.0 to 2.12.7',
+      async () => {
+        const [client, subject, warnings] = [await t.client(), fresh('order'), [] as string[]];
+        client.on('warning', ({ error }) => void warnings.push(error.message));
+        for (const id of [1, 2]) await client.emitAsync(subject, id, { delayMs: 0 });
+        expect(warnings).toEqual([expect.stringMatching(/without acks.*upgrade nats-server 2\.12\.\d to 2\.14/)]);
+      },
+    );
 
     it.skipIf(!deliversDelayed)('are found while they wait, with the time when they go out', async () => {
       const [own, shop] = [fresh('order'), fresh('shop')];

@@ -86,6 +86,17 @@ describe('the harness as JetStream', () => {
     expect(harness.get(Mails).sent).toEqual(['orders.de.placed a']);
   });
 
+  it('replaces and cancels delayed events after the clock has advanced, and needs no advance for an overdue one', async () => {
+    const harness = await start();
+    await harness.advance('48h');
+    for (const id of ['a', 'b']) await harness.emit('orders.de.placed', { id }, { id, delayMs: 60_000 });
+    expect(await harness.get(ClientStan).cancel('orders.de.placed', 'b')).toBe(true);
+    await harness.emit('orders.de.placed', { id: 'overdue' }, { id: 'a', delayMs: -1 });
+    await harness.acked('orders.de.placed');
+    await harness.advance('1h');
+    expect(harness.get(Mails).sent).toEqual(['orders.de.placed overdue']);
+  });
+
   it('waits for the facts of all subjects that fit a pattern', async () => {
     const harness = await start();
     for (const country of ['de', 'fr']) await harness.emit(`orders.${country}.placed`, { id: country });

@@ -1,11 +1,8 @@
 import { configurationError, unlessMissing } from '../jetstream-api.js';
-import type { JetStreamApi, JetStreamApiError, StoredEvent, StreamInfo } from '../jetstream-api.js';
+import type { ConsumerInfo, JetStreamApi, JetStreamApiError, StoredEvent, StreamInfo } from '../jetstream-api.js';
 import type { DueSource } from './due-sources.js';
 import { schedulePrefix, toDueSubject, toEventSubject } from './schedule.js';
 import { assertDeliversDelayed } from './server-support.js';
-
-/** Longer than a failover usually takes. */
-const stalledAfterMs = 30_000;
 
 export interface DeliveryCheck {
   readonly api: JetStreamApi;
@@ -36,12 +33,18 @@ export async function checkDelivery(check: DeliveryCheck, pattern: string): Prom
     if (consumer === undefined) break;
     const ackFloor = consumer.ack_floor?.stream_seq ?? 0;
     if (due.seq > ackFloor) {
-      if (Date.parse(later.ts ?? '') - Date.parse(due.time) >= stalledAfterMs) throw toStalledError(check, target, due);
+      if (Date.parse(later.ts ?? '') - Date.parse(due.time) >= getStallTimeoutMs(consumer))
+        throw toStalledError(check, target, due);
       break;
     }
     due = await getNext(toDueSubject(pattern), ackFloor + 1);
   }
   return true;
+}
+
+/** Events that come just under a second apart are acked only once `max_ack_pending` of them are pending. */
+function getStallTimeoutMs({ config }: ConsumerInfo): number {
+  return Math.max(30, config.max_ack_pending + 10) * 1_000;
 }
 
 async function findSource(check: DeliveryCheck, subject: string): Promise<DueSource & { readonly target: string }> {

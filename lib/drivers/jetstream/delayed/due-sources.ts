@@ -53,6 +53,11 @@ interface Link {
 }
 
 const pollMs = 20;
+/**
+ * The target acks only after an idle second, or when this many events are pending. With the default of 1,000 a steady trickle
+ * stays unacked for minutes, and a failover repeats all of it. Source: nats-server 2.15.2 server/consumer.go (needFlowControl).
+ */
+const maxAckPending = 20;
 /** A source sends a heartbeat every second. */
 const healthyNs = 2_000 * nsPerMs;
 /** How far back the durable consumer starts when it takes over from a healthy plain source. */
@@ -262,6 +267,7 @@ function createConsumerConfig({ durable: { consumer }, transforms }: Link, start
     durable_name: consumer.name,
     deliver_subject: consumer.deliver_subject,
     ack_policy: 'flow_control',
+    max_ack_pending: maxAckPending,
     ...(filters.length === 1 ? { filter_subject: filters[0] } : { filter_subjects: filters }),
     ...start,
   };
