@@ -10,7 +10,6 @@ import { restoreReplacedMethods } from '../nest/metadata/replaced-methods.js';
 import { namedServiceToken } from '../nest/module/named-service.js';
 import type { NamedService } from '../nest/module/named-service.js';
 
-/** One handler of an app, as a document describes it. */
 export interface HandlerInfo {
   readonly subject: string;
   /** `Class.method`. */
@@ -19,13 +18,12 @@ export interface HandlerInfo {
   readonly contract: ContractRules | undefined;
 }
 
-/** What one client of an app publishes. */
 export interface ClientInfo {
   readonly name: string;
   readonly contract: ContractRules;
 }
 
-/** What an app's decorators and modules say; nothing of the app has to run for it. */
+/** Read from decorators and module metadata, without running the app. */
 export interface AppMetadata {
   readonly handlers: readonly HandlerInfo[];
   readonly clients: readonly ClientInfo[];
@@ -33,7 +31,7 @@ export interface AppMetadata {
   readonly unreadClients: number;
 }
 
-/** Reads the handlers and the clients' contracts of an app, also of one that was made with `preview: true`. */
+/** Reads the handlers and client contracts of an app, which may have been created with `preview: true`. */
 export function readAppMetadata(app: INestApplicationContext, defaults: StanSubscriptionOptions): AppMetadata {
   const handlers: HandlerInfo[] = [];
   const clients: ClientInfo[] = [];
@@ -52,7 +50,7 @@ export function readAppMetadata(app: INestApplicationContext, defaults: StanSubs
   return { handlers, clients, unreadClients };
 }
 
-/** In a document of several services it is not known to which of them a handler belongs. */
+/** If an app has several services, a handler cannot be attributed to one of them. */
 function getHandlerDefaults(modules: readonly NestModule[], defaults: StanSubscriptionOptions): HandlerDefaults {
   const services = modules.flatMap(
     ({ providers }) => (providers.get(namedServiceToken)?.instance as NamedService | undefined) ?? [],
@@ -61,7 +59,10 @@ function getHandlerDefaults(modules: readonly NestModule[], defaults: StanSubscr
   return { service: only?.service, subscription: { ...only?.subscription, ...defaults } };
 }
 
-/** Nest's token is a class, which an app on another copy of Nest does not know; its container has the modules too. */
+/**
+ * The injection token is a class, which an app on another copy of Nest does not recognize, so the container is tried
+ * first.
+ */
 function getModules(app: INestApplicationContext): ModulesContainer {
   const { container } = app as { readonly container?: { readonly getModules?: () => ModulesContainer } };
   return container?.getModules?.() ?? app.get(ModulesContainer);
@@ -73,7 +74,7 @@ type HandlerDefaults = Parameters<typeof serviceDefaults>[0];
 
 type ControllerClass = abstract new (...values: never[]) => object;
 
-/** Not by `instanceof`: another copy of this package, such as that of a bundled app, may have made the contract. */
+/** Avoids `instanceof`, since another copy of this package, as in a bundled app, may have created the contract. */
 function toClientInfo(provided: ClientContract | undefined): ClientInfo | undefined {
   const { definition } = (provided?.contract ?? {}) as Partial<EventContract<never, never>>;
   return definition === undefined ? undefined : { name: provided?.name ?? 'default', contract: definition };

@@ -5,26 +5,26 @@ import type { ClassSchemas, JsonSchema } from './json-schema.js';
 import { pointerTo } from './json-schema.js';
 
 /**
- * The schemas of classes with class-validator's decorators. `@IsOptional()` takes null, which the converter leaves out.
+ * Converts classes with class-validator decorators. Adds null to `@IsOptional()` properties, which the converter omits.
  * @throws AsyncApiError if class-validator-jsonschema is not installed
  */
 export async function loadClassSchemas(): Promise<ClassSchemas> {
   const converter = await loadConverter();
-  // Loaded here and not with the entry point: a service without classes in its contracts does without it.
+  // Loaded lazily, since a service without classes in its contracts need not install it.
   const { getMetadataStorage } = await import('class-validator');
   const storage = getMetadataStorage();
   const transformer = await loadTransformerStorage();
   const names = new Map<PayloadClass, string>();
   const named = new Map<string, JsonSchema>();
 
-  /** The name under which a class is described; a second class that is called the same gets a number. */
+  /** Returns the schema name of a class. A second class with the same name gets a numeric suffix. */
   const registerClass = (type: PayloadClass): string => {
     const known = names.get(type);
     if (known !== undefined) return known;
     let name = type.name;
     for (let next = 2; named.has(name); next += 1) name = `${type.name}.${next}`;
     names.set(type, name);
-    // Before its schema is made: it may refer to itself.
+    // Reserves the name first, since the class may refer to itself.
     named.set(name, true);
     named.set(name, toSchema(type));
     return name;
@@ -40,7 +40,7 @@ export async function loadClassSchemas(): Promise<ClassSchemas> {
     refPointerPrefix: pointerTo(''),
     classValidatorMetadataStorage: storage,
     ...(transformer !== undefined && { classTransformerMetadataStorage: transformer }),
-    // The converter's own refers to classes by their names, of which there may be several.
+    // The built-in converter refers to classes by name, and names may clash.
     additionalConverters: { nestedValidation },
   };
   const toSchema = (type: PayloadClass): JsonSchema =>
@@ -54,10 +54,10 @@ export async function loadClassSchemas(): Promise<ClassSchemas> {
   };
 }
 
-/** As much of class-validator-jsonschema as is used. */
+/** The part of class-validator-jsonschema that is used here. */
 interface Converter {
   validationMetadatasToSchemas(options: object): Readonly<Record<string, object>>;
-  /** One class, with what it inherits: a class without decorators of its own is not among the others. */
+  /** Includes inherited properties. The other method omits a class that has no decorators of its own. */
   targetConstructorToSchema(type: PayloadClass, options: object): object;
 }
 
@@ -67,12 +67,12 @@ interface PropertyMetadata {
   readonly propertyName: string;
 }
 
-/** As much of class-transformer's storage as is used. */
+/** The part of class-transformer's metadata storage that is used here. */
 interface TransformerStorage {
   findTypeMetadata(target: PayloadClass, propertyName: string): { readonly typeFunction: () => unknown } | undefined;
 }
 
-/** What a property is for the compiler if it has no class of its own. */
+/** The `design:type` of a property that has no class of its own. */
 const builtIns: readonly unknown[] = [Object, Array, String, Number, Boolean, Map, Set];
 
 async function loadConverter(): Promise<Converter> {
@@ -84,7 +84,7 @@ async function loadConverter(): Promise<Converter> {
   }
 }
 
-/** The classes of nested properties, as `@Type()` tells them; class-transformer exports it from this file alone. */
+/** Holds the `@Type()` of nested properties. class-transformer exports it only from this file. */
 async function loadTransformerStorage(): Promise<TransformerStorage | undefined> {
   const file = 'class-transformer/cjs/storage.js';
   const loaded = (await import(file).catch(() => ({}))) as {

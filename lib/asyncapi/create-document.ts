@@ -12,9 +12,9 @@ import { embed, pointerTo, toJsonSchema, withVersion } from './json-schema.js';
 import type { ClassSchemas, Definitions, JsonSchema } from './json-schema.js';
 
 /**
- * Describes an app's events by AsyncAPI 3.0.0: `receive` for each handler, `send` for each client's contract. Nothing of
- * the app has to run: an app made with `preview: true` is enough. The same app gives the same bytes.
- * @throws AsyncApiError (STAN_ASYNCAPI_FAILED): rejects with it if a payload cannot be written as JSON Schema
+ * Generates an AsyncAPI 3.0.0 document for an app, with a `receive` operation for each handler and `send` operations
+ * for each client's contract. The app need not run: `preview: true` is enough. The output is deterministic.
+ * @throws AsyncApiError (STAN_ASYNCAPI_FAILED): rejects with it if a payload cannot be converted to JSON Schema
  * @publicApi
  */
 export async function createAsyncApiDocument(
@@ -25,12 +25,12 @@ export async function createAsyncApiDocument(
 }
 
 /**
- * What a document says that an app does not know of itself.
+ * The parts of a document that cannot be read from the app.
  * @publicApi
  */
 export interface AsyncApiOptions {
   readonly info: { readonly title: string; readonly version: string; readonly description?: string };
-  /** `servers` of the document, as AsyncAPI 3 has them. */
+  /** The `servers` object of AsyncAPI 3. */
   readonly servers?: Readonly<
     Record<string, { readonly host: string; readonly protocol: string; readonly description?: string }>
   >;
@@ -59,7 +59,7 @@ export interface AsyncApiDocument {
 /** @publicApi */
 export interface AsyncApiChannel {
   readonly address: string;
-  /** Of a handler by pattern: a parameter for each wildcard. */
+  /** For a wildcard subject, one parameter per wildcard. */
   readonly parameters?: Readonly<Record<string, object>>;
   readonly messages: Readonly<Record<string, { readonly $ref: string }>>;
 }
@@ -81,13 +81,13 @@ export interface AsyncApiMessage {
   readonly 'x-schema-version': number;
 }
 
-/** What a document leaves open: payloads that only the compiler knows, and handlers without a contract. */
+/** A payload without a schema: it has only a compile-time type, or its handler has no contract. */
 export interface OpenPayload {
   readonly subject: string;
   readonly reason: string;
 }
 
-/** The same, with what it had to leave open. */
+/** Like {@link createAsyncApiDocument}, and also lists the payloads without a schema. */
 export async function describeApp(
   app: INestApplicationContext,
   options: AsyncApiOptions,
@@ -192,7 +192,7 @@ class DocumentWriter {
     return { $ref: `#/channels/${id}/messages/${messageName}` };
   }
 
-  /** Two contracts may say different things of one subject: each gets a message of its own. */
+  /** Two contracts may define one subject differently, so each gets its own message. */
   private addSchema(
     subject: string,
     wanted: string,
@@ -202,7 +202,7 @@ class DocumentWriter {
     const definitions: Definitions = new Map();
     const described = version === undefined ? undefined : toJsonSchema(version.schema, `"${subject}"`, this.classes);
     if (described === undefined) {
-      if (version !== undefined) this.open.push({ subject, reason: 'its payload is known to the compiler alone' });
+      if (version !== undefined) this.open.push({ subject, reason: 'its payload has only a compile-time type' });
       return { message: `${wanted}.open`, payload: {} };
     }
     const schema = finish(described);
@@ -284,7 +284,7 @@ function sorted<Value>(entries: readonly (readonly [string, Value])[]): Record<s
   return Object.fromEntries([...entries].sort(([a], [b]) => (a < b ? -1 : 1)));
 }
 
-/** Sorted keys all the way down: the same app gives the same bytes. */
+/** Sorts keys recursively, which makes the output deterministic. */
 function sortKeys(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(sortKeys);
   if (typeof value !== 'object' || value === null) return value;

@@ -6,11 +6,10 @@ import { resolvePointer } from './json-schema.js';
 import type { JsonSchema } from './json-schema.js';
 
 /**
- * Finds changes between two documents that break other services. `receive`: messages that were accepted must still be
- * accepted. `send`: messages must still match the older document. Titles, descriptions and the order of keys do not count.
- * A changed keyword that cannot be judged counts, and the change says so.
- * @throws AsyncApiError (STAN_ASYNCAPI_FAILED) that names the part of a document which is not as AsyncAPI 3.0.0 has it, or
- * what it refers to and does not have
+ * Finds the changes between two documents that break other services. For `receive`, messages that were accepted must
+ * still be accepted. For `send`, messages must still match the older document. Titles, descriptions and key order are
+ * ignored. A changed keyword that cannot be compared is reported as breaking.
+ * @throws AsyncApiError (STAN_ASYNCAPI_FAILED) if a document is not valid AsyncAPI 3.0.0 or has a dangling reference
  * @publicApi
  */
 export function findBreakingChanges(older: AsyncApiDocument, newer: AsyncApiDocument): BreakingChange[] {
@@ -18,13 +17,13 @@ export function findBreakingChanges(older: AsyncApiDocument, newer: AsyncApiDocu
 }
 
 /**
- * One change between two documents of an app that others notice.
+ * A change between two documents of an app that affects other services.
  * @publicApi
  */
 export interface BreakingChange {
   readonly subject: string;
   readonly action: 'send' | 'receive';
-  /** The message that it is about. */
+  /** The name of the affected message. */
   readonly message?: string;
   /** Where in the payload, such as `items.price`; empty for the payload itself. */
   readonly path: string;
@@ -60,7 +59,7 @@ function compareSent(older: AsyncApiDocument, newer: AsyncApiDocument): Breaking
     if (sent === undefined) return [{ ...base, reason: 'is no longer sent', isNotice: false }];
     return sent.flatMap(({ name, schema }) => {
       const problems = known.map((one) =>
-        // The event carries its version, so readers can tell a next version from the others.
+        // The event carries its version, so consumers can distinguish a new version from the others.
         checkInclusion({ schema, document: newer }, { schema: one.schema, document: older }).filter(
           ({ path }) => !isVersionField(path, one.version, { schema: one.schema, document: older }),
         ),
@@ -73,8 +72,8 @@ function compareSent(older: AsyncApiDocument, newer: AsyncApiDocument): Breaking
 }
 
 /**
- * Whether a path is the field that holds this version. Documents of earlier releases leave the field out, which their events have
- * all the same.
+ * Whether the path is the field that holds this version. Documents of earlier releases omit the field, although their
+ * events have it.
  */
 function isVersionField(path: string, version: unknown, { schema, document }: SchemaInDocument): boolean {
   const ref = getRef(schema);
@@ -89,7 +88,7 @@ interface NamedSchema {
   readonly version: unknown;
 }
 
-/** Follows references wherever AsyncAPI 3 allows them: a document that was written by hand uses all of its shapes. */
+/** Follows references wherever AsyncAPI 3 allows them, since hand-written documents use all of its forms. */
 function messagesBySubject(
   document: AsyncApiDocument,
   action: AsyncApiOperation['action'],
@@ -103,7 +102,7 @@ function messagesBySubject(
     const { address } = channel;
     if (address !== undefined && address !== null && typeof address !== 'string')
       throw wrongPart(`the channel of ${at}`, 'an address', address);
-    // Without an address, which is known at run time alone, the channel has its name.
+    // A channel whose address is only known at run time is identified by its name.
     const subject = address ?? refName(reference) ?? name;
     const messages = found.get(subject) ?? [];
     found.set(subject, messages);
@@ -117,7 +116,7 @@ function messagesBySubject(
   return found;
 }
 
-/** An operation without `messages` is about all messages of its channel. */
+/** An operation without `messages` covers all messages of its channel. */
 function getMessages(document: AsyncApiDocument, operation: Part, channel: Part, at: string): [string, Part][] {
   const { messages } = operation;
   const channelPath = `a message of the channel of ${at}`;
@@ -137,7 +136,7 @@ function getMessages(document: AsyncApiDocument, operation: Part, channel: Part,
 
 type Part = Readonly<Record<string, unknown>>;
 
-/** The named parts of a part, such as the operations of a document; none if it has no such list. */
+/** The entries of a map, such as the operations of a document; empty if the map is missing. */
 function getParts(document: AsyncApiDocument, of: object, name: string, at: string): [string, Part][] {
   const parts: unknown = Object.hasOwn(of, name) ? (of as Part)[name] : undefined;
   if (parts === undefined) return [];
@@ -153,7 +152,7 @@ function resolveRef(document: AsyncApiDocument, reference: unknown, at: string):
   return dereference(document, reference, at);
 }
 
-/** What stands at the end of a chain of references. */
+/** Follows a chain of references to its end. */
 function dereference(document: AsyncApiDocument, value: unknown, at: string): Part {
   const seen = new Set<string>();
   let part = value;
@@ -181,7 +180,7 @@ function getRef(value: unknown): string | undefined {
   return typeof ref === 'string' ? ref : undefined;
 }
 
-/** The name of what a reference points at. */
+/** The last segment of a reference. */
 function refName(value: unknown): string | undefined {
   const ref = getRef(value);
   return ref?.slice(ref.lastIndexOf('/') + 1);
@@ -198,7 +197,7 @@ function expectArray(value: unknown, at: string): readonly unknown[] {
 
 function wrongPart(at: string, wanted: string, got: unknown): AsyncApiError {
   const shown = got === undefined ? 'nothing' : JSON.stringify(got).slice(0, 60);
-  return new AsyncApiError(`${at}: ${wanted} is wanted, got ${shown}`);
+  return new AsyncApiError(`${at}: ${wanted} is expected, got ${shown}`);
 }
 
 function isPart(value: unknown): value is Part {

@@ -1,4 +1,4 @@
-/* The entry point nestjs-stan/asyncapi: documents of an app's events, and what breaks between two of them. */
+/* The entry point nestjs-stan/asyncapi: generates AsyncAPI documents and finds breaking changes between them. */
 export { createAsyncApiDocument } from './create-document.js';
 export type {
   AsyncApiChannel,

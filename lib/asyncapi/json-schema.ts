@@ -11,7 +11,7 @@ export type Definitions = Map<string, JsonSchema>;
 
 const target = 'draft-07';
 
-/** What is known of classes, loaded once if a document has one. */
+/** Converts classes to schemas. Loaded only if a contract contains a class. */
 export interface ClassSchemas {
   toSchema(type: PayloadClass): JsonSchema;
   /** The schema of a class that another schema refers to. */
@@ -19,8 +19,8 @@ export interface ClassSchemas {
 }
 
 /**
- * The JSON Schema of what a publisher gives for a schema; `undefined` if it is known to the compiler alone.
- * @throws AsyncApiError if the library has none, or cannot express it
+ * The JSON Schema of a schema's input type; `undefined` for a compile-time type.
+ * @throws AsyncApiError if the schema's library cannot produce one
  */
 export function toJsonSchema(
   schema: PayloadSchema,
@@ -34,10 +34,10 @@ export function toJsonSchema(
   return found;
 }
 
-/** How the schemas of a library can be written after all. */
+/** How to get JSON Schema support from each library. */
 const remedies: ReadonlyMap<string, string> = new Map([
-  ['valibot', 'wrap it by toStandardJsonSchema() of @valibot/to-json-schema'],
-  ['zod', 'make it with zod 4.2 or later, and not with zod/v3 or zod/mini'],
+  ['valibot', 'wrap it in toStandardJsonSchema() from @valibot/to-json-schema'],
+  ['zod', 'use zod 4.2 or later, not zod/v3 or zod/mini'],
 ]);
 
 function standardJsonSchema(schema: Extract<PayloadSchema, { '~standard': unknown }>, name: string): JsonSchema {
@@ -56,8 +56,8 @@ function standardJsonSchema(schema: Extract<PayloadSchema, { '~standard': unknow
 }
 
 /**
- * Makes a schema, which was a document of its own, a part of another: its definitions move to `#/components/schemas`, and
- * `#` becomes the schema's own name.
+ * Embeds a standalone schema in a document: its definitions move to `#/components/schemas`, and `#` becomes the
+ * schema's own name.
  */
 export function embed(schema: JsonSchema, name: string, definitions: Definitions): JsonSchema {
   if (typeof schema === 'boolean') return schema;
@@ -75,8 +75,8 @@ export function embed(schema: JsonSchema, name: string, definitions: Definitions
 }
 
 /**
- * The schema of what is published in one of several versions, so that no event fits two of them. From version 2 on the publisher
- * puts the number of the version beside the schema's own properties; in version 1 it leaves the field out.
+ * Adds the version field to a schema, so that no event matches two versions. From version 2 on, the publisher adds the
+ * version number next to the schema's own properties; in version 1 it omits the field.
  */
 export function withVersion(schema: JsonSchema, field: string, version: number): JsonSchema {
   if (typeof schema === 'boolean') return schema;
@@ -97,10 +97,10 @@ export function withVersion(schema: JsonSchema, field: string, version: number):
   return changed;
 }
 
-/** References on the way to another one; more of them are a circle. */
+/** A longer chain of references is treated as a cycle. */
 const maxRefDepth = 20;
 
-/** What a reference such as `#/components/schemas/ticket` points at in a document; `undefined` if there is nothing. */
+/** Resolves a reference such as `#/components/schemas/ticket`; `undefined` if it is dangling. */
 export function resolvePointer(document: unknown, ref: string, depth = 0): unknown {
   if (!ref.startsWith('#') || depth > maxRefDepth) return undefined;
   return ref
@@ -110,7 +110,7 @@ export function resolvePointer(document: unknown, ref: string, depth = 0): unkno
     .reduce<unknown>((node, part) => {
       const name = decodePointer(part);
       if (typeof node !== 'object' || node === null) return undefined;
-      // The names are the document's own, so nothing inherited counts.
+      // The names come from the document, so inherited properties are ignored.
       if (Object.hasOwn(node, name)) return (node as Record<string, unknown>)[name];
       const next = '$ref' in node && typeof node.$ref === 'string' ? node.$ref : undefined;
       return next === undefined ? undefined : resolvePointer(document, `${next}/${part}`, depth + 1);
@@ -121,7 +121,6 @@ function omitDialect(schema: Exclude<JsonSchema, boolean>): Record<string, unkno
   return Object.fromEntries(Object.entries(schema).filter(([key]) => key !== '$schema'));
 }
 
-/** Where a schema of a document stands. */
 export function pointerTo(name: string): string {
   return `#/components/schemas/${name}`;
 }
@@ -134,7 +133,7 @@ function decodePercents(part: string): string {
   try {
     return decodeURIComponent(part);
   } catch {
-    // A name that was written as it is, such as "100%".
+    // The name was not percent-encoded, as in "100%".
     return part;
   }
 }

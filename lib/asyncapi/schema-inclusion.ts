@@ -1,7 +1,6 @@
 import { resolvePointer } from './json-schema.js';
 import type { JsonSchema } from './json-schema.js';
 
-/** Keywords that are understood. */
 const supportedKeywords = new Set([
   ...['type', 'enum', 'const', 'anyOf', 'oneOf', 'allOf', '$ref'],
   ...[
@@ -18,8 +17,8 @@ const supportedKeywords = new Set([
   ...['minLength', 'maxLength', 'pattern', 'format', 'minProperties', 'maxProperties'],
 ]);
 /**
- * Keywords that limit values and are not understood: they must stay as they are. Any other keyword is an annotation, such as
- * `description`, `example` or `x-owner`, and promises nothing.
+ * Keywords that constrain values but cannot be compared, so they must not change. Any other keyword is an annotation,
+ * such as `description`, `example` or `x-owner`, and is ignored.
  */
 const opaqueKeywords = new Set([
   ...['not', 'if', 'then', 'else', 'contains', 'minContains', 'maxContains', 'prefixItems', 'unevaluatedItems'],
@@ -33,8 +32,8 @@ const upperBounds = ['maximum', 'exclusiveMaximum', 'maxLength', 'maxItems', 'ma
 const allTypes = ['null', 'boolean', 'object', 'array', 'number', 'string'];
 
 /**
- * Whether everything that `narrow` describes is allowed by `wide`; what is not, with its place. A property that `narrow`
- * does not describe counts as absent.
+ * Checks that `wide` accepts every value that `narrow` describes, and returns the violations with their paths. A
+ * property that `narrow` does not describe is treated as absent.
  */
 export function checkInclusion(narrow: SchemaInDocument, wide: SchemaInDocument): InclusionProblem[] {
   return new Inclusion(narrow.document, wide.document).check(narrow.schema, wide.schema, '');
@@ -46,7 +45,7 @@ export interface SchemaInDocument {
   readonly document: object;
 }
 
-/** Why the other schema may refuse a value that the first one allows. */
+/** Why `wide` may reject a value that `narrow` allows. */
 export interface InclusionProblem {
   readonly path: string;
   readonly reason: string;
@@ -55,7 +54,7 @@ export interface InclusionProblem {
 type Keywords = Readonly<Record<string, unknown>>;
 
 class Inclusion {
-  /** Pairs that are being compared: a recursive schema fits if everything around the recursion does. */
+  /** The pairs on the current path. A recursive schema is included if everything outside the recursion is. */
   private readonly open = new Set<string>();
 
   constructor(
@@ -196,7 +195,7 @@ class Inclusion {
 
   private resolve(schema: JsonSchema, document: SchemaInDocument['document']): Keywords | undefined {
     const seen = new Set<string>();
-    // A document that was written by hand may have anything here.
+    // A hand-written document may contain anything here.
     let found: unknown = schema;
     while (typeof found === 'object' && found !== null && '$ref' in found && typeof found.$ref === 'string') {
       if (seen.has(found.$ref)) return undefined;
@@ -239,14 +238,14 @@ const typesByKeyword: Readonly<Record<string, readonly string[]>> = {
   maxProperties: ['object'],
 };
 
-/** A bound of strings says nothing about numbers. */
+/** Whether a keyword applies to the schema's types: `minLength` does not constrain numbers. */
 function concerns(key: string, narrow: Keywords): boolean {
   const types = typesByKeyword[key] ?? ['number', 'integer'];
   return getTypes(narrow).some((type) => types.includes(type));
 }
 
 function mergeTwo(a: Keywords, b: Keywords): Keywords {
-  // By a map: a property may be called `__proto__`.
+  // Uses a Map, since a property may be named `__proto__`.
   const properties = new Map(Object.entries(getProperties(a)));
   for (const [name, schema] of Object.entries(getProperties(b))) {
     const known = properties.get(name);
@@ -318,12 +317,12 @@ function same(a: unknown, b: unknown): boolean {
   return JSON.stringify(sortDeep(a)) === JSON.stringify(sortDeep(b));
 }
 
-/** Whether two schemas are the same but for their annotations. */
+/** Whether two schemas are equal apart from their annotations. */
 function sameSchema(a: unknown, b: unknown): boolean {
   return same(withoutAnnotations(a), withoutAnnotations(b));
 }
 
-/** Keywords whose value has schemas under names of its own. */
+/** Keywords whose value maps names to schemas. */
 const schemaMaps = new Set(['properties', 'patternProperties', 'dependentSchemas', 'dependencies']);
 
 function withoutAnnotations(schema: unknown): unknown {

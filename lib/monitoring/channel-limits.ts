@@ -2,7 +2,7 @@ import { covers } from '../core/options/subject-patterns.js';
 import type { ChannelLimits, Storez } from './streaming-types.js';
 
 /**
- * The limits of one channel: those of the narrowest pattern that it matches, which hold what they inherit already.
+ * The limits of the narrowest pattern that matches the channel. The server has already applied inheritance to them.
  * Source: nats-streaming-server 0.25.6 stores/limits.go (applyInheritance), stores/common.go (getChannelLimits).
  */
 export function getChannelLimits({ limits }: Pick<Storez, 'limits'>, channel: string): ChannelLimits {

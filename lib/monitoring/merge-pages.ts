@@ -1,11 +1,11 @@
 import type { Channelsz, Clientsz, Clientz, Storez } from './streaming-types.js';
 
 /*
- * One answer for several servers that share the channels of a system. Each of them knows all clients, and its own
- * subscriptions. Source: nats-streaming-server 0.25.6 server/partitions.go.
+ * Merges the responses of partitioned servers. Each knows all clients, but only its own channels and subscriptions.
+ * Source: nats-streaming-server 0.25.6 server/partitions.go.
  */
 
-/** Which rows of the whole list are wanted; each server was asked for all rows up to their end. */
+/** The requested rows of the merged list. Each server was queried for all rows up to the end of this range. */
 interface Range {
   readonly offset: number;
   readonly limit: number;
@@ -65,5 +65,5 @@ function sortBy<Row>(rows: readonly Row[], getKey: (row: Row) => string): Row[] 
   return [...rows].sort((one, other) => (getKey(one) < getKey(other) ? -1 : 1));
 }
 
-/** Somebody has answered, or the question has failed. */
+/** There is at least one response, or the request would have failed. */
 const getFirst = <Body>(responses: readonly Body[]): Body => responses[0] as Body;

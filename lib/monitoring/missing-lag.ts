@@ -2,7 +2,7 @@ import type { ChannelSource } from '../core/channel-info.js';
 import { MonitoringNotSetError } from '../core/errors/stores-and-tools.js';
 import { StanLag } from './stan-lag.js';
 
-/** The lag of a STAN server whose monitoring port is not known: each call fails and names the option to set. */
+/** Stands in if the STAN monitoring port is not configured: each call fails and names the option to set. */
 export class MissingLag extends StanLag {
   constructor() {
     super({ server: { channelSource: () => unknownChannels } });

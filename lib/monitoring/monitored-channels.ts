@@ -2,7 +2,7 @@ import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/chan
 import type { StanMonitoring } from './stan-monitoring.js';
 import type { Channelz, Subscriptionz } from './streaming-types.js';
 
-/** The channels of a STAN server, as its monitoring port tells them. */
+/** Reads the channels of a STAN server from its monitoring port. */
 export class MonitoredChannels implements ChannelSource {
   constructor(private readonly monitoring: StanMonitoring) {}
 
@@ -29,7 +29,7 @@ function toChannelInfo(channel: Channelz): ChannelInfo {
   };
 }
 
-/** The rows that are one subscription, by what tells it from the others of its channel. */
+/** Groups the rows of a channel by subscription; a queue group has one row per member. */
 export function groupRows(rows: readonly Subscriptionz[]): Map<string, Subscriptionz[]> {
   const groups = new Map<string, Subscriptionz[]>();
   for (const row of rows) {
@@ -44,8 +44,8 @@ export function groupRows(rows: readonly Subscriptionz[]): Map<string, Subscript
 }
 
 /**
- * A group was sent events up to the highest sequence of any member. Events that the channel's limits have dropped can no
- * longer be sent.
+ * A queue group's position is the highest `last_sent` of its members. Events that the channel's limits have dropped can
+ * no longer be delivered.
  */
 function computeLag(channel: Channelz, rows: readonly Subscriptionz[]): SubscriptionFacts {
   const lastSent = Math.max(...rows.map((row) => row.last_sent));
@@ -84,13 +84,13 @@ function getIdentity([row]: readonly Subscriptionz[]): Pick<
   if (row === undefined) return {};
   const { queue_name: queueName, durable_name: durableName, client_id: clientId, is_durable: isDurable } = row;
   if (!isSet(queueName)) return { clientId, ...(isSet(durableName) && { durableName }) };
-  // The durable name has no ":", the name of the group may have some.
+  // The durable name cannot contain ":", but the group name can.
   const colon = isDurable ? queueName.indexOf(':') : -1;
   if (colon === -1) return { queueGroup: queueName };
   return { queueGroup: queueName.slice(colon + 1), durableName: queueName.slice(0, colon) };
 }
 
-/** The server leaves a name out, the embedded broker too; an empty one is none. */
+/** Servers omit an unset name; an empty one is treated as unset too. */
 function isSet(name: string | undefined): name is string {
   return name !== undefined && name !== '';
 }

@@ -4,10 +4,10 @@ import type { Endpoint } from './monitoring-request.js';
 import { requestEndpoint } from './monitoring-request.js';
 import type { Serverz } from './streaming-types.js';
 
-/** An election takes about as long. */
+/** About as long as a leader election takes. */
 const pollIntervalMs = 250;
 
-/** How long the others may take to contradict the server that says it is in charge. */
+/** Once a server claims to be the leader, how long the others have to contradict it. */
 const leaderGraceMs = 300;
 
 interface ServerStatus {
@@ -16,15 +16,15 @@ interface ServerStatus {
 }
 
 /**
- * The STAN servers of one system. Of a cluster, and of a fault tolerance group, the one in charge answers: what the others
- * say of positions lags behind. Servers that share the channels (`partitioning`) all answer.
+ * The STAN servers of one deployment. In a cluster or fault tolerance group only the leader is queried, since the
+ * positions on the others lag behind. With `partitioning`, all servers are queried.
  */
 export class MonitoredServers {
   constructor(private readonly endpoints: readonly Endpoint[]) {}
 
   /**
-   * The servers to ask: one, or those that share the channels.
-   * @throws MonitoringError (STAN_MONITORING_FAILED) if it is not clear which servers these are
+   * The servers to query: the leader, or all partitions.
+   * @throws MonitoringError (STAN_MONITORING_FAILED) if they cannot be determined
    */
   async getActive(): Promise<readonly Endpoint[]> {
     return this.endpoints.length === 1 ? this.endpoints : this.findActive();
@@ -40,19 +40,22 @@ export class MonitoredServers {
       if (leaders.length === 1) return leaders.map(({ endpoint }) => endpoint);
       const isGroup = seen.some(({ serverz: { role, state } }) => role !== undefined || state !== 'STANDALONE');
       if (!isGroup) {
-        // The channels of a server that does not answer would be missing.
+        // The channels of an unreachable partition would be missing.
         if (failure !== undefined) throw failure;
         return [...new Map(seen.map((one) => [one.serverz.server_id, one.endpoint])).values()];
       }
       if (systemClock.nowMs() > deadline)
         throw this.disagreement(
-          leaders.length === 0 ? 'none of them is in charge' : 'several say that they are in charge',
+          leaders.length === 0 ? 'none of them is the leader' : 'several claim to be the leader',
         );
       await new Promise<void>((resolve) => void systemClock.after(pollIntervalMs, resolve));
     }
   }
 
-  /** What they say of themselves. A machine that is gone is silent for long: once one is in charge, the others get little time. */
+  /**
+   * Fetches every server's status. A dead host takes long to time out, so once a leader responds the rest get
+   * `leaderGraceMs`.
+   */
   private async pollAll(): Promise<{ readonly seen: readonly ServerStatus[]; readonly failure: Error | undefined }> {
     const seen: ServerStatus[] = [];
     let failure: Error | undefined;
@@ -88,5 +91,5 @@ async function fetchStatus(endpoint: Endpoint): Promise<ServerStatus> {
   const response = await requestEndpoint(endpoint, 'serverz', {});
   const serverz = response.body as Partial<Serverz> | undefined;
   if (serverz?.server_id !== undefined) return { endpoint, serverz };
-  throw new MonitoringError(response.url, 'an answer without "server_id"', { status: response.status });
+  throw new MonitoringError(response.url, 'a response without "server_id"', { status: response.status });
 }

@@ -4,8 +4,8 @@ import { MonitoringError } from '../core/errors/stores-and-tools.js';
 const expectedStatuses: readonly number[] = [200, 204, 404];
 
 /**
- * Asks one endpoint; resolves for 200, 204 and 404.
- * @throws MonitoringError (STAN_MONITORING_FAILED) for any other status, no answer in time, or no connection
+ * Requests one endpoint; resolves for the statuses 200, 204 and 404.
+ * @throws MonitoringError (STAN_MONITORING_FAILED) for any other status, a timeout or a connection error
  */
 export async function requestEndpoint(
   { url, timeoutMs }: Endpoint,
@@ -40,11 +40,11 @@ export interface MonitoringResponse {
   readonly url: string;
   readonly status: number;
   readonly text: string;
-  /** `undefined` if the answer is no JSON object, as for 404. */
+  /** `undefined` if the body is not a JSON object, as with 404. */
   readonly body: Readonly<Record<string, unknown>> | undefined;
 }
 
-/** fetch refuses a URL with credentials in it, so they go into a header. */
+/** fetch rejects a URL with credentials, so they go into a header. */
 function buildRequest(base: URL, path: string, query: Query): { target: URL; headers: Record<string, string> } {
   const target = new URL(base);
   const { username, password } = base;
@@ -61,7 +61,7 @@ function buildRequest(base: URL, path: string, query: Query): { target: URL; hea
 
 function describeFailure(error: unknown, timeoutMs: number): string {
   const isLate = isError(error) && error.name === 'TimeoutError';
-  return isLate ? `no answer within ${timeoutMs} ms` : errorText(error);
+  return isLate ? `no response within ${timeoutMs} ms` : errorText(error);
 }
 
 function toObject(text: string): MonitoringResponse['body'] {
@@ -69,7 +69,7 @@ function toObject(text: string): MonitoringResponse['body'] {
     const value: unknown = JSON.parse(text);
     return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : undefined;
   } catch {
-    // The caller refuses the answer, naming the endpoint; if the answer is 404, plain text is what comes.
+    // A 404 has a plain-text body. In other cases the caller throws an error that names the endpoint.
     return undefined;
   }
 }

@@ -19,8 +19,8 @@ import { isHttpUrls } from './monitoring-options.js';
 import { StanMonitoring } from './stan-monitoring.js';
 
 /**
- * Where the numbers come from, and how old they may be. With `driver: jetstream()` beside them, the connection options of
- * a client (`servers`, `connection` …) say where JetStream is.
+ * Where lag is read from, and how long it is cached. With `driver: jetstream()`, the connection options of a client
+ * (`servers`, `connection` …) are accepted too.
  * @publicApi
  */
 export class StanLagOptions {
@@ -40,8 +40,8 @@ export class StanLagOptions {
   @Expect('a ServerStan', (value) => isObject(value) && 'channelSource' in value)
   readonly server?: LagServer | undefined = undefined;
   /**
-   * How old an answer may be: calls for the same subject within this time share one request.
-   * Unit: milliseconds, 0 to 2147483647; 0 shares only what is under way.
+   * How long a response is cached: calls for the same subject within this time share one request.
+   * Unit: milliseconds, 0 to 2147483647; with 0, only concurrent calls share a request.
    * @defaultValue 2000
    */
   @ExpectWholeNumber({ min: 0 })
@@ -49,7 +49,7 @@ export class StanLagOptions {
 }
 
 /**
- * A server that can tell the lag of its own broker: a `ServerStan` on JetStream.
+ * A server that can read the lag from its own broker: a `ServerStan` on JetStream.
  * @publicApi
  */
 export interface LagServer {
@@ -59,7 +59,7 @@ export interface LagServer {
 
 interface ChannelResult {
   readonly channel: ChannelInfo | undefined;
-  /** Subscriptions that are not known, since their servers are away. */
+  /** Subscriptions whose state is unknown because their servers are down. */
   readonly unavailable: readonly string[];
 }
 
@@ -70,9 +70,9 @@ interface CacheEntry {
 }
 
 /**
- * How far subscriptions are behind, exactly, from the server itself: events that were sent and are not acked count, events
- * that the channel's limits have dropped do not. On STAN it asks the monitoring port, with `driver: jetstream()`
- * JetStream.
+ * Reads consumer lag from the server. It includes events that were delivered but not acked, and excludes events that
+ * the channel's limits have dropped. Uses the monitoring port on STAN, and the JetStream API with `driver:
+ * jetstream()`.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) from the constructor
  * @publicApi
  */
@@ -97,33 +97,34 @@ export class StanLag {
   }
 
   /**
-   * The lag of one subscription, or `undefined` if the server knows no such one. If several clients have a durable
-   * of this name and no client id is given, that of the one which is furthest behind.
+   * The lag of one subscription, or `undefined` if it does not exist. If several clients have a durable of this name
+   * and no client id is given, returns the largest lag.
    * @throws MonitoringError (STAN_MONITORING_FAILED)
    */
   async of(subject: string, who: LagOf): Promise<SubscriptionLag | undefined> {
     const { channel, unavailable } = await this.channel(subject);
     const found = channel === undefined ? undefined : findSubscription(channel, who);
-    // It may be the one that is away: this rejects then.
+    // The subscription may be one of the unavailable ones, in which case this rejects.
     if (found === undefined && unavailable.length > 0) await findListedChannel(await this.source(), subject);
     return found === undefined ? undefined : toLag(found);
   }
 
   /**
-   * The lag of every subscription of every channel, page after page; asked again each time.
-   * @throws MonitoringError (STAN_MONITORING_FAILED), at the end if the servers with some of them are away
+   * The lag of every subscription of every channel, fetched page by page and not cached.
+   * @throws MonitoringError (STAN_MONITORING_FAILED), after the last result if the servers of some subscriptions are
+   * down
    */
   async *all(): AsyncGenerator<SubscriptionLag, void, undefined> {
     const source = await this.source();
     for await (const { subscriptions } of source.channels()) yield* subscriptions.map(toLag);
   }
 
-  /** Ends the connection to JetStream that it has opened, if any. */
+  /** Closes its JetStream connection, if it has opened one. */
   async close(): Promise<void> {
     await this.driver?.close();
   }
 
-  /** Opens a connection when it is first asked. */
+  /** Connects on first use. */
   private connecting(options: Partial<StanConnectionOptions>): () => Promise<ChannelSource> {
     const given = Object.fromEntries(
       getOptionNames(StanConnectionOptions).map((name) => [name, options[name as never]]),
@@ -148,7 +149,7 @@ export class StanLag {
     this.cache.set(subject, entry);
     result.then(
       () => (entry.isSettled = true),
-      // The next to ask tries again.
+      // Failures are not cached.
       () => this.cache.get(subject) === entry && this.cache.delete(subject),
     );
     return result;
@@ -170,11 +171,11 @@ export class StanLag {
 }
 
 function getChannelSource(server: LagServer, monitoring: StanMonitoring): ChannelSource {
-  // A STAN server does not answer clients about its channels.
+  // STAN exposes its channels only on the monitoring port.
   return (server.channelSource() as ChannelSource | undefined) ?? new MonitoredChannels(monitoring);
 }
 
-/** Without what only an operator asks for. */
+/** Drops the fields that only the CLI uses. */
 function toLag(info: SubscriptionFacts): SubscriptionLag {
   const { subject, queueGroup, durableName, clientId, members, isOffline, behind, unacked, total, lost, lastSent } =
     info;

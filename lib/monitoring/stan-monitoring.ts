@@ -7,12 +7,13 @@ import type { MonitoringResponse, Query } from './monitoring-request.js';
 import { requestEndpoint } from './monitoring-request.js';
 import type { Channelsz, Channelz, Clientsz, Clientz, Page, Serverz, Storez } from './streaming-types.js';
 
-/** What the server itself takes if no limit is given (defaultMonitorListLimit). */
+/** The server's default limit (defaultMonitorListLimit). */
 const pageSize = 1_024;
 
 /**
- * A client of the server's monitoring endpoints, in the server's own words: what it says is returned as it is. Each
- * method asks once, of a cluster the server in charge, and rejects with a MonitoringError (STAN_MONITORING_FAILED) if the answer is not as it should be.
+ * A typed client for the server's monitoring endpoints, which returns their responses unchanged. In a cluster it
+ * queries the leader. Methods do not retry, and reject with a MonitoringError (STAN_MONITORING_FAILED) on an unexpected
+ * response.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) from the constructor
  * @publicApi
  */
@@ -24,14 +25,14 @@ export class StanMonitoring {
     this.servers = new MonitoredServers(splitUrls(url).map((one) => ({ url: new URL(one), timeoutMs })));
   }
 
-  /** The server as a whole; the first one of those that share the channels. */
+  /** General server information; with partitioning, that of the first server. */
   async serverz(): Promise<Serverz> {
     const [response] = await this.request('serverz');
     return expectBody<Serverz>(response, 'version');
   }
 
   /**
-   * The ids of those that answer: more than one if they share the channels.
+   * The ids of the active servers; more than one with partitioning.
    * @internal
    */
   async serverIds(): Promise<string[]> {
@@ -39,8 +40,8 @@ export class StanMonitoring {
   }
 
   /**
-   * Whether this server is the active one of a fault tolerance group; false for a standby, and for a server that belongs to
-   * no such group. Of a raft cluster `serverz()` tells, by `role`.
+   * Whether this server is the active member of a fault tolerance group; false for a standby, and outside such a group.
+   * For a raft cluster, see `role` in `serverz()`.
    */
   async isFTActive(): Promise<boolean> {
     const [{ status, url }] = await this.request('isFTActive');
@@ -48,7 +49,7 @@ export class StanMonitoring {
     return status === 200;
   }
 
-  /** The store, its limits and what is in it. */
+  /** The store's type, limits and totals. */
   async storez(): Promise<Storez> {
     return mergeStores((await this.request('storez')).map((response) => expectBody<Storez>(response, 'limits')));
   }
@@ -58,7 +59,7 @@ export class StanMonitoring {
     return this.requestPage<Clientsz>('clientsz', query, 'clients', mergeClients);
   }
 
-  /** One client, or `undefined` if the server knows none of this id. */
+  /** One client, or `undefined` if it does not exist. */
   async clientz(clientId: string, query: RowQuery = {}): Promise<Clientz | undefined> {
     const responses = await this.request('clientsz', { client: clientId, ...toPageParams(query) });
     const known = responses
@@ -67,12 +68,12 @@ export class StanMonitoring {
     return known.length === 0 ? undefined : known.reduce(mergeClient);
   }
 
-  /** One page of the channels, sorted by name: their names, or, with subscriptions asked for, the channels themselves. */
+  /** One page of the channels, sorted by name: only their names, or their details if `subscriptions` is set. */
   async channelsz(query: PageQuery = {}): Promise<Channelsz> {
     return this.requestPage<Channelsz>('channelsz', query, 'total', mergeChannels);
   }
 
-  /** One channel, or `undefined` if the server has none of this name. */
+  /** One channel, or `undefined` if it does not exist. */
   async channelz(name: string, query: RowQuery = {}): Promise<Channelz | undefined> {
     const responses = await this.request('channelsz', { channel: name, ...toPageParams(query) });
     const known = responses.find((response) => !isUnknown(response, 'Channel'));
@@ -88,7 +89,10 @@ export class StanMonitoring {
     }
   }
 
-  /** All channels with their subscriptions, page by page. One made or deleted meanwhile may be missing or come twice. */
+  /**
+   * All channels with their subscriptions, page by page. A channel that is created or deleted meanwhile may cause
+   * another to be missed or repeated.
+   */
   async *channels(): AsyncGenerator<Channelz, void, undefined> {
     for (let offset = 0; ; offset += pageSize) {
       const { channels = [], total } = await this.channelsz({ subscriptions: true, limit: pageSize, offset });
@@ -97,7 +101,7 @@ export class StanMonitoring {
     }
   }
 
-  /** One answer, or one from each of the servers that share the channels. */
+  /** One response, or one per partition. */
   private async request(
     path: string,
     query: Query = {},
@@ -126,11 +130,11 @@ export class StanMonitoring {
 }
 
 /**
- * Which page of a list, and whether each row comes with its subscriptions. Left out: the first 1024 rows, without.
+ * Selects a page of a list. The default is the first 1024 rows, without subscriptions.
  * @publicApi
  */
 export interface PageQuery {
-  /** Rows at most: a whole number from 1. */
+  /** The maximum number of rows: a whole number from 1. */
   readonly limit?: number;
   /** Rows to skip: a whole number from 0. */
   readonly offset?: number;
@@ -147,16 +151,16 @@ function toPageParams({ limit, offset, subscriptions }: PageQuery): Query {
   return { limit, offset, subs: subscriptions === true ? 1 : undefined };
 }
 
-/** Another HTTP service answers too: the expected field shows that this is a monitoring port. */
+/** Checks for a known field, since the URL may point at some other HTTP service. */
 function expectBody<Body>(response: MonitoringResponse, field: keyof Body & string): Body {
   if (response.status !== 200)
     throw new MonitoringError(response.url, `HTTP ${response.status}`, { status: response.status });
   if (response.body?.[field] === undefined)
-    throw new MonitoringError(response.url, `an answer without "${field}"`, { status: 200 });
+    throw new MonitoringError(response.url, `a response without "${field}"`, { status: 200 });
   return response.body as unknown as Body;
 }
 
-/** The server says which kind of row it does not know; any other 404 comes from a port that is not its own. */
+/** The server's own 404 names the missing client or channel. Any other 404 comes from a different service. */
 function isUnknown({ status, text }: MonitoringResponse, kind: 'Client' | 'Channel'): boolean {
   return status === 404 && text.startsWith(`${kind} `);
 }

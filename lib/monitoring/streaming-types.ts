@@ -1,6 +1,6 @@
 /*
- * What the server says under /streaming, with the server's own field names, so that its documentation and its answers
- * in a browser read the same. Source: nats-streaming-server 0.25.6 server/monitor.go.
+ * The responses under /streaming, with the server's own field names so that they match its documentation. Source:
+ * nats-streaming-server 0.25.6 server/monitor.go.
  */
 
 /**
@@ -15,8 +15,8 @@ export interface Serverz {
   /** `STANDALONE`, `CLUSTERED`, `FT_ACTIVE`, `FT_STANDBY`, `FAILED`, `SHUTDOWN`; more in `StanMonitoring.isFTActive()`. */
   readonly state: string;
   /**
-   * In a raft cluster `Leader`, `Follower`, `Candidate` or `Shutdown`. Only the leader serves; what a follower says of
-   * clients and subscriptions lags behind, and its `pending_count` and `last_sent` are not the leader's.
+   * In a raft cluster: `Leader`, `Follower`, `Candidate` or `Shutdown`. Only the leader serves clients. A follower's
+   * clients and subscriptions lag behind, and its `pending_count` and `last_sent` differ from the leader's.
    */
   readonly role?: string;
   readonly node_id?: string;

@@ -1,9 +1,8 @@
-/** Subjects with a value of their own in metrics. */
 const maxSubjects = 200;
 
 /**
- * Subjects as values in metrics: an app that makes up a subject per event must not grow them without end. The first 200
- * have a value of their own, all others are `other`.
+ * Bounds the cardinality of the subject label, for apps that use a subject per event. The first 200 subjects keep their
+ * name, and the rest are reported as `other`.
  */
 export class BoundedSubjects {
   private readonly known = new Set<string>();

@@ -41,7 +41,7 @@ describe.skipIf(!findRealServer())('a real nats-streaming-server', () => {
   it('names the permission that a user lacks to hear whether its events are stored', async () => {
     const broker = await startWithUser(['_STAN.>', '_INBOX.>'], ['_INBOX.>']);
     const { log } = await startStanApp({ broker, server: { connection: { user: 'shop', pass: 'shop' } } });
-    const advice = 'publishes get no answer; add "_STAN.acks.>" to its permissions to subscribe';
+    const advice = 'publishes time out; add "_STAN.acks.>" to its permissions to subscribe';
     await eventually(() => log.some(({ text }) => text.includes(advice)));
   });
 

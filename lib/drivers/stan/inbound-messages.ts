@@ -1,15 +1,12 @@
 import type { NatsConnection } from './vendor-internals.js';
 
-/**
- * Gets one message as a range of the bytes from the network. Returns false to leave the message to the client. Must not
- * throw.
- */
+/** Receives one message as a range of the network buffer. Returns false to let the client parse it. Must not throw. */
 export type MessageReceiver = (bytes: Buffer, from: number, to: number) => boolean;
 
 /** The state in which the NATS client expects a control line. Source: nats 1.4.12 lib/nats.js (AWAITING_CONTROL). */
 const awaitingControl = 0;
 
-/** If more bytes than this are missing, the message is left to the client, which collects chunks without copying. */
+/** Above this many missing bytes, the client takes the message, since it collects chunks without copying. */
 const maxMissingBytes = 65_536;
 const space = 0x20;
 const lineFeed = 0x0a;
@@ -17,23 +14,23 @@ const carriageReturn = 0x0d;
 const zero = 0x30;
 const lineEndLength = 2;
 
-/** First letters of all other lines from a server: PING and PONG, +OK, INFO, -ERR. */
+/** The first byte of every other server operation: PING, PONG, +OK, INFO and -ERR. */
 const clientLines: ReadonlySet<number | undefined> = new Set(Buffer.from('P+I-'));
 
-/** The beginning of a message whose end is still missing. */
+/** A message that was cut off at the end of a chunk. */
 interface PartialMessage {
   readonly bytes: Buffer;
   readonly length: number;
   readonly stream: NatsConnection['stream'];
 }
 
-/** What was found in the stream: a message for a receiver, or the beginning of one; `undefined` for anything else. */
+/** A complete or partial message for a receiver; `undefined` for anything else. */
 type Found = 'message' | 'part' | undefined;
 
 /**
- * Takes the messages of our subscriptions out of the stream before the NATS client parses them. The client makes a
- * string of up to 4 096 bytes for each message, runs regular expressions over it and converts the payload to a string,
- * which takes most of the processor time of a delivery. Everything else is left to the client.
+ * Extracts the messages of our subscriptions from the stream before the NATS client parses them. For each message the
+ * client builds a string of up to 4,096 bytes, runs regular expressions over it and converts the payload to a string,
+ * which is most of the CPU time of a delivery. All other operations go to the client.
  * Source: nats 1.4.12 lib/nats.js (processInbound).
  */
 export class StanInboundMessages {
@@ -81,8 +78,8 @@ export class StanInboundMessages {
   }
 
   /**
-   * Handles all bytes that have arrived: our messages here, everything else in the client, one command at a time. If the
-   * client got the rest of the chunk with it, it would also parse the events in there.
+   * Handles our messages here and passes other operations to the client, one at a time. Given the rest of the chunk,
+   * the client would parse the events in it too.
    */
   private read(inbound: Buffer): void {
     const { nats } = this;
@@ -116,7 +113,7 @@ export class StanInboundMessages {
     if (nats.stream === stream) nats.inbound = at < inbound.length ? inbound.subarray(at) : null;
   }
 
-  /** Completes a message, copying only its missing bytes; the bytes behind it stay in `inbound`. */
+  /** Completes a partial message by copying only its missing bytes. The rest stays in `inbound`. */
   private complete({ bytes, length, stream }: PartialMessage): void {
     const { nats } = this;
     const { inbound } = nats;
@@ -130,7 +127,6 @@ export class StanInboundMessages {
     nats.inbound = this.hasUnparsedBytes() ? Buffer.concat([nats.inbound, behind]) : behind;
   }
 
-  /** True if the client has not consumed the bytes that it got. */
   private hasUnparsedBytes(): boolean {
     return Boolean(this.nats.inbound?.length);
   }
@@ -157,8 +153,8 @@ function startsMessage(bytes: Buffer, at: number): boolean {
 }
 
 /**
- * The end of a command that is left to the client; it may lie beyond the bytes that have arrived. `undefined` if its line
- * is incomplete or unknown: then the client gets everything that follows too.
+ * The end offset of an operation for the client, which may lie beyond the received bytes. `undefined` if the control
+ * line is incomplete or unknown; the client then gets the rest of the buffer.
  */
 function findCommandEnd(bytes: Buffer, start: number): number | undefined {
   const lineEnd = bytes.indexOf(lineFeed, start);

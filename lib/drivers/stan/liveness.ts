@@ -4,22 +4,21 @@ import { SessionLostError } from '../../core/errors/connection.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import type { NatsConnection } from './vendor-internals.js';
 
-/** What a transport watch reports to its session. */
 export interface TransportMonitorListener {
   onLost(): void;
-  /** The transport is back, and the server still knows this client. */
+  /** The transport has reconnected, and the server still knows this client. */
   onRestored(): void;
-  /** The transport is back, and the server does not know this client, or has not answered. */
-  onSessionLost(error: SessionLostError, forgottenByServer: boolean): void;
+  /** The transport has reconnected, but the server does not know this client or does not reply. */
+  onSessionLost(error: SessionLostError, isUnknownClient: boolean): void;
 }
 
 /**
- * Knows whether the transport of a session is lost. When it is back, it asks the server at once whether the server still
- * knows this client; until the answer the transport counts as lost.
+ * Tracks whether the transport of a session is down. After a reconnect it pings the server to check that the session
+ * has survived, and reports the transport as down until the reply arrives.
  */
 export class TransportMonitor {
   private lost = false;
-  /** Answers of earlier rounds are ignored. */
+  /** Replies from an earlier epoch are ignored. */
   private epoch = 0;
 
   constructor(
@@ -31,7 +30,7 @@ export class TransportMonitor {
     return this.lost;
   }
 
-  /** Call it when the transport is lost, also if that happens again before the server has answered. */
+  /** Call on every disconnect, also while a probe is in flight. */
   markLost(): void {
     this.epoch += 1;
     if (this.lost) return;
@@ -40,9 +39,8 @@ export class TransportMonitor {
   }
 
   /**
-   * Call it when the transport is back. Pings several times, since a server that has just started opens its port before it
-   * has read its store.
-   * @param target - `undefined` if the server does not support pings: then the session counts as alive
+   * Call after a reconnect. Retries the ping, because a starting server opens its port before it has read its store.
+   * @param target - `undefined` if the server does not support pings; the session is then assumed to be alive
    */
   probe(target: PingTarget | undefined): void {
     if (!this.lost) return;
@@ -63,10 +61,10 @@ export class TransportMonitor {
       if (epoch !== this.epoch) return;
       if (reply instanceof Error) {
         if (attempt < maxPingsOut) this.ping(target, epoch, attempt + 1);
-        else this.giveUp(new SessionLostError(clientId, 'no answer to pings after the transport came back'), false);
+        else this.giveUp(new SessionLostError(clientId, 'pings timed out after the reconnect'), false);
         return;
       }
-      // An empty answer is "you are registered"; anything else is the error text "replaced or no longer registered".
+      // An empty reply means "registered". Anything else is the error "replaced or no longer registered".
       if (typeof reply === 'string' && reply.length === 0) this.restore();
       else this.giveUp(createUnknownClientError(clientId), true);
     });
@@ -77,25 +75,24 @@ export class TransportMonitor {
     this.listener.onRestored();
   }
 
-  private giveUp(error: SessionLostError, forgottenByServer: boolean): void {
+  private giveUp(error: SessionLostError, isUnknownClient: boolean): void {
     this.stop();
-    this.listener.onSessionLost(error, forgottenByServer);
+    this.listener.onSessionLost(error, isUnknownClient);
   }
 }
 
-/** The server says that it does not know this client, or that another one has its id. */
+/** The server has dropped this client, or another client has taken its id. */
 export function createUnknownClientError(clientId: string): SessionLostError {
   return new SessionLostError(clientId, 'the server no longer knows this client');
 }
 
-/** What a ping watch reports to its session. */
 export interface PingMonitorListener {
-  /** Two pings in a row had no answer. */
+  /** Two consecutive pings timed out. */
   onSilent(): void;
-  /** An answer came after at least one ping without an answer. */
+  /** A ping succeeded after at least one timeout. */
   onResponsive(silentMs: number): void;
-  /** The server does not know this client, or another one has its id. */
-  onForgotten(): void;
+  /** The server has dropped this client, or another client has taken its id. */
+  onUnknownClient(): void;
 }
 
 /** How to ping the server in one session. */
@@ -105,20 +102,20 @@ export interface PingTarget {
   readonly body: Buffer;
 }
 
-/** After this many unanswered pings in a row the server counts as silent. */
+/** The number of consecutive ping timeouts after which the server is reported as silent. */
 const maxMissedPings = 2;
 
-/** Even a busy server answers a ping within this time. Unit: milliseconds. */
+/** Even a busy server replies to a ping within this time. Unit: milliseconds. */
 const pingTimeoutMs = 1_000;
 
 /**
- * Notices when STAN stops answering although the NATS connection works, and when it answers again. The vendor's client
- * pings too, but reports nothing before it gives up the session. This class pings at the same interval, and after a
- * missing answer without a pause.
+ * Detects when STAN stops responding while the NATS connection is up, and when it recovers. The vendor's client also
+ * pings, but reports nothing until it gives up the session. This class uses the same interval, and pings again
+ * immediately after a timeout.
  */
 export class PingMonitor {
   private timer: ClockTimer | undefined;
-  /** Answers of earlier rounds are ignored. */
+  /** Replies from an earlier epoch are ignored. */
   private epoch = 0;
   private isPingInFlight = false;
   private missCount = 0;
@@ -131,7 +128,7 @@ export class PingMonitor {
     private readonly clock: Clock = systemClock,
   ) {}
 
-  /** Starts or restarts, with no missing answers. */
+  /** Starts or restarts, and resets the count of missed pings. */
   start(): void {
     this.stop();
     this.scheduleNextPing();
@@ -145,7 +142,7 @@ export class PingMonitor {
     this.missCount = 0;
   }
 
-  /** Pings now; does nothing if it is stopped or still waits for an answer. */
+  /** Pings now, unless it is stopped or a ping is in flight. */
   ping(): void {
     // A request on a closed connection would throw, possibly in a timer.
     if (this.timer === undefined || this.isPingInFlight || this.target.nats.closed) return;
@@ -173,15 +170,15 @@ export class PingMonitor {
     if (this.missCount === 0) this.missedSince = sentAt;
     this.missCount += 1;
     if (this.missCount === maxMissedPings) this.listener.onSilent();
-    // No pause is needed: waiting for the answer took long enough.
+    // The timeout was delay enough.
     this.ping();
   }
 
   private handleReply(reply: unknown): void {
     const { missCount } = this;
     this.missCount = 0;
-    // An empty answer is "you are registered"; anything else is the text "replaced or no longer registered".
-    if (typeof reply !== 'string' || reply.length > 0) this.listener.onForgotten();
+    // An empty reply means "registered". Anything else is the error "replaced or no longer registered".
+    if (typeof reply !== 'string' || reply.length > 0) this.listener.onUnknownClient();
     else if (missCount > 0) this.listener.onResponsive(Math.round(this.clock.nowMs() - this.missedSince));
   }
 }

@@ -10,9 +10,9 @@ const fixed32Type = 5;
 const maxVarintLength = 10;
 
 /**
- * One `pb.MsgProto`, read in place from the bytes of the network; only numbers are copied. Written by hand because one
- * comes with each delivery: the vendor converts each to a string, back to a buffer, and then to objects of its generated
- * classes. The subject is not read, since the subscription knows it.
+ * One `pb.MsgProto`, decoded in place from the network buffer; only numbers are copied. Hand-written because it is on
+ * the path of every delivery, where the vendor converts to a string, back to a buffer, and then to generated classes.
+ * The subject is skipped, since the subscription knows it.
  * Source of the field numbers: stan.go 0.10.4 pb/protocol.proto.
  */
 export class MsgProto {
@@ -26,7 +26,7 @@ export class MsgProto {
   private replyFrom = 0;
   private replyTo = 0;
 
-  /** @throws RangeError if the bytes are no `MsgProto` */
+  /** @throws RangeError if the bytes are not a `MsgProto` */
   constructor(
     private readonly bytes: Buffer,
     private at: number,
@@ -36,7 +36,7 @@ export class MsgProto {
     if (this.sequence === 0) throw new RangeError('it has no sequence');
   }
 
-  /** The payload, as a view of the network's bytes. */
+  /** The payload, as a view of the network buffer. */
   get data(): Buffer {
     return this.dataTo === this.dataFrom ? emptyData : this.bytes.subarray(this.dataFrom, this.dataTo);
   }

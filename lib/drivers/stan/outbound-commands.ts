@@ -2,15 +2,15 @@ import { setImmediate } from '../../core/clock.js';
 import { findIncompatibility } from './vendor-internals.js';
 import type { NatsConnection } from './vendor-internals.js';
 
-/** Sends complete `PUB` commands of NATS, which callers write directly into its buffer. */
+/** Sends complete NATS `PUB` commands, which callers write directly into its buffer. */
 export interface OutboundCommands {
   /** The buffer to write to; read it after each call of {@link reserve}. */
   readonly bytes: Buffer;
   /** Reserves `length` bytes for a command, and returns their position in `bytes`. */
   reserve(length: number): number;
-  /** Sends the command that was written there, with others at the end of this turn of the event loop. */
+  /** Queues the command that was written there. It is flushed at the end of this event loop iteration. */
   send(): void;
-  /** Sends at once what has been collected, if it is worth a write of its own. */
+  /** Flushes now if enough commands are queued to justify a socket write. */
   flushIfLarge(): void;
 }
 
@@ -22,19 +22,19 @@ export function createOutboundCommands(nats: NatsConnection): OutboundCommands {
   return findIncompatibility('send', nats) === undefined ? new CommandBatches(nats) : new CommandsByPublish(nats);
 }
 
-/** The size of a batch; a full one is sent before the turn of the event loop ends. */
+/** A full batch is flushed immediately. */
 const batchBytes = 65_536;
-/** With fewer commands, as where events are large, a write of its own costs more than the server gains by it. */
+/** With fewer commands, as with large events, an extra socket write costs more than it gains. */
 const minEarlyFlushCommands = 32;
 const noBytes = Buffer.alloc(0);
 
 /**
- * Collects the commands of one turn of the event loop in one buffer, and writes them to the socket at once. The client
- * would keep a buffer for each command, and copy all of them before it writes.
+ * Collects the commands of one event loop iteration in one buffer, and writes it to the socket once. The client would
+ * allocate a buffer per command and concatenate them.
  *
- * The order with the client's own commands is kept: they are written before a batch begins, and a batch is written before
- * the client adds its next command. A batch is lost with its connection, as the client's own pending commands are. Before
- * the login the batches go into the client's queue, since a server ends a connection that sends anything earlier.
+ * Order relative to the client's own commands is preserved: its queue is flushed before a batch starts, and a batch is
+ * flushed before it queues another command. A batch is lost with its connection, like the client's pending commands.
+ * Before authentication, batches go into the client's queue, since the server closes a connection that sends earlier.
  * Source: nats 1.4.12 lib/nats.js (sendCommand, flushPending, closeStream).
  */
 export class CommandBatches implements OutboundCommands {
@@ -138,7 +138,7 @@ class CommandsByPublish implements OutboundCommands {
     else this.nats.publish(subject, payload, reply);
   }
 
-  /** The client sends what it has at the end of the turn. */
+  /** The client flushes at the end of the event loop iteration. */
   flushIfLarge(): void {
     return undefined;
   }

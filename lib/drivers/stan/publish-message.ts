@@ -35,19 +35,18 @@ interface SubjectParts {
   readonly command: Buffer;
   /** The protobuf field with the subject, which follows the guid. */
   readonly field: Buffer;
-  /** Everything before the data of an event without headers, by the number of digits of its size. */
+  /** The bytes before the data of an event without headers, indexed by the number of digits in its size. */
   readonly heads: (Buffer | undefined)[];
 }
 
 /**
- * Encodes the events of one session as complete `PUB` commands of NATS. Written by hand, with one copy of the payload:
- * the vendor's `publish()`, with several copies, generated classes and a timer per event, takes about half of the
- * processor time of a publish.
+ * Encodes the events of one session as complete NATS `PUB` commands, copying the payload once. The vendor's `publish()`
+ * makes several copies, generated objects and a timer per event, which is about half of the CPU time of a publish.
  */
 export class PublishEncoder {
   private readonly subjects = new Map<string, SubjectParts>();
   private last: SubjectParts | undefined;
-  /** What follows the command's size: the end of the line, the client id, and the tag of the guid. */
+  /** The bytes after the command's size: CRLF, the client id, and the tag of the guid. */
   private readonly clientField: Buffer;
   private readonly connField: Buffer;
   /** The length of the client id, guid and connection id fields. */
@@ -142,7 +141,7 @@ function writeDecimal(target: Buffer, end: number, value: number): void {
   } while (rest > 0);
 }
 
-// node-nats-streaming makes guid and connection id with nuid: 22 characters each.
+// node-nats-streaming generates guids and connection ids with nuid: 22 characters each.
 const nuidBytes = 22;
 
 /**
@@ -162,13 +161,7 @@ export function pubMsgBytes(clientId: string, subject: string, payloadBytes: num
 
 /** The size of a length-delimited protobuf field with a number below 16; an empty field is left out. */
 function fieldBytes(length: number): number {
-  return length === 0 ? 0 : 1 + varintBytes(length) + length;
-}
-
-function varintBytes(value: number): number {
-  let bytes = 1;
-  for (let rest = value; rest >= 128; rest /= 128) bytes += 1;
-  return bytes;
+  return length === 0 ? 0 : 1 + varintLength(length) + length;
 }
 
 /**
@@ -195,10 +188,10 @@ export class DataLimit {
   }
 }
 
-/** The longest content of a field that takes at most `bytes` in all. */
+/** The longest content of a field whose total size is at most `bytes`. */
 function largestField(bytes: number): number {
   let lengthBytes = 1;
-  while (varintBytes(bytes - 1 - lengthBytes) > lengthBytes) lengthBytes += 1;
+  while (varintLength(bytes - 1 - lengthBytes) > lengthBytes) lengthBytes += 1;
   // An empty field is left out, and takes no bytes.
   return bytes >= 0 ? Math.max(0, bytes - 1 - lengthBytes) : bytes;
 }

@@ -4,10 +4,11 @@ import { SubscribeFailedError } from '../../core/errors/connection.js';
 import type { LagOf } from '../../core/channel-info.js';
 
 /**
- * Removes a durable without subscribers. STAN removes a durable when its last member unsubscribes: so this subscribes with room
- * for one event, does not ack it, and unsubscribes. If a member of the group comes meanwhile, the durable stays.
- * @param native - the client of a session; for a durable without a queue group, under the client id that it belongs to
- * @throws SubscribeFailedError (STAN_SUBSCRIBE_FAILED): rejects with it if the server refuses or does not answer
+ * Removes a durable that has no subscribers. STAN removes a durable when its last member unsubscribes, so this
+ * subscribes with `maxInFlight` 1, acks nothing, and unsubscribes. If a member of the group joins meanwhile, the
+ * durable stays.
+ * @param native - the client of a session; for a durable without a queue group, it must have the durable's client id
+ * @throws SubscribeFailedError (STAN_SUBSCRIBE_FAILED): rejects with it if the server rejects the request or times out
  */
 export function removeDurable(
   native: unknown,

@@ -1,29 +1,29 @@
 import { findKnownError, natsErrors } from '../shared/nats-errors.js';
 import type { KnownError, ErrorKind } from '../shared/nats-errors.js';
 
-/** The requests of a client; `close` is that of a subscription or of the session. */
+/** The request types of a client; `close` covers subscriptions and the session. */
 export type StanRequest = 'connect' | 'subscribe' | 'publish' | 'close' | 'ping';
 
 /**
- * Beside what every server's answers mean, `session`: the server does not know this client, so the request is made again
- * in a new session. `gone`: what should be closed is not there.
+ * Adds two kinds to the common ones. `session`: the server does not know this client, so the request is repeated in a
+ * new session. `gone`: the thing to close does not exist.
  */
 export type StanErrorKind = ErrorKind | 'session' | 'gone';
 
-/** A text of the server, and what it means for each request that can get it. */
+/** An error text of the server, and its kind for each request that can receive it. */
 export interface StanServerError extends Omit<KnownError, 'kind'> {
   readonly kind: { readonly [Request in StanRequest]?: StanErrorKind };
 }
 
 const alwaysTransient = { connect: 'passes', subscribe: 'passes', publish: 'passes', close: 'passes' } as const;
-const failOver = 'a server has lost its leadership, and the next leader answers';
-const store = 'check the log of the server, and its store';
-const report = 'report it: the client sent what the server cannot read';
+const failOver = 'the cluster is electing a new leader';
+const store = "check the server's log and its store";
+const report = 'report this as a bug: the server cannot parse the request';
 const invalidOption = 'correct the option';
 
 /**
- * Everything that a STAN server answers to a request, but for what its disk or its database says. None of those that pass
- * proves that an event is not stored [STAN-FO-8].
+ * Every error that a STAN server returns, except those of its disk or database. No transient error proves that an event
+ * was not stored [STAN-FO-8].
  * Source: nats-streaming-server 0.25.6 server/server.go, stores/; hashicorp/raft 1.6.0 api.go.
  */
 export const stanErrors: readonly StanServerError[] = [
@@ -53,7 +53,7 @@ export const stanErrors: readonly StanServerError[] = [
   },
 
   {
-    // With partitioning: the server has not heard of the session yet.
+    // With partitioning, this server may not know the session yet.
     text: 'stan: invalid subscription request',
     kind: { subscribe: 'passes' },
     advice: 'the server has not registered the client yet',
@@ -82,12 +82,12 @@ export const stanErrors: readonly StanServerError[] = [
   {
     text: 'rejecting channel',
     kind: { subscribe: 'final', publish: 'final' },
-    advice: 'write the subject as in the channel that exists: two that differ in case alone are refused',
+    advice: 'use the spelling of the existing channel: names that differ only in case are rejected',
   },
   {
     text: 'stan: channel is being deleted',
     kind: { subscribe: 'passes', publish: 'passes' },
-    advice: 'the server makes the channel again',
+    advice: 'the server will recreate the channel',
   },
 
   { text: 'stan: unknown channel', kind: { close: 'gone' }, advice: '' },
@@ -102,18 +102,18 @@ export const stanErrors: readonly StanServerError[] = [
   { text: 'raft is already shutdown', kind: alwaysTransient, advice: failOver },
   { text: 'timed out enqueuing operation', kind: alwaysTransient, advice: failOver },
 
-  // A server that is ending, or whose database is away.
+  // The server is shutting down, or its database is unavailable.
   { text: 'unable to create file', kind: alwaysTransient, advice: store },
   { text: 'unable to open file', kind: alwaysTransient, advice: store },
   { text: 'sql: error executing', kind: alwaysTransient, advice: store },
 ];
 
-/** What an answer means for a request. An unknown text comes from the server's disk, which an operator has to mend. */
+/** An unknown error comes from the server's store, which an operator has to fix. */
 export function classifyStanError(request: StanRequest, text: string): StanErrorKind {
   return findKnownError(stanErrors, text)?.kind[request] ?? 'setup';
 }
 
-/** What the user can do about a refusal. */
+/** What the user can do about a server error. */
 export function getAdvice(text: string): string {
   return (findKnownError(stanErrors, text) ?? findKnownError(natsErrors, text))?.advice ?? store;
 }

@@ -1,17 +1,20 @@
 import type { PublishAttemptDone } from '../../core/driver/driver.js';
 import { OpenAttempts } from '../shared/open-attempts.js';
-import { SessionLostError } from '../../core/errors/connection.js';
 import type { StanError } from '../../core/errors/base.js';
 import { PublishRefusedError } from '../../core/errors/publish.js';
 import type { EncodedData } from '../../core/encoded-data.js';
+import { createUnknownClientError } from './liveness.js';
 import type { OutboundCommands } from './outbound-commands.js';
 import { guidLength, PublishGuids, PublishEncoder } from './publish-message.js';
 import type { PublishOrigin } from './publish-message.js';
 import { classifyStanError } from './server-errors.js';
-import { getErrorText, toPublishRefusal } from './stan-error-mapping.js';
+import { getErrorText, toPublishError } from './stan-error-mapping.js';
 import type { StanClient } from './vendor-internals.js';
 
-/** Protobuf field tag of `pb.PubAck`: guid = 1 (string); an error would come behind it. Source: stan.go 0.10.4 pb/protocol.proto. */
+/**
+ * Protobuf field tag of `pb.PubAck`: guid = 1 (string); an error would follow it. Source: stan.go 0.10.4
+ * pb/protocol.proto.
+ */
 const guidTag = 0x0a;
 const successLength = guidLength + 2;
 
@@ -20,19 +23,18 @@ interface PendingPublish {
   readonly done: PublishAttemptDone;
 }
 
-/** What this class needs from its session. */
 export interface PublishesSetup {
   readonly client: StanClient;
   readonly clientId: string;
   readonly commands: OutboundCommands;
-  /** Called if the server answers a publish with "unknown client". */
-  readonly onForgotten: (error: StanError) => void;
+  /** Called if the server rejects a publish because it does not know this client. */
+  readonly onUnknownClient: (error: StanError) => void;
 }
 
 /**
- * The unanswered publishes of one session, in order of sending, by the number in their guid. The vendor's client would
- * keep them in an object by guid: adding and deleting a key of 22 characters takes longer than the rest of a publish.
- * Publishes that an app makes with the client itself stay in the client.
+ * The unacked publishes of one session, in send order, keyed by the number in their guid. The vendor's client keys an
+ * object by guid, and adding and deleting such a key costs more than the rest of a publish. Publishes that an app makes
+ * through the vendor's client stay with that client.
  * Source: node-nats-streaming 0.3.2 lib/stan.js (publish, processAck, removeAck).
  */
 export class SessionPublishes {
@@ -56,7 +58,7 @@ export class SessionPublishes {
     this.encoder.send(this.setup.commands, subject, this.count, data, headerText);
   }
 
-  /** Reads an ack from the stream. Returns false for the acks of the client's own publishes, and for refusals. */
+  /** Parses an ack in the stream. Returns false for errors, and for acks of the vendor client's own publishes. */
   receiveAck(bytes: Buffer, from: number, to: number): boolean {
     if (to - from !== successLength || bytes[from] !== guidTag || bytes[from + 1] !== guidLength) return false;
     const number = this.guids.read(bytes, from + 2);
@@ -67,8 +69,8 @@ export class SessionPublishes {
   }
 
   /**
-   * The NATS server has refused a publish because of permissions: the oldest one to this subject, since it reads them in
-   * order. Returns false if `natsSubject` is not a subject for publishes.
+   * Handles a permissions violation by failing the oldest publish to that subject, since the server reads them in
+   * order. Returns false if `natsSubject` is not a publish subject.
    */
   rejectForbidden(natsSubject: string, reason: string): boolean {
     const prefix = `${this.setup.client.pubPrefix}.`;
@@ -82,14 +84,14 @@ export class SessionPublishes {
     return true;
   }
 
-  /** Reports all open publishes as possibly stored, in order of sending: no answer will come. */
+  /** Fails all pending publishes as possibly stored, in send order. */
   failAll(cause: StanError): void {
     this.failUpTo(this.count, cause);
   }
 
   /**
-   * Fails the publishes that were sent before the previous reconnect. Their acks were lost with a connection or a server,
-   * and would stay open as long as the session. Later publishes may still be answered.
+   * Fails the publishes that were sent before the previous reconnect. Their acks were lost with a connection or a
+   * server, so they would stay pending for the life of the session. Later publishes may still be acked.
    */
   failUnacked(cause: StanError): void {
     this.failUpTo(this.lastBeforeReconnect, cause);
@@ -104,7 +106,7 @@ export class SessionPublishes {
     }
   }
 
-  /** Handles the acks that the client has parsed: it looks each one up with `removeAck()`. */
+  /** Intercepts the acks that the client parses itself: it looks each one up with `removeAck()`. */
   private patchRemoveAck(client: StanClient): void {
     const removeClientAck = client.removeAck;
     client.removeAck = (guid) => {
@@ -117,14 +119,14 @@ export class SessionPublishes {
 
   private settle({ subject, done }: PendingPublish, error: unknown, guid: string): void {
     if (error === undefined || error === null || error === '') done(undefined, guid);
-    else if (classifyStanError('publish', getErrorText(error)) === 'session') this.settleForgotten(done, guid);
-    else done(toPublishRefusal(subject, getErrorText(error)), guid);
+    else if (classifyStanError('publish', getErrorText(error)) === 'session') this.settleUnknownClient(done, guid);
+    else done(toPublishError(subject, getErrorText(error)), guid);
   }
 
-  private settleForgotten(done: PublishAttemptDone, guid: string): void {
-    const cause = new SessionLostError(this.setup.clientId, 'the server no longer knows this client');
-    // The server that answers has not stored it, but another one may have [STAN-FO-8].
+  private settleUnknownClient(done: PublishAttemptDone, guid: string): void {
+    const cause = createUnknownClientError(this.setup.clientId);
+    // This server has not stored the event, but another one may have [STAN-FO-8].
     done({ outcome: 'unknown', cause }, guid);
-    this.setup.onForgotten(cause);
+    this.setup.onUnknownClient(cause);
   }
 }

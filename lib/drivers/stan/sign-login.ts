@@ -3,9 +3,9 @@ import { findIncompatibility } from './vendor-internals.js';
 import type { StanClient } from './vendor-internals.js';
 
 /**
- * Signs the server's nonce before the client logs in. The client itself would read the credentials file, or call the user's
- * functions, in a listener of its socket, where an error ends the process. Here it refuses this server, and tries again.
- * @throws IncompatibleDependencyError (STAN_INCOMPATIBLE_DEPENDENCY) if a login needs this and the client does not allow it
+ * Signs the server's nonce before the client authenticates. The client would read the credentials file, or call the
+ * user's functions, in a socket listener, where an exception crashes the process. Here an error closes the connection,
+ * and the client retries.
  */
 export function signLogins({ nc: nats }: Pick<StanClient, 'nc'>): void {
   if (nats === undefined) return;

@@ -13,9 +13,9 @@ import type { NatsConnection, SelectedServer, StanClient } from './vendor-intern
 export type VendorConnect = (clusterId: string, clientId: string, options: object) => unknown;
 
 /**
- * Makes a client, which starts to connect. Throws the vendor's own errors for options that it refuses.
- * @throws IncompatibleDependencyError (STAN_INCOMPATIBLE_DEPENDENCY) if the installed packages are not those that the
- * driver was written for; nothing stays open then
+ * Creates a client, which starts connecting. Throws the vendor's own errors for options that it rejects.
+ * @throws IncompatibleDependencyError (STAN_INCOMPATIBLE_DEPENDENCY) if the installed packages lack internals that the
+ * driver needs; nothing is left open
  */
 export function createStanClient(
   clusterId: string,
@@ -38,8 +38,8 @@ export function createStanClient(
 }
 
 /**
- * Keeps a closed client from pinging. If the answer to its connect request arrives while it closes, it starts its ping
- * timer nevertheless. The next ping would throw on the closed connection, in a timer, where nothing can catch it.
+ * Stops a closed client from pinging. If the connect response arrives while the client closes, it still starts its ping
+ * timer. The next ping would throw on the closed connection, inside a timer, where nothing can catch it.
  */
 /* eslint-disable no-restricted-globals -- a timer that the vendor started */
 export function disablePingTimer(client: StanClient): void {
@@ -51,7 +51,7 @@ export function disablePingTimer(client: StanClient): void {
   });
 }
 
-/** The client forgets a publish after this time; the publish ledger gives up earlier. */
+/** The client drops a pending publish after this time; the publish ledger times out earlier. */
 const vendorAckTimeoutMs = 120_000;
 
 /** The options of the vendor's client. */
@@ -61,7 +61,7 @@ export interface VendorOptions {
   readonly [name: string]: unknown;
 }
 
-/** Makes the options of the vendor's client: the user's `connection`, overridden by what the driver sets itself. */
+/** The user's `connection` options, overridden by those that the driver controls. */
 export function toClientOptions(options: ResolvedConnectionOptions, attempt: number): VendorOptions {
   const tls = createTlsOptions(options.servers, options.connection['tls']);
   return {
@@ -75,14 +75,14 @@ export function toClientOptions(options: ResolvedConnectionOptions, attempt: num
     stanPingInterval: options.pingIntervalMs,
     stanMaxPingOut: options.maxPingsOut,
     ackTimeout: vendorAckTimeoutMs,
-    // Beyond its limit the client reports an error, but still sends. The publish ledger has the limit.
+    // Above its limit the client reports an error but still sends, so the publish ledger enforces the limit.
     maxPubAcksInflight: Number.MAX_SAFE_INTEGER,
   };
 }
 
 /**
- * Each attempt begins with another server. The first one is passed as `url`: with `servers` alone the client would try
- * localhost:4222 first.
+ * Each attempt starts with a different server. The first is passed as `url`, since with only `servers` the client would
+ * try localhost:4222 first.
  */
 function serverList(servers: readonly string[], attempt: number): VendorOptions {
   const shift = attempt % servers.length;
@@ -91,10 +91,11 @@ function serverList(servers: readonly string[], attempt: number): VendorOptions 
 }
 
 /**
- * Corrects how the NATS client reads server URLs: it does not decode user, password and token, cuts a password at a colon,
- * and looks up an IPv6 address with its brackets. Call it right after the client was made. It also applies to servers that
- * the client tries later, and to those that a cluster announces.
- * @throws IncompatibleDependencyError (STAN_INCOMPATIBLE_DEPENDENCY) if a URL needs this and the client does not allow it
+ * Fixes how the NATS client parses server URLs: it does not decode user, password and token, truncates a password at a
+ * colon, and resolves an IPv6 address with its brackets. Call it right after creating the client. It also covers
+ * servers that the client tries later, including those that a cluster announces.
+ * @throws IncompatibleDependencyError (STAN_INCOMPATIBLE_DEPENDENCY) if a URL needs the fix and the client cannot be
+ * patched
  */
 export function patchServerSelection({ nc: nats }: Pick<StanClient, 'nc'>, options: VendorOptions): void {
   if (nats === undefined) return;

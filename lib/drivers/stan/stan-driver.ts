@@ -34,7 +34,7 @@ import { StanSubscriptions } from './stan-subscriptions.js';
 
 export const stanBroker: BrokerNames = { broker: 'NATS Streaming', messagingSystem: 'nats_streaming' };
 
-/** What tests replace. */
+/** Dependencies that tests replace. */
 export interface StanDriverSetup extends DriverDependencies {
   /** Instead of node-nats-streaming's own `connect()`. */
   readonly vendorConnect?: VendorConnect | undefined;
@@ -46,18 +46,19 @@ interface OpenedSession {
 }
 
 /**
- * If the server has dropped this client and then refuses it this many times in a row with "clientID already registered",
- * another live process has the id. The server checks the holder each time, and would have removed a dead one.
+ * If the server has dropped this client and then rejects it this many times in a row with "clientID already
+ * registered", another live process has the id. The server checks the holder each time, and would have removed a dead
+ * one.
  */
 const maxDuplicateIdRejections = 3;
 
 /** How long another client of this process may take to release the id, for example if an app restarts in its process. */
 const clientIdReleaseMs = 700;
 
-/** A permission problem counts as solved if the server has not reported it again for this long. */
+/** A permission problem is considered fixed once the server has not reported it for this long. */
 const permissionProblemMs = 120_000;
 
-/** The driver port over node-nats-streaming: one client id, one session at a time, a new session whenever one dies. */
+/** The driver for node-nats-streaming. It has one client id and one session at a time, and replaces a lost session. */
 export class StanDriver implements Driver {
   private readonly reconnector: Reconnector;
   private readonly vendorConnect: VendorConnect | undefined;
@@ -143,7 +144,7 @@ export class StanDriver implements Driver {
     return (data) => this.session?.publishCore(subject, data);
   }
 
-  /** STAN has no request for it, but makes a channel for its first subscriber. */
+  /** STAN has no request to create a channel, but creates one for its first subscriber. */
   async ensureChannel(subject: string): Promise<void> {
     const request: DriverSubscriptionRequest = {
       subject,
@@ -177,7 +178,7 @@ export class StanDriver implements Driver {
     );
   }
 
-  /** Tries again with back-off until a session is up, `limitMs` is over, or `isFinal` says so. */
+  /** Retries with backoff until a session is up, `limitMs` has elapsed, or an error is final. */
   private openWithin(
     limitMs: number | undefined,
     isFinal: (error: StanError) => boolean,
@@ -213,7 +214,7 @@ export class StanDriver implements Driver {
       onTransportRestored: (isOtherServer) => this.transportRestored(session, isOtherServer),
       onSilent: () => this.serverSilent(session),
       onResponsive: (silentMs) => this.serverResponsive(session, silentMs),
-      onLost: (error, forgottenByServer) => this.sessionLost(session, error, forgottenByServer),
+      onLost: (error, isUnknownClient) => this.sessionLost(session, error, isUnknownClient),
       onWarning: (error) => this.warn(error),
       onRefused: (error) => this.reconnector.report('login', error),
       onForbidden: (subject, action) => this.reportForbidden(subject, action),
@@ -228,7 +229,7 @@ export class StanDriver implements Driver {
       await session.open(this.attemptCount - 1, this.reconnector.stopped);
     } catch (error) {
       if (error instanceof DuplicateClientIdError && this.switchToUniqueId()) return this.openOnce();
-      // NATS answered and STAN did not: the next answer may come from a restarted STAN server.
+      // NATS responded and STAN did not, so the next response may come from a restarted STAN server.
       if (error instanceof ConnectTimeoutError && session.receivedServerInfo()) this.possibleRestartCount += 1;
       throw error;
     }
@@ -236,8 +237,8 @@ export class StanDriver implements Driver {
   }
 
   /**
-   * Makes it the current session. Returns true if another server may answer than in the session before.
-   * @throws StanError if close() was called or the session died in the meantime
+   * Makes it the current session. Returns true if the server may have changed since the previous session.
+   * @throws StanError if close() was called or the session was lost in the meantime
    */
   private adopt(session: StanSession): boolean {
     if (this.reconnector.stopped.aborted) {
@@ -277,7 +278,7 @@ export class StanDriver implements Driver {
     if (session !== this.session) return;
     this.reconnector.emit({ type: 'serverAnswered', silentMs });
     this.reconnector.wakeWaiters();
-    // Behind a NATS server of its own (`-ns`) it may have been restarted.
+    // With an external NATS server (`-ns`), STAN may have restarted.
     void this.renewSubscriptions(session);
   }
 
@@ -286,23 +287,23 @@ export class StanDriver implements Driver {
     this.reportIfConnected();
   }
 
-  private sessionLost(session: StanSession, error: StanError, forgottenByServer: boolean): void {
+  private sessionLost(session: StanSession, error: StanError, isUnknownClient: boolean): void {
     if (session !== this.session) return;
     this.session = undefined;
-    if (forgottenByServer) this.possibleRestartCount += 1;
+    if (isUnknownClient) this.possibleRestartCount += 1;
     this.reconnector.emit({ type: 'sessionLost', error });
     this.reconnector.setStatus('reconnecting');
-    void this.reopen(forgottenByServer);
+    void this.reopen(isUnknownClient);
   }
 
-  /** Never rejects: the outcome is an event. */
-  private async reopen(forgottenByServer: boolean): Promise<void> {
+  /** Never rejects: the outcome is emitted as an event. */
+  private async reopen(isUnknownClient: boolean): Promise<void> {
     const startedAt = this.reconnector.clock.nowMs();
     let attempts = 1;
     try {
       const { session, serverChanged } = await this.openWithin(
         this.options.reconnect.giveUpAfterMs,
-        this.replacementDetector(forgottenByServer),
+        this.replacementDetector(isUnknownClient),
         ({ attempt }) => (attempts = attempt + 1),
       );
       const downMs = Math.round(this.reconnector.clock.nowMs() - startedAt);
@@ -311,27 +312,27 @@ export class StanDriver implements Driver {
       await this.subscriptions.attachAll(session);
       this.reportIfConnected();
     } catch (error) {
-      this.reconnector.giveUp(this.finalError(error as StanError, forgottenByServer));
+      this.reconnector.giveUp(this.finalError(error as StanError, isUnknownClient));
     }
   }
 
-  private replacementDetector(forgottenByServer: boolean): (error: StanError) => boolean {
-    let refusals = 0;
+  private replacementDetector(isUnknownClient: boolean): (error: StanError) => boolean {
+    let rejections = 0;
     return (error) => {
-      refusals = error instanceof DuplicateClientIdError ? refusals + 1 : 0;
-      return forgottenByServer && refusals >= maxDuplicateIdRejections;
+      rejections = error instanceof DuplicateClientIdError ? rejections + 1 : 0;
+      return isUnknownClient && rejections >= maxDuplicateIdRejections;
     };
   }
 
-  private finalError(error: StanError, forgottenByServer: boolean): StanError {
-    const replaced = forgottenByServer && error instanceof DuplicateClientIdError;
+  private finalError(error: StanError, isUnknownClient: boolean): StanError {
+    const replaced = isUnknownClient && error instanceof DuplicateClientIdError;
     return replaced ? new ClientReplacedError(this.options.clientId, { cause: error }) : error;
   }
 
   private reportForbidden(subject: string, action: 'publish' | 'subscribe'): void {
     const isForAcks = action === 'subscribe' && subject.endsWith('.>');
-    const timeoutEffect = isForAcks ? 'publishes get no answer' : 'the request gets no answer';
-    const effect = subject === '_INBOX.>' ? 'handled events come again' : timeoutEffect;
+    const timeoutEffect = isForAcks ? 'publishes time out' : 'the request times out';
+    const effect = subject === '_INBOX.>' ? 'handled events are redelivered' : timeoutEffect;
     const reason = `this user must not ${action} to it, so ${effect}`;
     const advice = `add "${subject}" to its permissions to ${action}`;
     const error = new SubscribeFailedError(subject, reason, { advice, about: `permission for "${subject}"` });
@@ -360,7 +361,7 @@ export class StanDriver implements Driver {
     this.session = undefined;
   }
 
-  /** Reports `connected` once every subscription is in place again. */
+  /** Reports `connected` once every subscription is restored. */
   private reportIfConnected(): void {
     const { session } = this;
     // Returns early, since this is called after each subscription and checks all of them.

@@ -13,8 +13,7 @@ import type { ResolvedConnectionOptions } from '../../core/options/connection.js
 import { classifyConnectError, findKnownError } from '../shared/nats-errors.js';
 import { getAdvice, classifyStanError, stanErrors } from './server-errors.js';
 
-/** What a refused publish means for the event. */
-export function toPublishRefusal(subject: string, reason: string): PublishAttemptError {
+export function toPublishError(subject: string, reason: string): PublishAttemptError {
   const isTransient = classifyStanError('publish', reason) === 'passes';
   const details = { retryable: isTransient, mayBeStored: isTransient, advice: getAdvice(reason) };
   return { outcome: isTransient ? 'unknown' : 'refused', cause: new PublishRefusedError(subject, reason, details) };
@@ -24,7 +23,7 @@ export function toPublishRefusal(subject: string, reason: string): PublishAttemp
 export function getErrorText(error: unknown): string {
   if (!(error instanceof Error)) return typeof error === 'string' ? error : String(error);
   const { chainedError } = error as { readonly chainedError?: unknown };
-  // For an error without a text the client writes its name.
+  // For an error without a message, the client prints its name.
   const reason = isError(chainedError) ? describeError(chainedError).message : '';
   return reason === '' ? error.message : error.message.replace(/\bAggregateError$/, () => reason);
 }
@@ -33,14 +32,14 @@ export function toErrorOptions(error: unknown): ErrorOptions {
   return error instanceof Error ? { cause: error } : {};
 }
 
-/** What to do if no STAN server answers behind a NATS server that has JetStream. */
+/** For a NATS server that has JetStream but no STAN server behind it. */
 const jetStreamAdvice =
-  'the server there has JetStream: to use that, set driver: jetstream(), or NATS_DRIVER=jetstream for a command or a service ' +
-  'by its name; for NATS Streaming check the address and clusterId';
+  'this server has JetStream: to use that, set driver: jetstream(), or NATS_DRIVER=jetstream for a command or ' +
+  'StanModule.forRoot(); for NATS Streaming check the address and clusterId';
 
 /**
- * Why one attempt to open a session failed.
- * @param hasJetStream - whether the NATS server has said that it runs with JetStream
+ * Maps the error of one attempt to open a session.
+ * @param hasJetStream - whether the NATS server's INFO announced JetStream
  */
 export function toConnectError(error: unknown, options: ResolvedConnectionOptions, hasJetStream = false): StanError {
   const text = getErrorText(error);
@@ -66,7 +65,6 @@ export function toConnectError(error: unknown, options: ResolvedConnectionOption
 /** The client's errors about credentials that it cannot send. Source: nats 1.4.12 lib/nats.js. */
 const unusableCredentials = /authentication|nkey|jwt|credentials/i;
 
-/** Why a subscription could not be made. */
 export function toSubscribeError(subject: string, clientId: string, error: unknown): StanError {
   const text = getErrorText(error);
   const means = classifyStanError('subscribe', text);

@@ -1,13 +1,13 @@
 import type { DriverOptionNames } from '../../core/options/connection.js';
 
-/** Option names of the vendor's client, and what it, other clients and other transports call ours. */
+/** The option names of the vendor's client, and the names that it and other libraries use for our options. */
 export const stanOptionNames: DriverOptionNames = {
   // node-nats-streaming 0.3.2 and nats 1.4.12, index.d.ts
   passedOn: [
     ...['tls', 'user', 'pass', 'token', 'tokenHandler', 'nkey', 'nonceSigner', 'userCreds', 'userJWT', 'name'],
     ...['verbose', 'pedantic', 'noEcho', 'noRandomize', 'reconnectJitter', 'reconnectJitterTLS', 'yieldTime'],
     ...['reconnect', 'maxReconnectAttempts', 'reconnectTimeWait', 'waitOnFirstConnect', 'useOldRequestStyle'],
-    // The pings and the time limit of the connection to NATS; those of the STAN session are options of ours.
+    // The pings and timeout of the NATS connection. Those of the STAN session are our own options.
     ...['pingInterval', 'maxPingOut', 'timeout'],
   ],
   setByDriver: [

@@ -27,24 +27,23 @@ import { getErrorText, toConnectError, toErrorOptions } from './stan-error-mappi
 import { assertConnectedClient, findAckIncompatibility, findIncompatibility } from './vendor-internals.js';
 import type { StanClient, StanSubscriptionObject } from './vendor-internals.js';
 
-/** What a session reports to its driver: nothing more after `onLost` or after a call of `close()`. */
+/** Nothing is reported after `onLost` or after a call of `close()`. */
 export interface StanSessionListener {
   onTransportLost(): void;
-  /** `isOtherServer`: it was restarted, or is another one of its cluster. */
+  /** `isOtherServer`: the server has restarted, or is a different member of its cluster. */
   onTransportRestored(isOtherServer: boolean): void;
-  /** The transport works, but STAN does not answer pings. */
+  /** The transport is up, but STAN does not reply to pings. */
   onSilent(): void;
-  /** STAN answers again after at least one unanswered ping. */
+  /** STAN replies again after at least one ping timed out. */
   onResponsive(silentMs: number): void;
-  onLost(error: StanError, forgottenByServer: boolean): void;
+  onLost(error: StanError, isUnknownClient: boolean): void;
   onWarning(error: StanError): void;
-  /** The server refuses to reconnect the client. */
+  /** The server rejects the client's reconnect. */
   onRefused(error: StanError): void;
   /** The user lacks this permission. */
   onForbidden(subject: string, action: 'publish' | 'subscribe'): void;
 }
 
-/** What a session needs from its driver. */
 export interface StanSessionSetup {
   /** See `StanDriver`; compared by {@link StanSession.isAtSameServerAs}. */
   readonly possibleRestartCount: number;
@@ -58,7 +57,7 @@ type SessionState = 'opening' | 'up' | 'silent' | 'closing' | 'dead';
  * One registration of a client id with the server, from the connect request to its end. A dead session is never reused.
  */
 export class StanSession {
-  /** Resolves with the reason when the session has ended, in whatever way. */
+  /** Resolves with the reason when the session has ended. */
   readonly ended: Promise<StanError>;
   private endWith!: (reason: StanError) => void;
   private state: SessionState = 'opening';
@@ -71,7 +70,7 @@ export class StanSession {
   private commands: OutboundCommands | undefined;
   private pings: PingMonitor | undefined;
   private readonly transport: TransportMonitor;
-  /** Subscriptions that the server has not answered yet. */
+  /** Subscriptions that the server has not confirmed or rejected yet. */
   private readonly pendingSubscriptions = new Set<StanSubscriptionObject>();
 
   constructor(
@@ -86,7 +85,7 @@ export class StanSession {
         this.listener.onTransportLost();
       },
       onRestored: () => this.restoreTransport(),
-      onSessionLost: (error, forgottenByServer) => this.fail(error, forgottenByServer),
+      onSessionLost: (error, isUnknownClient) => this.fail(error, isUnknownClient),
     });
   }
 
@@ -97,7 +96,7 @@ export class StanSession {
     );
   }
 
-  /** Whether a NATS server has answered, even if the session could not be opened. */
+  /** Whether a NATS server has sent its INFO, even if the session could not be opened. */
   receivedServerInfo(): boolean {
     return this.client?.nc?.info?.server_id !== undefined;
   }
@@ -110,7 +109,7 @@ export class StanSession {
     return this.client;
   }
 
-  /** False before it is open and after it has ended: then acks and requests cannot be sent. */
+  /** False before the session opens and after it ends, when acks and requests cannot be sent. */
   isAlive(): boolean {
     return this.state !== 'opening' && this.state !== 'dead';
   }
@@ -163,7 +162,7 @@ export class StanSession {
     });
   }
 
-  /** See the port: one attempt, `done` exactly once, never synchronously. */
+  /** See `Driver.publish()`: one attempt, `done` exactly once, never synchronously. */
   publish(subject: string, data: EncodedData, done: PublishAttemptDone, headerText: string): void {
     const nats = this.client?.nc;
     if (!this.isReady() || this.publishes === undefined || nats === undefined || nats.closed) {
@@ -173,17 +172,17 @@ export class StanSession {
     this.publishes.send(subject, data, done, headerText);
   }
 
-  /** Listens to a subject of NATS itself. */
+  /** Subscribes to a core NATS subject. */
   subscribeCore(subject: string, onMessage: (data: Uint8Array) => void): void {
     this.client?.nc?.subscribe(subject, (text) => onMessage(Buffer.from(text, 'latin1')));
   }
 
-  /** Publishes to a subject of NATS itself, if the connection is there. */
+  /** Publishes to a core NATS subject. Does nothing while disconnected. */
   publishCore(subject: string, data: Buffer): void {
     if (this.isReady()) this.client?.nc?.publish(subject, data);
   }
 
-  /** Sends commands of NATS; `undefined` if the connection is closed. */
+  /** `undefined` if the connection is closed. */
   outbound(): OutboundCommands | undefined {
     const nats = this.client?.nc;
     return nats === undefined || nats.closed ? undefined : this.commands;
@@ -232,13 +231,13 @@ export class StanSession {
   }
 
   /** Ends the session after an error; the driver opens the next one. */
-  fail(error: StanError, forgottenByServer = false): void {
+  fail(error: StanError, isUnknownClient = false): void {
     if (!this.isAlive()) return;
     const closing = this.state === 'closing';
     this.state = 'dead';
     this.endReason = error;
     this.dispose(error);
-    if (!closing) this.listener.onLost(error, forgottenByServer);
+    if (!closing) this.listener.onLost(error, isUnknownClient);
   }
 
   /**
@@ -305,8 +304,8 @@ export class StanSession {
     client.on('reconnect', () => this.transport.probe(this.pingTarget()));
     client.on('connection_lost', (error) => {
       const reason = getErrorText(error);
-      const isForgotten = classifyStanError('ping', reason) === 'session';
-      this.fail(new SessionLostError(this.options.clientId, reason, toErrorOptions(error)), isForgotten);
+      const isUnknownClient = classifyStanError('ping', reason) === 'session';
+      this.fail(new SessionLostError(this.options.clientId, reason, toErrorOptions(error)), isUnknownClient);
     });
     client.on('close', () => {
       if (this.state === 'closing') return;
@@ -314,7 +313,7 @@ export class StanSession {
     });
   }
 
-  /** The NATS server has refused a request, an ack or an event. */
+  /** The NATS server has denied a request, an ack or a publish. */
   private handlePermissionError(error: unknown): void {
     const text = getErrorText(error);
     const [, action = '', subject] = /violation for (\w+) to "([^"]*)"/i.exec(text) ?? [];
@@ -326,7 +325,7 @@ export class StanSession {
     // The client listens for acks before the session is open.
     if (this.state === 'dead' || (isPublish && this.publishes?.rejectForbidden(subject, text) === true)) return;
     if (isPublish && subject === this.client?.subRequests) {
-      // The STAN server has not got the requests, so nothing else would answer them.
+      // The requests never reached the STAN server, so they would only time out.
       for (const native of [...this.pendingSubscriptions]) native.emit('error', error);
       return;
     }
@@ -345,7 +344,7 @@ export class StanSession {
     });
   }
 
-  /** Sets up this driver's faster ways to send and receive. Warns if the client's internals do not allow them. */
+  /** Installs this driver's encoder and parser. Warns if the client's internals do not allow that. */
   private installFastPaths(): void {
     const { client } = this;
     const nats = client?.nc;
@@ -356,9 +355,9 @@ export class StanSession {
       client,
       commands,
       clientId: this.options.clientId,
-      onForgotten: (error) => this.fail(error, true),
+      onUnknownClient: (error) => this.fail(error, true),
     });
-    // Node may read many times in one turn of the event loop. Acks that waited for its end would leave the server idle.
+    // Node may read many times in one event loop iteration. Holding acks until its end would leave the server idle.
     if (findIncompatibility('receive', nats) === undefined)
       this.inbound = new StanInboundMessages(nats, () => commands.flushIfLarge());
     this.receiveAcks(client, this.publishes);
@@ -376,7 +375,7 @@ export class StanSession {
     this.inbound?.receive(ackSubscription, (bytes, from, to) => publishes.receiveAck(bytes, from, to));
   }
 
-  /** `undefined` for a server without pings: its answer to the connect request names no subject for them. */
+  /** `undefined` if the connect response has no ping subject, because the server does not support pings. */
   private pingTarget(): PingTarget | undefined {
     const { client } = this;
     const nats = client?.nc;
@@ -390,7 +389,7 @@ export class StanSession {
     const listener: PingMonitorListener = {
       onSilent: () => this.markSilent(),
       onResponsive: (silentMs) => this.markResponsive(silentMs),
-      onForgotten: () => this.fail(createUnknownClientError(this.options.clientId), true),
+      onUnknownClient: () => this.fail(createUnknownClientError(this.options.clientId), true),
     };
     this.pings = new PingMonitor(target, this.options.pingIntervalMs, listener, this.clock);
     this.pings.start();
@@ -425,7 +424,7 @@ export class StanSession {
   }
 
   private failUnackedPublishes(): void {
-    const reason = 'no answer, and two connections or servers were lost since';
+    const reason = 'no ack arrived before the second reconnect';
     this.publishes?.failUnacked(new SessionLostError(this.options.clientId, reason));
   }
 

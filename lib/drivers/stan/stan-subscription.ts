@@ -7,7 +7,6 @@ import type { StanError } from '../../core/errors/base.js';
 import {
   CloseTimeoutError,
   NotConnectedError,
-  SessionLostError,
   StanClosedError,
   SubscribeTimeoutError,
 } from '../../core/errors/connection.js';
@@ -15,6 +14,7 @@ import { MalformedMessageError } from '../../core/errors/delivery.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import type { StartAt } from '../../core/options/subscription.js';
 import type { MessageReceiver } from './inbound-messages.js';
+import { createUnknownClientError } from './liveness.js';
 import { MsgProto, varint, varintLength, writeVarint } from './msg-proto.js';
 import type { OutboundCommands } from './outbound-commands.js';
 import { classifyStanError } from './server-errors.js';
@@ -23,7 +23,7 @@ import type { StanSession } from './stan-session.js';
 import { findSubscriptionIncompatibility } from './vendor-internals.js';
 import type { StanSubscriptionObject } from './vendor-internals.js';
 
-/** A subscription that outlives sessions: it is made again in each new one. */
+/** A subscription that outlives sessions: it resubscribes in each new one. */
 export class StanSubscription implements DriverSubscription {
   private attachment: Attachment | undefined;
   private closing: Promise<void> | undefined;
@@ -52,21 +52,21 @@ export class StanSubscription implements DriverSubscription {
   }
 
   /**
-   * Makes a durable again if the server may have been killed before it had stored who resumed it [STAN-DUR-5]. It has stored
-   * that with any new event that came since.
+   * Resubscribes a durable if the server may have been killed before it stored which client resumed it [STAN-DUR-5].
+   * Once a new event has arrived, the server has stored that.
    */
   async renew(session: StanSession): Promise<void> {
     const { attachment, request } = this;
     if (request.durableName === undefined || attachment === undefined || attachment.hasNewEvents) return;
     if (this.isClosed() || !this.isAttachedTo(session)) return;
     attachment.end();
-    // A server that does not know the subscription refuses to close it.
+    // The error is ignored, since a server that does not know the subscription rejects the request.
     await this.requestClose(attachment);
   }
 
   /**
-   * Subscribes once in this session; concurrent callers share the attempt. If the server does not answer, the subscription
-   * may exist there, but cannot be closed without its ack inbox. Then the whole session is ended, which removes it.
+   * Makes one attempt to subscribe in this session; concurrent callers share it. After a timeout the subscription may
+   * exist on the server, but cannot be closed without its ack inbox. The whole session is then ended, which removes it.
    */
   attach(session: StanSession): Promise<void> {
     if (this.attaching?.session === session) return this.attaching.done;
@@ -82,7 +82,7 @@ export class StanSubscription implements DriverSubscription {
     return this.closing;
   }
 
-  /** Closes it before its session is closed, which also removes a subscription that the server has not confirmed. */
+  /** For a session that is about to close, which also removes an unconfirmed subscription from the server. */
   closeWithSession(): Promise<void> {
     if (this.attachment?.isReady !== true) this.attachment?.end();
     return this.close();
@@ -128,8 +128,8 @@ export class StanSubscription implements DriverSubscription {
   }
 
   /**
-   * `lastSession` is the last one in which this subscription was confirmed. Sessions in between may have ended before it
-   * could be made.
+   * `lastSession` is the last session that confirmed this subscription. Later sessions may have ended before it
+   * resubscribed.
    */
   private async resolveResumePosition(session: StanSession, lastSession: StanSession): Promise<StartAt> {
     const { request } = this;
@@ -151,8 +151,8 @@ export class StanSubscription implements DriverSubscription {
   }
 
   /**
-   * Whether the server has deleted an unused channel (`-mi`) and created it again. Requests the newest received event once
-   * more: from a new channel another event comes with this sequence, or none.
+   * Whether the server has deleted an inactive channel (`-mi`) and recreated it. Fetches the last received sequence
+   * again: a recreated channel has a different event there, or none.
    */
   private wasChannelRecreated(session: StanSession): Promise<boolean> {
     const { lastSequence, lastTimestampNs, request } = this;
@@ -169,7 +169,7 @@ export class StanSubscription implements DriverSubscription {
       };
       const receiver: MessageReceiver = (bytes, from, to) => {
         const { sequence, timestampNs } = new MsgProto(bytes, from, to);
-        // A later event means that the limits have dropped this one: it is still the same channel.
+        // A later sequence means that the limits have dropped this event, so the channel is the same.
         finish(sequence === lastSequence && timestampNs !== lastTimestampNs);
         return true;
       };
@@ -192,7 +192,7 @@ export class StanSubscription implements DriverSubscription {
   private confirmation(attachment: Attachment): Promise<void> {
     const { session, native } = attachment;
     const { subject } = this.request;
-    let isRefused = false;
+    let isRejected = false;
     return new Promise((resolve, reject) => {
       // When the vendor closes a connection, it forgets its requests, and emits none of the events below.
       void session.ended.then((reason) => {
@@ -211,9 +211,9 @@ export class StanSubscription implements DriverSubscription {
         resolve();
       });
       native.on('timeout', (error: unknown) => {
-        // After the confirmation this is about a close request, which handles it itself. A request that permissions forbid was
-        // refused by the NATS server, and gets no other answer.
-        if (attachment.isReady || isRefused) return;
+        // After the confirmation, a timeout belongs to a close request, which handles it. A request that NATS denied
+        // for permissions also times out, and was already rejected.
+        if (attachment.isReady || isRejected) return;
         const timeout = new SubscribeTimeoutError(subject, this.options.connectTimeoutMs, toErrorOptions(error));
         attachment.end();
         reject(timeout);
@@ -222,11 +222,11 @@ export class StanSubscription implements DriverSubscription {
       native.on('error', (error: unknown) => {
         // As above.
         if (attachment.isReady) return;
-        isRefused = true;
+        isRejected = true;
         attachment.end();
         reject(toSubscribeError(subject, this.options.clientId, error));
         if (classifyStanError('subscribe', getErrorText(error)) === 'session') {
-          session.fail(new SessionLostError(this.options.clientId, 'the server no longer knows this client'), true);
+          session.fail(createUnknownClientError(this.options.clientId), true);
         }
       });
     });
@@ -267,9 +267,9 @@ class Attachment implements MessageOrigin {
   /** True once the server has confirmed it. */
   isReady = false;
   hasNewEvents = false;
-  /** Acks of messages that came before the confirmation, since the server sends both over different connections. */
+  /** Acks of messages that arrived before the confirmation; the server sends the two over different connections. */
   private earlyAcks: number[] = [];
-  /** Settles with the server's answer. */
+  /** Settles with the server's response. */
   confirmed: Promise<void> = Promise.resolve();
 
   private acks: AckEncoder | undefined;
@@ -290,7 +290,7 @@ class Attachment implements MessageOrigin {
     this.session.stopReceiving(this.native.inboxSub);
   }
 
-  /** The server has confirmed it, and named the inbox of its acks. */
+  /** Call once the server has confirmed the subscription and assigned its ack inbox. */
   confirm(): void {
     this.isReady = true;
     const { earlyAcks: early } = this;
@@ -319,14 +319,13 @@ class Attachment implements MessageOrigin {
   }
 }
 
-/** What a message needs from its subscription. */
 export interface MessageOrigin {
   readonly subject: string;
   /** Sends an ack; false if it cannot reach the session that delivered the message. May throw. */
   sendAck(sequence: number): boolean;
 }
 
-/** A message as it was delivered once. */
+/** One delivery of a message. */
 export class StanDriverMessage implements DriverMessage {
   readonly sequence: number;
   readonly timestampNs: number;
@@ -379,7 +378,7 @@ export class StanDriverMessage implements DriverMessage {
   }
 }
 
-/** The vendor's `Message`, including the methods that its typings leave out. Made only if an app asks for it. */
+/** The vendor's `Message`, including the methods that its typings omit. Created only on demand. */
 export class NativeMessage implements Message {
   constructor(
     private readonly message: Omit<DriverMessage, 'native'>,
@@ -434,8 +433,8 @@ const carriageReturn = 0x0d;
 const lineFeed = 0x0a;
 
 /**
- * Encodes the acks of one subscription in one session as complete `PUB` commands of NATS. Written by hand because each
- * delivery needs one, and only the sequence changes: the vendor would need several objects and copies for each.
+ * Encodes the acks of one subscription in one session as complete NATS `PUB` commands. Hand-written because every
+ * delivery needs one and only the sequence changes, whereas the vendor allocates several objects and copies for each.
  */
 export class AckEncoder {
   private readonly fields: Buffer;
@@ -469,6 +468,6 @@ export class AckEncoder {
   }
 }
 
-/** A message with sequence 1 and a real time stamp, which V8 stores in another way than a small integer. */
+/** A message with sequence 1 and a realistic timestamp, which V8 represents differently from a small integer. */
 const example = Buffer.from([0x08, 0x01, 0x28, 0x80, 0x80, 0x90, 0xbb, 0xad, 0xd6, 0xe4, 0xc1, 0x17]);
 retainShape(new StanDriverMessage(new MsgProto(example, 0, example.length), { subject: '', sendAck: () => false }));

@@ -9,7 +9,7 @@ import type { Reconnector } from '../shared/reconnector.js';
 import type { StanSession } from './stan-session.js';
 import { StanSubscription } from './stan-subscription.js';
 
-/** The open subscriptions of a driver: made in the current session, and made again in each later one. */
+/** The open subscriptions of a driver, which are restored in every new session. */
 export class StanSubscriptions {
   private readonly open = new Set<StanSubscription>();
   private readonly limit = pLimit(subscribeConcurrency);
@@ -20,7 +20,7 @@ export class StanSubscriptions {
     private readonly currentSession: () => StanSession | undefined,
   ) {}
 
-  /** See the port's `subscribe`. */
+  /** See `Driver.subscribe()`. */
   async add(
     request: DriverSubscriptionRequest,
     onMessage: (message: DriverMessage) => void,
@@ -43,12 +43,14 @@ export class StanSubscriptions {
     return subscription;
   }
 
-  /** Makes all of them again in a new session. Never rejects: each one is tried until it succeeds or the session ends. */
+  /**
+   * Resubscribes in a new session. Never rejects: each subscription is retried until it succeeds or the session ends.
+   */
   async attachAll(session: StanSession): Promise<void> {
     await Promise.all([...this.open].map((subscription) => this.reattach(subscription, session)));
   }
 
-  /** After a restart of the server that the session has survived. Never rejects. */
+  /** For a server restart that the session has survived. Never rejects. */
   async renewAll(session: StanSession): Promise<void> {
     await inParallel([...this.open], subscribeConcurrency, (subscription) => subscription.renew(session));
     await this.attachAll(session);
@@ -59,8 +61,8 @@ export class StanSubscriptions {
   }
 
   /**
-   * Closes a few at a time, as they are made: the server does not answer thousands of requests in time. What is open after
-   * `connectTimeoutMs` ends with the session, which the server closes by one request.
+   * Closes with limited concurrency, since thousands of simultaneous requests would time out. Subscriptions that are
+   * still open after `connectTimeoutMs` end with the session, which takes a single request.
    */
   async closeAll(): Promise<void> {
     const { clock } = this.reconnector;
@@ -70,14 +72,14 @@ export class StanSubscriptions {
     });
   }
 
-  /** Tries until the session ends, whatever the error, since the subscription has worked before. */
+  /** Retries any error until the session ends, since the subscription has worked before. */
   private async reattach(subscription: StanSubscription, session: StanSession): Promise<void> {
     const isOver = (): boolean => this.currentSession() !== session || subscription.isClosed();
     // Rejects only if the session has ended, which the driver reports, or if the subscription was closed.
     await this.attach(subscription, { isOver, isFinal: isOver }).catch(() => undefined);
   }
 
-  /** Tries with back-off, in the session of the moment, until it succeeds, `isFinal` says so, or `limitMs` is over. */
+  /** Retries with backoff in the current session until it succeeds, an error is final, or `limitMs` has elapsed. */
   private async attach(subscription: StanSubscription, { isOver, isFinal, limitMs }: AttachAttempts): Promise<void> {
     const { subject } = subscription.request;
     const attachOnce = async (): Promise<void> => {
@@ -100,7 +102,7 @@ export class StanSubscriptions {
   }
 }
 
-/** How long a subscription is tried. */
+/** When to stop retrying a subscription. */
 interface AttachAttempts {
   /** Whether the subscription is closed, or its session has ended. */
   readonly isOver: () => boolean;

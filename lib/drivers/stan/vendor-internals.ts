@@ -9,11 +9,11 @@ import type { LoginOptions } from '../shared/signed-login.js';
 import { installedVersion } from '../../core/errors/installed-version.js';
 
 /**
- * Everything that this driver uses of node-nats-streaming and nats beyond their typings. The tables below say which type
- * each member must have.
+ * Everything that this driver uses of node-nats-streaming and nats beyond their typings. The tables below give the type
+ * that each member must have.
  *
- * node-nats-streaming is pinned, but its dependency `nats` is not. If a required member is missing, the driver refuses to
- * connect. Members that only make it faster have a fallback: the vendor's own methods.
+ * node-nats-streaming is pinned, but its dependency `nats` is not. If a required member is missing, the driver does not
+ * connect. For members that only improve speed, it falls back to the vendor's own methods.
  * Source: node-nats-streaming 0.3.2 lib/stan.js, nats 1.4.12 lib/nats.js.
  */
 export interface StanClient extends Omit<Stan, 'subscribe' | 'on'> {
@@ -23,7 +23,7 @@ export interface StanClient extends Omit<Stan, 'subscribe' | 'on'> {
   /** Subject and body of the client's pings, with which the driver pings too. */
   readonly pingRequests?: string;
   readonly pingBytes?: Buffer;
-  /** Its timer for pings, set once the connect request was answered. */
+  /** The ping timer, set when the connect response arrives. */
   readonly pingTimer?: NodeJS.Timeout;
   /** The parts that every publish has; set once it has connected. */
   readonly pubPrefix: string;
@@ -37,13 +37,12 @@ export interface StanClient extends Omit<Stan, 'subscribe' | 'on'> {
   removeAck: (this: StanClient, guid: string) => VendorPendingPublish | undefined;
   /** Ends the client at once: clears its ping timer, fails open publishes with `error`, and closes the connection. */
   closeWithError(event: string, error: unknown): void;
-  /** Makes the callback with which `subscribe()` receives messages: as strings with one character per byte. */
+  /** Creates the message callback of `subscribe()`, which receives latin1 strings. */
   processMsg: () => (text: string) => void;
   subscribe(subject: string, options: unknown): StanSubscriptionObject;
   subscribe(subject: string, queueGroup: string, options: unknown): StanSubscriptionObject;
 }
 
-/** An open publish of the client. */
 export interface VendorPendingPublish {
   /** Called with the error in the ack, if any, and the guid. */
   readonly ah: (error: unknown, guid: string | undefined) => void;
@@ -84,7 +83,7 @@ export interface NatsConnection extends EventEmitter {
   selectServer: () => SelectedServer;
   readonly currentServer: SelectedServer;
   createConnection: () => void;
-  /** Called for the server's INFO, before the login. True if it has refused the server, by an error and `closeStream()`. */
+  /** Called on the server's INFO, before authentication. True if it has emitted an error and called `closeStream()`. */
   checkNkeyMismatch: (this: NatsConnection) => boolean;
   /** Ends the connection to this server; the client then tries the next one. */
   closeStream: () => void;
@@ -102,7 +101,7 @@ export interface NatsConnection extends EventEmitter {
   // Public methods.
   requestOne(subject: string, body: Buffer, options: object, timeoutMs: number, done: (reply: unknown) => void): void;
   publish(subject: string, data: Buffer, reply?: string): void;
-  /** The messages come as strings with one character per byte. */
+  /** Messages arrive as latin1 strings. */
   subscribe(subject: string, onMessage: (text: string) => void): number;
   close(): void;
 }
@@ -161,7 +160,7 @@ const fallbacks = {
         options: anObject,
       },
     },
-    says: 'events are parsed by the package itself, which is slower',
+    consequence: 'events are parsed by the package itself, which is slower',
   },
   send: {
     group: {
@@ -173,7 +172,7 @@ const fallbacks = {
         infoReceived: 'unset or a boolean',
       },
     },
-    says: 'events and acks are sent by the publish() of the package, which is slower',
+    consequence: 'events and acks are sent by the publish() of the package, which is slower',
   },
   selectServer: {
     group: {
@@ -186,21 +185,21 @@ const fallbacks = {
         options: anObject,
       },
     },
-    says: 'server URLs are read by the package itself, which decodes no credentials and finds no IPv6 address',
+    consequence: 'server URLs are read by the package itself, which does not decode credentials or resolve IPv6 addresses',
   },
   signLogin: {
     group: {
       of: 'Client',
       members: { checkNkeyMismatch: aFunction, closeStream: aFunction, options: anObject },
     },
-    says: 'without it an unreadable credentials file would end the process',
+    consequence: 'without it an unreadable credentials file would end the process',
   },
-} as const satisfies Record<string, { readonly group: MemberGroup<NatsConnection>; readonly says: string }>;
+} as const satisfies Record<string, { readonly group: MemberGroup<NatsConnection>; readonly consequence: string }>;
 
 /** Required for reading the acks of publishes from the stream. */
 const ackedClient: MemberGroup<StanClient> = { of: 'Stan', members: { ackSubscription: 'a number' } };
 
-/** What the driver does itself if the internals allow it, and otherwise leaves to the vendor. */
+/** The features for which the driver patches the vendor's client, if its internals allow it. */
 export type VendorPatch = keyof typeof fallbacks;
 
 /** @throws IncompatibleDependencyError (STAN_INCOMPATIBLE_DEPENDENCY) if a new client cannot be used */
@@ -216,20 +215,20 @@ export function assertConnectedClient(client: StanClient): void {
   if (nc !== undefined) throwIfAny(findMismatch(connectedNats, nc));
 }
 
-/** Why a confirmed subscription could not send acks; `undefined` if it can. */
+/** Why a confirmed subscription cannot send acks; `undefined` if it can. */
 export function findSubscriptionIncompatibility(
   subscription: StanSubscriptionObject,
 ): IncompatibleDependencyError | undefined {
   return findMismatch(confirmedSubscription, subscription);
 }
 
-/** Why the driver must leave this to the vendor; `undefined` if it need not. */
+/** Why the patch cannot be applied; `undefined` if it can. */
 export function findIncompatibility(patch: VendorPatch, nats: NatsConnection): IncompatibleDependencyError | undefined {
-  const { group, says } = fallbacks[patch];
-  return findMismatch<NatsConnection>(group, nats, says);
+  const { group, consequence } = fallbacks[patch];
+  return findMismatch<NatsConnection>(group, nats, consequence);
 }
 
-/** Why the client must read the acks of publishes; `undefined` if the driver can. */
+/** Why the driver cannot parse publish acks itself; `undefined` if it can. */
 export function findAckIncompatibility(client: StanClient): IncompatibleDependencyError | undefined {
   return findMismatch(ackedClient, client, 'acks of publishes are parsed by the package itself, which is slower');
 }

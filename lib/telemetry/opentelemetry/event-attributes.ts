@@ -4,7 +4,7 @@ import { describeError, isError } from '../../core/errors/describe.js';
 import { StanError } from '../../core/errors/base.js';
 import type { HandleAbout, PublishAbout } from '../../core/options/server-and-client.js';
 
-/** What spans and metrics of a publish share: few values each. */
+/** The low-cardinality attributes that the spans and metrics of a publish share. */
 export function publishAttributes(
   { messagingSystem, serverAddress, serverPort }: PublishAbout,
   subject: string,
@@ -18,7 +18,7 @@ export function publishAttributes(
   };
 }
 
-/** What spans and metrics of a run share: few values each. */
+/** The low-cardinality attributes that the spans and metrics of a handler run share. */
 export function handleAttributes(info: HandleAbout): Attributes {
   const { subject, pattern, queueGroup, durableName, messagingSystem, serverAddress, serverPort } = info;
   return {

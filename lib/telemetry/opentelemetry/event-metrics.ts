@@ -7,14 +7,14 @@ import { BoundedSubjects } from '../bounded-subjects.js';
 import { errorType, handleAttributes, publishAttributes } from './event-attributes.js';
 import { onSettled } from './event-tracing.js';
 
-/** The messaging metrics of the semantic conventions, around the tracing. */
+/** Wraps the tracing, and adds the messaging metrics of the semantic conventions. */
 export class EventMetrics implements StanTelemetry {
   private readonly operationDuration: Histogram;
   private readonly sent: Counter;
   private readonly consumed: Counter;
   private readonly processDuration: Histogram;
   private readonly subjects = new BoundedSubjects();
-  /** The attributes of each run whose outcome is still to come. */
+  /** The attributes of each run that is not settled yet. */
   private readonly runs = new WeakMap<HandleAbout, Attributes>();
 
   constructor(
@@ -82,10 +82,10 @@ function secondsSince(startedAt: number): number {
   return (systemClock.nowMs() - startedAt) / 1_000;
 }
 
-/** What the conventions advise for durations in seconds. */
+/** The buckets that the conventions recommend for durations in seconds. */
 const explicitBucketBoundaries = [0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10];
 
-/** Whether a publish that failed was sent at all; the conventions count no message that never left the process. */
+/** The conventions do not count a message that never left the process. */
 function wasSent(error: unknown): boolean {
   if (error instanceof PublishTimeoutError) return error.attempts > 0;
   if (error instanceof PublishRefusedError) return true;

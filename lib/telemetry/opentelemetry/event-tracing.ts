@@ -38,7 +38,7 @@ export class EventTracing implements StanTelemetry {
   }
 
   publish<T>(info: PublishAbout, headers: Map<string, string>, run: () => T): T {
-    // The trace that an event brings along, such as that of the request whose outbox it was in.
+    // The trace context in the event's headers, such as that of the request that added it to the outbox.
     const given = trace.getSpanContext(this.propagator.extract(ROOT_CONTEXT, headers, headerGetter));
     const parent =
       given === undefined ? context.active() : this.propagator.extract(context.active(), headers, headerGetter);
@@ -49,7 +49,7 @@ export class EventTracing implements StanTelemetry {
       parent,
     );
     const own = trace.setSpan(parent, span);
-    // The conventions forbid to change a context that the application has given.
+    // The conventions forbid changing a context that the application has set.
     if (given === undefined) this.propagator.inject(own, headers, headerSetter);
     else this.propagator.inject(parent, headers, headerAdder);
     return onSettled(
@@ -69,7 +69,7 @@ export class EventTracing implements StanTelemetry {
   }
 
   handle<T>(info: HandleAbout, headers: ReadonlyMap<string, string>, run: () => T): T {
-    // Not the active context, which is that of the code that reads from the network.
+    // The active context belongs to the socket read, so it is not used.
     const remote = this.propagator.extract(ROOT_CONTEXT, headers, headerGetter);
     const { parent, options } = this.resolveParent(remote);
     const details = { kind: SpanKind.CONSUMER, attributes: this.handleDetails(info), ...options };
@@ -81,7 +81,7 @@ export class EventTracing implements StanTelemetry {
     return onSettled(
       () => context.with(trace.setSpan(parent, span), run),
       (error) => {
-        // OpenTelemetry reads a time of `performance` relative to its origin; no other clock would do.
+        // OpenTelemetry interprets a `performance` time relative to its origin, so the injected clock cannot be used.
         open.endedAt = performance.now();
         recordFailure(span, error);
       },
@@ -97,7 +97,7 @@ export class EventTracing implements StanTelemetry {
   }
 
   private tracer(): Tracer {
-    // Asked for each time: an application may register its SDK after this was made.
+    // Not cached, since an application may register its SDK later.
     return (this.provider ?? trace).getTracer('nestjs-stan');
   }
 
@@ -132,18 +132,18 @@ export class EventTracing implements StanTelemetry {
   }
 }
 
-/** A run whose span is kept open until it is known what became of the event; it ends when the run did. */
+/** A run whose span stays open until the event is settled. The span's end time is that of the run. */
 interface OpenRun {
   readonly span: Span;
   endedAt: number | undefined;
 }
 
-/** Headers have names in lower case; a propagator may have others. */
+/** Header names are lower case, which a propagator's may not be. */
 const headerSetter: TextMapSetter<unknown> = {
   set: (carrier, name, value) => void (carrier as Map<string, string>).set(name.toLowerCase(), value),
 };
 
-/** Leaves what the application has set as it is. */
+/** Does not overwrite headers that the application has set. */
 const headerAdder: TextMapSetter<unknown> = {
   set: (carrier, name, value) => {
     if (!(carrier as Map<string, string>).has(name.toLowerCase())) headerSetter.set(carrier, name, value);
@@ -155,7 +155,7 @@ const headerGetter: TextMapGetter<unknown> = {
   get: (carrier, name) => (carrier as ReadonlyMap<string, string>).get(name.toLowerCase()),
 };
 
-/** Calls `run` and tells how it ended, once, whether it is synchronous or not; `undefined` for a success. */
+/** Calls `run`, which may be synchronous, and reports its outcome once; `undefined` means success. */
 export function onSettled<T>(run: () => T, report: (error: { readonly error: unknown } | undefined) => void): T {
   let result: T;
   try {

@@ -6,19 +6,19 @@ import type { MeterProvider, TextMapPropagator, TracerProvider } from '@opentele
  */
 export interface OpenTelemetryOptions {
   /**
-   * How the run of a handler belongs to the publish of its event: `'parent'` makes both one trace, a waterfall from the
-   * HTTP request to the last service; `'link'` begins a trace per run and links it to the publish, as the semantic
-   * conventions do by default.
+   * How a handler's span relates to the span of the publish. `'parent'` puts both in one trace, from the HTTP request
+   * to the last service. `'link'` starts a trace per handler run and links it to the publish, which is the default of
+   * the semantic conventions.
    * @defaultValue 'parent'
    */
   readonly link?: 'parent' | 'link';
   /** @defaultValue the global one */
   readonly tracerProvider?: TracerProvider;
-  /** Metrics are kept only if one is given. */
+  /** Metrics are recorded only if this is set. */
   readonly meterProvider?: MeterProvider;
   /**
-   * Writes the context into the headers and reads it from there. Names are in lower case there.
-   * @defaultValue the global one; without an SDK it writes nothing
+   * Injects the context into the headers and extracts it. Header names are lower case.
+   * @defaultValue the global propagator, which writes nothing without an SDK
    */
   readonly propagator?: Pick<TextMapPropagator<unknown>, 'inject' | 'extract'>;
 }

@@ -4,9 +4,10 @@ import { EventTracing } from './event-tracing.js';
 import type { OpenTelemetryOptions } from './open-telemetry-options.js';
 
 /**
- * Tracing by OpenTelemetry for the option `telemetry` of `ServerStan` and `ClientStan`: a span `publish {subject}` from
- * `emit()` to the server's ack, a span `process {subject}` per run of a handler, and the trace context in the event's
- * headers. Names and attributes follow the semantic conventions 1.44.0 (messaging: "Development"). Never the payload.
+ * OpenTelemetry tracing for the option `telemetry` of `ServerStan` and `ClientStan`. Creates a span `publish {subject}`
+ * from `emit()` to the server's ack and a span `process {subject}` per handler run, and propagates the trace context in
+ * the event's headers. Names and attributes follow the semantic conventions 1.44.0 (messaging: "Development"). Payloads
+ * are never recorded.
  * @publicApi
  */
 export function openTelemetry(options: OpenTelemetryOptions = {}): StanTelemetry {

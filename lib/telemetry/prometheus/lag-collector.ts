@@ -5,13 +5,13 @@ import type { HandlerLoad } from '../../nest/subscriptions/handler-subscription.
 import type { MetricSet } from './metric-set.js';
 import type { StanMetricsLag } from './stan-metrics-options.js';
 
-/** Looks the lag of all handlers up at a scrape, once for all gauges that show a part of it. */
+/** Fetches the lag of all handlers once per scrape, for all gauges that derive from it. */
 export class LagCollector {
   private inFlight: Promise<void> | undefined;
-  /** What each server has subscribed to, also once it is closed: its events go on to wait, or to be lost. */
+  /** Each server's subscriptions. Kept after it closes, since its events continue to pile up or expire. */
   private readonly subscribed = new Map<ServerStan, readonly HandlerLoad[]>();
 
-  /** Lost events that the counter does not show yet, by the labels of their series. */
+  /** Lost events that are not in the counter yet, keyed by labels. */
   private readonly lost = new Map<string, number>();
   private readonly shown = new Set<string>();
 
@@ -23,21 +23,20 @@ export class LagCollector {
     if (source !== undefined) for (const server of servers) server.lookAtLag(source);
   }
 
-  /** Sets the gauges; never rejects, since one port that does not answer must not take all metrics away. */
+  /** Sets the gauges. Never rejects, since an unreachable monitoring port must not fail the scrape. */
   collect(gauges: LagGauges): Promise<void> {
     this.inFlight ??= this.read(gauges).finally(() => (this.inFlight = undefined));
     return this.inFlight;
   }
 
-  /** An event of a server, reported once. */
   countLost(event: LagIdentity & { readonly count: number }): void {
     const key = JSON.stringify(toLabels(event));
     this.lost.set(key, (this.lost.get(key) ?? 0) + event.count);
   }
 
   /**
-   * Adds what is lost to the counter. A series is shown with 0 first, also if its loss came with the start of the app:
-   * `increase()` needs two values.
+   * Adds lost events to the counter. A new series is first exported as 0, even if events were lost at startup, because
+   * `increase()` needs two samples.
    */
   async collectLost(counter: Counter<keyof LagLabels>, gauges: LagGauges): Promise<void> {
     await this.collect(gauges);
@@ -55,7 +54,7 @@ export class LagCollector {
     this.findSubscriptions();
     const { source } = this;
     if (source === undefined || this.subscribed.size === 0) {
-      // Nothing asks the port, so nothing is known about it.
+      // The port is not queried, so its state is unknown.
       reset(gauges);
       gauges.monitoringUp.remove();
       return;
@@ -63,7 +62,7 @@ export class LagCollector {
     const requests = [...this.subscribed].flatMap(([server, loads]) =>
       loads.map(async (load) => ({ server, lag: await source.of(load.subject, load) })),
     );
-    // On JetStream the servers of one stream may be away: the others still have their series.
+    // On JetStream one stream may be unavailable; the others keep their series.
     const results = await Promise.allSettled(requests);
     reset(gauges);
     for (const result of results) {
@@ -97,7 +96,7 @@ function setGauges(gauges: LagGauges, lag: SubscriptionLag): void {
   gauges.offline.set(labels, lag.isOffline ? 1 : 0);
 }
 
-/** What tells one subscription from another; a client id would make a series of its own at each start. */
+/** Identifies a subscription. The client id is left out, since it would create a new series at each start. */
 interface LagIdentity {
   readonly subject: string;
   readonly queueGroup?: string | undefined;

@@ -524,14 +524,14 @@ describe('changes between two documents', () => {
     });
 
     it.each([
-      ['no operations', { operations: null }, /the document, "operations": an object is wanted, got null/],
-      ['an operation that is null', { operations: { onPlaced: null } }, /operations, "onPlaced": an object is wanted/],
+      ['no operations', { operations: null }, /the document, "operations": an object is expected, got null/],
+      ['an operation that is null', { operations: { onPlaced: null } }, /operations, "onPlaced": an object is expected/],
       [
         'an operation without a channel',
         operationWith({ channel: null }),
-        /onPlaced\.channel: a \$ref is wanted, got null/,
+        /onPlaced\.channel: a \$ref is expected, got null/,
       ],
-      ['messages that are no list', operationWith({ messages: 5 }), /onPlaced\.messages: a list is wanted, got 5/],
+      ['messages that are no list', operationWith({ messages: 5 }), /onPlaced\.messages: a list is expected, got 5/],
       [
         'a channel that is not there',
         operationWith({ channel: { $ref: '#/channels/constructor' } }),
@@ -547,7 +547,7 @@ describe('changes between two documents', () => {
         { components: { messages: {}, schemas: {} } },
         /refers to "#\/components\/messages\/placed", which the document does not have/,
       ],
-      ['no components', { components: undefined }, /the document, "components": an object is wanted, got nothing/],
+      ['no components', { components: undefined }, /the document, "components": an object is expected, got nothing/],
     ])('is refused with the part that is wrong: %s', (_, parts, message) => {
       const change = () => findBreakingChanges(documentWith(parts), documentWith({}));
       expect(change).toThrow(

@@ -131,7 +131,7 @@ describe('StanMonitoring', () => {
   it('gives up on an answer that does not come', async () => {
     const { url } = await serve(() => undefined);
     const error = await failureOf(new StanMonitoring({ url: `http://${url}`, timeoutMs: 30 }).serverz());
-    expect(error.reason).toBe('no answer within 30 ms');
+    expect(error.reason).toBe('no response within 30 ms');
   });
 
   it('says why where nobody listens', async () => {
@@ -183,8 +183,8 @@ describe('StanMonitoring with the addresses of several servers', () => {
   });
 
   it.each([
-    [['Follower', 'Candidate'], 'none of them is in charge'],
-    [['Leader', 'Leader'], 'several say that they are in charge'],
+    [['Follower', 'Candidate'], 'none of them is the leader'],
+    [['Leader', 'Leader'], 'several claim to be the leader'],
   ])('refuses to choose between %j', async (roles, reason) => {
     const servers = roles.map((role, index) => {
       const id = String(index);

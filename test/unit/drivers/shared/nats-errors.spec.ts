@@ -83,6 +83,6 @@ describe('what a STAN server answers', () => {
     expect(classifyStanError('publish', 'stan: invalid publish request')).toBe('session');
     expect(classifyStanError('publish', 'too many channels')).toBe('setup');
     expect(classifyStanError('publish', 'write /data/msgs.1.dat: no space left on device')).toBe('setup');
-    expect(getAdvice('write /data/msgs.1.dat: no space left on device')).toMatch(/log of the server/);
+    expect(getAdvice('write /data/msgs.1.dat: no space left on device')).toMatch(/server's log/);
   });
 });

@@ -26,7 +26,7 @@ class Pings {
     {
       onSilent: () => this.told.push('silent'),
       onResponsive: (silentMs) => this.told.push(`answered after ${String(silentMs)}`),
-      onForgotten: () => this.told.push('forgotten'),
+      onUnknownClient: () => this.told.push('forgotten'),
     },
   );
 }

@@ -44,7 +44,7 @@ class Scene {
       client: client as unknown as StanClient,
       clientId: 'orders',
       commands,
-      onForgotten: (error) => this.forgotten.push(error),
+      onUnknownClient: (error) => this.forgotten.push(error),
     });
   }
 

@@ -102,7 +102,7 @@ describe('a transport that is lost', () => {
     const lost = broker.faults.drop('pingResponse');
     broker.faults.cutConnections();
     const { error } = await scene.happened('sessionLost');
-    expect(error.message).toContain('no answer to pings after the transport came back');
+    expect(error.message).toContain('pings timed out after the reconnect');
     expect(lost.hits).toBe(2);
   });
 
@@ -117,7 +117,7 @@ describe('a transport that is lost', () => {
     await scene.happenedTimes('transportRestored', 2);
     expect(attempt).toMatchObject({ outcome: 'unknown', timesTold: 1 });
     expect(attempt.error?.cause).toBeInstanceOf(SessionLostError);
-    expect(attempt.error?.cause.message).toContain('no answer, and two connections or servers were lost since');
+    expect(attempt.error?.cause.message).toContain('no ack arrived before the second reconnect');
   });
 });
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { toPublishRefusal } from '../../../../lib/drivers/stan/stan-error-mapping.js';
+import { toPublishError } from '../../../../lib/drivers/stan/stan-error-mapping.js';
 
 const passes = { outcome: 'unknown', cause: { code: 'STAN_PUBLISH_REFUSED', retryable: true, mayBeStored: true } };
 const isFinal = { outcome: 'refused', cause: { code: 'STAN_PUBLISH_REFUSED', retryable: false, mayBeStored: false } };
@@ -8,18 +8,18 @@ describe('a refusal of a publish', () => {
   it.each([
     ['node is not the leader', passes, 'the next leader answers'],
     ['leadership lost while committing log', passes, 'the next leader answers'],
-    ['stan: channel is being deleted', passes, 'makes the channel again'],
-    ['sql: error executing "INSERT": driver: bad connection', passes, 'check the log of the server'],
+    ['stan: channel is being deleted', passes, 'recreate the channel'],
+    ['sql: error executing "INSERT": driver: bad connection', passes, "check the server's log"],
     ['too many channels', isFinal, 'raise max_channels'],
     [
       'rejecting channel "A" because channel "a" alreay exists',
       isFinal,
       'write the subject as in the channel that exists',
     ],
-    ['write msgs.1.dat: no space left on device', isFinal, 'check the log of the server'],
-    ['the node is not the leader of anything', isFinal, 'check the log of the server'],
+    ['write msgs.1.dat: no space left on device', isFinal, "check the server's log"],
+    ['the node is not the leader of anything', isFinal, "check the server's log"],
   ])('"%s" says what it means for the event, and what to do', (text, meaning, advice) => {
-    const refusal = toPublishRefusal('orders', text);
+    const refusal = toPublishError('orders', text);
     expect(refusal).toMatchObject(meaning);
     expect(refusal.cause.message).toContain(`"orders": ${text}; `);
     expect(refusal.cause.message).toContain(advice);

@@ -306,7 +306,7 @@ describe('a session whose server does not answer pings', () => {
     expect(attempt.outcome).toBe('open');
     goSilent();
     expect(attempt.outcome).toBe('unknown');
-    expect(attempt.cause?.message).toContain('no answer, and two connections or servers were lost since');
+    expect(attempt.cause?.message).toContain('no ack arrived before the second reconnect');
   });
 });
 
