@@ -45,9 +45,7 @@ export class MonitoredServers {
         return [...new Map(seen.map((one) => [one.serverz.server_id, one.endpoint])).values()];
       }
       if (systemClock.nowMs() > deadline)
-        throw this.disagreement(
-          leaders.length === 0 ? 'none of them is the leader' : 'several claim to be the leader',
-        );
+        throw this.disagreement(leaders.length === 0 ? 'none of them is the leader' : 'several claim to be the leader');
       await new Promise<void>((resolve) => void systemClock.after(pollIntervalMs, resolve));
     }
   }

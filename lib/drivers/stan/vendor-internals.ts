@@ -185,7 +185,8 @@ const fallbacks = {
         options: anObject,
       },
     },
-    consequence: 'server URLs are read by the package itself, which does not decode credentials or resolve IPv6 addresses',
+    consequence:
+      'server URLs are read by the package itself, which does not decode credentials or resolve IPv6 addresses',
   },
   signLogin: {
     group: {

@@ -30,7 +30,9 @@ async function makeBundle(program: string): Promise<string> {
   const { rolldown } = await import('rolldown');
   const draft = join(bundles, `draft-${process.pid}-${name}`);
   const build = await rolldown({ input: program, platform: 'node', external, logLevel: 'silent' });
-  await build.write({ dir: join(draft, relative(bundle, dirname(file))), entryFileNames: parse(program).base });
+  const dir = join(draft, relative(bundle, dirname(file)));
+  // Otherwise a shared chunk with Nest in it can run before the program's import of reflect-metadata.
+  await build.write({ dir, entryFileNames: parse(program).base, strictExecutionOrder: true });
   await build.close();
   const ofOtherBuilds = (await readdir(bundles)).filter((other) => other.startsWith(name) && !other.endsWith(stamp));
   await Promise.all(ofOtherBuilds.map((other) => rm(join(bundles, other), { recursive: true, force: true })));

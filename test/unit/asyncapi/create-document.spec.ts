@@ -525,7 +525,11 @@ describe('changes between two documents', () => {
 
     it.each([
       ['no operations', { operations: null }, /the document, "operations": an object is expected, got null/],
-      ['an operation that is null', { operations: { onPlaced: null } }, /operations, "onPlaced": an object is expected/],
+      [
+        'an operation that is null',
+        { operations: { onPlaced: null } },
+        /operations, "onPlaced": an object is expected/,
+      ],
       [
         'an operation without a channel',
         operationWith({ channel: null }),
