@@ -50,16 +50,16 @@ interface FindOptions extends ConnectionFlags {
 
 /** Runs `nestjs-stan find`: shows an event and its state at each service. */
 export function runFind(argv: readonly string[], io: CliIo): Promise<number> {
-  const program = addConnectionFlags(createProgram('find', 'Finds events, and says what became of them.', io), io)
-    .argument('<channel>', 'where it was published', toSubject)
+  const program = addConnectionFlags(createProgram('find', 'Finds events and shows their state at each service.', io), io)
+    .argument('<channel>', 'the subject of the event', toSubject)
     .option('--id <id>', 'its id: the header, or the field "id" of the payload')
     .option('--sequence <number>', 'its sequence', toSequence)
     .option('--where <field=value>', 'a field of the payload, such as ticketId=42 or user.name=Ann')
-    .option('--since <duration>', 'look only at the last 1h, 30m …', toDuration)
-    .option('--dead-letters <subject>', 'where its dead letters are; without it, wherever a service keeps some')
-    .option('--database <url>', 'a Postgres or MongoDB with an event store, to say what that has recorded', parseText)
+    .option('--since <duration>', 'search only this recent period, such as 1h', toDuration)
+    .option('--dead-letters <subject>', 'the dead-letter subject to check (default: all)')
+    .option('--database <url>', 'also show the records of the event store in this Postgres or MongoDB', parseText)
     .option('--schema <name>', 'the schema of its tables, or the prefix of its collections', parseText, 'nestjs_stan')
-    .option('--entity <key,version>', 'the fields with the key and the version of what it is about', 'id,version')
+    .option('--entity <key,version>', 'the payload fields that hold the entity key and version', 'id,version')
     .option('--json', 'print JSON');
   onRun(program, async (subject: string, options: FindOptions) => {
     const searched = { total: 0, unreadable: 0 };
@@ -126,7 +126,7 @@ function toPredicate(
   searched: { total: number; unreadable: number },
 ): (event: StoredMessage) => boolean {
   if ([id, sequence, where].filter((one) => one !== undefined).length !== 1)
-    throw new UsageError('say which event with exactly one of: --id, --sequence, --where');
+    throw new UsageError('select the event with exactly one of: --id, --sequence, --where');
   if (sequence !== undefined) return (event) => event.sequence === sequence;
   const [, path = 'id', value = id] = /^([^=]+)=(.*)$/s.exec(where ?? '') ?? [];
   if (value === undefined) throw new UsageError(`--where takes field=value, got "${where ?? ''}"`);
@@ -244,21 +244,21 @@ function traceEvent(
   dead: readonly FoundDeadLetter[],
   failing: readonly FailingEvent[],
 ): EventTrace {
-  const deadLetters = dead.flatMap(({ channel: name, entry: { sequence, letter, done } }) =>
-    letter?.sequence !== event.sequence
+  const deadLetters = dead.flatMap(({ channel: name, entry: { sequence, deadLetter, done } }) =>
+    deadLetter?.sequence !== event.sequence
       ? []
       : [
           {
             channel: name,
             sequence,
-            service: letter.service,
+            service: deadLetter.service,
             state: done?.action ?? 'open',
-            cause: `${letter.error.name}: ${letter.error.message}`,
+            cause: `${deadLetter.error.name}: ${deadLetter.error.message}`,
           },
         ],
   );
   const services = channel.subscriptions.map((one) => {
-    const hasGivenUp = dead.some(({ entry: { letter } }) => letter?.sequence === event.sequence && isFrom(letter, one));
+    const hasGivenUp = dead.some(({ entry: { deadLetter } }) => deadLetter?.sequence === event.sequence && isFrom(deadLetter, one));
     const state = hasGivenUp ? 'gave up on it' : stateAt(one, event.sequence, failing);
     return { service: getServiceName(one), ...(one.pattern !== undefined && { pattern: one.pattern }), state };
   });
@@ -266,10 +266,10 @@ function traceEvent(
 }
 
 /** A service may have several handlers for a subject. Dead letters of earlier releases name only the service. */
-function isFrom(letter: DeadLetter, one: SubscriptionFacts): boolean {
-  if (letter.service !== getServiceName(one)) return false;
-  const { subscription } = letter;
-  return subscription === undefined || (isFromSubscription(letter, one) && subscription.pattern === one.pattern);
+function isFrom(deadLetter: DeadLetter, one: SubscriptionFacts): boolean {
+  if (deadLetter.service !== getServiceName(one)) return false;
+  const { subscription } = deadLetter;
+  return subscription === undefined || (isFromSubscription(deadLetter, one) && subscription.pattern === one.pattern);
 }
 
 /**

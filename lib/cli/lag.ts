@@ -25,8 +25,8 @@ export function runLag(argv: readonly string[], io: CliIo): Promise<number> {
       'exit with 1 if a service has more events than this still to handle, and with 2 if there is no such service',
       toCount,
     )
-    .option('--watch', 'look again every two seconds')
-    .option('--json', 'print JSON; with --watch a line for each look');
+    .option('--watch', 'refresh every two seconds')
+    .option('--json', 'print JSON; with --watch, one line per refresh');
   onRun(program, (options: LagOptions) =>
     withChannels({ ...options, staysOn: options.watch === true }, io, (channels) =>
       watch(io, options.watch === true ? 2_000 : undefined, async () => {

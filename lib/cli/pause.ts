@@ -36,9 +36,9 @@ interface ServiceOptions extends ConnectionFlags {
 /** Runs `nestjs-stan pause`: stops a service from handling a subject. */
 export function runPause(argv: readonly string[], io: CliIo): Promise<number> {
   const program = addServiceFlags(
-    createProgram('pause', 'Lets a service handle no more events of a subject; running handlers finish.', io),
+    createProgram('pause', 'Stops a service from handling a subject; running handlers finish.', io),
     io,
-  ).option('--for <time>', 'go on by itself after this time, such as 1h', toDuration);
+  ).option('--for <time>', 'resume automatically after this time, such as 1h', toDuration);
   onRun(program, async (subject: string, options: ServiceOptions & { readonly for?: number }, command: Program) => {
     const now = Date.now();
     const until = options.for === undefined ? undefined : new Date(now + options.for);
@@ -59,12 +59,12 @@ export function runPause(argv: readonly string[], io: CliIo): Promise<number> {
 /** Runs `nestjs-stan resume`: the service continues where it stopped. */
 export function runResume(argv: readonly string[], io: CliIo): Promise<number> {
   const program = addServiceFlags(
-    createProgram('resume', 'Lets a service go on with a subject that is paused.', io),
+    createProgram('resume', 'Resumes a paused subject of a service.', io),
     io,
   );
   onRun(program, async (subject: string, options: ServiceOptions) => {
     await change(options, io, subject, { inList: (paused) => withoutPause(paused, subject), onServer: undefined });
-    printLine(io.stdout, `"${options.service}" goes on with "${subject}"`);
+    printLine(io.stdout, `"${options.service}" resumes "${subject}"`);
   });
   return runProgram(program, argv, io);
 }
@@ -76,7 +76,7 @@ type Program = ReturnType<typeof createProgram>;
 
 function addServiceFlags(program: Program, io: CliIo): Program {
   return addConnectionFlags(
-    program.argument('<subject>', 'which events, as the service reads them', toHandledSubject),
+    program.argument('<subject>', 'the subject or pattern of the handler', toHandledSubject),
     io,
   )
     .requiredOption('--service <name>', 'the queue group, or the durable of a service without one')
@@ -100,7 +100,7 @@ async function change(options: ServiceOptions, io: CliIo, subject: string, wante
     if (list === undefined) return changeOnServer(channels, { subject, service, control }, wanted);
     const before = await readPauses(connect, list);
     if (before === undefined)
-      throw new CommandError(`"${control}" holds something else than pauses; nothing was changed`);
+      throw new CommandError(`"${control}" is not a control channel; nothing was changed`);
     const isNew = wanted.onServer !== undefined && before.every((pause) => pause.subject !== subject);
     const channel = isNew
       ? await requireChannel(channels, subject, onUnavailable)
@@ -111,7 +111,7 @@ async function change(options: ServiceOptions, io: CliIo, subject: string, wante
     // have failed to resubscribe after one.
     await storePauses(await connect(), control, wanted.inList(before), subject);
     if (isNew && readers.length === 0)
-      printMessage(io.stderr, `nobody reads "${subject}" as "${service}" now; ${whoReads}`);
+      printMessage(io.stderr, `no instance reads "${subject}" as "${service}" now; ${whoReads}`);
     if (wanted.onServer !== undefined) {
       const others = isJetStream(options)
         ? await stillRead(channels, subject, service)
@@ -119,7 +119,7 @@ async function change(options: ServiceOptions, io: CliIo, subject: string, wante
       if (others !== '')
         printMessage(
           io.stderr,
-          `${others} handles "${subject}" all the same until it is stopped: it does not follow "${control}", as an instance of ` +
+          `${others} handles "${subject}" until it is stopped: it does not follow "${control}", probably because it runs ` +
             'an earlier release',
         );
       return;

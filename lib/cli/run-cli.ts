@@ -62,7 +62,7 @@ const commands: readonly CliCommand[] = [
   },
   {
     name: 'channels',
-    help: 'what the server keeps, and for whom',
+    help: 'the channels, their sizes and their services',
     run: async (argv, io) => (await import('./channels.js')).runChannels(argv, io),
   },
   {
@@ -72,32 +72,32 @@ const commands: readonly CliCommand[] = [
   },
   {
     name: 'tail',
-    help: 'the events of a channel as they come',
+    help: 'the events of a channel as they arrive',
     run: async (argv, io) => (await import('./tail.js')).runTail(argv, io),
   },
   {
     name: 'find',
-    help: 'an event, and what became of it at each service',
+    help: 'an event and its state at each service',
     run: async (argv, io) => (await import('./find.js')).runFind(argv, io),
   },
   {
     name: 'exporter',
-    help: 'lag and server figures for Prometheus and KEDA',
+    help: 'lag and server metrics for Prometheus and KEDA',
     run: async (argv, io) => (await import('./exporter/run-exporter.js')).runExporter(argv, io),
   },
   {
     name: 'doctor',
-    help: 'what is wrong on the server, or soon will be, with the remedy',
+    help: 'current and imminent problems, each with a remedy',
     run: async (argv, io) => (await import('./doctor/run-doctor.js')).runDoctor(argv, io),
   },
   {
     name: 'pause',
-    help: 'let a service handle no more events of a subject for a while',
+    help: 'stop a service from handling a subject',
     run: async (argv, io) => (await import('./pause.js')).runPause(argv, io),
   },
   {
     name: 'resume',
-    help: 'let it go on where it stopped',
+    help: 'resume a paused subject',
     run: async (argv, io) => (await import('./pause.js')).runResume(argv, io),
   },
   {
@@ -107,17 +107,17 @@ const commands: readonly CliCommand[] = [
   },
   {
     name: 'forget',
-    help: 'remove the durables of a service that is gone for good',
+    help: 'remove the durables of a stopped service',
     run: async (argv, io) => (await import('./forget.js')).runForget(argv, io),
   },
   {
     name: 'dead-letters',
-    help: 'list, show, replay or drop what a service gave up on',
+    help: 'list, show, replay, drop or add dead letters',
     run: async (argv, io) => (await import('./dead-letters/run-dead-letters.js')).runDeadLetters(argv, io),
   },
   {
     name: 'migrate',
-    help: 'move channels and services to JetStream, while publishers go on',
+    help: 'move channels and services to JetStream, without stopping publishers',
     run: async (argv, io) => (await import('./migrate/run-migrate.js')).runMigrate(argv, io),
   },
   {

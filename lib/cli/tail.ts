@@ -14,10 +14,10 @@ import { untilStopped } from './shared/watch.js';
 
 /** Runs `nestjs-stan tail`: prints a channel's events as they arrive, one per line, until stopped. */
 export function runTail(argv: readonly string[], io: CliIo): Promise<number> {
-  const description = 'Shows the events of a channel as they come, until Ctrl+C.';
+  const description = 'Shows the events of a channel as they arrive, until Ctrl+C.';
   const program = addChannelFlags(createProgram('tail', description, io), io).option(
     '--json',
-    'print a line of JSON each',
+    'print one line of JSON per event',
   );
   onRun(program, (subject: string, options: ConnectionFlags & { readonly json?: boolean }) =>
     withExistingChannel({ ...options, staysOn: true }, io, subject, async ({ lastSequence }, driver) => {

@@ -139,7 +139,7 @@ contract('pause and resume', (t) => {
     expect(await pause(typo)).toMatchObject({ exitCode: 2, err: expect.stringContaining(`no channel "${typo}"`) });
     const other = fresh('other');
     await emitAll(client, other, [1]);
-    expect(await pause(other)).toMatchObject({ exitCode: 0, err: expect.stringContaining('nobody reads') });
+    expect(await pause(other)).toMatchObject({ exitCode: 0, err: expect.stringContaining('no instance reads') });
     expect(await pause(subject)).toMatchObject({ exitCode: 0, err: '' });
   });
 
@@ -237,12 +237,12 @@ contract('pause and resume', (t) => {
     expect(await command('paused', '--control', 'tpyo')).toMatchObject({ exitCode: 2 });
   });
 
-  it('changes no channel that holds something else than pauses', async () => {
+  it('changes no channel that holds not a control channel', async () => {
     const { subject, service, control, client } = await scene();
     await emitAll(client, subject, [1]);
     await emitAll(client, control, ['on']);
     const { exitCode, err } = await command('pause', subject, '--service', service);
-    expect([exitCode, err]).toEqual([2, expect.stringContaining('something else than pauses')]);
+    expect([exitCode, err]).toEqual([2, expect.stringContaining('not a control channel')]);
     expect(await t.broker.facts.storedCount(control)).toBe(1);
   });
 

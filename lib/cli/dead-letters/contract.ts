@@ -43,7 +43,7 @@ export class Contract {
     return (payload) => {
       const problem = check(parsePayload(payload));
       if (problem !== undefined)
-        throw new CommandError(`what was saved does not fit ${this.file}: ${problem}; nothing was sent`);
+        throw new CommandError(`the edited payload does not match ${this.file}: ${problem}; nothing was sent`);
     };
   }
 }
@@ -60,7 +60,7 @@ function parsePayload(payload: Buffer): unknown {
   try {
     return JSON.parse(decodeUtf8(payload));
   } catch (cause) {
-    throw new CommandError('the payload is no JSON, which is all that --contract can check; nothing was sent', {
+    throw new CommandError('the payload is not JSON, so --contract cannot check it; nothing was sent', {
       cause,
     });
   }

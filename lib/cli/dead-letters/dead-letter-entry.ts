@@ -10,7 +10,7 @@ export interface DeadLetterEntry {
   /** The raw message. */
   readonly bytes: Buffer;
   /** `undefined` if this release cannot parse the message as a dead letter. */
-  readonly letter: DeadLetter | undefined;
+  readonly deadLetter: DeadLetter | undefined;
   /** The latest done marker; `undefined` while the entry is open. */
   readonly done: DoneMarker | undefined;
 }
@@ -28,7 +28,7 @@ export function toEntries(messages: readonly StoredMessage[]): DeadLetterEntry[]
 }
 
 export function toEntry({ sequence, storedAt, data }: StoredMessage, done: DoneMarker | undefined): DeadLetterEntry {
-  return { sequence, storedAt, bytes: data, letter: parseDeadLetter(data), done };
+  return { sequence, storedAt, bytes: data, deadLetter: parseDeadLetter(data), done };
 }
 
 /** Describes a message that this release cannot parse as a dead letter. */

@@ -80,7 +80,7 @@ function compactJson(text: string): string {
   try {
     JSON.parse(text);
   } catch (cause) {
-    throw new CommandError(`what was saved is no JSON, as the payload was: ${errorText(cause)}; nothing was sent`, {
+    throw new CommandError(`the edited payload is not valid JSON, unlike the original: ${errorText(cause)}; nothing was sent`, {
       cause,
     });
   }

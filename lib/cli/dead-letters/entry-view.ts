@@ -16,20 +16,20 @@ const maxCauseLength = 60;
 
 /** The `--json` form of an entry: the whole dead letter and its state. */
 export function entryAsJson(entry: DeadLetterEntry, now: Date): Record<string, unknown> {
-  const { sequence, storedAt, letter, done, bytes } = entry;
+  const { sequence, storedAt, deadLetter, done, bytes } = entry;
   return {
     sequence,
     state: done?.action ?? 'open',
     storedAt: storedAt.toISOString(),
     ageMs: now.getTime() - storedAt.getTime(),
     ...(done === undefined ? {} : { done }),
-    ...(letter === undefined ? { unreadable: bytes.toString('base64') } : { letter }),
+    ...(deadLetter === undefined ? { unreadable: bytes.toString('base64') } : { letter: deadLetter }),
   };
 }
 
 /** Formats an entry in full, including stack and payload. */
 export function describeEntry(entry: DeadLetterEntry, now: Date): string {
-  const { sequence, storedAt, letter, done, bytes } = entry;
+  const { sequence, storedAt, deadLetter, done, bytes } = entry;
   const rows: [string, string][] = [
     ['dead letter', String(sequence)],
     [
@@ -40,20 +40,20 @@ export function describeEntry(entry: DeadLetterEntry, now: Date): string {
     ],
     ['stored', `${storedAt.toISOString()} (${formatAge(now.getTime() - storedAt.getTime())} ago)`],
   ];
-  if (letter === undefined) {
+  if (deadLetter === undefined) {
     rows.push(['bytes', `${bytes.length}, ${describeUnreadable(bytes)}`]);
     return `${toTable(rows)}\n\n${printableLines(formatPayload(bytes))}`;
   }
   rows.push(
-    ['event', `${letter.subject} #${letter.sequence}, published ${letter.timestamp}`],
-    ['service', `${letter.service} (client id ${letter.clientId})`],
-    ['handler', letter.handler],
-    ['deliveries', `${letter.deliveries}, the last one failed ${letter.failedAt}`],
-    ...headerRows(letter),
-    ['payload', `${decodePayload(letter.payload).length} bytes, as ${letter.payload.encoding}`],
+    ['event', `${deadLetter.subject} #${deadLetter.sequence}, published ${deadLetter.timestamp}`],
+    ['service', `${deadLetter.service} (client id ${deadLetter.clientId})`],
+    ['handler', deadLetter.handler],
+    ['deliveries', `${deadLetter.deliveries}, the last one failed ${deadLetter.failedAt}`],
+    ...headerRows(deadLetter),
+    ['payload', `${decodePayload(deadLetter.payload).length} bytes, as ${deadLetter.payload.encoding}`],
   );
-  const cause = letter.error.stack ?? `${letter.error.name}: ${letter.error.message}`;
-  return `${toTable(rows)}\n\n${printableLines(letter.payload.data)}\n\n${cause.split(causePrefix).map(printableStack).join(causePrefix)}`;
+  const cause = deadLetter.error.stack ?? `${deadLetter.error.name}: ${deadLetter.error.message}`;
+  return `${toTable(rows)}\n\n${printableLines(deadLetter.payload.data)}\n\n${cause.split(causePrefix).map(printableStack).join(causePrefix)}`;
 }
 
 function headerRows({ headers = {} }: DeadLetter): [string, string][] {
@@ -76,17 +76,17 @@ export function describeStep({ sequence, action, to, bytes }: TakenStep): string
 }
 
 /** One row of the `list` table. */
-export function entryRow({ sequence, storedAt, letter, done, bytes }: DeadLetterEntry, now: Date): string[] {
+export function entryRow({ sequence, storedAt, deadLetter, done, bytes }: DeadLetterEntry, now: Date): string[] {
   const start = [String(sequence), formatAge(now.getTime() - storedAt.getTime()), done?.action ?? 'open'];
-  if (letter === undefined)
+  if (deadLetter === undefined)
     return [...start, '?', '?', '?', '?', `${describeUnreadable(bytes)} (${bytes.length} bytes)`];
-  const cause = oneLine(`${letter.error.name}: ${letter.error.message}`);
+  const cause = oneLine(`${deadLetter.error.name}: ${deadLetter.error.message}`);
   return [
     ...start,
-    `${letter.subject} #${letter.sequence}`,
-    letter.service,
-    letter.handler,
-    String(letter.deliveries),
+    `${deadLetter.subject} #${deadLetter.sequence}`,
+    deadLetter.service,
+    deadLetter.handler,
+    String(deadLetter.deliveries),
     cause,
   ];
 }

@@ -54,14 +54,14 @@ export async function whileLocked<T>(
     if (!isAlreadyExists(error)) {
       // The stream may have reached its consumer limit, or the user may lack the permission.
       const reason = errorText(error);
-      printMessage(flags.io.stderr, `not locked (${reason}): nobody else should change these dead letters now`);
+      printMessage(flags.io.stderr, `not locked (${reason}): make sure that no other command changes these dead letters now`);
       return work();
     }
     const owner = await api
       .consumerInfo(stream, name)
       .then(({ config: { metadata } }) => metadata?.[consumerMetadata.lock]);
     throw new CommandError(
-      `${owner ?? 'somebody else'} is changing the dead letters of "${subject}": wait until that is done, and look at the list again`,
+      `${owner ?? 'another command'} is changing the dead letters of "${subject}": wait until it is done, then check the list again`,
     );
   }
   const renewing = setInterval(() => renew(connection, api.nextSubject(stream, name)), renewEveryMs);

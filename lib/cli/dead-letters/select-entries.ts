@@ -38,7 +38,7 @@ export function selectEntries(entries: readonly EntrySummary[], selection: Selec
 function assertDeadLetterChannel(entries: readonly EntrySummary[]): void {
   if (entries.length === 0 || entries.some(({ isDeadLetter }) => isDeadLetter)) return;
   throw new CommandError(
-    `none of the ${entries.length} events there is a dead letter: --subject wants the dead-letter subject of a service, such as orders:dead; nothing was sent`,
+    `none of the ${entries.length} events there is a dead letter: --subject takes the dead-letter subject of a service, such as orders:dead; nothing was sent`,
   );
 }
 

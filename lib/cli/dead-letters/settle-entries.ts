@@ -20,14 +20,14 @@ export interface Step {
  * @throws CommandError if the entry is not a readable dead letter
  */
 export function replayStep(entry: DeadLetterEntry, deadLetterSubject: string, toHandler: boolean): Step {
-  const { sequence, letter, bytes } = entry;
-  if (letter === undefined)
+  const { sequence, deadLetter, bytes } = entry;
+  if (deadLetter === undefined)
     throw new CommandError(
       `${sequence} is ${describeUnreadable(bytes)} and can only be dropped here; nothing was sent`,
     );
   const send = toHandler
     ? { subject: replaySubject(deadLetterSubject), data: bytes }
-    : { subject: letter.subject, data: decodePayload(letter.payload), headerText: originalHeaderText(letter) };
+    : { subject: deadLetter.subject, data: decodePayload(deadLetter.payload), headerText: originalHeaderText(deadLetter) };
   return { sequence, action: 'replayed', send };
 }
 

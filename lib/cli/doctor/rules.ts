@@ -54,17 +54,17 @@ const rules: Readonly<Record<string, Rule>> = {
             rule: 'not-the-leader',
             finding: `this server is a ${server.role} of its cluster`,
             remedy:
-              'only the leader has reliable figures: ask it with --monitoring; without a leader nothing is served',
+              'only the leader has reliable figures: point --monitoring at it; without a leader nothing is served',
           },
         ]
       : [],
 
-  away: ({ unavailable: away }) =>
+  unavailable: ({ unavailable: away }) =>
     away.map((what) => ({
       severity: 'error',
       rule: 'away',
-      finding: `no server that has ${what} is there`,
-      remedy: 'until that server is started again, its events are not handled; keep more replicas',
+      finding: `no server that has ${what} is available`,
+      remedy: 'its events are not handled until that server is back; use more replicas',
     })),
 
   delayedEvents: ({ delayed = [] }) => delayed.map(toDelayedFinding),
@@ -76,7 +76,7 @@ const rules: Readonly<Record<string, Rule>> = {
             severity: 'warning',
             rule: 'standby',
             finding: 'this server is the standby of its group',
-            remedy: 'ask the active one with --monitoring',
+            remedy: 'point --monitoring at the active server',
           },
         ]
       : [],
@@ -124,7 +124,7 @@ const rules: Readonly<Record<string, Rule>> = {
           rule: 'events-lost',
           finding: `${lost} events were dropped before it got them`,
           weight: lost,
-          remedy: 'the limits of the channel did it: raise max_msgs, max_bytes or max_age, or handle faster',
+          remedy: 'the channel exceeded its limits: raise max_msgs, max_bytes or max_age, or handle faster',
         }
       : undefined,
   ),
@@ -173,7 +173,7 @@ const rules: Readonly<Record<string, Rule>> = {
           subject,
           weight: bytesPerDay ?? 0,
           finding: `its stream keeps every event${growth}`,
-          remedy: 'if old ones may go, give it a max_age or max_bytes before the disk is full',
+          remedy: 'if old events may be dropped, give it a max_age or max_bytes before the disk is full',
         };
       }),
 
@@ -201,7 +201,7 @@ const rules: Readonly<Record<string, Rule>> = {
       finding: `it is offline, with ${subscription.total} events to handle`,
       remedy:
         `if it is paused ("nestjs-stan paused"), it waits for a resume;${snapshot.server === undefined ? '' : moved} ` +
-        `otherwise start the service, or if it is gone for good: ${formatShellCommand('nestjs-stan forget', [service], snapshot.typedFlags)}`,
+        `otherwise start the service, or if it is retired: ${formatShellCommand('nestjs-stan forget', [service], snapshot.typedFlags)}`,
     };
   }),
 
@@ -239,7 +239,7 @@ const rules: Readonly<Record<string, Rule>> = {
           severity: 'warning',
           rule: 'group-without-durable',
           finding: 'the queue group has no durable name',
-          remedy: 'what is published while no member runs is never delivered: use durableQueue()',
+          remedy: 'events published while no member runs are never delivered: use durableQueue()',
         }
       : undefined,
   ),
@@ -256,7 +256,7 @@ const rules: Readonly<Record<string, Rule>> = {
     };
   }),
 
-  namesakes: ({ channels, members = [] }) => {
+  nameClash: ({ channels, members = [] }) => {
     const byHandlers = findNameClashes(members);
     const bySubjects = [...subjectsOfMembers(channels)].flatMap(([service, subjects]): [string, string][] => {
       const sets = [...subjects.values()];
@@ -269,11 +269,11 @@ const rules: Readonly<Record<string, Rule>> = {
       rule: 'one-name-for-two',
       service,
       finding: `its members handle ${what}`,
-      remedy: 'each event goes to one of them: give two services two names; in a deploy it passes',
+      remedy: 'each event goes to only one of them: give each service its own name, unless a deploy is in progress',
     }));
   },
 
-  forgetsRules: ({ server, channels, deadLetters }) =>
+  expiringChannels: ({ server, channels, deadLetters }) =>
     channels.flatMap(({ subject, limits: { maxAgeMs }, maxIdleMs = 0 }) => {
       if (!(subject.endsWith(':control') || deadLetters.has(subject)) || (maxAgeMs <= 0 && maxIdleMs <= 0)) return [];
       const what = deadLetters.has(subject) ? 'dead letters' : 'pauses';
@@ -283,11 +283,11 @@ const rules: Readonly<Record<string, Rule>> = {
         subject,
         ...(server === undefined
           ? {
-              finding: `their stream forgets these ${what} after some time`,
+              finding: `their stream deletes these ${what} after some time`,
               remedy: 'give them a stream of their own, without max_age',
             }
           : {
-              finding: `the server forgets these ${what} after ${maxAgeMs > 0 ? 'some time (-ma)' : 'a time without use (-mi)'}`,
+              finding: `the server deletes these ${what} after ${maxAgeMs > 0 ? 'some time (-ma)' : 'a time without use (-mi)'}`,
               remedy: 'exempt the channel: max_age and max_inactivity "0s" in store_limits of the server',
             }),
       };

@@ -20,13 +20,13 @@ interface DoctorOptions extends ConnectionFlags {
 /** Runs `nestjs-stan doctor`: reports current and imminent problems, each with a remedy. */
 export function runDoctor(argv: readonly string[], io: CliIo): Promise<number> {
   const program = addConnectionFlags(
-    createProgram('doctor', 'Says what is wrong on the server, and the remedy.', io),
+    createProgram('doctor', 'Reports problems on the server, each with a remedy.', io),
     io,
   )
-    .option('--watch <duration>', 'look again after this time, such as 30s', toInterval)
-    .option('--json', 'print JSON; with --watch a line for each look')
+    .option('--watch <duration>', 'repeat at this interval, such as 30s', toInterval)
+    .option('--json', 'print JSON; with --watch, one line per refresh')
     .addOption(
-      new Option('--fail-on <severity>', 'exit with 1 from this severity on')
+      new Option('--fail-on <severity>', 'exit with 1 at this severity or above')
         .choices(['warn', 'warning', 'error'])
         .default('warn'),
     );

@@ -16,7 +16,7 @@ export class MetricsPage {
 
   private unavailableCount = 0;
 
-  /** Takes a look at what limits have dropped; the more often, the less is missed. `unavailableCount`: how much is not among them. */
+  /** Records events dropped by limits. Frequent calls miss fewer of them. */
   observe(channels: readonly ChannelInfo[], unavailableCount = this.unavailableCount): void {
     this.unavailableCount = unavailableCount;
     for (const one of listDurables(channels)) this.lost.observe(one);
@@ -25,12 +25,12 @@ export class MetricsPage {
   /** `channels` is `undefined` if the broker did not respond. */
   write(channels: readonly ChannelInfo[] | undefined, server: Serverz | undefined): string {
     const text = new MetricsText();
-    text.add('stan_monitoring_up', 'gauge', '1 while the server says what it has.', [
+    text.add('stan_monitoring_up', 'gauge', '1 while the server responds to monitoring requests.', [
       [{}, channels === undefined ? 0 : 1],
     ]);
     if (channels === undefined) return text.toString();
     this.observe(channels);
-    text.add('stan_away', 'gauge', 'Streams and consumers without series, since their servers are away.', [
+    text.add('stan_away', 'gauge', 'Streams and consumers that have no series because their servers are down.', [
       [{}, this.unavailableCount],
     ]);
     const durables = listDurables(channels);

@@ -30,7 +30,7 @@ export class LogFile extends Writable {
   }
 
   private fail({ message }: Error): void {
-    if (!this.failed) this.reportFailure(`error: the log ends here: ${message}`);
+    if (!this.failed) this.reportFailure(`error: logging has stopped: ${message}`);
     this.failed = true;
   }
 }

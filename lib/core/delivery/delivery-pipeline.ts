@@ -276,7 +276,7 @@ export class DeliveryPipeline {
   private failedBefore({ message }: Delivery): number {
     if (message.redeliveryCount === 0) return 0;
     const failure = this.failures.get(message.sequence, message.timestampNs);
-    return failure === undefined || failure.laterMs !== undefined ? 0 : failure.deliveries;
+    return failure === undefined || failure.deferMs !== undefined ? 0 : failure.deliveries;
   }
 
   private fail(delivery: Delivery, error: unknown, isDecoded: boolean): void {

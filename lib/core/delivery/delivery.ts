@@ -134,9 +134,9 @@ export interface Origin {
   /**
    * Keeps the event for another run after a failure. Never rejects. Without this method, a failure that is not retried
    * in the process dead-letters the event.
-   * @param laterMs - the minimum delay, if the handler asked for one
+   * @param deferMs - the minimum delay, if the handler asked for one
    */
-  postpone?(error: unknown, deliveries: number, laterMs: number | undefined): Promise<void>;
+  postpone?(error: unknown, deliveries: number, deferMs: number | undefined): Promise<void>;
   /** Called when the event is dead-lettered or dropped undecoded. Never rejects. */
   remove?(): Promise<void>;
   /** Called when the event leaves the pipeline. If it is not settled, it stays at its source. */

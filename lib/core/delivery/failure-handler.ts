@@ -120,22 +120,22 @@ export class FailureHandler {
   ): void {
     const { message } = delivery;
     const { subject, sequence, timestampNs } = message;
-    const laterMs = decision.action === 'leave' ? decision.notBeforeMs : undefined;
+    const deferMs = decision.action === 'leave' ? decision.notBeforeMs : undefined;
     // If the server applies the delay, any redelivery is already due. But a nak frees the slot for the next event.
     const isKeptHere =
-      laterMs !== undefined && (isSingleSlotMember(this.setup.options) || message.retryAfter?.(laterMs) !== true);
-    const notBeforeMs = isKeptHere ? this.setup.clock.nowMs() + laterMs : undefined;
+      deferMs !== undefined && (isSingleSlotMember(this.setup.options) || message.retryAfter?.(deferMs) !== true);
+    const notBeforeMs = isKeptHere ? this.setup.clock.nowMs() + deferMs : undefined;
     const givenUp = decision.action === 'giveUp';
     // Only events delivered by the server occupy a `maxInFlight` slot. An event store outage is reported separately.
     const isOpen = delivery.origin === undefined && !isStoreUnavailable(error);
-    const timeoutMs = redeliveryTimeoutMs(this.setup.options.ackWaitMs, laterMs);
+    const timeoutMs = redeliveryTimeoutMs(this.setup.options.ackWaitMs, deferMs);
     this.failures.set(sequence, {
       subject,
       timestampNs,
       deliveries,
       renewals: this.countRenewals(delivery),
       notBeforeMs,
-      laterMs,
+      deferMs,
       openUntilMs: isOpen ? this.setup.clock.nowMs() + timeoutMs : -Infinity,
       givenUp,
       error: givenUp ? error : undefined,

@@ -53,7 +53,7 @@ export interface Failure {
   /** The earliest time for the next run, by the delivery clock. */
   readonly notBeforeMs: number | undefined;
   /** The wait that the handler asked for, whether the server or this process keeps it. Unit: milliseconds. */
-  readonly laterMs: number | undefined;
+  readonly deferMs: number | undefined;
   /**
    * True if this process will not run it again: the failure is final or deliveries are exhausted, and there is no
    * `deadLetter`.
@@ -70,6 +70,6 @@ export interface Failure {
 }
 
 /** How long to wait for the redelivery of an unacked event, including any delay that its handler asked for. */
-export function redeliveryTimeoutMs(ackWaitMs: number, laterMs = 0): number {
-  return ackWaitMs * 2 + laterMs;
+export function redeliveryTimeoutMs(ackWaitMs: number, deferMs = 0): number {
+  return ackWaitMs * 2 + deferMs;
 }

@@ -18,8 +18,8 @@ export class FailurePolicy {
   decide(failed: FailedDelivery): FailureDecision {
     const failure = classifyFailure(failed, this.classifier);
     if (failure.kind === 'final') return this.stopTrying();
-    const laterMs = failure.kind === 'deferred' ? failure.afterMs : undefined;
-    if (laterMs === undefined) {
+    const deferMs = failure.kind === 'deferred' ? failure.afterMs : undefined;
+    if (deferMs === undefined) {
       const afterMs = this.nextRetryMs(failed);
       if (afterMs !== undefined) return { action: 'retry', afterMs };
     }
@@ -29,10 +29,10 @@ export class FailurePolicy {
     const deliveries = failed.isReplayed === true ? failed.tries : failed.deliveries;
     if (maxDeliveries !== undefined && deliveries >= maxDeliveries && failed.isAtFault !== false)
       return this.stopTrying();
-    if (laterMs === undefined) return failed.isReplayed === true ? this.stopTrying() : { action: 'leave' };
-    if (failed.mayRetryHere && (failed.isReplayed === true || leavesTimeToRun(laterMs, failed.ackWaitLeftMs)))
-      return { action: 'retry', afterMs: laterMs };
-    return { action: 'leave', notBeforeMs: laterMs };
+    if (deferMs === undefined) return failed.isReplayed === true ? this.stopTrying() : { action: 'leave' };
+    if (failed.mayRetryHere && (failed.isReplayed === true || leavesTimeToRun(deferMs, failed.ackWaitLeftMs)))
+      return { action: 'retry', afterMs: deferMs };
+    return { action: 'leave', notBeforeMs: deferMs };
   }
 
   private stopTrying(): FailureDecision {

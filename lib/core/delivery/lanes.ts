@@ -162,7 +162,7 @@ export class Lanes {
   private await(entry: LaneEntry, failure: Failure | undefined): void {
     entry.state = 'awaited';
     this.awaited.set(entry.delivery.message.sequence, entry);
-    const timeoutMs = (failure?.laterMs ?? 0) + timeoutInAckWaits * this.setup.ackWaitMs;
+    const timeoutMs = (failure?.deferMs ?? 0) + timeoutInAckWaits * this.setup.ackWaitMs;
     entry.cancelTimeout = this.setup.clock.after(Math.min(timeoutMs, maxTimerMs), () => this.remove(entry));
   }
 

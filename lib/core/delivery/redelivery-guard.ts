@@ -135,7 +135,7 @@ export class RedeliveryGuard {
   private judgeByFailure(message: DriverMessage): GuardVerdict {
     const failure = this.failures.get(message.sequence, message.timestampNs);
     if (failure === undefined) return start;
-    failure.openUntilMs = this.clock.nowMs() + redeliveryTimeoutMs(this.options.ackWaitMs, failure.laterMs);
+    failure.openUntilMs = this.clock.nowMs() + redeliveryTimeoutMs(this.options.ackWaitMs, failure.deferMs);
     if (failure.givenUp) return { action: 'skip', reason: 'givenUp', error: failure.error };
     const forMs = (failure.notBeforeMs ?? 0) - this.clock.nowMs();
     if (forMs <= 0) return start;

@@ -31,7 +31,7 @@ export class Gates {
     for (const handler of handlers) {
       const { version } = handler.options;
       if (version === undefined) continue;
-      this.gates.set(handler, new VersionGate(setup, this.watched(handler), version, this.early, this.parked));
+      this.gates.set(handler, new VersionGate(setup, this.withWaitTracking(handler), version, this.early, this.parked));
     }
   }
 
@@ -46,7 +46,7 @@ export class Gates {
     const isOver = outage === undefined || this.setup.clock.nowMs() >= outage.overAtMs;
     const reason = isOver ? this.sweeper.problem : outage.reason;
     if (reason === undefined) return this.lockedOut();
-    return `events are delivered again and again until the event store works: ${reason}`;
+    return `events are redelivered until the event store works: ${reason}`;
   }
 
   /** A hung instance keeps its transactions open, which locks the events that it was handling. */
@@ -129,7 +129,7 @@ export class Gates {
     this.outage = { reason, overAtMs };
   }
 
-  private watched(handler: GatedHandler): GatedHandler {
+  private withWaitTracking(handler: GatedHandler): GatedHandler {
     const run: GatedHandler['run'] = (data, delivery, transaction) => {
       this.waiting.delete(delivery);
       return handler.run(data, delivery, transaction);
@@ -142,7 +142,7 @@ export class Gates {
     if (versions !== undefined) return (data, delivery) => versions.handle(data, delivery);
     const { inbox } = handler.options;
     if (inbox === undefined) throw new TypeError(`${handler.name} has neither version nor inbox`);
-    const gate = new InboxGate(this.setup, this.watched(handler), inbox);
+    const gate = new InboxGate(this.setup, this.withWaitTracking(handler), inbox);
     return (data, delivery) => gate.handle(data, delivery);
   }
 }

@@ -204,8 +204,8 @@ export class ParkedOrigin implements Origin {
     this.events.applied(this.parked, mayHaveNext);
   }
 
-  async postpone(error: unknown, deliveries: number, laterMs: number | undefined): Promise<void> {
-    const waitMs = laterMs ?? backoffDelayMs(this.retry ?? getDefaults(RetryOptions), deliveries);
+  async postpone(error: unknown, deliveries: number, deferMs: number | undefined): Promise<void> {
+    const waitMs = deferMs ?? backoffDelayMs(this.retry ?? getDefaults(RetryOptions), deliveries);
     const { name, message } = describeError(error);
     // Databases refuse some control characters, and commands print the text.
     const lastError = printableLines(`${name}: ${message}`).slice(0, 1_000);

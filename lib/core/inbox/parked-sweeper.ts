@@ -187,7 +187,7 @@ const storeTimeoutMs = 10_000;
 const gapsTimeoutMs = 60_000;
 
 const unresponsiveReason =
-  'the database does not answer, or handlers hold all connections of its pool and wait for another one';
+  'the database does not respond, or handlers hold all connections of its pool and wait for another one';
 
 /** Limits a slow query to about a twentieth of the time. */
 class Pace {

@@ -239,7 +239,7 @@ contract('the dead-letters command', (t) => {
       const edit = (editor: string, file: string) =>
         run(t, ['replay', '1', '--edit', '--subject', dead, '--contract', file], { env: { EDITOR: editor } });
       expect((await edit('sed -i s/1/42/', await contractOf(event))).err).toMatch(
-        /does not fit .*payload\/id must be <= 41.*nothing was sent/,
+        /does not match .*payload\/id must be <= 41.*nothing was sent/,
       );
       expect((await edit('false', await contractOf('other'))).err).toContain(
         `does not describe the events of "${event}"`,
@@ -275,7 +275,7 @@ contract('the dead-letters command', (t) => {
       const first = await t.rawClient(`nestjs-stan-dead-letters-${dead.replace(/[^a-zA-Z0-9_-]/g, '_')}`);
       const second = await run(t, ['drop', '1', '--subject', dead, '--timeout', '1000']);
       expect(second.exitCode).toBe(1);
-      expect(second.err).toMatch(/error: somebody else is changing the dead letters/);
+      expect(second.err).toMatch(/error: another command is changing the dead letters/);
       expect(second.err).not.toMatch(/clientId of its own/);
       await first.close();
       expect(await run(t, ['drop', '1', '--subject', dead])).toMatchObject({ exitCode: 0 });

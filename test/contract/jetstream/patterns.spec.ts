@@ -83,7 +83,7 @@ contract(
       expect(found.out).toContain(`dead letter 2 of ${dead}: `);
       const { out } = await runCommand(t.broker, 'doctor');
       expect(out).toContain(`${dead}: 1 open dead letters`);
-      expect(out).toContain(`${dead}: their stream forgets these dead letters`);
+      expect(out).toContain(`${dead}: their stream deletes these dead letters`);
       const told = out.split('\n').filter((line) => line.includes(`${root}.`) && line.includes('several subjects'));
       expect(told).toHaveLength(1);
       isBroken = false;

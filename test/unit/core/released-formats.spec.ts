@@ -33,7 +33,7 @@ describe('dead letters that a release left', () => {
   it('are named, and left as they are, if a newer release wrote them', () => {
     const data = bytesOf({ ...letters1[0], version: 2 });
     const [entry] = toEntries([{ sequence: 1, storedAt: new Date(0), data }]);
-    expect(entry).toMatchObject({ letter: undefined, bytes: data });
+    expect(entry).toMatchObject({ deadLetter: undefined, bytes: data });
     expect(describeUnreadable(data)).toBe('a dead letter of a newer release (version 2, this one reads 1)');
     expect(describeUnreadable(Buffer.from('{"version":2}'))).toBe('not a readable dead letter');
   });

@@ -48,7 +48,7 @@ describe('an edited payload', () => {
 
   it('tells where it is no JSON any more, and stays in its file', async () => {
     const edited = await editPayload(Buffer.from('{"id":1}'), { env: { EDITOR: 'sed -i s/1/1,/' } });
-    expect(() => edited.toBytes()).toThrow(/no JSON, as the payload was: .*position \d+/);
+    expect(() => edited.toBytes()).toThrow(/not valid JSON, unlike the original: .*position \d+/);
     await expect(readFile(edited.file, 'utf8')).resolves.toBe('{\n  "id": 1,\n}\n');
     await edited.discard();
     await expect(readFile(edited.file)).rejects.toThrow('ENOENT');

@@ -25,7 +25,7 @@ describe('what came in an event', () => {
     letter,
     done: undefined,
   };
-  const unreadable: DeadLetterEntry = { ...readable, letter: undefined, bytes: Buffer.from(hostile) };
+  const unreadable: DeadLetterEntry = { ...readable, deadLetter: undefined, bytes: Buffer.from(hostile) };
 
   it.each([readable, unreadable])('never steers the terminal', (entry) => {
     for (const text of [

@@ -9,7 +9,7 @@ function failure(timestampNs: number, deliveries = 1): Failure {
     deliveries,
     renewals: 0,
     notBeforeMs: undefined,
-    laterMs: undefined,
+    deferMs: undefined,
     givenUp: false,
     error: undefined,
   };

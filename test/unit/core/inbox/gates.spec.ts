@@ -310,7 +310,7 @@ it('a store that does not answer is a problem, and keeps no service from its end
   await orders.clock.advance(9_000);
   expect(orders.counting.problem).toBeUndefined();
   await orders.clock.advance(2_000);
-  expect(orders.counting.problem).toMatch(/does not answer, or handlers hold all connections/);
+  expect(orders.counting.problem).toMatch(/does not respond, or handlers hold all connections/);
   await orders.counting.stop();
 });
 
