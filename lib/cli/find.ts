@@ -50,7 +50,10 @@ interface FindOptions extends ConnectionFlags {
 
 /** Runs `nestjs-stan find`: shows an event and its state at each service. */
 export function runFind(argv: readonly string[], io: CliIo): Promise<number> {
-  const program = addConnectionFlags(createProgram('find', 'Finds events and shows their state at each service.', io), io)
+  const program = addConnectionFlags(
+    createProgram('find', 'Finds events and shows their state at each service.', io),
+    io,
+  )
     .argument('<channel>', 'the subject of the event', toSubject)
     .option('--id <id>', 'its id: the header, or the field "id" of the payload')
     .option('--sequence <number>', 'its sequence', toSequence)
@@ -258,7 +261,9 @@ function traceEvent(
         ],
   );
   const services = channel.subscriptions.map((one) => {
-    const hasGivenUp = dead.some(({ entry: { deadLetter } }) => deadLetter?.sequence === event.sequence && isFrom(deadLetter, one));
+    const hasGivenUp = dead.some(
+      ({ entry: { deadLetter } }) => deadLetter?.sequence === event.sequence && isFrom(deadLetter, one),
+    );
     const state = hasGivenUp ? 'gave up on it' : stateAt(one, event.sequence, failing);
     return { service: getServiceName(one), ...(one.pattern !== undefined && { pattern: one.pattern }), state };
   });

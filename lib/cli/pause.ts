@@ -58,10 +58,7 @@ export function runPause(argv: readonly string[], io: CliIo): Promise<number> {
 
 /** Runs `nestjs-stan resume`: the service continues where it stopped. */
 export function runResume(argv: readonly string[], io: CliIo): Promise<number> {
-  const program = addServiceFlags(
-    createProgram('resume', 'Resumes a paused subject of a service.', io),
-    io,
-  );
+  const program = addServiceFlags(createProgram('resume', 'Resumes a paused subject of a service.', io), io);
   onRun(program, async (subject: string, options: ServiceOptions) => {
     await change(options, io, subject, { inList: (paused) => withoutPause(paused, subject), onServer: undefined });
     printLine(io.stdout, `"${options.service}" resumes "${subject}"`);
@@ -99,8 +96,7 @@ async function change(options: ServiceOptions, io: CliIo, subject: string, wante
     const list = await channels.channel(control, onUnavailable);
     if (list === undefined) return changeOnServer(channels, { subject, service, control }, wanted);
     const before = await readPauses(connect, list);
-    if (before === undefined)
-      throw new CommandError(`"${control}" is not a control channel; nothing was changed`);
+    if (before === undefined) throw new CommandError(`"${control}" is not a control channel; nothing was changed`);
     const isNew = wanted.onServer !== undefined && before.every((pause) => pause.subject !== subject);
     const channel = isNew
       ? await requireChannel(channels, subject, onUnavailable)

@@ -80,9 +80,12 @@ function compactJson(text: string): string {
   try {
     JSON.parse(text);
   } catch (cause) {
-    throw new CommandError(`the edited payload is not valid JSON, unlike the original: ${errorText(cause)}; nothing was sent`, {
-      cause,
-    });
+    throw new CommandError(
+      `the edited payload is not valid JSON, unlike the original: ${errorText(cause)}; nothing was sent`,
+      {
+        cause,
+      },
+    );
   }
   return replaceWhitespace(text, '');
 }

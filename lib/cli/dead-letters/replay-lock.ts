@@ -54,7 +54,10 @@ export async function whileLocked<T>(
     if (!isAlreadyExists(error)) {
       // The stream may have reached its consumer limit, or the user may lack the permission.
       const reason = errorText(error);
-      printMessage(flags.io.stderr, `not locked (${reason}): make sure that no other command changes these dead letters now`);
+      printMessage(
+        flags.io.stderr,
+        `not locked (${reason}): make sure that no other command changes these dead letters now`,
+      );
       return work();
     }
     const owner = await api

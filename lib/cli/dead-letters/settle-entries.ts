@@ -27,7 +27,11 @@ export function replayStep(entry: DeadLetterEntry, deadLetterSubject: string, to
     );
   const send = toHandler
     ? { subject: replaySubject(deadLetterSubject), data: bytes }
-    : { subject: deadLetter.subject, data: decodePayload(deadLetter.payload), headerText: originalHeaderText(deadLetter) };
+    : {
+        subject: deadLetter.subject,
+        data: decodePayload(deadLetter.payload),
+        headerText: originalHeaderText(deadLetter),
+      };
   return { sequence, action: 'replayed', send };
 }
 

@@ -103,15 +103,13 @@ export class DeliveryPipeline {
       maxDeliveries: options.maxDeliveries,
       canDeadLetter: options.deadLetter !== undefined,
     };
-    return this.failures
-      .listOpen(clock.nowMs())
-      .map(([sequence, { subject, deliveries, lastError }]) => ({
-        ...handler,
-        subject,
-        sequence,
-        deliveries,
-        error: lastError,
-      }));
+    return this.failures.listOpen(clock.nowMs()).map(([sequence, { subject, deliveries, lastError }]) => ({
+      ...handler,
+      subject,
+      sequence,
+      deliveries,
+      error: lastError,
+    }));
   }
 
   /** Sets the listener for failures that leave an event for redelivery. Only with `sparesOutages`. */

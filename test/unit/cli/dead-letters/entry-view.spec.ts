@@ -22,7 +22,7 @@ describe('what came in an event', () => {
     sequence: 1,
     storedAt: new Date(0),
     bytes: Buffer.alloc(0),
-    letter,
+    deadLetter: letter,
     done: undefined,
   };
   const unreadable: DeadLetterEntry = { ...readable, deadLetter: undefined, bytes: Buffer.from(hostile) };

@@ -344,7 +344,7 @@ it('a store that takes long to find gaps is no problem', async () => {
   await orders.clock.advance(30_000);
   expect(orders.counting.problem).toBeUndefined();
   await orders.clock.advance(40_000);
-  expect(orders.counting.problem).toMatch(/does not answer/);
+  expect(orders.counting.problem).toMatch(/does not respond/);
   await orders.counting.stop();
 });
 
