@@ -212,7 +212,7 @@ contract('the dead-letters command', (t) => {
       const edit = (editor: string, ...more: string[]) =>
         run(t, ['replay', '1', '--edit', '--subject', dead, ...more], { env: { EDITOR: editor } });
       expect((await edit('true')).err).toContain('nothing was changed');
-      expect((await edit('sed -i s/:/=/')).err).toContain('no JSON');
+      expect((await edit('sed -i s/:/=/')).err).toContain('not valid JSON');
       expect(await edit('sed -i s/1/41/')).toMatchObject({ exitCode: 0 });
       expect(await textsOn(t, client, event, 1)).toEqual(['{"id":41}']);
       const [done] = await list(t, dead, '--all');
