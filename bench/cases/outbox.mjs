@@ -1,0 +1,51 @@
+import { own } from '../harness/run-case.mjs';
+
+const polling = 'hand-written relay';
+const small = 'a tenth of the backlog';
+
+export default [
+  ...['stan', 'jetstream'].flatMap((kind) => [
+    {
+      name: `${kind}/outbox/backlog`,
+      title: 'outbox on Postgres, backlog',
+      rows: [{ metric: 'perSecond', baseline: polling, atLeast: 0.85 }],
+      seconds: 14,
+      setup: run(kind, 'drainBacklog', (contestant) => ({ relay: getRelay(contestant), count: 4_000 })),
+    },
+    {
+      name: `${kind}/outbox/writers`,
+      title: 'outbox on Postgres, eight writers',
+      rows: [{ metric: 'perSecond', baseline: polling, atLeast: 0.8 }],
+      seconds: 14,
+      setup: run(kind, 'writeConcurrently', (contestant) => ({ relay: getRelay(contestant), count: 1_500 })),
+    },
+  ]),
+  {
+    name: 'jetstream/outbox/large-backlog',
+    title: 'outbox on Postgres, backlog of 50,000',
+    rows: [
+      { metric: 'perSecond', baseline: small, atLeast: 1 },
+      { metric: 'megabytes', baseline: small, atMost: 1.2 },
+    ],
+    rounds: 1,
+    warmUp: false,
+    setup: run('jetstream', 'drainBacklog', (contestant) => {
+      return { relay: 'StanOutbox', count: contestant === own ? 50_000 : 5_000, samplesMemory: true };
+    }),
+  },
+];
+
+function getRelay(contestant) {
+  return contestant === own ? 'StanOutbox' : 'polling';
+}
+
+function run(kind, operation, getArgs) {
+  return async (env) => {
+    const [broker, database] = await Promise.all([env.broker(kind), env.postgres()]);
+    return async (contestant) => {
+      const { count, ...args } = getArgs(contestant);
+      const setup = { broker: broker.address, database, subject: await broker.createSubject() };
+      return env.call(contestant, 'outbox', operation, { ...args, ...setup, count: env.count(count) });
+    };
+  };
+}
