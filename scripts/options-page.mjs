@@ -22,6 +22,7 @@ const sections = [
   ['Shutdown', 'StanDrainOptions', ''],
   ['Server', 'StanServerOptions', ''],
   ['Client', 'StanClientOptions', ''],
+  ['Module', 'StanServiceOptions', ''],
 ];
 
 const config = ts.readConfigFile(join(root, 'tsconfig.json'), (path) => readFileSync(path, 'utf8')).config;

@@ -44,6 +44,7 @@ const sidebar = [
     '/protocol': 'Protocol',
     '/benchmarks': 'Benchmarks',
     '/comparison': 'Comparison and switching',
+    '/nest-patches': 'Patches of Nest',
   }),
 ];
 
