@@ -56,7 +56,9 @@ function describe(heading, typeName, prefix) {
   const own = checker
     .getDeclaredTypeOfSymbol(symbol)
     .getProperties()
-    .filter((property) => !seen.has(declarationOf(property)) && !isInternal(property));
+    .filter((property) => !seen.has(declarationOf(property)) && !isInternal(property))
+    // The module only makes it required.
+    .filter((property) => !(heading === 'Module' && property.name === 'service'));
   const blocks = own.map((property) => {
     seen.add(declarationOf(property));
     return option(prefix, property);
