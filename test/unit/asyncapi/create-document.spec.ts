@@ -311,7 +311,7 @@ describe('a document', () => {
     class OldZodModule {}
     const old = defineEvents({ o: oldZod.object({ id: oldZod.string() }) });
     Module({ imports: [StanModule.register({ clusterId: 'c', clientId: 'o', contract: old })] })(OldZodModule);
-    await expect(describeApp(OldZodModule)).rejects.toThrow(/"o".*make it with zod 4\.2 or later/);
+    await expect(describeApp(OldZodModule)).rejects.toThrow(/"o".*use zod 4\.2 or later/);
   });
 });
 

@@ -6,16 +6,12 @@ const isFinal = { outcome: 'refused', cause: { code: 'STAN_PUBLISH_REFUSED', ret
 
 describe('a refusal of a publish', () => {
   it.each([
-    ['node is not the leader', passes, 'the next leader answers'],
-    ['leadership lost while committing log', passes, 'the next leader answers'],
+    ['node is not the leader', passes, 'electing a new leader'],
+    ['leadership lost while committing log', passes, 'electing a new leader'],
     ['stan: channel is being deleted', passes, 'recreate the channel'],
     ['sql: error executing "INSERT": driver: bad connection', passes, "check the server's log"],
     ['too many channels', isFinal, 'raise max_channels'],
-    [
-      'rejecting channel "A" because channel "a" alreay exists',
-      isFinal,
-      'write the subject as in the channel that exists',
-    ],
+    ['rejecting channel "A" because channel "a" alreay exists', isFinal, 'use the spelling of the existing channel'],
     ['write msgs.1.dat: no space left on device', isFinal, "check the server's log"],
     ['the node is not the leader of anything', isFinal, "check the server's log"],
   ])('"%s" says what it means for the event, and what to do', (text, meaning, advice) => {
