@@ -2,15 +2,15 @@ import { Expect, ExpectDurationMs, getDefaults, readOptionGroup } from '../core/
 import { isKeyMaterial } from '../core/errors/redact.js';
 
 /**
- * Where the server's monitoring port is, and how long to wait for it.
+ * The address and timeout of the server's monitoring port.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) for an illegal value
  * @publicApi
  */
 export class StanMonitoringOptions {
   /**
-   * The monitoring port of the server, as given to it with `-m`. Of a cluster, name all servers, as an array or joined by
-   * commas: the one in charge answers. Servers that share the channels (`partitioning`) answer together.
-   * Limits: http:// or https:// URLs; a path in one is kept, for servers behind a proxy; user and password become basic
+   * The server's monitoring port, as set with `-m`. For a cluster, list all servers, as an array or separated by
+   * commas, and the leader is queried. With `partitioning`, the responses of all servers are merged.
+   * Limits: http:// or https:// URLs. A path is kept, for servers behind a proxy; user and password are sent as basic
    * authentication.
    * Source: nats-streaming-server 0.25.6 README (Monitoring).
    * @defaultValue 'http://127.0.0.1:8222'
@@ -18,8 +18,8 @@ export class StanMonitoringOptions {
   @Expect('an http:// or https:// URL, or several', isHttpUrls)
   readonly url?: string | readonly string[] = 'http://127.0.0.1:8222';
   /**
-   * Time that one answer may take, its body included.
-   * Unit: milliseconds, 1 to 2147483647. A server with very many channels needs a while for `channelsz` with subscriptions.
+   * The timeout of one request, including its response body.
+   * Unit: milliseconds, 1 to 2147483647. With very many channels, `channelsz` with subscriptions is slow.
    * @defaultValue 5000
    */
   @ExpectDurationMs({ min: 1 })
@@ -27,7 +27,7 @@ export class StanMonitoringOptions {
 }
 
 /**
- * Makes the options complete: validated, with defaults, frozen.
+ * Validates the options and applies the defaults.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function resolveMonitoringOptions(input: StanMonitoringOptions): Readonly<Required<StanMonitoringOptions>> {
@@ -35,7 +35,7 @@ export function resolveMonitoringOptions(input: StanMonitoringOptions): Readonly
   return Object.freeze({ ...getDefaults(StanMonitoringOptions), ...given });
 }
 
-/** The single URLs; a comma may be part of a path. */
+/** Splits only before a scheme, since a path may contain a comma. */
 export function splitUrls(value: string | readonly string[]): readonly string[] {
   return typeof value === 'string' ? value.replace(/[\s,]+$/, '').split(/\s*,\s*(?=https?:\/\/)/) : value;
 }
