@@ -70,6 +70,20 @@ groups:
         annotations:
           summary: 'an event of {{ $labels.stream }} has waited {{ $value }} s for an earlier version'
           description: 'Replay the dead letter of the missing version, or skip it with StanParked.skip().'
+      - alert: StanOutboxStalled
+        expr: max by (job) (stan_outbox_oldest_seconds) > 300
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'an event has waited {{ $value }} s in the outbox of {{ $labels.job }}'
+          description: 'Nothing is lost, but other services are behind. Check the broker, and run nestjs-stan outbox list.'
+      - alert: StanOutboxRefused
+        expr: max by (job) (stan_outbox_events{state="refused"}) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: 'the broker refuses {{ $value }} events in the outbox of {{ $labels.job }}'
+          description: 'They block later events of their keys. nestjs-stan outbox list shows why; fix the cause or discard them.'
       - alert: StanMonitoringDown
         expr: min by (job) (stan_monitoring_up) == 0
         for: 10m

@@ -17,6 +17,7 @@ import { toEntries } from './dead-letters/dead-letter-entry.js';
 import { findDeadLetterChannels } from './dead-letters/find-dead-letter-channels.js';
 import { printDelayedEvent } from './find-delayed.js';
 import { isAcked } from './is-acked.js';
+import { printOutboxEvents } from './find-in-outbox.js';
 import type { StoredMessage } from './shared/channel-reader.js';
 import { readChannel, readMessages, readConcurrency } from './shared/channel-reader.js';
 import type { CliIo } from './shared/cli-io.js';
@@ -74,6 +75,9 @@ export function runFind(argv: readonly string[], io: CliIo): Promise<number> {
       const events = hasEvents ? await search((await connect()).driver, existing, options, matches) : [];
       // Scripts rely on exit code 0 meaning that the event is in its stream.
       if (events.length === 0 && (await printDelayedEvent(connect, subject, options, io))) return exitCodes.failed;
+      const matchesInOutbox = toPredicate(options, { total: 0, unreadable: 0 });
+      if (events.length === 0 && (await printOutboxEvents(subject, options, matchesInOutbox, io)))
+        return exitCodes.failed;
       const channel = existing ?? (await requireChannel(channels, subject));
       const notSearched =
         searched.unreadable === 0

@@ -116,6 +116,11 @@ const commands: readonly CliCommand[] = [
     run: async (argv, io) => (await import('./dead-letters/run-dead-letters.js')).runDeadLetters(argv, io),
   },
   {
+    name: 'outbox',
+    help: 'list, retry or discard the events in an outbox',
+    run: async (argv, io) => (await import('./outbox.js')).runOutbox(argv, io),
+  },
+  {
     name: 'migrate',
     help: 'move channels and services to JetStream, without stopping publishers',
     run: async (argv, io) => (await import('./migrate/run-migrate.js')).runMigrate(argv, io),

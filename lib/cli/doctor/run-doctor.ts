@@ -1,3 +1,4 @@
+import { parseText } from '../../core/options/parse-settings.js';
 import type { CliIo } from '../shared/cli-io.js';
 import type { ConnectionFlags } from '../shared/connection.js';
 import { addConnectionFlags, typedFlags } from '../shared/connection.js';
@@ -6,11 +7,14 @@ import { exitCodes, createProgram, onRun, runProgram, toInterval } from '../shar
 import { watch } from '../shared/watch.js';
 import { Option } from 'commander';
 import { takeSnapshot } from './snapshot.js';
+import { examineOutbox } from './outbox.js';
 import { printFindings } from './print-findings.js';
 import { examine } from './rules.js';
 import type { Finding } from './rules.js';
 
 interface DoctorOptions extends ConnectionFlags {
+  readonly database?: string;
+  readonly schema: string;
   readonly watch?: number;
   readonly json?: boolean;
   /** `warn` is an alias of `warning`. */
@@ -23,6 +27,8 @@ export function runDoctor(argv: readonly string[], io: CliIo): Promise<number> {
     createProgram('doctor', 'Reports problems on the server, each with a remedy.', io),
     io,
   )
+    .option('--database <url>', 'also check the outbox in this Postgres or MongoDB database', parseText)
+    .option('--schema <name>', 'the schema of its tables, or the prefix of its collections', parseText, 'nestjs_stan')
     .option('--watch <duration>', 'repeat at this interval, such as 30s', toInterval)
     .option('--json', 'print JSON; with --watch, one line per refresh')
     .addOption(
@@ -32,7 +38,8 @@ export function runDoctor(argv: readonly string[], io: CliIo): Promise<number> {
     );
   onRun(program, (options: DoctorOptions, command: typeof program) =>
     watch(io, options.watch, async () => {
-      const findings = examine({ ...(await takeSnapshot(options, io)), typedFlags: typedFlags(command) });
+      const ofBroker = examine({ ...(await takeSnapshot(options, io)), typedFlags: typedFlags(command) });
+      const findings = [...(await examineOutbox(options, io)), ...ofBroker];
       show(findings, options, io);
       const isBad = findings.some(
         ({ severity }) => severity === 'error' || (severity === 'warning' && options.failOn !== 'error'),

@@ -5,7 +5,7 @@ import type { OutboxStats } from '../outbox-store.js';
 const intervalMs = 5_000;
 
 /** An event that has waited longer than this degrades health. */
-const maxAgeMs = 60_000;
+export const maxOutboxAgeMs = 60_000;
 
 /** Keeps the problems of an outbox ready for health checks, and logs when each begins and ends. */
 export class OutboxMonitor {
@@ -54,7 +54,7 @@ export class OutboxMonitor {
     const backlog = `the outbox is ${Math.round(oldestMs / 1_000)} s behind, with ${countEvents(waiting)} waiting: check the broker`;
     this.update('refused', refused > 0 ? refusal : undefined);
     // A refused event grows old too, and has its own message.
-    if (refused === 0 || this.current.has('late')) this.update('late', oldestMs > maxAgeMs ? backlog : undefined);
+    if (refused === 0 || this.current.has('late')) this.update('late', oldestMs > maxOutboxAgeMs ? backlog : undefined);
   }
 
   private update(kind: keyof typeof recoveries, problem: string | undefined): void {

@@ -49,7 +49,8 @@ export class OutboxRelay {
   private leaseUntilMs = -Infinity;
   private connectAtMs = -Infinity;
   private sweepAtMs = -Infinity;
-  private notBeforeMs = -Infinity;
+  /** The pause after the last round, which no wake-up shortens. */
+  private pause = { fromMs: 0, ms: 0 };
   private nextRoundAtMs = Infinity;
   /** Set while the relay sleeps between two rounds. */
   private resetTimer: (() => void) | undefined;
@@ -76,7 +77,7 @@ export class OutboxRelay {
   async stop(): Promise<void> {
     await isDoneWithin(flushOnStopMs, this.flush(), this.clock);
     this.isStopped = true;
-    this.leaseUntilMs = this.notBeforeMs = -Infinity;
+    this.leaseUntilMs = -Infinity;
     this.wake();
     await isDoneWithin(releaseOnStopMs, this.running ?? Promise.resolve(), this.clock);
   }
@@ -132,6 +133,7 @@ export class OutboxRelay {
 
   /** Resolves with `undefined` if the round fails. */
   private async runRound(): Promise<RoundResult | undefined> {
+    const startedAtMs = this.clock.nowMs();
     const plan = this.queues.planRound();
     let result: RoundResult;
     try {
@@ -144,7 +146,7 @@ export class OutboxRelay {
     const hasRecovered = this.failure !== undefined;
     this.failure = undefined;
     this.lease = result.lease;
-    this.leaseUntilMs = result.lease === 'mine' ? this.clock.nowMs() + renewBelowMs : -Infinity;
+    this.leaseUntilMs = result.lease === 'mine' ? startedAtMs + renewBelowMs : -Infinity;
     this.queues.confirm(plan);
     if (!this.isStopped) this.queues.enqueue(result.events);
     if (hasRecovered || plan.refusals.length > 0) this.setup.onTrouble();
@@ -191,14 +193,14 @@ export class OutboxRelay {
       else if (this.lease === 'free') this.wake(Math.min(commitPoll.maxMs, (now - addedAtMs) / 2));
     }
     if (result === undefined) {
-      this.notBeforeMs = now + retryFailedRoundMs;
+      this.pause = { fromMs: now, ms: retryFailedRoundMs };
       this.wake();
       return;
     }
     const [count, tookMs] = [result.events.length, now - startedAtMs];
     // A round that had to skip many blocked events is expensive. Pausing for as long caps the load on the database.
-    const pauseMs = count === 0 || tookMs > slowRoundMs ? tookMs : 0;
-    this.notBeforeMs = count >= windowSize / 2 ? now : Math.max(startedAtMs + minGapMs, now + pauseMs);
+    const pauseMs = Math.max(minGapMs - Math.max(0, tookMs), count === 0 || tookMs > slowRoundMs ? tookMs : 0);
+    this.pause = { fromMs: now, ms: count >= windowSize / 2 ? 0 : pauseMs };
     this.wake(result.lease === 'free' ? this.setup.sweepMs : busyIntervalMs);
     if (this.queues.hasRetries) this.wake(retryStalledMs);
   }
@@ -208,7 +210,10 @@ export class OutboxRelay {
     await new Promise<void>((resolve) => {
       this.resetTimer = () => {
         cancel?.();
-        const delayMs = Math.max(this.nextRoundAtMs, this.notBeforeMs) - this.clock.nowMs();
+        const now = this.clock.nowMs();
+        // The clock jumps back when a test installs fake timers.
+        const pausedMs = Math.max(0, now - this.pause.fromMs);
+        const delayMs = Math.max(this.nextRoundAtMs - now, this.pause.ms - pausedMs);
         if (this.isStopped || delayMs < 0.5) resolve();
         else cancel = afterAtMost(this.clock, delayMs, resolve);
       };

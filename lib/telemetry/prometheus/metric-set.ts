@@ -30,13 +30,15 @@ export class MetricSet {
   readonly monitoringUp;
   readonly parkedEvents;
   readonly oldestParked;
+  readonly outboxEvents;
+  readonly outboxOldest;
   readonly lanes;
   readonly paused;
   private readonly names: string[] = [];
 
   constructor(
     private readonly config: MetricConfig,
-    { handlers, load, lag, lost, parked }: Collectors,
+    { handlers, load, lag, lost, parked, outbox }: Collectors,
   ) {
     this.handled = this.counter(
       'handled_total',
@@ -131,6 +133,20 @@ export class MetricSet {
       parked,
       'max',
     );
+    this.outboxEvents = this.gauge(
+      'outbox_events',
+      'Events in the outbox: waiting, refused or later',
+      ['state'],
+      outbox,
+      'max',
+    );
+    this.outboxOldest = this.gauge(
+      'outbox_oldest_seconds',
+      'Age of the oldest waiting or refused event in the outbox',
+      [],
+      outbox,
+      'max',
+    );
     this.monitoringUp = this.gauge('monitoring_up', '1 while the monitoring port answers', [], lag, 'min');
   }
 
@@ -201,6 +217,7 @@ export interface Collectors {
   readonly lag: () => Promise<void>;
   readonly lost: (counter: Counter<(typeof lagLabels)[number]>) => Promise<void>;
   readonly parked: () => Promise<void>;
+  readonly outbox: () => Promise<void>;
 }
 
 export type HandlerLabels = Readonly<Record<(typeof handlerLabels)[number], string>>;

@@ -3,6 +3,7 @@ import type { Registry } from 'prom-client';
 import type { StanLag } from '../../monitoring/index.js';
 import type { ClientStan } from '../../nest/client-stan.js';
 import type { ServerStan } from '../../nest/server-stan.js';
+import type { StanOutbox } from '../../nest/stan-outbox.js';
 
 /**
  * Looks up the lag at each scrape: a `StanLag`.
@@ -24,6 +25,8 @@ export interface StanMetricsOptions {
    * answer leaves the lag out, and sets `stan_monitoring_up` to 0.
    */
   readonly lag?: StanMetricsLag;
+  /** The outbox whose events are counted at each scrape. */
+  readonly outbox?: StanOutbox;
   /** @defaultValue prom-client's own registry, which /metrics usually shows */
   readonly registry?: Registry;
   /**

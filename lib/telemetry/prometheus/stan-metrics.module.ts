@@ -5,6 +5,7 @@ import { MissingLag, StanLag } from '../../monitoring/index.js';
 import { ClientStan } from '../../nest/client-stan.js';
 import { hasStatus } from '../../nest/client/mock-client.js';
 import { ServerStan } from '../../nest/server-stan.js';
+import { StanOutbox } from '../../nest/stan-outbox.js';
 import { StanMetrics } from './stan-metrics.js';
 import type { StanMetricsOptions } from './stan-metrics-options.js';
 
@@ -23,12 +24,13 @@ export class StanMetricsModule implements OnApplicationShutdown {
    */
   static register(options: StanMetricsOptions = {}): DynamicModule {
     return StanMetricsModule.registerAsync({
-      inject: [ServerStan, ClientStan, StanLag].map((token) => ({ token, optional: true })),
-      useFactory: (server?: ServerStan, client?: ClientStan, lag?: StanLag) => ({
+      inject: [ServerStan, ClientStan, StanLag, StanOutbox].map((token) => ({ token, optional: true })),
+      useFactory: (server?: ServerStan, client?: ClientStan, lag?: StanLag, outbox?: StanOutbox) => ({
         ...(server !== undefined && { server }),
         ...(client !== undefined && hasStatus(client) && { client }),
         // A scrape would count it as a monitoring port that does not answer.
         ...(lag !== undefined && !(lag instanceof MissingLag) && { lag }),
+        ...(outbox !== undefined && { outbox }),
         ...options,
       }),
     });

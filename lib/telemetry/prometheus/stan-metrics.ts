@@ -13,6 +13,7 @@ import { BoundedSubjects } from '../bounded-subjects.js';
 import { LagCollector } from './lag-collector.js';
 import { MetricSet } from './metric-set.js';
 import type { HandledOutcome, HandlerLabels } from './metric-set.js';
+import { OutboxCollector } from './outbox-collector.js';
 import type { StanMetricsOptions } from './stan-metrics-options.js';
 
 /** How long a scrape waits for the event store. Unit: milliseconds. */
@@ -43,6 +44,7 @@ export class StanMetrics {
         owner: 'StanMetrics',
       });
     const lags = new LagCollector(lag, this.servers);
+    const outbox = new OutboxCollector(options.outbox);
     this.set = new MetricSet(
       { registry, prefix, buckets },
       {
@@ -51,6 +53,7 @@ export class StanMetrics {
         lag: () => lags.collect(this.set),
         lost: (counter) => lags.collectLost(counter, this.set),
         parked: () => this.collectParked(),
+        outbox: () => outbox.collect(this.set),
       },
     );
     this.servers.forEach((one, index) => this.watchServer(one, toClientLabel('server', index)));

@@ -45,6 +45,14 @@ const states = {
     silent: { [published]: '1x40' },
   },
   StanVersionMissing: { fires: { [parked]: '0+60x40' }, silent: { [parked]: '0+60x5 0x35' } },
+  StanOutboxStalled: {
+    fires: { 'stan_outbox_oldest_seconds{job="orders"}': '0+60x40' },
+    silent: { 'stan_outbox_oldest_seconds{job="orders"}': '0x36 0+60x4' },
+  },
+  StanOutboxRefused: {
+    fires: { 'stan_outbox_events{job="orders",state="refused"}': '0x35 1x5' },
+    silent: { 'stan_outbox_events{job="orders",state="later"}': '9x40' },
+  },
   StanMonitoringDown: {
     fires: { 'stan_monitoring_up{job="orders"}': '1 0x40' },
     silent: { 'stan_monitoring_up{job="orders"}': '1 0x8 1x32' },

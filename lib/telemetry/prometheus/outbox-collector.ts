@@ -1,0 +1,30 @@
+import { isDoneWithin } from '../../core/clock.js';
+import type { StanOutbox } from '../../nest/stan-outbox.js';
+import type { MetricSet } from './metric-set.js';
+
+/** How long a scrape waits for the database. The other metrics must not depend on it. */
+const timeoutMs = 2_000;
+
+/** Fills the gauges of the outbox at a scrape. They have no value without an outbox, or if the database does not reply. */
+export class OutboxCollector {
+  private inFlight: Promise<void> | undefined;
+
+  constructor(private readonly outbox: StanOutbox | undefined) {}
+
+  /** Both gauges call it at each scrape, and share one query. Never rejects. */
+  collect(set: MetricSet): Promise<void> {
+    this.inFlight ??= this.read(set).finally(() => (this.inFlight = undefined));
+    return this.inFlight;
+  }
+
+  private async read({ outboxEvents, outboxOldest }: MetricSet): Promise<void> {
+    const reading = this.outbox?.isEnabled === true ? this.outbox.stats().catch(() => undefined) : undefined;
+    const stats = reading !== undefined && (await isDoneWithin(timeoutMs, reading)) ? await reading : undefined;
+    outboxEvents.reset();
+    // reset() would leave a gauge without labels at 0.
+    outboxOldest.remove();
+    if (stats === undefined) return;
+    for (const state of ['waiting', 'refused', 'later'] as const) outboxEvents.set({ state }, stats[state]);
+    outboxOldest.set(stats.oldestMs / 1_000);
+  }
+}

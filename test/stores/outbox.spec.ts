@@ -1,0 +1,320 @@
+import { StanOutbox } from 'nestjs-stan';
+import type { OutboxStore, StanEventStore } from 'nestjs-stan';
+import { MongoEventStore, fromMongo } from 'nestjs-stan/mongodb';
+import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
+import pg from 'pg';
+import { describe, expect, it } from 'vitest';
+import { runCli } from '../../lib/cli/run-cli.js';
+import { cleanUpAfterTest } from '../support/cleanup.js';
+import { contract, upTo } from '../support/contract.js';
+import { fresh } from '../support/fresh.js';
+import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
+import { usePostgres } from '../support/postgres/use-postgres.js';
+import { runCommand } from '../support/run-command.js';
+import { startServiceApp } from '../support/service-app.js';
+import { testIo } from '../support/test-io.js';
+import { eventually } from '../support/wait.js';
+
+const noTransaction = {
+  code: 'STAN_NO_TRANSACTION',
+  message: expect.stringContaining('the outbox needs an open transaction'),
+};
+
+const createEvent = (id: string, over = {}) => ({
+  ...{
+    id,
+    subject: 'orders',
+    key: undefined,
+    headerText: `stan-headers/1?id=${id}`,
+    payload: Buffer.from(`{"order":"o-${id}"}`),
+  },
+  ...{ ttlMs: undefined, addedAtMs: Date.now(), dueAtMs: undefined, ...over },
+});
+
+async function open(store: StanEventStore, service = 'orders'): Promise<OutboxStore> {
+  await store.prepare();
+  const outbox = store.openOutbox!(service, () => undefined);
+  await outbox.prepare();
+  return outbox;
+}
+
+const read = (outbox: OutboxStore) =>
+  outbox.round((round) => round.read({ limit: 10_000, maxBytes: 1e9, exceptRefs: [], exceptSubjects: [] }));
+const readIds = async (outbox: OutboxStore) => (await read(outbox)).map(({ headerText }) => headerText.split('=')[1]);
+
+describe('the outbox on Postgres', () => {
+  const postgres = usePostgres();
+  const createStore = (options = {}, pool = postgres.pool) =>
+    new PostgresEventStore(fromPg<pg.PoolClient>(pool), { schema: postgres.schema(), ...options });
+  const connect = async () => {
+    const client = await postgres.pool.connect();
+    cleanUpAfterTest(() => client.release(true));
+    return client;
+  };
+
+  it('rejects a pool, an idle connection and nothing in place of a transaction, and changes no row', async () => {
+    const store = createStore();
+    const outbox = await open(store);
+    await store.transaction((tx) => outbox.add(tx, createEvent('delayed', { dueAtMs: Date.now() + 60_000 })));
+    for (const tx of [postgres.pool, await connect(), undefined]) {
+      await expect(outbox.add(tx, createEvent('1', { key: 'k' }))).rejects.toMatchObject(noTransaction);
+      await expect(outbox.cancel(tx, 'orders', 'delayed')).rejects.toMatchObject(noTransaction);
+    }
+    expect(await outbox.stats(Date.now())).toMatchObject({ waiting: 0, later: 1 });
+  });
+
+  it('does not make add() wait for another transaction, and numbers by commit under SERIALIZABLE', async () => {
+    const outbox = await open(createStore());
+    const [first, second] = [await connect(), await connect()];
+    for (const client of [first, second]) await client.query('BEGIN ISOLATION LEVEL SERIALIZABLE');
+    await outbox.add(first, createEvent('first', { key: 'k' }));
+    await first.query('SAVEPOINT s');
+    await outbox.add(first, createEvent('rolled-back', { key: 'k' }));
+    await first.query('ROLLBACK TO s');
+    await outbox.add(second, createEvent('second', { key: 'k' }));
+    for (const client of [second, first]) await client.query('COMMIT');
+    expect(await readIds(outbox)).toEqual(['second', 'first']);
+  });
+
+  it('holds back the commit of a key until the previous one is visible', async () => {
+    const outbox = await open(createStore());
+    const [first, second] = [await connect(), await connect()];
+    for (const client of [first, second]) await client.query('BEGIN');
+    await outbox.add(second, createEvent('second', { key: 'k' }));
+    await outbox.add(first, createEvent('first', { key: 'k' }));
+    // Runs the trigger now, as if the commit then took long.
+    await first.query('SET CONSTRAINTS ALL IMMEDIATE');
+    const committed = second.query('COMMIT');
+    await eventually(async () => (await postgres.pool.query(`SELECT 1 FROM pg_locks WHERE NOT granted`)).rowCount! > 0);
+    await first.query('COMMIT');
+    await committed;
+    expect(await readIds(outbox)).toEqual(['first', 'second']);
+  });
+
+  it('has no deadlock when transactions add the same keys in opposite orders', async () => {
+    const store = createStore();
+    const outbox = await open(store);
+    const write = (keys: number[]) =>
+      store.transaction(async (tx) => {
+        for (const key of keys) await outbox.add(tx, createEvent('1', { key: `k${key}` }));
+      });
+    await Promise.all(upTo(8).map((n) => write(n % 2 === 0 ? upTo(30) : upTo(30).reverse())));
+    expect(await read(outbox)).toHaveLength(240);
+  });
+
+  it('indexes the longest subject, id and key that add() accepts', async () => {
+    const store = createStore();
+    const outbox = await open(store, 's'.repeat(64));
+    // Random text, which Postgres cannot compress.
+    const text = (length: number) =>
+      Buffer.from(crypto.getRandomValues(new Uint8Array(length)))
+        .toString('base64url')
+        .slice(0, length);
+    const event = createEvent(text(512), { subject: text(2_048) });
+    await store.transaction(async (tx) => {
+      await outbox.add(tx, { ...event, dueAtMs: Date.now() + 60_000 });
+      await outbox.add(tx, { ...event, key: text(2_048) });
+    });
+    const refusals = (await read(outbox)).map(({ ref }) => ({ ref, error: 'too large', retryAtMs: 0 }));
+    await outbox.round((round) => round.refuse(refusals));
+    expect(await outbox.stats(Date.now())).toMatchObject({ refused: 1, later: 1 });
+  });
+
+  it('creates its tables only when it is opened, from several instances at once, and without a migration number', async () => {
+    const schema = postgres.schema();
+    await createStore({ schema }).prepare();
+    const tables = `SELECT tablename FROM pg_tables WHERE schemaname = '${schema}' AND tablename LIKE 'outbox%'`;
+    expect((await postgres.pool.query(tables)).rowCount).toBe(0);
+    await Promise.all(upTo(4).map(() => open(createStore({ schema }))));
+    expect((await postgres.pool.query(tables)).rowCount).toBe(2);
+    expect((await postgres.pool.query(`SELECT number FROM ${schema}.migrations`)).rows).toEqual([{ number: 1 }]);
+  });
+
+  it('works for a role that can only read and write, after migrationSql({ outbox: true })', async () => {
+    const [schema, role] = [postgres.schema(), postgres.schema()];
+    const grant = `GRANT USAGE ON SCHEMA ${schema} TO ${role}; GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA ${schema} TO ${role}`;
+    await postgres.pool.query(`${PostgresEventStore.migrationSql({ schema })}; CREATE ROLE ${role}; ${grant}`);
+    const pool = new pg.Pool({ connectionString: postgres.url, options: `-c role=${role}` });
+    cleanUpAfterTest(() => pool.end());
+    for (const migrate of ['check', 'auto']) {
+      const error = { code: 'STAN_STORE_SCHEMA', message: expect.stringContaining('migrationSql({ outbox: true })') };
+      await expect(open(createStore({ schema, migrate }, pool))).rejects.toMatchObject(error);
+    }
+    // Twice, and split as a migration tool would.
+    const statements = PostgresEventStore.migrationSql({ schema, outbox: true }).split(/;\n/);
+    for (const statement of [...statements, ...statements, grant]) await postgres.pool.query(statement);
+    for (const migrate of ['check', 'auto', 'off']) {
+      const store = createStore({ schema, migrate }, pool);
+      const outbox = await open(store, migrate);
+      await store.transaction((tx) => outbox.add(tx, createEvent('1', { key: 'k' })));
+      expect([await outbox.round((round) => round.acquireLease('a', 1)), await readIds(outbox)]).toEqual([true, ['1']]);
+    }
+  });
+
+  it("leaves an app's own table named outbox alone", async () => {
+    const schema = postgres.schema();
+    await postgres.pool.query(`CREATE SCHEMA ${schema}; CREATE TABLE ${schema}.outbox (id bigint, event jsonb)`);
+    await expect(open(createStore({ schema }))).rejects.toThrow('has a table "outbox" that nestjs-stan did not create');
+  });
+
+  worksEndToEnd(() => {
+    const schema = postgres.schema();
+    return {
+      store: createStore({ schema, sweepMs: 3_600_000 }),
+      flags: ['--database', postgres.url, '--schema', schema],
+      ownTransaction: (work) => fromPg(postgres.pool).transaction(work),
+    };
+  });
+});
+
+describeWithMongo('the outbox on MongoDB', () => {
+  const mongo = useMongo();
+
+  it('rejects a session without a transaction, and anything else', async () => {
+    const outbox = await open(new MongoEventStore(fromMongo(mongo.client, mongo.database())));
+    const session = mongo.client.startSession();
+    cleanUpAfterTest(() => session.endSession());
+    for (const tx of [session, mongo.client, undefined]) {
+      await expect(outbox.add(tx, createEvent('1', { key: 'k' }))).rejects.toMatchObject(noTransaction);
+      await expect(outbox.cancel(tx, 'orders', '1')).rejects.toMatchObject(noTransaction);
+    }
+    expect(await read(outbox)).toEqual([]);
+  });
+
+  it('keeps the order of a key after its document has expired, and adds no migration number', async () => {
+    const database = mongo.client.db(mongo.database());
+    const store = new MongoEventStore(fromMongo(mongo.client, database.databaseName));
+    const outbox = await open(store);
+    for (const id of ['c', 'b', 'a']) {
+      await store.transaction((tx) => outbox.add(tx, createEvent(id, { key: 'k', addedAtMs: 0 })));
+      await database.collection('nestjs_stan.outbox_keys').deleteMany({});
+    }
+    expect(await readIds(outbox)).toEqual(['c', 'b', 'a']);
+    expect(await database.collection('nestjs_stan.migrations').distinct('_id')).toEqual([1]);
+  });
+
+  worksEndToEnd(() => {
+    const name = mongo.database();
+    return {
+      store: new MongoEventStore(fromMongo(mongo.client, name), { sweepMs: 3_600_000 }),
+      flags: ['--database', `${mongo.server.url}${name}`],
+      ownTransaction: (work) => mongo.client.withSession((session) => session.withTransaction(work)),
+    };
+  });
+});
+
+function worksEndToEnd(
+  create: () => { store: StanEventStore; flags: string[]; ownTransaction: (work) => Promise<unknown> },
+): void {
+  /** One refused event that blocks another, one of another service with the same id, and a delayed one. */
+  async function fill() {
+    const { store, flags } = create();
+    const [orders, tickets] = [await open(store), await open(store, 'tickets')];
+    const addedAtMs = Date.now() - 7_200_000;
+    await store.transaction(async (tx) => {
+      await orders.add(tx, createEvent('big', { key: 'k', addedAtMs: addedAtMs + 1 }));
+      await orders.add(tx, createEvent('next', { key: 'k', addedAtMs }));
+      await orders.add(tx, createEvent('expiry', { addedAtMs: Date.UTC(2100, 0), dueAtMs: Date.UTC(2100, 0) }));
+      await tickets.add(tx, createEvent('big', { subject: 'tickets', addedAtMs: addedAtMs + 2 }));
+    });
+    const [{ ref }] = await read(orders);
+    await orders.round((round) => round.refuse([{ ref, error: 'it is too large', retryAtMs: Date.UTC(2100, 0) }]));
+    const run = async (argv: string[], answer?: string) => {
+      const io = testIo({ answer, now: new Date(addedAtMs + 7_201_000) });
+      return { code: await runCli(['outbox', ...argv, ...flags], io), out: io.out(), err: io.err() };
+    };
+    return { orders, flags, run };
+  }
+
+  describe('nestjs-stan outbox', () => {
+    it('lists refused events first', async () => {
+      const { run } = await fill();
+      expect(
+        (await run(['list'])).out
+          .trim()
+          .split('\n')
+          .map((line) => line.replace(/ +/g, ' ')),
+      ).toEqual([
+        'ID SERVICE SUBJECT KEY SIZE STATE ERROR',
+        'big orders orders 17 B refused for 2h it is too large',
+        'next orders orders 18 B waiting for 2h',
+        'big tickets tickets 17 B waiting for 2h',
+        expect.stringMatching(/^expiry orders orders 20 B due in \d+d/),
+      ]);
+      const limited = await run(['list', '--json', '--service', 'orders', '--limit', '1']);
+      expect(JSON.parse(limited.out)).toMatchObject([
+        { id: 'big', state: 'refused', refusals: 1, retryAt: '2100-01-01T00:00:00.000Z' },
+      ]);
+      expect(limited.err).toContain('raise --limit');
+    });
+
+    it('retries only refused events', async () => {
+      const { run, orders } = await fill();
+      expect(await run(['retry', 'expiry'])).toMatchObject({
+        code: 2,
+        err: expect.stringContaining('no refused event'),
+      });
+      expect(await run(['retry'])).toMatchObject({ code: 0, out: 'retrying 1 event\n' });
+      expect(await readIds(orders)).toEqual(['big']);
+    });
+
+    it('discards one event after a confirmation, and prints its payload', async () => {
+      const { run, orders } = await fill();
+      const discard = ['discard', 'big', '--service', 'orders'];
+      expect((await run(['discard', 'big', '--yes'])).err).toContain('choose one with --service');
+      expect((await run(discard)).err).toContain('add --yes');
+      expect((await run(discard, 'n')).err).toContain('nothing was changed');
+      expect(await readIds(orders)).toEqual([]);
+      expect(await run(discard, 'y')).toMatchObject({ code: 0, out: '{"order":"o-big"}\n' });
+      expect(await readIds(orders)).toEqual(['next']);
+      expect(await run([...discard, '--yes'])).toMatchObject({ code: 2, err: expect.stringContaining('has no event') });
+    });
+
+    it('reports a database without an outbox', async () => {
+      const [io, { store, flags }] = [testIo(), create()];
+      await store.prepare();
+      expect(await runCli(['outbox', 'list', ...flags], io)).toBe(2);
+      expect(io.err()).toContain('the database has no outbox');
+    });
+  });
+
+  contract(
+    'with a broker',
+    (t) => {
+      it("notices the commit of the app's own transaction without waiting for a sweep", async () => {
+        const { store, ownTransaction } = create();
+        const { app, client } = await startServiceApp(t.broker, {
+          options: { service: 'orders', store, outbox: true },
+        });
+        await client.connect();
+        const subject = fresh('order');
+        for (const count of [1, 2]) {
+          await ownTransaction((tx) => app.get(StanOutbox).add(tx, subject, count, { key: 'k' }));
+          await eventually(async () => (await app.get(StanOutbox).stats()).waiting === 0, { timeoutMs: 30_000 });
+          expect(await t.broker.facts.storedCount(subject)).toBe(count);
+        }
+      });
+
+      it('find and doctor report what is in the outbox', async () => {
+        const { flags } = await fill();
+        const find = (...argv: string[]) => runCommand(t.broker, 'find', 'orders', ...argv, ...flags);
+        expect(await find('--id', 'big')).toMatchObject({
+          exitCode: 2,
+          out: expect.stringMatching(/^orders "big" is in the outbox of orders: refused for .*: it is too large\n$/),
+        });
+        expect((await find('--where', 'order=o-expiry')).out).toContain('delayed until 2100-01-01');
+        expect(JSON.parse((await find('--id', 'next', '--json')).out)).toMatchObject([
+          { outbox: { state: 'waiting' } },
+        ]);
+        expect(await find('--id', 'unknown')).toMatchObject({ exitCode: 2, out: '' });
+        const { exitCode, out } = await runCommand(t.broker, 'doctor', '--json', ...flags);
+        expect(exitCode).toBe(1);
+        expect(JSON.parse(out).slice(0, 2)).toMatchObject([
+          { rule: 'outbox-refused', service: 'orders', finding: expect.stringContaining('it is too large') },
+          { rule: 'outbox-stalled', service: 'tickets' },
+        ]);
+      });
+    },
+    { clock: 'real' },
+  );
+}

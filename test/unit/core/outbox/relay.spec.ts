@@ -1,0 +1,355 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
+import fc from 'fast-check';
+import { PayloadTooLargeError, PublishBufferFullError, PublishTimeoutError, StanClosedError } from 'nestjs-stan';
+import type { OutboxStore, StoredOutboxEvent } from 'nestjs-stan';
+import { MemoryEventStore } from 'nestjs-stan/testing';
+import { describe, expect, it } from 'vitest';
+import { OutboxMonitor } from '../../../../lib/core/outbox/outbox-monitor.js';
+import { OutboxRelay } from '../../../../lib/core/outbox/relay.js';
+import { FakeClock } from '../../../support/fake-clock.js';
+import { latch } from '../../../support/wait.js';
+
+const timeout = new PublishTimeoutError({ subject: 'orders', timeoutMs: 1, attempts: 1, mayBeStored: true });
+const tooLarge = new PayloadTooLargeError('orders', 2, 1);
+
+interface Publish {
+  readonly id: string;
+  readonly event: StoredOutboxEvent;
+  readonly done: (error?: Error) => void;
+}
+
+/** Lets a round that is under way finish before time moves. */
+class RelayClock extends FakeClock {
+  override async advance(ms: number): Promise<void> {
+    await super.advance(0);
+    await super.advance(ms);
+  }
+}
+
+function createWorld() {
+  const clock = new RelayClock();
+  const table = new MemoryEventStore().openOutbox('orders', () => undefined);
+  /** Publishes without an outcome, and the ids of all publishes so far. */
+  const inFlight: Publish[] = [];
+  const sent: string[] = [];
+  const counts = { rounds: 0, connects: 0 };
+  const startRelay = (round: OutboxStore['round'] = (work) => table.round(work), maxBytes = 1e6) => {
+    const store = { round: (work) => ((counts.rounds += 1), round(work)) } as OutboxStore;
+    const publish = (event, done) => {
+      sent.push(event.headerText);
+      inFlight.push({ id: event.headerText, event, done });
+    };
+    const connect = async () => void (counts.connects += 1);
+    const setup = {
+      store,
+      sweepMs: 1_000,
+      maxBytes,
+      publish,
+      connect,
+      now: () => clock.nowMs(),
+      onTrouble: () => undefined,
+    };
+    const relay = new OutboxRelay(setup, clock);
+    relay.setStatus('connected');
+    relay.start();
+    return relay;
+  };
+  const add = (id: string, over = {}) =>
+    table.add(undefined as never, {
+      ...{ id, subject: 'orders', key: undefined, headerText: id, payload: Buffer.from('{}') },
+      ...{ ttlMs: undefined, addedAtMs: clock.nowMs(), dueAtMs: undefined, ...over },
+    });
+  const settle = (id: string, error?: Error) => {
+    const index = inFlight.findIndex((publish) => publish.id === id);
+    expect(index, `${id} is in flight`).not.toBe(-1);
+    inFlight.splice(index, 1)[0]!.done(error);
+  };
+  const getLease = async () => (await table.round((round) => round.inspect('nobody', []))).lease;
+  const stats = () => table.stats(clock.nowMs());
+  return { clock, table, inFlight, sent, counts, startRelay, add, settle, getLease, stats };
+}
+
+describe('the outbox relay', () => {
+  it('has one event per key in flight, deletes what is acked, and releases the lease when it is done', async () => {
+    const { clock, sent, startRelay, add, settle, getLease, stats } = createWorld();
+    for (const id of ['a1', 'a2', 'b1']) await add(id, { key: id[0] });
+    startRelay();
+    await clock.advance(100);
+    expect([sent, await getLease()]).toEqual([['a1', 'b1'], 'other']);
+    for (const id of ['a1', 'a2', 'b1']) settle(id);
+    await clock.advance(10);
+    expect([sent, await getLease(), (await stats()).waiting]).toEqual([['a1', 'b1', 'a2'], 'free', 0]);
+  });
+
+  it('runs one round per sweep while idle, and one at once after a commit', async () => {
+    const { clock, sent, counts, startRelay, add } = createWorld();
+    const relay = startRelay();
+    await clock.advance(10_500);
+    expect(counts.rounds).toBe(11);
+    await add('a');
+    relay.onCommit();
+    await clock.advance(0);
+    expect(sent).toEqual(['a']);
+  });
+
+  it('polls an open transaction at most 50 ms apart, and gives up after a minute', async () => {
+    const { clock, sent, counts, startRelay, add, settle } = createWorld();
+    const relay = startRelay();
+    await clock.advance(0);
+    relay.watch('never ends');
+    await clock.advance(5_300);
+    await add('a');
+    await clock.advance(50);
+    expect(sent).toEqual(['a']);
+    settle('a');
+    await clock.advance(55_000);
+    const before = counts.rounds;
+    await clock.advance(3_000);
+    expect(counts.rounds - before).toBe(3);
+  });
+
+  it('keeps at most 500 events, or the given bytes, in memory', async () => {
+    for (const [maxBytes, expected] of [
+      [1e6, 500],
+      [20, 10],
+    ]) {
+      const { clock, sent, startRelay, add } = createWorld();
+      for (let n = 0; n < 600; n += 1) await add(String(n));
+      startRelay(undefined, maxBytes);
+      await clock.advance(200);
+      expect(sent).toHaveLength(expected!);
+    }
+  });
+
+  it('continues with other subjects after one has had no ack for 2 s, but not with its keys', async () => {
+    const { clock, sent, startRelay, add } = createWorld();
+    for (let n = 0; n < 600; n += 1) await add(`slow${n}`, { subject: 'slow', key: `k${n}` });
+    await add('behind', { key: 'k599' });
+    await add('independent', { key: 'other' });
+    startRelay();
+    await clock.advance(1_900);
+    expect(sent).toHaveLength(500);
+    await clock.advance(200);
+    expect(sent.slice(500)).toEqual(['independent']);
+  });
+
+  it.each([timeout, new StanClosedError('publish'), new PublishBufferFullError(10, 11)])(
+    'retries after $code without counting a refusal',
+    async (error) => {
+      const { clock, sent, startRelay, add, settle, stats } = createWorld();
+      for (const id of ['a1', 'a2']) await add(id, { key: 'a' });
+      startRelay();
+      await clock.advance(0);
+      settle('a1', error);
+      await clock.advance(900);
+      expect(sent).toEqual(['a1']);
+      await clock.advance(1_200);
+      expect([sent, await stats()]).toMatchObject([['a1', 'a1'], { waiting: 2, refused: 0 }]);
+    },
+  );
+
+  it.each([tooLarge, new PublishBufferFullError(0, 1)])(
+    'retries after $code with a backoff of up to a minute, while only that key waits',
+    async (error) => {
+      const { clock, sent, inFlight, startRelay, add, settle } = createWorld();
+      for (const id of ['a1', 'a2']) await add(id, { key: 'a' });
+      startRelay();
+      await clock.advance(0);
+      for (const seconds of [1, 2, 4, 8, 16, 32, 60, 60]) {
+        settle('a1', error);
+        await clock.advance(seconds * 1_000 - 1);
+        expect(inFlight).toEqual([]);
+        await clock.advance(1_100);
+      }
+      await add('b1', { key: 'b' });
+      await clock.advance(20);
+      settle('a1');
+      await clock.advance(20);
+      expect(sent.slice(-3)).toEqual(['a1', 'b1', 'a2']);
+    },
+  );
+
+  it('discards the later events that a running round returns for a key which has just failed', async () => {
+    const { clock, table, sent, startRelay, add, settle } = createWorld();
+    let gate = Promise.resolve();
+    await add('a1', { key: 'a' });
+    startRelay((work) => table.round(work).then((result) => gate.then(() => result)));
+    await clock.advance(0);
+    const slowCommit = latch();
+    gate = slowCommit.promise;
+    await add('a2', { key: 'a' });
+    await clock.advance(20);
+    settle('a1', timeout);
+    slowCommit.open();
+    await clock.advance(2_100);
+    expect(sent).toEqual(['a1', 'a1']);
+  });
+
+  it('keeps its acks while the database is down, and stops publishing once its lease may have expired', async () => {
+    const { clock, table, sent, startRelay, add, settle, stats } = createWorld();
+    let isDown = false;
+    for (const id of ['a1', 'a2', 'a3']) await add(id, { key: 'a' });
+    const relay = startRelay((work) => (isDown ? Promise.reject(new Error('ECONNREFUSED')) : table.round(work)));
+    await clock.advance(0);
+    isDown = true;
+    settle('a1');
+    await clock.advance(3_000);
+    settle('a2');
+    expect([sent, relay.failure]).toEqual([['a1', 'a2'], 'ECONNREFUSED']);
+    isDown = false;
+    await clock.advance(500);
+    expect([sent, relay.failure, (await stats()).waiting]).toEqual([['a1', 'a2', 'a3'], undefined, 1]);
+  });
+
+  it('takes no lease and publishes nothing while the broker is down, and reconnects a client that has given up', async () => {
+    const { clock, sent, counts, startRelay, add, getLease } = createWorld();
+    const relay = startRelay();
+    for (const status of ['reconnecting', 'closed', 'disconnected'] as const) {
+      expect(counts.connects).toBe(0);
+      relay.setStatus(status);
+      await clock.advance(0);
+      await add(status);
+      await clock.advance(5_000);
+      expect([sent, await getLease()]).toEqual([[], 'free']);
+    }
+    expect(counts.connects).toBeGreaterThan(1);
+    relay.setStatus('connected');
+    await clock.advance(10);
+    expect(sent).toHaveLength(3);
+  });
+
+  it('leaves the events to the holder of the lease, and takes over when that is released', async () => {
+    const { clock, table, sent, startRelay, add } = createWorld();
+    await table.round((round) => round.acquireLease('other', 600_000));
+    await add('a');
+    startRelay();
+    await clock.advance(500);
+    expect(sent).toEqual([]);
+    await table.round((round) => round.releaseLease('other'));
+    await clock.advance(20);
+    expect(sent).toEqual(['a']);
+  });
+
+  it('sweeps again at once while the batch of due events is full', async () => {
+    const { clock, sent, inFlight, startRelay, add } = createWorld();
+    for (let n = 0; n < 1_200; n += 1) await add(String(n), { dueAtMs: 0 });
+    startRelay();
+    for (let step = 0; step < 4; step += 1) {
+      await clock.advance(20);
+      for (const { done } of inFlight.splice(0)) done();
+    }
+    expect(sent).toHaveLength(1_200);
+  });
+
+  it('runs every round in the async context of its start', async () => {
+    const { clock, table, startRelay } = createWorld();
+    const storage = new AsyncLocalStorage();
+    const seen: unknown[] = [];
+    const relay = storage.run('start', () => startRelay((work) => (seen.push(storage.getStore()), table.round(work))));
+    await clock.advance(0);
+    storage.run('request', () => relay.onCommit());
+    await clock.advance(10);
+    expect(seen).toEqual(['start', 'start']);
+  });
+
+  it('on stop publishes what was committed after its last read, even before the first connection is up', async () => {
+    const { clock, sent, startRelay, add, settle, stats } = createWorld();
+    const relay = startRelay();
+    relay.setStatus('connecting');
+    const stopped = relay.stop();
+    await add('a');
+    await clock.advance(500);
+    relay.setStatus('connected');
+    await clock.advance(10);
+    settle('a');
+    await clock.advance(20);
+    await stopped;
+    expect([sent, (await stats()).waiting, clock.pendingCount()]).toEqual([['a'], 0, 0]);
+  });
+
+  it('on stop waits for acks for 2 s, then releases the lease and publishes nothing more', async () => {
+    const { clock, sent, startRelay, add, settle, getLease } = createWorld();
+    for (const id of ['a1', 'a2']) await add(id, { key: 'a' });
+    let isStopped = false;
+    void startRelay()
+      .stop()
+      .then(() => (isStopped = true));
+    await clock.advance(1_990);
+    expect(isStopped).toBe(false);
+    await clock.advance(20);
+    settle('a1');
+    expect([isStopped, await getLease(), sent, clock.pendingCount()]).toEqual([true, 'free', ['a1'], 0]);
+  });
+
+  it('loses and reorders nothing when two relays ignore the lease, and publishes and rounds fail at random', async () => {
+    const step = fc.record({
+      action: fc.constantFrom('add', 'add', 'ack', 'ack', 'timeout', 'lostAck', 'refuse', 'failRound', 'wait'),
+      n: fc.nat(11),
+    });
+    const property = fc.asyncProperty(fc.array(step, { minLength: 40, maxLength: 80 }), async (steps) => {
+      const { clock, table, inFlight, startRelay, add, stats } = createWorld();
+      const [added, stored] = [[] as string[], new Set<string>()];
+      let failures = 0;
+      const round = async (work) => {
+        const inspect = async () => ({ ended: [], hasReadyEvents: true, lease: 'mine', leaseLeftMs: 3_000 });
+        const result = await work(Object.assign(Object.create(table), { inspect }));
+        await new Promise<void>((resume) => clock.after(150, resume));
+        if (failures === 0) return result;
+        failures -= 1;
+        throw new Error('the commit was lost');
+      };
+      startRelay(round);
+      startRelay(round);
+      for (const { action, n } of steps) {
+        if (action === 'add') {
+          added.push(`${n % 3}:${added.length}`);
+          await add(added.at(-1)!, { key: String(n % 3), subject: `s${n % 2}` });
+        } else if (action === 'failRound') failures += 1;
+        else if (action === 'wait') await clock.advance(n * 100);
+        else {
+          const [publish] = inFlight.splice(n % Math.max(1, inFlight.length), 1);
+          if (publish !== undefined && (action === 'ack' || action === 'lostAck')) stored.add(publish.id);
+          publish?.done({ ack: undefined, refuse: tooLarge, timeout, lostAck: timeout }[action]);
+        }
+      }
+      for (let pass = 0; pass < 500 && (await stats()).waiting + (await stats()).refused > 0; pass += 1) {
+        await clock.advance(500);
+        for (let publish = inFlight.shift(); publish !== undefined; publish = inFlight.shift()) {
+          stored.add(publish.id);
+          publish.done();
+        }
+      }
+      const byKey = (ids: Iterable<string>) => [...ids].sort((one, other) => one[0]!.localeCompare(other[0]!));
+      expect(byKey(stored)).toEqual(byKey(added));
+    });
+    await fc.assert(property, { numRuns: 40 });
+  });
+});
+
+describe('the outbox monitor', () => {
+  it('logs one line when a problem begins and one when it ends', async () => {
+    const clock = new FakeClock();
+    const lines: string[] = [];
+    const healthy = { waiting: 3, refused: 0, later: 9, oldestMs: 60_000 };
+    let [stats, failure] = [healthy, undefined as string | undefined];
+    const logger = { log: (text) => lines.push(text), warn: (text) => lines.push(text) };
+    const monitor = new OutboxMonitor({ readStats: async () => stats, getFailure: () => failure, logger }, clock);
+    await monitor.refresh();
+    const problemCounts: number[] = [];
+    for (const state of [{ oldestMs: 61_000 }, {}, { refused: 2, oldestMs: 90_000 }, {}, 'ECONNREFUSED', {}]) {
+      [stats, failure] = typeof state === 'string' ? [healthy, state] : [{ ...healthy, ...state }, undefined];
+      await clock.advance(15_000);
+      problemCounts.push(monitor.problems.length);
+    }
+    monitor.stop();
+    expect([problemCounts, clock.pendingCount()]).toEqual([[1, 0, 1, 0, 1, 0], 0]);
+    expect(lines).toEqual([
+      'the outbox is 61 s behind, with 3 events waiting: check the broker',
+      'the outbox has caught up',
+      expect.stringContaining('the broker refuses 2 events'),
+      'the outbox has no refused events left',
+      expect.stringContaining('ECONNREFUSED'),
+      'the outbox can use its database again',
+    ]);
+  });
+});
