@@ -11,7 +11,7 @@ export interface OpenedChannel {
   /** What a service writes to the channel. */
   readonly takes: 'dead letters' | 'pauses';
   /** Why the channel could not be opened. */
-  readonly refusal: MigrationError | undefined;
+  readonly failure: MigrationError | undefined;
 }
 
 /**
@@ -26,14 +26,14 @@ export async function openOwnChannels(endpoints: Endpoints, moved: readonly Move
   for (const { channel, stream } of await readChannels(endpoints)) {
     const isControl = controls.has(channel.name);
     if (stream?.stage !== 'copying' || (!isControl && !listened.has(replaySubject(channel.name)))) continue;
-    const refusal = await openCaughtUpStreams(endpoints, channel.name).then(
+    const failure = await openCaughtUpStreams(endpoints, channel.name).then(
       () => undefined,
       (error: unknown) => {
         if (error instanceof MigrationError) return error;
         throw error;
       },
     );
-    opened.push({ channel: channel.name, takes: isControl ? 'pauses' : 'dead letters', refusal });
+    opened.push({ channel: channel.name, takes: isControl ? 'pauses' : 'dead letters', failure });
   }
   return opened;
 }

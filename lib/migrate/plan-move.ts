@@ -1,4 +1,3 @@
-import { uniqueClientId } from '../core/options/connection.js';
 import { isForbidden } from '../drivers/jetstream/jetstream-api.js';
 import type { ChannelLimits } from '../monitoring/index.js';
 import type { Reader, Service } from './positions/service.js';
@@ -17,7 +16,7 @@ import type { MigrationError } from './endpoints/migration.error.js';
 import { getMaxPayload } from './endpoints/native-client.js';
 import { getEventMismatchWarnings } from './endpoints/same-events.js';
 import type { JetStreamEndpoint, Endpoints, StanEndpoint } from './endpoints/endpoints.js';
-import { isOwnClient } from './endpoints/tool-names.js';
+import { isOwnClient, createProbeClientId } from './endpoints/tool-names.js';
 
 export interface MovePlan {
   readonly channels: readonly ChannelState[];
@@ -89,7 +88,7 @@ async function buildPlan(endpoints: Endpoints, streams: NewStreams): Promise<Mov
 }
 
 async function readMaxPayload(stan: StanEndpoint): Promise<number> {
-  const session = await stan.open(uniqueClientId('nestjs-stan-migrate-look')());
+  const session = await stan.open(createProbeClientId());
   const maxPayload = getMaxPayload(session);
   await session.close();
   return maxPayload;

@@ -30,15 +30,15 @@ export async function runService(name: string | undefined, flags: ServiceFlags, 
     }),
   );
   print(moved, flags, io);
-  for (const { channel, takes, refusal } of own)
-    if (refusal !== undefined)
+  for (const { channel, takes, failure } of own)
+    if (failure !== undefined)
       printMessage(
         io.stderr,
-        `${takes} wait until "migrate open ${formatShellOption('channel', channel)}": ${refusal.message}`,
+        `${takes} wait until "migrate open ${formatShellOption('channel', channel)}": ${failure.message}`,
       );
   if (flags.json === true) return;
-  for (const { channel, takes, refusal } of own)
-    if (refusal === undefined) printLine(io.stdout, `${channel} is open for ${takes}`);
+  for (const { channel, takes, failure } of own)
+    if (failure === undefined) printLine(io.stdout, `${channel} is open for ${takes}`);
   printLine(io.stdout, 'delivery counts are not carried over: they restart on JetStream');
   printLine(io.stdout, `next: start ${name ?? String(flags.clientId)} with driver: jetstream()`);
 }

@@ -115,7 +115,7 @@ function printStatus(channels: readonly ChannelState[], services: readonly Servi
     printLine(io.stdout, '');
     printTable(
       io,
-      [{ title: 'service' }, { title: 'place' }, { title: 'connected to STAN' }],
+      [{ title: 'service' }, { title: 'location' }, { title: 'connected to STAN' }],
       services.map((service) => [
         formatServiceName(service),
         locationLabels[getLocation(service)],

@@ -31,21 +31,21 @@ export interface StanEmitOptions {
    */
   readonly headers?: StanHeaders | undefined;
   /**
-   * Has the server keep the event for so long before it goes out, whatever becomes of this process. With an `id` it replaces
-   * the event of that id that waits on the same subject, and `ClientStan.cancel()` takes it back.
-   * Unit: milliseconds, from 0. Not with `at`. Needs JetStream on nats-server 2.12 or later.
+   * Delays delivery. The server holds the event, so it survives this process. With an `id` it replaces a pending event
+   * with that id on the same subject, and `ClientStan.cancel()` can cancel it. Unit: milliseconds, from 0. Not with
+   * `at`. Needs JetStream on nats-server 2.12 or later.
    * @throws InvalidOptionError (STAN_INVALID_OPTION)
    */
   readonly delayMs?: number | undefined;
   /**
-   * The same by the time at which the event goes out: at once if that is over.
-   * Limits: before the year 2262.
+   * Like `delayMs`, with an absolute delivery time. A time in the past delivers immediately. Limits: before the year
+   * 2262.
    * @throws InvalidOptionError (STAN_INVALID_OPTION)
    */
   readonly at?: Date | undefined;
   /**
-   * How long the event is kept, from when it goes out. If it was not handled by then, it is gone without a report.
-   * Unit: milliseconds, from 1000; the server counts whole seconds. Needs JetStream on nats-server 2.11 or later.
+   * The event's time to live, counted from when it is due. An event that is not handled by then expires silently. Unit:
+   * milliseconds, from 1000; the server counts whole seconds. Needs JetStream on nats-server 2.11 or later.
    * @throws InvalidOptionError (STAN_INVALID_OPTION)
    */
   readonly ttlMs?: number | undefined;

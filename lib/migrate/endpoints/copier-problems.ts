@@ -1,8 +1,8 @@
 import type { Driver } from '../../core/driver/driver.js';
-import { uniqueClientId } from '../../core/options/connection.js';
 import { getNativeClient } from './native-client.js';
 import { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
 import type { StanEndpoint } from './endpoints.js';
+import { createProbeClientId } from './tool-names.js';
 
 /** Why the copier is stalled on a channel. */
 export interface ChannelProblem {
@@ -48,7 +48,7 @@ export function serveProblems(driver: Driver, clusterId: string, problems: () =>
 
 /** Requests the copier's problems; `undefined` if no copier replies. */
 export async function requestProblems(stan: StanEndpoint): Promise<readonly ChannelProblem[] | undefined> {
-  const session = await stan.open(uniqueClientId('nestjs-stan-migrate-look')());
+  const session = await stan.open(createProbeClientId());
   try {
     const { nc } = getNativeClient(session);
     const reply = await new Promise<unknown>((resolve) => {

@@ -1,8 +1,7 @@
-import { uniqueClientId } from '../../core/options/connection.js';
 import type { Clientz } from '../../monitoring/index.js';
 import { getNativeClient } from './native-client.js';
 import type { StanEndpoint } from './endpoints.js';
-import { copierClientId } from './tool-names.js';
+import { copierClientId, createProbeClientId } from './tool-names.js';
 
 /** Allows for a busy process. The server itself waits only 500 ms before it lets a client id be taken over. */
 const replyTimeoutMs = 3_000;
@@ -16,7 +15,7 @@ export async function findLiveClients(
   clients: readonly Pick<Clientz, 'id' | 'hb_inbox'>[],
 ): Promise<string[]> {
   if (clients.length === 0) return [];
-  const session = await stan.open(uniqueClientId('nestjs-stan-migrate-look')());
+  const session = await stan.open(createProbeClientId());
   const { nc: connection } = getNativeClient(session);
   const replies = await Promise.all(
     clients.map(

@@ -1,6 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { inParallel } from '../../core/in-parallel.js';
-import { uniqueClientId } from '../../core/options/connection.js';
 import type { Driver } from '../../core/driver/driver.js';
 import type { ChannelState } from './channel-state.js';
 import { findCopiedStream } from './copied-stream.js';
@@ -8,6 +7,7 @@ import type { CopiedStream } from './copied-stream.js';
 import { readFirst, readTimestamp } from './first-event.js';
 import { MigrationError } from './migration.error.js';
 import type { JetStreamEndpoint, Endpoints } from './endpoints.js';
+import { createProbeClientId } from './tool-names.js';
 
 /** How long the copier may take to detect that STAN was restarted without its events. */
 const restartDetectionMs = 5_000;
@@ -30,7 +30,7 @@ export const sampleChannels = (states: readonly ChannelState[]): string[] =>
  */
 export async function assertSameEvents(endpoints: Endpoints, channels: readonly string[]): Promise<void> {
   if (channels.length === 0) return;
-  const session = await endpoints.stan.open(uniqueClientId('nestjs-stan-migrate-look')());
+  const session = await endpoints.stan.open(createProbeClientId());
   try {
     await inParallel(channels, lookupConcurrency, (channel) => waitUntilSame(endpoints, session, channel));
   } finally {
@@ -73,7 +73,7 @@ async function waitUntilSame({ stan, jetstream }: Endpoints, session: Driver, na
 export async function assertSameSource({ stan, jetstream }: Endpoints, states: readonly ChannelState[]): Promise<void> {
   const known = new Set(sampleChannels(states));
   if (known.size === 0) return;
-  const session = await stan.open(uniqueClientId('nestjs-stan-migrate-look')());
+  const session = await stan.open(createProbeClientId());
   try {
     for (const { channel, stream } of states) {
       if (stream === undefined || !known.has(channel.name)) continue;

@@ -5,6 +5,7 @@ import { uniqueClientId } from '../../core/options/connection.js';
 import { MigrationError } from './migration.error.js';
 import { getNativeClient } from './native-client.js';
 import type { StanEndpoint } from './endpoints.js';
+import { createProbeClientId } from './tool-names.js';
 
 /** A follower learns of a new session with a short delay. */
 const replicationTimeoutMs = 3_000;
@@ -27,7 +28,7 @@ export async function assertSameSystem(stan: StanEndpoint): Promise<void> {
     throw createServerError(
       `the monitoring endpoint belongs to the cluster "${monitored}", not to "${clusterId}"; check --cluster and --monitoring`,
     );
-  const clientId = uniqueClientId('nestjs-stan-migrate-look')();
+  const clientId = createProbeClientId();
   const session = await stan.open(clientId);
   try {
     await assertClientIsMonitored(stan, clientId);

@@ -21,7 +21,7 @@ export function listDurables(channel: Channelz): StanDurable[] {
 }
 
 /**
- * Looks one durable up again.
+ * Reads the current state of a durable.
  * @throws MigrationError if the server has deleted it
  */
 export async function lookUpDurable(monitoring: StanMonitoring, identity: DurableIdentity): Promise<StanDurable> {

@@ -127,7 +127,7 @@ describe('what the nats-server would refuse later', () => {
     await publish(await scene.stanDriver(fresh('publisher')), channel, 1);
     const reader = new TrackedService(scene, { channel, durableName: service, queueGroup: service });
     await reader.runToEnd('stan', 1, 1);
-    const reason = `STAN allows 1 subscriptions to ${channel}, and there are as many`;
+    const reason = `STAN allows 1 subscriptions to ${channel}, and all are in use`;
     expect(await migrate(scene, 'plan')).toEqual({ code: 0, output: expect.stringContaining(reason) });
     await scene.startCopying();
     await eventually(async () =>
