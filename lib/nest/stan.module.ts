@@ -2,6 +2,7 @@ import { ConfigurableModuleBuilder, Inject, Module } from '@nestjs/common';
 import type { DynamicModule, FactoryProvider, InjectionToken, Provider, ValueProvider } from '@nestjs/common';
 
 import { InvalidOptionError } from '../core/errors/options.js';
+import { isObject } from '../core/options/rules.js';
 import type { StanClientOptions } from '../core/options/server-and-client.js';
 import type { StanPublishContract } from '../core/options/publish.js';
 import { StanLag } from '../monitoring/index.js';
@@ -40,7 +41,7 @@ export class StanModule extends StanModuleBase {
    */
   static forRoot(options: StanServiceOptions): DynamicModule {
     // Missing options are reported by `resolveSettings()`.
-    const known: Partial<StanServiceOptions> = (options as StanServiceOptions | undefined) ?? {};
+    const known: Partial<StanServiceOptions> = isObject(options) ? options : {};
     const settings = { provide: settingsToken, useFactory: () => resolveSettings(options) };
     return serviceModule(settings, known, provideContract(undefined, known.contract));
   }

@@ -30,7 +30,7 @@ export async function startService(
 ): Promise<void> {
   const options = isObject(portOrOptions)
     ? readOptionGroup(StartServiceOptions, portOrOptions, { owner: 'startService()' })
-    : { port: portOrOptions as StartServiceOptions['port'], hostname };
+    : { port: portOrOptions, hostname };
   const service = findService(app);
   await service.startOnce(() => start(app, service, options));
 }

@@ -3,7 +3,8 @@ import { patternMetadataKey } from '../metadata/handler-metadata.js';
 /** Shared by all copies of this package, since the first one to load sees the most decorators. */
 const registryKey = Symbol.for('nestjs-stan.methodsWithPatterns');
 const patchedKey = Symbol.for('nestjs-stan.notesPatterns');
-const methods = ((globalThis as { [registryKey]?: Set<object> })[registryKey] ??= new Set());
+const shared = globalThis as { [registryKey]?: Set<object> | undefined };
+const methods = (shared[registryKey] ??= new Set());
 
 /** Every function that a pattern decorator was applied to, including those that another decorator has replaced since. */
 export const methodsWithPatterns: ReadonlySet<object> = methods;
