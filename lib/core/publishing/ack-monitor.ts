@@ -83,6 +83,11 @@ export class AckMonitor {
     return true;
   }
 
+  /** Call it after a publish has timed out. That is no progress: a series of timeouts must not postpone the next probe. */
+  onExpired(entry: PublishEntry): void {
+    if (this.watched === entry) this.watched = this.setup.queue.oldest;
+  }
+
   /** Call it after a reconnect, which resends everything anyway, or when nothing is in flight. */
   reset(): void {
     this.probing = false;

@@ -226,6 +226,7 @@ export class OrderedPublishes {
 
   private expire(entry: PublishEntry): void {
     this.remove(entry);
+    this.ackMonitor.onExpired(entry);
     entry.settle(timedOut(entry, this.host.options.publishTimeoutMs, this.host.getDisconnectCause()), undefined);
     this.host.pump(this);
   }

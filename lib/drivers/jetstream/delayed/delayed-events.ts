@@ -99,7 +99,7 @@ export class DelayedEvents {
     const { name, isClosed, isMirror } = await this.streams.find(subject);
     if (isMirror === true) throw configurationError(`the stream "${name}" is a mirror`, 'publish to its origin stream');
     if (isClosed) throw new JetStreamApiError(`the stream "${name}" is still being copied from STAN`, 503);
-    return this.serialize(name, async () => this.known(subject) ?? (await this.addRoute(name, subject)));
+    return this.serialize(name, async () => this.known(subject) ?? (await this.renewRoute(name, subject)));
   }
 
   forget(subject: string): void {
@@ -157,10 +157,24 @@ export class DelayedEvents {
     for (const route of this.routes.values()) route.validUntilMs = -Infinity;
   }
 
+  /** A failover of the target or its consumer does not stop publishing: events are kept in the schedule stream meanwhile. */
+  private async renewRoute(targetName: string, subject: string): Promise<KnownStream> {
+    try {
+      return await this.addRoute(targetName, subject);
+    } catch (error) {
+      const route = this.findRoute(subject);
+      const isTransient = error instanceof JetStreamApiError && error.isTransient;
+      if (route?.target.name !== targetName || !isTransient) throw error;
+      route.validUntilMs = this.host.reconnector.clock.nowMs() + auditIntervalMs;
+      return route.stream;
+    }
+  }
+
   private async addRoute(targetName: string, subject: string): Promise<KnownStream> {
     const target = await unlessMissing(this.api.streamInfo(targetName));
     if (target === undefined || !holds(target.config, subject)) {
       this.streams.forget(subject);
+      this.removeRoutes(subject);
       throw new JetStreamApiError(`the stream "${targetName}" was deleted, or has lost the subject`, 503);
     }
     let later = await ensureScheduleStream(this.api, this.options, subject, target.config);
@@ -184,7 +198,7 @@ export class DelayedEvents {
     return stream;
   }
 
-  /** An outdated route of another pattern would hide the new one. */
+  /** Includes routes of other patterns, which would hide a new one. */
   private removeRoutes(subject: string): void {
     this.routes.delete(subject);
     for (const pattern of this.wildcardPatterns) {

@@ -58,6 +58,20 @@ describe('publishes to one stream', () => {
     expect(sent()).toEqual(['a.1', 'a.2', 'a.1', 'a.3', 'a.4']);
   });
 
+  it('are probed while one after the other times out', async () => {
+    const options = { ackTimeoutMs: 1_000, publishTimeoutMs: 10_050 };
+    const { clock, lookups, errors, publish, sent } = await setUp(options);
+    for (let index = 0; index < 100; index += 1) {
+      publish('a.1', `event ${index}`);
+      await clock.advance(100);
+    }
+    await lookups[0]!.end();
+    expect(sent()).toHaveLength(100);
+    await clock.advance(1_500);
+    expect(errors.size).toBeGreaterThan(10);
+    expect(sent()).toHaveLength(101);
+  });
+
   it('keep call order if only the name of the stream can be looked up', async () => {
     const { lookups, publishAll, sent } = await setUp({}, { isPartial: true });
     publishAll('a.1', 'a.2');

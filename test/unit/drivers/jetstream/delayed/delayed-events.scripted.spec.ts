@@ -1,0 +1,39 @@
+import { ClientStan } from 'nestjs-stan';
+import { jetstream } from 'nestjs-stan/jetstream';
+import { expect, it } from 'vitest';
+import { systemClock } from '../../../../../lib/core/clock.js';
+import { driverFactoryKey } from '../../../../../lib/core/options/connection.js';
+import { cleanUpAfterTest } from '../../../../support/cleanup.js';
+import { ScriptedNats } from '../../../../support/scripted-nats.js';
+
+const source = {
+  name: 'later',
+  subject_transforms: [{ src: '_due.orders', dest: 'orders' }],
+  consumer: { name: 'feed' },
+};
+const configs = {
+  orders: { name: 'orders', subjects: ['orders'], duplicate_window: 1e9, sources: [source] },
+  later: { name: 'later', subjects: ['_later.>', '_due.>'], allow_msg_ttl: true, allow_msg_schedules: true },
+};
+
+it('keeps accepting delayed events while the consumer of a known source has no leader', async () => {
+  let consumer: object = { config: { ack_policy: 'flow_control' } };
+  const nats = await ScriptedNats.start(({ subject, data }) => {
+    if (subject === '$JS.API.STREAM.NAMES') return { streams: [data.includes('_later') ? 'later' : 'orders'] };
+    if (subject.startsWith('$JS.API.STREAM.INFO.'))
+      return { config: configs[subject.split('.')[4]!], state: { bytes: 0 } };
+    if (subject === '$JS.API.CONSUMER.INFO.later.feed') return consumer;
+    return { stream: 'later', seq: 1 };
+  });
+  let skippedMs = 0;
+  const clock = { ...systemClock, nowMs: () => systemClock.nowMs() + skippedMs };
+  const choice = jetstream();
+  const driver = { ...choice, [driverFactoryKey]: (options) => choice[driverFactoryKey](options, clock) };
+  const client = new ClientStan({ clientId: 'shop', servers: nats.url, driver, publishTimeoutMs: 10_000 });
+  cleanUpAfterTest(() => client.close());
+  await client.emitAsync('orders', 1, { delayMs: 1_000 });
+  consumer = { error: { code: 503, err_code: 10_008, description: 'JetStream system temporarily unavailable' } };
+  skippedMs = 31_000;
+  for (const id of [2, 3]) await client.emitAsync('orders', id, { delayMs: 1_000 });
+  expect(nats.subjects().filter((subject) => subject.includes('CONSUMER.INFO'))).toHaveLength(2);
+});
