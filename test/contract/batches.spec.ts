@@ -189,10 +189,12 @@ contract('StanBatch', (t) => {
         return super.prune(handledBefore);
       }
     }
-    const subject = await publish([1]);
+    const subject = fresh('views');
     const batch = new StanBatch<number>(() => undefined, { inbox: byValue });
     const options = { retry: { attempts: 2, delayMs: 1 } };
     const service = await start(subject, addTo(batch), options, { store: () => new CountingStore({ sweepMs: 10 }) });
+    expect(prepareCount).toBe(0);
+    await emitAll(await t.client(), subject, [1]);
     await eventually(() => service.handled.length === 1 && pruneCount > 0);
     await emitAll(await t.client(), subject, [2]);
     await eventually(() => service.handled.length === 2);
