@@ -240,6 +240,6 @@ export class EarlyEvents {
   }
 }
 
-function toEntityKey({ consumer, stream, key }: EntityVersion): string {
+export function toEntityKey({ consumer, stream, key }: EntityVersion): string {
   return JSON.stringify([consumer, stream, key]);
 }

@@ -12,7 +12,7 @@ import { getDefaults } from '../options/rules.js';
 import { covers } from '../options/subject-patterns.js';
 import { RetryOptions } from '../options/subscription.js';
 import type { ResolvedRetryOptions } from '../options/subscription.js';
-import { inTransaction } from './gated-handler.js';
+import { inTransaction, toEntityKey } from './gated-handler.js';
 import type { GatedHandler, GateSetup } from './gated-handler.js';
 
 /**
@@ -252,8 +252,4 @@ function toMessage({ subject, sequence, timestampNs, headerText, payload, attemp
     // The event was acked when it was parked.
     ack: () => true,
   };
-}
-
-function toEntityKey({ consumer, stream, key }: EntityVersion): string {
-  return JSON.stringify([consumer, stream, key]);
 }
