@@ -3,8 +3,8 @@ import type { Clock, ClockTimer } from '../core/clock.js';
 import type { Clock as BrokerClock, TimerPurpose } from '../broker/clock/clock.js';
 
 /**
- * The time of an app under test: it goes on as it always does, and `advance()` adds to it. So a short retry comes by itself,
- * and a long one with the broker's clock.
+ * The clock of an app under test: real time plus `advance()`. A short retry delay elapses by itself, and a long one
+ * when the broker's clock is advanced.
  */
 export function createAppClock(broker: BrokerClock): Clock {
   const startedMs = broker.nowMs();
@@ -27,7 +27,7 @@ export function createAppClock(broker: BrokerClock): Clock {
       const timer = start(ms, callback, 'event');
       return () => timer.cancel();
     },
-    // By these, drivers look whether a server is still there.
+    // Drivers use these timers for liveness checks.
     startTimer: (ms, callback) => start(ms, callback, 'lookForLife'),
   };
 }

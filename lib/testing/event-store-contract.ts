@@ -8,8 +8,8 @@ import { recordInboxIds } from '../core/inbox/record-inbox-ids.js';
 /**
  * What every event store must do, as cases for any test runner:
  * `for (const { title, run } of eventStoreContract(makeStore)) it(title, run)`.
- * Each case works with a consumer of its own, so all may share one database.
- * @param make - gives the store under examination, prepared; called once per case
+ * Each case uses its own consumer name, so all of them can share one database.
+ * @param make - returns the prepared store under test; called once per case
  * @publicApi
  */
 export function eventStoreContract(make: () => StanEventStore | Promise<StanEventStore>): EventStoreCase[] {
@@ -20,13 +20,13 @@ export function eventStoreContract(make: () => StanEventStore | Promise<StanEven
 }
 
 /**
- * One thing that a store must do.
+ * One test case of a store contract.
  * @publicApi
  */
 export interface EventStoreCase {
-  /** What holds, as the title of a test. */
+  /** The title of the test. */
   readonly title: string;
-  /** Resolves if it holds; rejects, with an assertion error, if it does not. */
+  /** Rejects with an assertion error if the store fails the case. */
   readonly run: () => Promise<void>;
 }
 
@@ -43,7 +43,7 @@ const cases: Readonly<Record<string, CheckStore>> = {
     const four = [1, 2, 3, 4].map(() => store.transaction((tx) => store.recordInbox(tx, consumer, 'e1', Date.now())));
     deepEqual((await Promise.all(four)).sort(), [false, false, false, true]);
   },
-  'forgets an event id with the transaction that fails': async (store, consumer) => {
+  'rolls back an event id when the transaction fails': async (store, consumer) => {
     const failure = new Error('the handler fails');
     await rejects(
       store.transaction(async (tx) => {
@@ -79,7 +79,7 @@ const cases: Readonly<Record<string, CheckStore>> = {
     );
     deepEqual(await recordMany(store, consumer, ['e1', 'e2']), ['e1', 'e2']);
   },
-  'forgets event ids that are older than asked for': async (store, consumer) => {
+  'prunes event ids older than the given time': async (store, consumer) => {
     await store.transaction((tx) => store.recordInbox(tx, consumer, 'old', 1_000));
     await store.prune(2_000);
     equal(await store.transaction((tx) => store.recordInbox(tx, consumer, 'old', Date.now())), true);
@@ -114,7 +114,7 @@ const cases: Readonly<Record<string, CheckStore>> = {
     const firsts = [1, 2, 3, 4].map(() => advanceAll(store, consumer, [0], { key: 'new' }));
     deepEqual((await Promise.all(firsts)).flat().sort(), ['next', 'stale', 'stale', 'stale']);
   },
-  'rolls an advance back with the transaction that fails': async (store, consumer) => {
+  'rolls back an advance when the transaction fails': async (store, consumer) => {
     const entity = createEntity(consumer, 0);
     await rejects(
       store.transaction(async (tx) => {
@@ -124,7 +124,7 @@ const cases: Readonly<Record<string, CheckStore>> = {
     );
     deepEqual(await advanceAll(store, consumer, [0]), ['next']);
   },
-  'parks an early event and gives it back as it was, once': async (store, consumer) => {
+  'parks an early event and returns it unchanged, once': async (store, consumer) => {
     const event = createParked(consumer, 2);
     equal(await park(store, event), true);
     equal(await park(store, event), true);
@@ -138,19 +138,19 @@ const cases: Readonly<Record<string, CheckStore>> = {
     equal(await park(store, createParked(consumer, 0)), false);
     deepEqual(await store.listParked(consumer, { limit: 10 }), []);
   },
-  'never parks an event whose predecessor counts at the same moment': async (store, consumer) => {
-    // Either it is parked first, and advance() reports it; or the advance comes first, and it is not parked.
+  'never parks an event whose predecessor is applied concurrently': async (store, consumer) => {
+    // Either the park wins and advance() reports it, or the advance wins and nothing is parked.
     const [isParked, [advance]] = await Promise.all([
       park(store, createParked(consumer, 1)),
       advanceAll(store, consumer, [0]),
     ]);
     equal(isParked, advance === 'nextAndParked');
   },
-  'tells an advance that events are parked behind it': async (store, consumer) => {
+  'reports parked successors from an advance': async (store, consumer) => {
     await park(store, createParked(consumer, 1));
     deepEqual(await advanceAll(store, consumer, [0, 1, 2]), ['nextAndParked', 'next', 'next']);
   },
-  'puts a parked event back with the transaction that fails': async (store, consumer) => {
+  'restores a parked event when the transaction fails': async (store, consumer) => {
     const event = createParked(consumer, 1);
     await park(store, event);
     await rejects(
@@ -161,7 +161,7 @@ const cases: Readonly<Record<string, CheckStore>> = {
     );
     deepEqual(await store.listParked(consumer, { limit: 10 }), [event]);
   },
-  'finds a parked event due once its predecessor has counted, and its time has come': async (store, consumer) => {
+  'lists a parked event as due once its predecessor is applied and its backoff has elapsed': async (store, consumer) => {
     await park(store, createParked(consumer, 1));
     await park(store, createParked(consumer, 2));
     const due = async (now: number) =>
@@ -198,7 +198,7 @@ const cases: Readonly<Record<string, CheckStore>> = {
     ]);
     deepEqual(await store.parkedByStream([`${consumer}-other`]), []);
   },
-  'skips versions: what is parked up to there is gone, what comes next is due': async (store, consumer) => {
+  'skips versions, deleting the events parked up to there and making the next one due': async (store, consumer) => {
     for (const version of [2, 3]) await park(store, createParked(consumer, version));
     await store.transaction((tx) => store.skip(tx, createEntity(consumer, 2)));
     deepEqual(
@@ -214,7 +214,7 @@ const cases: Readonly<Record<string, CheckStore>> = {
   ) => {
     for (const version of [0, 1]) {
       const [event, next] = [createEntity(consumer, version), createParked(consumer, version + 1)];
-      // As for another event: in the async context of an open transaction some libraries would join it.
+      // Leaves the async context of the open transaction, which some libraries would join.
       const apart = AsyncResource.bind(async (tryNext: () => Promise<void>) => tryNext());
       await store.transaction(async (tx) => {
         await store.advance(tx, event);
@@ -227,7 +227,7 @@ const cases: Readonly<Record<string, CheckStore>> = {
       deepEqual(await store.listParked(consumer, { limit: 1 }), []);
     }
   },
-  'keeps names and versions as they are, whatever is in them': async (store, consumer) => {
+  'preserves special characters in names, and the largest versions': async (store, consumer) => {
     for (const key of ['["a",1]', '{"$ne":null}', '$a.b', "it's", '%s', 'ü\u{1F3AB}', ' ']) {
       const event = { ...createParked(consumer, Number.MAX_SAFE_INTEGER), stream: key, key };
       await park(store, event);
@@ -242,7 +242,7 @@ const cases: Readonly<Record<string, CheckStore>> = {
   },
 };
 
-/** False for a store that runs its transactions one after the other: nothing can wait in there. */
+/** False for a store that serializes its transactions, where lock waits cannot occur. */
 async function hasParallelTransactions(
   store: StanEventStore,
   apart: (work: () => Promise<void>) => Promise<void>,
@@ -251,7 +251,6 @@ async function hasParallelTransactions(
   return Promise.race([begun, pause(beginTimeoutMs, false, { ref: false })]);
 }
 
-/** Unit: milliseconds. */
 const beginTimeoutMs = 2_000;
 
 function createEntity(consumer: string, version: number, over: Partial<VersionedEntity> = {}): VersionedEntity {
@@ -284,7 +283,7 @@ function createParked(consumer: string, version: number): ParkedEvent {
     sequence: version + 10,
     timestampNs: 1_764_115_200_123_456_800,
     headerText: 'stan-headers/1?id=1',
-    // Neither text nor UTF-8: bytes come back as they were.
+    // Not valid UTF-8, to check that bytes survive unchanged.
     payload: Buffer.from([0, 255, 39, 92, 10, 128]),
     parkedAtMs: 1_764_115_200_000,
     attempts: 0,

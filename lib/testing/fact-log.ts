@@ -5,16 +5,16 @@ import type { FactKind, FactPredicate, HarnessFact } from './harness-fact.js';
 import { describeFact, renderTimeline } from './timeline.js';
 import type { TimelineEntry } from './timeline.js';
 
-/** Jest and Vitest end a test after 5 s, and then show nothing of what it has waited for. */
+/** Jest and Vitest time out after 5 s without showing what the test was waiting for. */
 const earlyWarningMs = 4_000;
 
-/** Everything that has happened, in order, and the callers that wait for more. */
+/** The ordered log of a harness's facts, and the callers waiting for new ones. */
 export class FactLog {
   private readonly facts: HarnessFact[] = [];
   private readonly entries: TimelineEntry[] = [];
   private readonly watchers = new Set<() => void>();
   private readonly startedAt = performance.now();
-  /** How far the broker's clock has been moved. */
+  /** How far the broker's clock has been advanced. */
   clockMs = 0;
 
   add(fact: Omit<HarnessFact, 'atMs' | 'clockMs'>): void {
@@ -24,12 +24,12 @@ export class FactLog {
     for (const watcher of this.watchers) watcher();
   }
 
-  /** Puts a remark into the timeline. */
+  /** Adds a line to the timeline that is not a fact. */
   remark(text: string): void {
     this.entries.push({ ...this.now(), text });
   }
 
-  /** The facts of a subject, or of all that fit a pattern. */
+  /** The facts of one subject, or of all subjects that match a pattern. */
   all(kind: FactKind, subject: string): HarnessFact[] {
     return this.facts.filter((fact) => fact.kind === kind && covers(subject, fact.subject));
   }
@@ -38,7 +38,7 @@ export class FactLog {
     return renderTimeline(this.entries);
   }
 
-  /** Resolves with the fact that completes the expectation, whether it has happened already or happens later. */
+  /** Resolves with the fact that satisfies the expectation, whether it is already in the log or is added later. */
   async expect(expectation: Expectation): Promise<HarnessFact> {
     const timers: NodeJS.Timeout[] = [];
     let watcher: (() => void) | undefined;
@@ -55,7 +55,7 @@ export class FactLog {
           timers.push(setTimeout(() => console.warn(this.missing(early).message), earlyWarningMs));
         }
         this.watchers.add(watcher);
-        watcher(); // may throw, as a user's predicate does: the promise rejects with it
+        watcher(); // if the user's predicate throws, the promise rejects
       });
     } finally {
       for (const timer of timers) clearTimeout(timer);
@@ -83,7 +83,7 @@ export class FactLog {
   }
 }
 
-/** What is waited for, complete. */
+/** An expectation with its defaults applied. */
 export interface Expectation {
   readonly kind: FactKind;
   readonly subject: string;

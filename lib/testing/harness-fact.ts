@@ -2,9 +2,11 @@
 export const factKinds = ['emitted', 'delivered', 'redelivered', 'handled', 'failed', 'acked'] as const;
 
 /**
- * What can be waited for. `emitted`: the broker has stored the event. `delivered`: it was sent to a subscription for the
- * first time, `redelivered`: again. `handled`: a handler of the app has finished without an error, `failed`: with one.
- * `acked`: the broker has taken an ack for it.
+ * What a test can wait for:
+ * - `emitted`: the broker stored the event.
+ * - `delivered`, `redelivered`: it was sent to a subscription for the first time, or again.
+ * - `handled`, `failed`: a handler of the app succeeded, or threw.
+ * - `acked`: the broker received an ack for it.
  * @publicApi
  */
 export type FactKind = (typeof factKinds)[number];
@@ -16,11 +18,11 @@ export type FactKind = (typeof factKinds)[number];
 export interface HarnessFact<T = unknown> {
   readonly kind: FactKind;
   readonly subject: string;
-  /** The event's number on its subject, from 1. */
+  /** The event's sequence number, from 1. */
   readonly sequence: number;
-  /** The event, decoded; its bytes if they cannot be. */
+  /** The decoded payload, or its bytes if decoding fails. */
   readonly data: T;
-  /** What its publisher has said beside the data: headers, `id` and `key`. */
+  /** The event's headers, including `id` and `key`. */
   readonly headers: ReadonlyMap<string, string>;
   /** The publisher's client id (`emitted`), else the subscriber's; empty for `handled` and `failed`. */
   readonly clientId: string;
@@ -30,14 +32,14 @@ export interface HarnessFact<T = unknown> {
   readonly redeliveryCount: number;
   /** Why a handler failed. */
   readonly error: unknown;
-  /** Milliseconds since the harness was started, as real time goes. */
+  /** Real milliseconds since the harness started. */
   readonly atMs: number;
   /** How far the broker's clock had been advanced by then, in milliseconds. */
   readonly clockMs: number;
 }
 
 /**
- * Picks the fact that is waited for.
+ * Selects the fact to wait for.
  * @publicApi
  */
 export type FactPredicate<T> = (data: T, fact: HarnessFact<T>) => boolean;

@@ -15,7 +15,7 @@ export interface HarnessConnection {
 }
 
 /**
- * A compiled `TestingModule` of `@nestjs/testing`, as far as it is used here.
+ * The part of a compiled `TestingModule` from `@nestjs/testing` that the harness uses.
  * @publicApi
  */
 export interface CompiledTestingModule {
@@ -23,7 +23,7 @@ export interface CompiledTestingModule {
 }
 
 /**
- * The builder that `Test.createTestingModule()` returns, as far as it is used here.
+ * The part of the builder from `Test.createTestingModule()` that the harness uses.
  * @publicApi
  */
 export interface TestingModuleSource {
@@ -46,34 +46,34 @@ export interface HarnessApp {
 }
 
 /**
- * How to start a harness: one of `module`, `moduleFor` and `app` says what is tested.
+ * The options of `StanTestHarness.start()`. Set one of `module`, `moduleFor` and `app`.
  * @publicApi
  */
 export interface StanTestHarnessOptions {
   /** The module under test. */
   readonly module?: HarnessModule;
-  /** Makes the module under test once the broker's URL is known. */
+  /** Creates the module under test once the broker's URL is known. */
   readonly moduleFor?: (connection: HarnessConnection) => HarnessModule | Promise<HarnessModule>;
   /**
-   * Starts the app in the test's own way, for a hybrid app or a `main.ts` under test. `strategy` is a `ServerStan` made
-   * from `server`; the app must listen when the promise resolves.
+   * Starts the app yourself, to test a hybrid app or a `main.ts`. `strategy` is a `ServerStan` built from `server`. The
+   * app must be listening when the promise resolves.
    */
   readonly app?: (connection: HarnessConnection & { readonly strategy: ServerStan }) => Promise<HarnessApp>;
   /**
-   * Options of the app's `ServerStan`, over the harness's own: the broker's cluster id and URL, client id `app`. On a STAN
-   * broker `driver` is left out, so that an app for JetStream can be tested there, too. A `StanModule` inside of the app needs
-   * that too.
+   * Options for the app's `ServerStan`, overriding the harness's defaults (the broker's cluster id and URL, client id
+   * `app`). They also apply to a `StanModule.forRoot()` in the app. On a STAN broker `driver` is ignored, so that a
+   * JetStream app can be tested there too.
    */
   readonly server?: Partial<StanServerOptions>;
   /**
-   * `'jetstream'`: the app keeps its `driver`, and finds JetStream. Or options of the broker, over the harness's own: a free
-   * port, a virtual clock.
+   * `'jetstream'` starts a JetStream broker, and the app keeps its `driver`. An object sets broker options, overriding
+   * the harness's defaults (a free port, a virtual clock).
    * @defaultValue a STAN broker
    */
   readonly broker?: 'jetstream' | StanBrokerOptions;
   /**
-   * How long a fact is waited for. Jest and Vitest end a test after 5 s, so the timeline is printed after 4 s, too. Unit:
-   * milliseconds of real time.
+   * How long to wait for a fact. The timeline is also printed after 4 s, because Jest and Vitest time out after 5 s.
+   * Unit: milliseconds of real time.
    * @defaultValue 5000
    */
   readonly timeoutMs?: number;
@@ -84,22 +84,22 @@ export interface StanTestHarnessOptions {
   readonly logger?: LoggerService | false;
 }
 
-/** What an option is when it is not given. @publicApi */
+/** The default options of the harness. @publicApi */
 export const harnessDefaults = {
   timeoutMs: 5_000,
   logger: false,
 } as const satisfies Partial<StanTestHarnessOptions>;
 
 /**
- * Of one wait.
+ * The options of one wait.
  * @publicApi
  */
 export interface WaitForFactOptions {
   /**
-   * Which of the fitting facts to wait for: 1 for the first.
+   * Wait for the nth matching fact.
    * @defaultValue 1
    */
   readonly times?: number;
-  /** Over the harness's `timeoutMs`. Unit: milliseconds. */
+  /** Overrides the harness's `timeoutMs`. Unit: milliseconds. */
   readonly timeoutMs?: number;
 }

@@ -13,19 +13,19 @@ import type { OutboxStore } from '../core/outbox-store.js';
 import { MemoryOutbox } from './memory-outbox.js';
 
 /**
- * An event store for tests: transactions run one after the other, and nothing is kept when the process ends. Handlers get the
- * transaction of the option `transaction`; without it, what they write is not rolled back if they fail.
+ * An in-memory event store for tests. Transactions run one at a time. Handlers' own writes are rolled back only if the
+ * option `transaction` provides a real transaction.
  * @publicApi
  */
 export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx> {
   override readonly sweepMs: number;
   private readonly inbox = new Map<string, number>();
   private readonly versions = new Map<string, { version: number; parkedTo: number }>();
-  /** Of each entity, in order of their versions. */
+  /** By entity, sorted by version. */
   private readonly parked = new Map<string, readonly ParkedEvent[]>();
   private readonly begin: NonNullable<MemoryEventStoreOptions<Tx>['transaction']>;
   private last: Promise<unknown> = Promise.resolve();
-  /** Undoes what the transaction that runs has changed, the last change first. */
+  /** The undo log of the running transaction, applied in reverse order. */
   private undo: (() => void)[] = [];
   /** The running transaction, and the changes to the outbox that its commit applies. */
   private running: { readonly tx: Tx; readonly onCommit: (() => void)[] } | undefined;
@@ -34,7 +34,7 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
   constructor({ sweepMs = 1_000, transaction }: MemoryEventStoreOptions<Tx> = {}) {
     super();
     this.sweepMs = sweepMs;
-    // Without the option its type is that of the parameter's default.
+    // Without the option, `Tx` is `MemoryTransaction`.
     this.begin = transaction ?? ((work) => work({ undo: this.undo } as Tx));
   }
 
@@ -236,24 +236,24 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
 }
 
 /**
- * How a {@link MemoryEventStore} works.
+ * The options of {@link MemoryEventStore}.
  * @publicApi
  */
 export interface MemoryEventStoreOptions<Tx = MemoryTransaction> {
   /**
-   * How often parked events that are due are looked for. Unit: milliseconds.
+   * How often to poll for parked and outbox events that are due. Unit: milliseconds.
    * @defaultValue 1000
    */
   readonly sweepMs?: number;
   /**
-   * Runs `work` in a transaction of the test's own database, or with a mock: handlers get what `work` is called with.
-   * `(work) => dataSource.transaction(work)` for TypeORM, `(work) => prisma.$transaction(work)` for Prisma. The type of what
-   * handlers get has to be given: `new MemoryEventStore<EntityManager>({ … })`.
+   * Runs `work` in a transaction of the test's own database, or with a mock. Handlers get the argument of `work`. For
+   * TypeORM use `(work) => dataSource.transaction(work)`, for Prisma `(work) => prisma.$transaction(work)`. Give its
+   * type explicitly: `new MemoryEventStore<EntityManager>({ … })`.
    */
   readonly transaction?: <T>(work: (tx: Tx) => Promise<T>) => Promise<T>;
 }
 
-/** The transaction that handlers get without the option `transaction`; they have no use for it. @publicApi */
+/** The opaque transaction that handlers get without the option `transaction`. @publicApi */
 export interface MemoryTransaction {
   /** @internal */
   readonly undo: (() => void)[];

@@ -5,8 +5,8 @@ import type { FactLog } from './fact-log.js';
 import type { HarnessFact } from './harness-fact.js';
 
 /**
- * Puts what happens at a broker into a log; returns the function that stops it. Keeps the events of the broker's life:
- * deliveries and acks name a sequence, and people want to see the event.
+ * Logs a broker's activity, and returns a function that stops it. It keeps every published event, because deliveries
+ * and acks carry only a sequence and the timeline shows the payload.
  */
 export function observeBroker(broker: StanBroker, log: FactLog, read: ReadEvent): () => void {
   const events = new Map<string, Pick<HarnessFact, 'data' | 'headers'>>();
@@ -36,10 +36,10 @@ export function observeBroker(broker: StanBroker, log: FactLog, read: ReadEvent)
   });
 }
 
-/** Reads the bytes of an event. */
+/** Decodes the payload of an event. */
 export type ReadEvent = (subject: string, data: Buffer) => unknown;
 
-/** An event that was stored before the harness looked. */
+/** An event that was stored before the harness began observing. */
 const unknownEvent = { data: undefined, headers: noHeaders } as const;
 
 const nothingMore = { redeliveryCount: 0, error: undefined } as const;
@@ -48,9 +48,9 @@ function tryRead(read: ReadEvent, subject: string, data: Buffer): unknown {
   try {
     const event = read(subject, data);
     if (!isPromise(event)) return event;
-    event.catch(() => undefined); // a deserializer that takes its time is shown by its bytes
+    event.catch(() => undefined); // with an async deserializer the raw bytes are shown
   } catch {
-    // Not what the app's deserializer takes; the bytes say more than nothing.
+    // The app's deserializer cannot decode it, so the raw bytes are shown.
   }
   return data;
 }

@@ -24,16 +24,17 @@ import { watchHandlers } from './watch-handlers.js';
 import type { HandlerWatcher } from './watch-handlers.js';
 
 /**
- * An app and a STAN broker of its own, for one test: events go in, facts come out, and 30 seconds pass at once.
+ * An app with its own embedded broker, for one test. Emit events, wait for what happens to them, and advance the clock
+ * instead of sleeping.
  *
- * Every `emitted`, `handled`, … resolves with the first fact that fits, whether it has happened already or is still to
- * come, and rejects with a {@link FactMissingError} that ends with a timeline of all that did happen.
+ * `emitted()`, `handled()` and the like resolve with the first matching fact, past or future. On timeout they reject
+ * with a {@link FactMissingError} that includes the timeline.
  * @publicApi
  */
 export class StanTestHarness {
-  /** Publishers for `emit()`, by their drivers. */
+  /** The clients behind `emit()`, one per driver. */
   private readonly emitters = new Map<StanDriverChoice | undefined, ClientStan>();
-  /** Of the app: what it has declared counts for `emit()`, too. */
+  /** The app's server. `emit()` uses its driver, so that the app's declared streams apply. */
   private server: ServerStan | undefined;
   private readonly outboxes: StanOutbox[] = [];
   private startedApp: HarnessApp | undefined;
@@ -41,17 +42,17 @@ export class StanTestHarness {
   private closing: Promise<void> | undefined;
 
   private constructor(
-    /** The broker, with its faults, its clock and its monitoring. */
+    /** The embedded broker, for its faults, clock and monitoring endpoints. */
     readonly broker: StanBroker,
     private readonly log: FactLog,
     private readonly timeoutMs: number,
-    /** For JetStream, unless the app chooses another. */
+    /** The default driver on a JetStream broker. */
     private readonly driver: StanDriverChoice | undefined,
   ) {}
 
   /**
-   * Starts a broker on a free port, then the app; it listens when the promise resolves. After a rejection nothing stays
-   * open.
+   * Starts a broker on a free port, then the app, and resolves once the app is listening. If it rejects, everything is
+   * closed.
    */
   static async start(options: StanTestHarnessOptions): Promise<StanTestHarness> {
     const log = new FactLog();
@@ -86,9 +87,11 @@ export class StanTestHarness {
     return this.startedApp;
   }
 
-  /** A provider of the app, in any of its modules, typed by its class. A string or symbol token needs the type: `get<Clock>(CLOCK)`. */
+  /**
+   * Returns a provider from any module of the app. A string or symbol token needs a type argument: `get<Clock>(CLOCK)`.
+   */
   get<T>(token: InjectionToken<T>): T;
-  // An overload of its own, since `unknown` would swallow the type that a class brings along.
+  // A separate overload, because a union with `unknown` would lose the class's type.
   // eslint-disable-next-line @typescript-eslint/unified-signatures
   get<T>(token: unknown): T;
   get<T>(token: unknown): T {
@@ -100,7 +103,7 @@ export class StanTestHarness {
     return this.getEmitter(this.server?.chosenDriver ?? this.driver).emitAsync(subject, data, options);
   }
 
-  /** The broker has stored an event of the subject that fits. */
+  /** Waits until the broker has stored a matching event. */
   emitted<T = unknown>(
     subject: string,
     predicate?: FactPredicate<T>,
@@ -109,7 +112,7 @@ export class StanTestHarness {
     return this.fact('emitted', subject, predicate, options);
   }
 
-  /** A handler of the app has finished with an event that fits, without an error. */
+  /** Waits until a handler of the app has succeeded on a matching event. */
   handled<T = unknown>(
     subject: string,
     predicate?: FactPredicate<T>,
@@ -118,7 +121,7 @@ export class StanTestHarness {
     return this.fact('handled', subject, predicate, options);
   }
 
-  /** A handler of the app has failed with an event that fits; `fact.error` says how. */
+  /** Waits until a handler of the app has failed on a matching event. `fact.error` is the error. */
   failed<T = unknown>(
     subject: string,
     predicate?: FactPredicate<T>,
@@ -127,7 +130,7 @@ export class StanTestHarness {
     return this.fact('failed', subject, predicate, options);
   }
 
-  /** The broker has taken an ack for an event that fits. */
+  /** Waits until the broker has received an ack for a matching event. */
   acked<T = unknown>(
     subject: string,
     predicate?: FactPredicate<T>,
@@ -136,7 +139,7 @@ export class StanTestHarness {
     return this.fact('acked', subject, predicate, options);
   }
 
-  /** The broker has sent an event that fits for the first time. */
+  /** Waits for the first delivery of a matching event. */
   delivered<T = unknown>(
     subject: string,
     predicate?: FactPredicate<T>,
@@ -145,7 +148,7 @@ export class StanTestHarness {
     return this.fact('delivered', subject, predicate, options);
   }
 
-  /** The broker has sent an event that fits again; `fact.redeliveryCount` says how often by then. */
+  /** Waits for a redelivery of a matching event. `fact.redeliveryCount` is its number. */
   redelivered<T = unknown>(
     subject: string,
     predicate?: FactPredicate<T>,
@@ -154,7 +157,7 @@ export class StanTestHarness {
     return this.fact('redelivered', subject, predicate, options);
   }
 
-  /** What has happened so far, oldest first; to show that something has not, after `settle()` or `advance()`. */
+  /** The facts so far, oldest first. Use it after `settle()` or `advance()` to assert that something did not happen. */
   facts<T = unknown>(kind: FactKind, subject: string): readonly HarnessFact<T>[] {
     return this.log.all(kind, subject) as HarnessFact<T>[];
   }
@@ -183,7 +186,7 @@ export class StanTestHarness {
     }
   }
 
-  /** Everything that has happened, a line each: for the output of a test that fails. */
+  /** Everything that has happened, one line per entry, for debugging a failing test. */
   timeline(): string {
     return this.log.timeline;
   }
@@ -211,7 +214,7 @@ export class StanTestHarness {
     return (await isDoneWithin(this.timeoutMs, flushed)) && (await flushed).includes(true);
   }
 
-  /** Where it is empty, the start of a service waits a second for its pauses. */
+  /** A service that finds its control channel empty waits a second for stored pauses at start. */
   private async openControl(subject: string): Promise<void> {
     await this.getEmitter(this.driver).emitAsync(subject, JSON.parse(encodePauses([]).toString()));
   }
@@ -272,7 +275,7 @@ const driverReplaced =
 
 const maxSettlePasses = 100;
 
-/** Loaded only for a test that needs it: the client is an optional package. */
+/** Imported lazily, because the JetStream client is an optional peer dependency. */
 async function chooseJetStream(): Promise<StanDriverChoice> {
   const { jetstream } = await import('../jetstream/jetstream.js');
   return jetstream();

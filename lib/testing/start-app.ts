@@ -16,8 +16,8 @@ import type {
 import { harnessDefaults } from './harness-options.js';
 
 /**
- * Starts what the options describe; it listens when the promise resolves. A service by its name connects to the harness's
- * broker, whatever its options and the environment say, so that no test reaches another server.
+ * Starts the app and resolves once it is listening. `StanModule.forRoot()` connects to the harness's broker regardless
+ * of its options and the environment, so a test cannot reach another server.
  */
 export async function startApp(
   options: StanTestHarnessOptions,
@@ -46,9 +46,9 @@ export async function startApp(
   return testEnvironment.run(surroundings, () => startWithin(options, connection, harness, () => own));
 }
 
-/** What an app under test reports to, and what it finds there. */
+/** The harness's settings and callbacks for an app under test. */
 export interface HarnessParts {
-  /** For an app that chooses none itself; `undefined` for STAN's, which then counts whatever the app chooses. */
+  /** The default driver on a JetStream broker. `undefined` forces the STAN driver, whatever the app chooses. */
   readonly driver: StanDriverChoice | undefined;
   /** Called with each `ServerStan` of the app before it listens. */
   readonly onServer: (server: ServerStan) => void;
@@ -56,7 +56,7 @@ export interface HarnessParts {
   readonly onDriverReplaced: () => void;
   /** Called with the outbox of each service of the app. */
   readonly onOutbox: (outbox: StanOutbox) => void;
-  /** Makes the channel on which a service keeps its pauses. */
+  /** Creates the control channel in which a service stores its pauses. */
   readonly openControl: (subject: string) => Promise<void>;
 }
 
@@ -67,7 +67,7 @@ async function startWithin(
   getModuleServer: () => ServerStan | undefined,
 ): Promise<HarnessApp> {
   const { clusterId, url } = connection;
-  // On STAN, handlers and rules are the same, whichever driver the app has elsewhere.
+  // A STAN broker runs the same handlers, whichever driver the app uses in production.
   const chosen = driver === undefined ? undefined : (options.server?.driver ?? driver);
   if (driver === undefined && options.server?.driver !== undefined) onDriverReplaced();
   const strategy = new ServerStan({ clusterId, servers: url, clientId: 'app', ...options.server, driver: chosen });
@@ -78,7 +78,7 @@ async function startWithin(
   const app = await createMicroservice(source, {
     logger: options.logger ?? harnessDefaults.logger,
     abortOnError: false,
-    // Nest reads it when the modules have been made.
+    // Nest reads this after it has instantiated the modules.
     get strategy() {
       return getModuleServer() ?? strategy;
     },

@@ -4,7 +4,7 @@ import type { HarnessFact } from './harness-fact.js';
 
 const dataLength = 120;
 
-/** Something to show in a timeline: a fact, or a remark such as `clock advanced by 31s`. */
+/** A line of the timeline: a fact, or a remark such as `clock advanced by 31s`. */
 export interface TimelineEntry {
   readonly atMs: number;
   readonly clockMs: number;
@@ -30,7 +30,7 @@ export function describeFact(fact: HarnessFact): string {
   }
 }
 
-/** One line per entry: real time, the virtual clock if it was moved, and what happened. */
+/** One line per entry: real time, virtual time if the clock was advanced, and what happened. */
 export function renderTimeline(entries: readonly TimelineEntry[]): string {
   if (entries.length === 0) return '  nothing';
   const isAdvanced = entries.some(({ clockMs }) => clockMs > 0);

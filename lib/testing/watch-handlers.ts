@@ -4,20 +4,17 @@ import { isStanContext } from '../nest/stan-context.js';
 import type { StanContext } from '../nest/stan-context.js';
 import type { ServerStan } from '../nest/server-stan.js';
 
-/** Told how one run of a handler ended, and why an event came to none. */
+/** Receives the outcome of each handler run, and the reason when an event does not reach its handler. */
 export interface HandlerWatcher {
   handled(data: unknown, context: StanContext): void;
   failed(data: unknown, context: StanContext, error: unknown): void;
-  /** It failed before its handler, as an event without the id that its inbox needs. */
+  /** The event failed before its handler ran, for example because it lacks the id that `inbox` needs. */
   rejected(subject: string, sequence: number, error: unknown): void;
-  /** It was put aside. */
+  /** The event was stale, a duplicate, or parked. */
   skipped(subject: string, sequence: number, reason: string): void;
 }
 
-/**
- * Has a server tell about every run of its handlers. To be called before Nest gives it the handlers, that is before the
- * app listens.
- */
+/** Reports every handler run of a server. Call it before the app listens, when Nest registers the handlers. */
 export function watchHandlers(server: ServerStan, watcher: HandlerWatcher): void {
   const begun = new Set<string>();
   const toKey = (subject: string, sequence: number): string => `${subject} ${sequence}`;
@@ -43,7 +40,7 @@ function watched(
     if (!isStanContext(context)) return callback(data, context);
     onBegin(context);
     try {
-      // The work of a stream or a generator is done here, so none is returned to the server.
+      // Streams and generators are consumed here, so the server receives no result.
       await untilComplete(await callback(data, context));
     } catch (error) {
       watcher.failed(data, context, error);
@@ -52,6 +49,6 @@ function watched(
     watcher.handled(data, context);
     return undefined;
   };
-  // Nest keeps what it knows of a handler on the function itself.
+  // Nest stores a handler's metadata on the function itself.
   return Object.assign(run, callback) as MessageHandler;
 }

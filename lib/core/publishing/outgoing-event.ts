@@ -3,7 +3,7 @@ import { isObject } from '../options/rules.js';
 import { setHeaders, toHeaders } from '../payload/headers.js';
 import type { StanEmitOptions } from '../payload/headers.js';
 
-/** Splits a record into data and options; each option that is given beside it replaces the record's. */
+/** Splits a `StanRecord` into data and options. Options passed separately override those of the record. */
 export function toGivenEvent(data: unknown, given: StanEmitOptions | null | undefined): GivenEvent {
   const options = given ?? undefined;
   if (!isStanRecord(data)) return { data, options };
@@ -17,8 +17,8 @@ export interface GivenEvent {
 }
 
 /**
- * The headers of an event: the metadata of Nest's dispatch hook, overridden by what the publisher gives. Names in the
- * metadata are converted to lower case, since Nest has no rule for them.
+ * Merges the metadata of Nest's dispatch hook with the caller's headers, which take precedence. Metadata names are
+ * lowercased, since Nest does not restrict them.
  * @throws InvalidHeadersError (STAN_INVALID_HEADERS)
  */
 export function toOutgoingHeaders(
@@ -39,7 +39,8 @@ export function toOutgoingHeaders(
 }
 
 /**
- * An event with its id, key and headers, for `emit()` instead of the bare data; made by {@link StanRecordBuilder}.
+ * An event with its id, key and headers, to pass to `emit()` instead of the bare data. Built by {@link
+ * StanRecordBuilder}.
  * @publicApi
  */
 export class StanRecord<Data = unknown> {
@@ -54,7 +55,8 @@ export class StanRecord<Data = unknown> {
 }
 
 /**
- * Nest's way to give an event headers, for `emit()`; `emitAsync()` takes them as its third argument as well.
+ * Adds an id, a key and headers to an event for `emit()`, like Nest's other record builders. `emitAsync()` also takes
+ * them as its third argument.
  * @publicApi
  */
 export class StanRecordBuilder<Data = unknown> {
@@ -81,20 +83,20 @@ export class StanRecordBuilder<Data = unknown> {
     return this;
   }
 
-  /** Sets one header, and replaces one of the same name; see `StanEmitOptions.headers`. */
+  /** Sets a header, replacing any with the same name. See `StanEmitOptions.headers`. */
   setHeader(name: string, value: string): this {
     this.headers.set(name, value);
     return this;
   }
 
-  /** Returns a record of what was set so far; later calls do not change it. */
+  /** Returns a snapshot: later calls on the builder do not change the record. */
   build(): StanRecord<Data> {
     const { data, id, key } = this;
     return new StanRecord(data, { id, key, headers: new Map(this.headers) });
   }
 }
 
-/** Of any copy of this package. */
+/** Also recognizes records from another copy of this package. */
 export function isStanRecord(value: unknown): value is StanRecord {
   return hasBrand(value, 'StanRecord');
 }

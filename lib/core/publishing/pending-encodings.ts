@@ -3,11 +3,11 @@ import type { EncodedData } from '../encoded-data.js';
 import { publishOverheadBytes } from './publish-ledger.js';
 
 /**
- * Events whose serializer has returned a promise. They continue in the order in which they came, whichever promise
- * settles first. A promise that never settles fails at its deadline, and holds up the others until then.
+ * Events whose serializer returned a promise. They proceed in call order, whichever promise settles first. A promise
+ * that never settles blocks later events until it fails at its deadline.
  */
 export class PendingEncodings {
-  /** In the order of arrival, which is also that of the deadlines. */
+  /** In call order, which is also deadline order. */
   private readonly pending = new Set<PendingEncoding>();
   private readonly emptyWaiters: (() => void)[] = [];
   private cancelTimer: (() => void) | undefined;
@@ -19,12 +19,12 @@ export class PendingEncodings {
     return this.pending.size;
   }
 
-  /** How much they count against the buffer: an overhead each, and their bytes once these are known. */
+  /** Their share of the publish buffer: a fixed overhead each, plus the payload once it is encoded. */
   get bytes(): number {
     return this.pendingBytes;
   }
 
-  /** Waits for `bytes`, until `deadline` on the clock; then calls one of the callbacks, in turn. */
+  /** Waits for `bytes` until `deadline`, then calls one of the callbacks after those of all earlier events. */
   add(bytes: EncodedData | Promise<EncodedData>, deadline: number, on: EncodingOutcome): void {
     const item: PendingEncoding = { on, deadline, bytes: publishOverheadBytes, proceed: undefined };
     this.pending.add(item);
@@ -43,13 +43,13 @@ export class PendingEncodings {
     );
   }
 
-  /** Resolves once none is pending. */
+  /** Resolves once no encoding is pending. */
   drain(): Promise<void> {
     if (this.pending.size === 0) return Promise.resolve();
     return new Promise((resolve) => this.emptyWaiters.push(resolve));
   }
 
-  /** Drops all that are pending. */
+  /** Aborts all pending encodings. */
   abort(): void {
     for (const item of [...this.pending]) {
       this.remove(item);
@@ -103,15 +103,15 @@ interface EncodingOutcome {
   failed(error: unknown): void;
   /** The client was closed first. */
   aborted(): void;
-  /** The deadline came first. */
+  /** The deadline passed first. */
   expired(): void;
 }
 
 interface PendingEncoding {
   readonly on: EncodingOutcome;
   readonly deadline: number;
-  /** How much it counts against the buffer. */
+  /** Its share of the publish buffer. */
   bytes: number;
-  /** Continues with the event once all earlier ones are done; `undefined` until its promise has settled. */
+  /** Called once all earlier events have proceeded. `undefined` until the promise has settled. */
   proceed: (() => void) | undefined;
 }

@@ -3,7 +3,7 @@ import { nearestName } from '../errors/nearest-name.js';
 import { isObject } from '../options/rules.js';
 import type { StanEmitOptions } from '../payload/headers.js';
 
-/** All options of an event: one that is declared and missing here does not compile. */
+/** Typed so that a new option which is missing here fails to compile. */
 const isOption: Record<keyof StanEmitOptions, true> = {
   id: true,
   key: true,
@@ -15,12 +15,12 @@ const isOption: Record<keyof StanEmitOptions, true> = {
 const names = Object.keys(isOption);
 const known: ReadonlySet<string> = new Set(names);
 
-/** Names may come from data. */
+/** Option names may come from user data, so the set of warnings is bounded. */
 const maxWarnings = 100;
 
 /**
- * Returns a check that warns once of each option that does nothing. It refuses none: programs pass whole objects of their own,
- * whose other properties say nothing about the event.
+ * Returns a check that warns once per unknown option. It does not throw, because some programs pass their own objects
+ * with unrelated properties.
  */
 export function createUnknownOptionCheck(warn: (text: string) => void): (options: unknown) => void {
   const warned = new Set<string>();

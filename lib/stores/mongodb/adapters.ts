@@ -1,8 +1,8 @@
 import { InvalidOptionError } from '../../core/errors/options.js';
 
 /**
- * For a `MongoClient` of the official driver. The transaction that handlers get is its `ClientSession`.
- * @param database - where the store keeps its collections; by default the database in the client's URL
+ * Adapter for a `MongoClient` of the official driver. Handlers get a `ClientSession` as their transaction.
+ * @param database - the database for the store's collections; defaults to the one in the client's URL
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  * @publicApi
  */
@@ -17,7 +17,7 @@ export function fromMongo<Session>(client: MongoClientLike<Session>, database?: 
     });
   return {
     connect: async () => {
-      // Once: it would open a client again that the app has closed.
+      // Connect only once: a second call would reopen a client that the app has closed.
       await (connected ??= connect());
       return { client, database: client.db(database) };
     },
@@ -26,8 +26,8 @@ export function fromMongo<Session>(client: MongoClientLike<Session>, database?: 
 }
 
 /**
- * For a `Connection` of mongoose. The transaction that handlers get is its `ClientSession`; after
- * `mongoose.set('transactionAsyncLocalStorage', true)` models find it by themselves.
+ * Adapter for a mongoose `Connection`. Handlers get a `ClientSession` as their transaction. With
+ * `mongoose.set('transactionAsyncLocalStorage', true)`, models use it automatically.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  * @publicApi
  */
@@ -46,16 +46,16 @@ export function fromMongoose<Session>(connection: MongooseConnectionLike<Session
   };
 }
 
-// Structural: neither package is loaded, and their versions are the app's affair.
+// These types are structural, so neither package is imported and the app chooses the versions.
 
 /**
- * What an adapter is: the client with which handlers write, and how they find their session.
+ * A MongoDB adapter: provides the app's client, and makes the session available to handlers.
  * @publicApi
  */
 export interface StanMongo<Session> {
-  /** Resolves once the client is connected. The database is the one that has the store's collections. */
+  /** Resolves once the client is connected. `database` holds the store's collections. */
   connect(): Promise<{ readonly client: MongoClientLike<Session>; readonly database: unknown }>;
-  /** Runs `work` where the library looks for the session of an operation that is given none. */
+  /** Runs `work` with `session` as the library's implicit session, if the library supports that. */
   run<T>(session: Session, work: () => Promise<T>): Promise<T>;
 }
 
@@ -78,12 +78,12 @@ export interface MongooseConnectionLike<Session> {
   asPromise?(): Promise<unknown>;
 }
 
-/** Where models look for a session that they are not given. */
+/** The `AsyncLocalStorage` from which mongoose models read their implicit session. */
 interface SessionStorage {
   run<T>(store: { readonly session: unknown }, work: () => T): T;
 }
 
-/** A connection that was open keeps its database while the server is away. */
+/** `db` stays set while the server is down, once the connection has been open. */
 function isOpen({ db }: MongooseConnectionLike<unknown>): boolean {
   return db !== undefined && db !== null;
 }

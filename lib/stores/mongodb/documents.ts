@@ -15,7 +15,7 @@ export function toVersionFilter(entity: EntityVersion): EntityVersion {
   return { ...entityId(entity), version: Number(entity.version as unknown) };
 }
 
-/** What is stored of a parked event besides its version. `due` is set once its predecessor has counted. */
+/** The fields of a parked event other than its version. `due` is set once its predecessor has been applied. */
 export function toDocument(parked: ParkedEvent): MongoDocument {
   return {
     handler: parked.handler,
@@ -54,12 +54,12 @@ interface StoredParkedEvent extends Omit<ParkedEvent, 'payload' | 'lastError'> {
   readonly lastError: string | null;
 }
 
-/** Drivers before 4 return a `Binary`, whatever they are asked for. */
+/** Drivers before version 4 return a `Binary` regardless of `promoteBuffers`. */
 export function toBuffer(payload: StoredParkedEvent['payload']): Buffer {
   return Buffer.isBuffer(payload) ? payload : Buffer.from(payload.buffer);
 }
 
-/** Drivers before 6 wrap what `findOneAndUpdate()` and `findOneAndDelete()` have found. */
+/** Drivers before version 6 wrap the result of `findOneAndUpdate()` and `findOneAndDelete()`. */
 export function foundDocument(result: MongoDocument | null): MongoDocument | null {
   return result !== null && 'lastErrorObject' in result ? (result['value'] as MongoDocument | null) : result;
 }

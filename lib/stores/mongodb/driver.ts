@@ -1,7 +1,7 @@
-/* What the store calls on the official driver. The methods are in all its versions since 3.6, whatever else has changed. */
+/* The subset of the official driver that the store uses. These methods exist in every version since 3.6. */
 
 export interface MongoSession {
-  /** Another object for each transaction. */
+  /** The driver creates a new object for each transaction. */
   readonly transaction?: unknown;
   startTransaction(options: object): void;
   inTransaction(): boolean;
@@ -51,7 +51,7 @@ interface MongoCounts {
   readonly deletedCount: number;
 }
 
-/** Numbers are read as numbers and bytes as buffers, whatever the client's own options say. */
+/** Overrides the client's BSON options, so that numbers are read as numbers and binary data as buffers. */
 export const readAs = {
   promoteValues: true,
   promoteLongs: true,
@@ -61,7 +61,7 @@ export const readAs = {
   readPreference: 'primary',
 };
 
-/** The error and its causes: an app's code may have wrapped what the driver threw. */
+/** Yields the error and its causes, since app code may have wrapped the driver's error. */
 function* walkCauses(error: unknown): Generator<object> {
   for (let depth = 0; depth < 5 && typeof error === 'object' && error !== null; depth += 1) {
     yield error;
@@ -90,7 +90,7 @@ export function loseRace(error: unknown): never {
   throw error;
 }
 
-/** `TransientTransactionError`: all of it may be run again. `UnknownTransactionCommitResult`: the commit may. */
+/** `TransientTransactionError` allows retrying the transaction, `UnknownTransactionCommitResult` only the commit. */
 export function hasLabel(error: unknown, label: string): boolean {
   return [...walkCauses(error)].some((link) => {
     const { hasErrorLabel } = link as { hasErrorLabel?: (label: string) => boolean };
@@ -99,8 +99,8 @@ export function hasLabel(error: unknown, label: string): boolean {
 }
 
 /**
- * Whether no server has answered. If several connections break at the same time, the driver puts its labels on the first error
- * alone.
+ * Detects network errors by name, because the driver labels only the first error when several connections break at
+ * once.
  */
 export function isUnreachable(error: unknown): boolean {
   const namePattern = /^Mongo(Network|ServerSelection|PoolCleared|Topology)/;

@@ -16,7 +16,7 @@ export async function readEventRecords(database: unknown, prefix: string, event:
 
 async function readInbox(inbox: MongoCollection, { ids }: RecordedEvent): Promise<EventRecords['inbox']> {
   const found: EventRecords['inbox'][number][] = [];
-  // Ids begin with the consumer: stepping from one to the next spares a look at every id that was ever recorded.
+  // A skip scan: `_id` starts with the consumer, so jumping from consumer to consumer avoids reading the whole inbox.
   for (let next = await firstId(inbox, {}); next !== undefined;) {
     const { consumer } = next;
     const filter = { _id: { $in: ids.map((id) => ({ consumer, id })) } };
@@ -66,5 +66,5 @@ async function firstId(collection: MongoCollection, range: object): Promise<Enti
   return first?.['_id'] as EntityVersion | undefined;
 }
 
-/** MongoDB sorts booleans behind every text. */
+/** MongoDB sorts booleans after all strings. */
 const aboveAllText = true;

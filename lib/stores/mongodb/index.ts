@@ -1,4 +1,4 @@
-/* The entry point nestjs-stan/mongodb: the event store on MongoDB, over the official driver or mongoose. */
+/* The entry point nestjs-stan/mongodb: the MongoDB event store, with adapters for the official driver and mongoose. */
 export { MongoEventStore } from './mongo-event-store.js';
 export type { MongoEventStoreOptions } from './mongo-event-store.options.js';
 export { fromMongo, fromMongoose } from './adapters.js';

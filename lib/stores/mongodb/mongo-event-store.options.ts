@@ -7,9 +7,8 @@ import { Expect, ExpectDurationMs } from '../../core/options/rules.js';
  */
 export class MongoEventStoreOptions {
   /**
-   * Begins the names of its collections: `nestjs_stan.inbox`, `nestjs_stan.versions` …
-   * Limits: letters, digits, `_`, `-` and `.`, at most 100, the first a letter or `_`, and not `system.` in front, which MongoDB
-   * reserves.
+   * The prefix of the collection names: `nestjs_stan.inbox`, `nestjs_stan.versions` …
+   * Limits: at most 100 letters, digits, `_`, `-` and `.`, starting with a letter or `_`. MongoDB reserves `system.`.
    * @defaultValue 'nestjs_stan'
    */
   @Expect(
@@ -18,21 +17,21 @@ export class MongoEventStoreOptions {
   )
   readonly prefix?: string = 'nestjs_stan';
   /**
-   * How long ids of handled events are kept; an event that comes again later counts again.
-   * Unit: milliseconds, 1 to 9007199254740991. Keep it above the longest time an event can stay in its channel.
+   * How long the ids of handled events are kept. A duplicate that arrives later is applied again.
+   * Unit: milliseconds, 1 to 9007199254740991. Keep it above the retention of the channels.
    * @defaultValue 2592000000
    */
   @ExpectDurationMs({ min: 1, max: Number.MAX_SAFE_INTEGER })
   readonly retentionMs?: number = 2_592_000_000;
   /**
-   * How often each process looks for parked events that wait for a retry, or for a process that died.
+   * How often each process polls for parked and outbox events that are due, or that a crashed process left behind.
    * Unit: milliseconds, 10 to 2147483647.
    * @defaultValue 1000
    */
   @ExpectDurationMs({ min: 10 })
   readonly sweepMs?: number = 1_000;
   /**
-   * How long a transaction is repeated that loses against others. Each time its handler runs again.
+   * How long a transaction is retried after write conflicts. Each retry runs its handler again.
    * Unit: milliseconds, 0 to 2147483647. Keep it below the ack wait.
    * @defaultValue 20000
    */

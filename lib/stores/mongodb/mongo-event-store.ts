@@ -24,8 +24,8 @@ import { MongoOutbox } from './outbox.js';
 import { Transactions } from './transactions.js';
 
 /**
- * The event store on MongoDB, in the database that the handlers write to, over the client of the app. It needs a replica set,
- * since a standalone server has no transactions.
+ * The MongoDB event store. It uses the app's own client, so its records commit together with the handlers' writes. It
+ * needs a replica set, since a standalone server has no transactions.
  * @publicApi
  */
 export class MongoEventStore<Session = unknown> extends StanEventStore<Session> {
@@ -53,8 +53,9 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
   }
 
   /**
-   * Makes the collections and their indexes if they are missing.
-   * @throws NoReplicaSetError (STAN_NO_REPLICA_SET), StoreReadOnlyError (STAN_STORE_READ_ONLY), StoreSchemaError (STAN_STORE_SCHEMA)
+   * Creates missing collections and indexes.
+   * @throws NoReplicaSetError (STAN_NO_REPLICA_SET), StoreReadOnlyError (STAN_STORE_READ_ONLY), StoreSchemaError
+   * (STAN_STORE_SCHEMA)
    */
   override prepare(): Promise<void> {
     this.preparing ??= this.prepareOnce().catch((error: unknown) => {
@@ -149,7 +150,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     const by = this.transactions.getMark(session);
     const change = { $set: { version, by } };
     if (mode === 'every' && version > first) {
-      // An early event finds nothing, so it does not wait for the transaction of its predecessor.
+      // An early event matches no document, so it does not conflict with its predecessor's transaction.
       const found = await versions.findOneAndUpdate({ _id, version: version - 1 }, change, { session });
       const before = foundDocument(found);
       if (before !== null) return this.advanced(session, entity, before);
@@ -161,7 +162,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
         await insert(versions, { _id, version, parkedTo: -1, parks: 0, by }, session);
         return this.advanced(session, entity, { parkedTo: -1 });
       };
-      // Another version of the same key may be about to begin it.
+      // A concurrent transaction may be creating the same entity with another version.
       return mode === 'every' && version > first ? this.transactions.tryFirst(session, 'early', begin) : begin();
     }
     if (Number(stored['version']) >= version) return 'stale';
@@ -175,7 +176,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
       const [versions, events] = [await this.collection('versions'), await this.collection('parked')];
       const _id = entityId(parked);
       const { version } = parked;
-      // The count makes it a change in any case, which alone takes the lock.
+      // Only a write that modifies the document locks it, and the counter makes sure that this one does.
       const change = { $max: { parkedTo: version }, $inc: { parks: 1 } };
       const waiting = { _id, version: { $lt: version - 1 } };
       if ((await versions.updateOne(waiting, change, { session })).matchedCount === 0) {
@@ -245,7 +246,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
   override async gaps(consumers: readonly string[], parkedBefore: number): Promise<ParkedGap[]> {
     const [events, versions] = [await this.collection('parked'), await this.collection('versions')];
     const ofConsumers = { consumer: { $in: consumers } };
-    // Nearly always there is none, and no reason to look at all that is parked.
+    // There is usually no gap, so a cheap check avoids aggregating all parked events.
     if ((await events.findOne({ ...ofConsumers, due: false, parkedAtMs: { $lte: parkedBefore } })) === null) return [];
     const found = await events
       .aggregate([
@@ -320,7 +321,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     return (await inbox.deleteMany({ _id: { $in: old.map(({ _id }) => _id) } })).deletedCount;
   }
 
-  /** After an advance: notes it, and marks what is parked behind it. */
+  /** Tracks an advance for undo, and marks the next parked event as due. */
   private async advanced(session: Session, entity: VersionedEntity, { parkedTo }: MongoDocument): Promise<Advance> {
     const versions = await this.collection('versions');
     const { version } = entity;
@@ -334,7 +335,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     return 'nextAndParked';
   }
 
-  /** What follows the version may run now: an index has these events, and the sweep looks at nothing else. */
+  /** Marks the events up to the next version as due. The sweep reads only marked events, through an index. */
   private async markDue(session: Session, entity: EntityVersion): Promise<void> {
     const events = await this.collection('parked');
     const following = { ...entityId(entity), version: { $lte: entity.version + 1 } };
@@ -354,7 +355,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     const found = Number(newest?.['_id'] ?? 0);
     if (found > newestMigration) throw new StoreSchemaError(this.options.prefix, 0, found);
     if (found < newestMigration) await this.createCollections(database);
-    // One that an administrator has dropped, or that is new. The store works without it, only slower, as for a user who may make none.
+    // Restores dropped indexes and adds new ones. The user may lack the privilege; the store then works, only slower.
     else await this.createIndexes().catch(() => undefined);
     await this.transactions.readElection();
     const limitation = await this.transactions.checkCleanup();
@@ -364,7 +365,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
   private async createCollections(database: MongoDatabase): Promise<void> {
     for (const name of Object.keys(indexes) as (keyof typeof indexes)[]) {
       const collection = await this.collection(name);
-      // Two transactions that make one collection would conflict.
+      // Two transactions that implicitly create the same collection would conflict.
       await database.createCollection(collection.collectionName).catch(ignoreCode(namespaceExists));
     }
     await this.createIndexes();
@@ -382,7 +383,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
 
 const unauthorized = 13;
 
-/** The collections with their indexes. A change of what is stored in them gets the next number. */
+/** Increment this whenever the stored format changes. */
 const newestMigration = 1;
 const indexes: Record<'inbox' | 'versions' | 'parked' | 'migrations', readonly [keys: object, options: object][]> = {
   inbox: [[{ handledAt: 1 }, {}]],
@@ -390,7 +391,7 @@ const indexes: Record<'inbox' | 'versions' | 'parked' | 'migrations', readonly [
   parked: [
     [{ consumer: 1, stream: 1, key: 1, version: 1 }, { unique: true }],
     [{ consumer: 1, parkedAtMs: 1 }, {}],
-    // All that looks for due events and for gaps read, so that they read no payload.
+    // Covers the queries for due events and gaps, so that they read no payloads.
     [
       { consumer: 1, due: 1, notBeforeMs: 1, subject: 1, parkedAtMs: 1, stream: 1, key: 1, version: 1 },
       { name: 'waiting' },
@@ -401,14 +402,14 @@ const indexes: Record<'inbox' | 'versions' | 'parked' | 'migrations', readonly [
 
 const entityFields = { _id: 0, consumer: 1, stream: 1, key: 1, version: 1 };
 
-/** Ids that one call removes. */
+/** The maximum number of ids that one `prune()` deletes. */
 const pruneLimit = 5_000;
 
 async function insert(collection: MongoCollection, document: object, session: unknown): Promise<void> {
   await collection.insertOne(document, { session }).catch(loseRace);
 }
 
-/** Resolves with false if there is one already. A plain insert would end the transaction then. */
+/** Resolves with false if the document exists. A plain insert would abort the transaction in that case. */
 async function insertIfMissing(
   collection: MongoCollection,
   key: object,
@@ -422,13 +423,13 @@ async function insertIfMissing(
 /** @throws NoReplicaSetError (STAN_NO_REPLICA_SET), StoreReadOnlyError (STAN_STORE_READ_ONLY) */
 async function assertUsable(database: MongoDatabase): Promise<void> {
   const { setName, msg, isreplicaset, isWritablePrimary, primary } = await database.admin().command({ hello: 1 });
-  // While no primary is known, this server may become it: databases and services often start together.
+  // Without a known primary this server may still be elected: databases and services often start together.
   if (isWritablePrimary === false && primary !== undefined) throw new StoreReadOnlyError();
   if (setName !== undefined || msg === 'isdbgrid') return;
   throw new NoReplicaSetError(isreplicaset === true ? 'notInitiated' : 'standalone');
 }
 
-/** In a replica set that has not been initiated, a client that looks for the whole set finds no server. */
+/** Server selection fails on a replica set that has not been initiated, unless the client connects directly. */
 function explainFailedConnect(cause: unknown): never {
   const { reason } = cause as { reason?: { servers?: ReadonlyMap<string, { readonly type?: string }> } };
   const servers = [...(reason?.servers?.values() ?? [])];

@@ -8,25 +8,25 @@ import { duplicateKey, hasCode, hasLabel, isUnreachable, readAs } from './driver
 import type { MongoDatabase, MongoDocument, MongoSession } from './driver.js';
 
 /**
- * Runs the store's transactions. In MongoDB a transaction does not wait for another one that has changed a document: it fails.
- * So each is repeated here until it gets through, with pauses outside of any transaction.
+ * Runs the store's transactions. MongoDB fails a transaction on a write conflict instead of making it wait, so this
+ * class retries with a backoff.
  */
 export class Transactions<Session> {
   private readonly open = new Map<Session, OpenTransaction>();
-  /** Begins the marks of this store's transactions. */
+  /** The prefix of the marks of this store's transactions. */
   private readonly name = randomUUID();
   private count = 0;
-  /** The election that the primary won; a transaction ends with its primary. */
+  /** The current primary's election id. A failover aborts all open transactions. */
   private election = '';
   private nextCleanupMs = 0;
 
   constructor(
     private readonly mongo: StanMongo<Session>,
-    /** How long a transaction is repeated. Unit: milliseconds. */
+    /** How long a transaction is retried. Unit: milliseconds. */
     private readonly lockWaitMs: number,
   ) {}
 
-  /** Resolves with what `work` does once that is stored; rejects with its error, and then nothing is stored. */
+  /** Resolves with the result of `work` after the commit, or rejects with its error after a rollback. */
   async run<T>(work: (session: Session) => Promise<T>): Promise<T> {
     const giveUpAtMs = performance.now() + this.lockWaitMs;
     for (let pauseMs = minPauseMs; ; pauseMs = Math.min(pauseMs * 2, maxPauseMs)) {
@@ -37,21 +37,20 @@ export class Transactions<Session> {
         if (performance.now() >= giveUpAtMs || !(await this.canRetry(error, election))) throw error;
       }
       await this.endAbandoned();
-      // Of a random length, so that conflicting transactions do not start together again.
+      // Jitter keeps conflicting transactions from restarting together.
       await pause(pauseMs * (0.5 + Math.random()));
     }
   }
 
   /**
-   * Runs an operation that is the first of its transaction. If another transaction has changed the document, this one begins
-   * anew, and the result is `otherwise`.
+   * Runs the first operation of a transaction. On a write conflict it restarts the transaction and returns `otherwise`.
    */
   async tryFirst<T>(session: Session, otherwise: T, operation: () => Promise<T>): Promise<T> {
     try {
       return await operation();
     } catch (error) {
       const transaction = this.open.get(session);
-      // In a transaction of the app's own, or after other operations, something would be lost.
+      // Restarting would lose earlier writes, so it is not done after other operations or in the app's own transaction.
       if (transaction?.isFresh !== true || !hasCode(error, writeConflict, duplicateKey)) throw error;
       await this.endAbandoned();
       await transaction.restart();
@@ -59,17 +58,17 @@ export class Transactions<Session> {
     }
   }
 
-  /** The mark that a transaction leaves in the records which it makes. */
+  /** The unique value with which a transaction tags the records that it writes. */
   getMark(session: Session): string {
     return this.open.get(session)?.mark ?? '';
   }
 
-  /** Notes a record of a transaction. An app may also record something in a transaction of its own: that is not noted. */
+  /** Tracks a record so that it can be undone. Records written in the app's own transactions are not tracked. */
   track(session: Session, record: StoredRecord): void {
     this.open.get(session)?.records.push(record);
   }
 
-  /** Asks the primary which election it has won. */
+  /** Reads and remembers the primary's election id. */
   async readElection(): Promise<string> {
     const { database } = await this.mongo.connect();
     const { electionId } = await (database as MongoDatabase).admin().command({ hello: 1 });
@@ -77,7 +76,7 @@ export class Transactions<Session> {
     return this.election;
   }
 
-  /** Undefined if the user may not read it. */
+  /** Resolves with undefined if the user may not read the server parameter. */
   async readLimit(): Promise<TransactionLimit | undefined> {
     const { client } = await this.mongo.connect();
     const admin = client.db('admin') as MongoDatabase;
@@ -108,14 +107,14 @@ export class Transactions<Session> {
   private async listSessions(): Promise<MongoDocument[]> {
     const { client } = await this.mongo.connect();
     const admin = client.db('admin') as MongoDatabase;
-    // The id of a session is a UUID, which a plain buffer is not.
+    // A session id must stay a BSON UUID; `killSessions` rejects a plain buffer.
     return admin.aggregate(operationsOfClients, { ...readAs, promoteBuffers: false }).toArray();
   }
 
   private async canRetry(error: unknown, election: string): Promise<boolean> {
     if (error instanceof EarlyCommitError) return false;
     if (!isUnreachable(error) && !hasLabel(error, 'TransientTransactionError')) return false;
-    // The transaction has gone with its primary; or the handler is the reason, and would be so again.
+    // Retry a lost transaction only after a failover. Otherwise the handler caused it, and would do so again.
     return !hasCode(error, noSuchTransaction) || (await this.readElection().catch(() => '')) !== election;
   }
 
@@ -137,12 +136,12 @@ export class Transactions<Session> {
     } finally {
       this.open.delete(session);
       const ended = transaction.end();
-      // A roll-back would wait until the server is back.
+      // A rollback would block until the server is back.
       if (!isUnreachable(failure)) await ended;
     }
   }
 
-  /** The server says only that the transaction is gone. */
+  /** The server reports only that the transaction no longer exists, so a timeout is inferred from its duration. */
   private async detectTimeout(error: unknown, tookMs: number): Promise<TransactionTimeoutError | undefined> {
     if (!hasCode(error, noSuchTransaction)) return undefined;
     const limit = await this.readLimit().catch(() => undefined);
@@ -163,8 +162,8 @@ export class Transactions<Session> {
   }
 
   /**
-   * A process that is killed leaves its transactions open on the server, with the documents that they have changed, for a minute
-   * and more. Ends those whose connection is gone. Best effort: what it misses ends by itself.
+   * Aborts transactions whose connection is gone. A killed process leaves its transactions open, with their locks, for
+   * a minute or more. This is best effort: the server eventually aborts the rest.
    */
   private async endAbandoned(): Promise<void> {
     if (performance.now() < this.nextCleanupMs) return;
@@ -182,21 +181,21 @@ export class Transactions<Session> {
       );
       if (abandoned.length > 0) await admin.command({ killSessions: abandoned.map(({ id }) => ({ id })) });
     } catch {
-      // The next conflict tries it again.
+      // The next conflict tries again.
     }
   }
 }
 
-/** Something that a transaction has written, should the handler commit it by itself and fail afterwards. */
+/** A write that has to be undone if the handler commits the transaction itself and then fails. */
 export interface StoredRecord {
-  /** Whether it is stored, seen from outside of the transaction. */
+  /** Whether the write is visible outside the transaction. */
   readonly isStored: () => Promise<boolean>;
   readonly undo: () => Promise<unknown>;
 }
 
 class OpenTransaction {
   readonly records: StoredRecord[] = [];
-  /** The driver's object for it. */
+  /** The driver's transaction object. */
   private begun: unknown;
 
   constructor(
@@ -225,7 +224,7 @@ class OpenTransaction {
         await this.session.commitTransaction();
         return;
       } catch (error) {
-        // A commit can be repeated: the server knows whether it has done it.
+        // Retrying a commit is safe, because the server deduplicates it.
         const isUnknown = isUnreachable(error) || hasLabel(error, 'UnknownTransactionCommitResult');
         if (isUnknown && performance.now() < giveUpAtMs) continue;
         throw hasCode(error, noSuchTransaction) ? new Error(endedByServer, { cause: error }) : error;
@@ -233,14 +232,14 @@ class OpenTransaction {
     }
   }
 
-  /** Takes the records back if the work has committed them by itself; resolves with whether it has. */
+  /** Undoes the records if the handler has committed them itself, and resolves with true in that case. */
   async undo(): Promise<boolean> {
     if (!this.wasEndedByWork() || !(await this.areStored())) return false;
     for (const { undo: takeBack } of this.records.reverse()) await takeBack();
     return true;
   }
 
-  /** Rolls back what is still open. Never rejects. */
+  /** Rolls back the transaction if it is still open. Never rejects. */
   async end(): Promise<void> {
     await this.session.endSession().catch(() => undefined);
   }
@@ -250,7 +249,7 @@ class OpenTransaction {
     this.begun = this.session.transaction;
   }
 
-  /** It may also have begun another one. */
+  /** The handler may also have started a new transaction on the session. */
   private wasEndedByWork(): boolean {
     return !this.session.inTransaction() || this.session.transaction !== this.begun;
   }
@@ -266,14 +265,13 @@ const transactionOptions = {
   readPreference: 'primary',
 };
 
-/** Between two runs of a transaction. Unit: milliseconds. */
+/** The backoff between retries of a transaction. Unit: milliseconds. */
 const [minPauseMs, maxPauseMs] = [4, 400];
 
 const endedByServer =
-  'MongoDB has ended the transaction: the handler caught an error of the database and went on, or it ran for longer than ' +
+  'MongoDB has ended the transaction: the handler caught an error of the database and continued, or it ran longer than ' +
   'transactionLifetimeLimitSeconds (60)';
 
-/** The server's parameter. */
 const lifetimeLimit = 'transactionLifetimeLimitSeconds';
 
 const unauthorized = 13;
@@ -283,15 +281,15 @@ const apiStrictError = 323;
 const atlasError = 8_000;
 const noSuchTransaction = 251;
 
-/** How often this process looks for abandoned transactions at most. Unit: milliseconds. */
+/** The minimum interval between two checks for abandoned transactions. */
 const cleanupIntervalMs = 1_000;
 
-/** A live transaction has no connection for a moment if its client closes an idle one. */
+/** A live transaction is briefly without a connection when its client closes an idle one. */
 const abandonedAfterMicros = 1_000_000;
 
 const idleSession = 'idleSession';
 
-/** The connections of this user's clients, and the transactions between two operations. */
+/** Lists this user's connections and idle transactions. */
 const operationsOfClients = [
   { $currentOp: { allUsers: false, idleSessions: true, idleConnections: true } },
   { $match: { connectionId: { $exists: true } } },

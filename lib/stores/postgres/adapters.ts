@@ -6,7 +6,7 @@ import { withScopedClient } from './scoped-client.js';
 import { withSpareConnection } from './spare-connection.js';
 
 /**
- * For a `Pool` of pg. The transaction that handlers get is its client.
+ * Adapter for a pg `Pool`. Handlers get a pool client as their transaction.
  * @publicApi
  */
 export function fromPg<Client extends PgClientLike>(pool: PgPoolLike<Client>): StanSql<Client> {
@@ -15,7 +15,7 @@ export function fromPg<Client extends PgClientLike>(pool: PgPoolLike<Client>): S
     const client = await pool.connect();
     let broken: Error | undefined;
     const markBroken = (error: Error) => (broken = error);
-    // Without a listener a connection that Postgres ends between two statements would end the process.
+    // Without a listener, the process would crash if Postgres closed the connection between two statements.
     client.on?.('error', markBroken);
     try {
       await client.query('BEGIN ISOLATION LEVEL READ COMMITTED');
@@ -25,16 +25,16 @@ export function fromPg<Client extends PgClientLike>(pool: PgPoolLike<Client>): S
         throw new DatabaseError('a statement of the transaction failed, so Postgres rolled it back', failedTransaction);
       return result;
     } catch (error) {
-      // The handler would write on outside of the transaction, and a roll-back would wait for its statement.
+      // The handler is still running: a rollback would wait for its statement, and its later writes would autocommit.
       if (isUnfinished(error)) broken = error;
-      // A connection that cannot roll back must not go back into the pool with its transaction open.
+      // If the rollback fails, the connection must not return to the pool with an open transaction.
       else
         await client.query('ROLLBACK').catch((cause: unknown) => {
-          broken = cause instanceof Error ? cause : new Error('the roll-back failed', { cause });
+          broken = cause instanceof Error ? cause : new Error('the rollback failed', { cause });
         });
       throw error;
     } finally {
-      // The pool closes a broken connection, which may report another error: that one keeps its listener.
+      // A broken connection keeps the listener, because closing it may emit another error.
       if (broken === undefined) client.removeListener?.('error', markBroken);
       client.release(broken);
     }
@@ -45,18 +45,18 @@ export function fromPg<Client extends PgClientLike>(pool: PgPoolLike<Client>): S
   };
 }
 
-// Structural: none of these packages is loaded, and their versions are the app's affair.
+// These types are structural, so none of the packages is imported and the app chooses the versions.
 
 /**
- * What an adapter is: a transaction, and a statement in it.
+ * A Postgres adapter: runs transactions and statements through the app's database library.
  * @publicApi
  */
 export interface StanSql<Tx> {
-  /**
-   * Runs `work` in one READ COMMITTED transaction. Rejects with what `work` has rejected with, after the roll-back.
-   */
+  /** Runs `work` in one READ COMMITTED transaction. If `work` rejects, rolls back and rejects with the same error. */
   transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T>;
-  /** Runs one statement with `$1`, `$2` … in it, and returns its rows (those of `RETURNING` for a write). */
+  /**
+   * Runs one statement with the placeholders `$1`, `$2` …, and returns its rows (for a write, those of `RETURNING`).
+   */
   query(tx: Tx, text: string, values: readonly unknown[]): Promise<readonly SqlRow[]>;
 }
 
@@ -87,7 +87,7 @@ export interface TypeOrmDataSourceLike<Manager extends TypeOrmManagerLike> {
 }
 
 /**
- * For a `DataSource` of TypeORM. The transaction that handlers get is its `EntityManager`.
+ * Adapter for a TypeORM `DataSource`. Handlers get an `EntityManager` as their transaction.
  * @publicApi
  */
 export function fromTypeOrm<Manager extends TypeOrmManagerLike>(
@@ -97,7 +97,7 @@ export function fromTypeOrm<Manager extends TypeOrmManagerLike>(
     toTypeOrmRows(await manager.query(text, [...values]));
   return {
     transaction: (work) => {
-      // It has its pool only once it is initialized.
+      // The pool exists only after the data source has been initialized.
       const { driver } = dataSource as { readonly driver?: { readonly master?: unknown } };
       const run = () => transact((steps) => dataSource.transaction('READ COMMITTED', steps), work, query);
       return withSpareConnection(driver?.master, run);
@@ -106,7 +106,7 @@ export function fromTypeOrm<Manager extends TypeOrmManagerLike>(
   };
 }
 
-/** For UPDATE and DELETE TypeORM gives `[rows, count]`. */
+/** TypeORM returns `[rows, count]` for UPDATE and DELETE. */
 function toTypeOrmRows(result: unknown): readonly SqlRow[] {
   if (!Array.isArray(result)) return [];
   const [first, second] = result as unknown[];
@@ -121,7 +121,7 @@ export interface PrismaTransactionLike {
 
 /** @publicApi */
 export interface PrismaTransactionOptions {
-  /** Unit: milliseconds. Prisma's own default is 5 000: keep it above your slowest handler. */
+  /** Unit: milliseconds. Prisma's default is 5000; keep it above the duration of your slowest handler. */
   readonly timeout?: number;
   /** How long to wait for a connection. Unit: milliseconds. */
   readonly maxWait?: number;
@@ -136,7 +136,7 @@ export interface PrismaClientLike<Tx extends PrismaTransactionLike> {
 }
 
 /**
- * For a `PrismaClient`. The transaction that handlers get is its interactive transaction.
+ * Adapter for a `PrismaClient`. Handlers get an interactive transaction.
  * @publicApi
  */
 export function fromPrisma<Tx extends PrismaTransactionLike>(
@@ -159,15 +159,15 @@ export interface DrizzleTransactionLike {
 
 /** @publicApi */
 export interface DrizzleDatabaseLike<Tx extends DrizzleTransactionLike> {
-  /** Its pool, if it has one. */
+  /** The underlying pool or client. */
   readonly $client?: unknown;
   transaction<T>(work: (tx: Tx) => Promise<T>, config: { isolationLevel: 'read committed' }): Promise<T>;
 }
 
 /**
- * For a Postgres database of Drizzle. The transaction that handlers get is its own.
+ * Adapter for a Drizzle Postgres database. Handlers get a Drizzle transaction.
  *
- * Use `drizzle-orm/node-postgres`: postgres.js 3.4 ends the process if a connection is lost in a transaction.
+ * Use `drizzle-orm/node-postgres`: postgres.js 3.4 crashes the process if a connection is lost during a transaction.
  * @publicApi
  */
 export function fromDrizzle<Tx extends DrizzleTransactionLike>(db: DrizzleDatabaseLike<Tx>): StanSql<Tx> {
@@ -180,7 +180,7 @@ export function fromDrizzle<Tx extends DrizzleTransactionLike>(db: DrizzleDataba
     try {
       return await work(tx);
     } catch (error) {
-      // Drizzle would run on its connection what the handler still writes, outside of the transaction.
+      // The handler is still running, and Drizzle would autocommit its later writes on this connection.
       if (isUnfinished(error))
         await query(tx, 'SELECT pg_terminate_backend(pg_backend_pid())', []).catch(() => undefined);
       throw error;
@@ -194,7 +194,7 @@ export function fromDrizzle<Tx extends DrizzleTransactionLike>(db: DrizzleDataba
   };
 }
 
-/** The session of a transaction over a pool of pg has its client. */
+/** Over a pg pool, a Drizzle transaction keeps its client in `session.client`. */
 async function scopeDrizzleClient<Tx, T>(tx: Tx, pool: unknown, steps: (tx: Tx) => Promise<T>): Promise<T> {
   const { session } = tx as { readonly session?: { client?: unknown } };
   const client = session?.client;
@@ -205,7 +205,7 @@ async function scopeDrizzleClient<Tx, T>(tx: Tx, pool: unknown, steps: (tx: Tx) 
   });
 }
 
-/** What Drizzle takes for a query of its own: something that gives its text and values. */
+/** The minimal object that Drizzle accepts as a query. */
 function drizzleQuery(text: string, values: readonly unknown[]): object {
   const statement = { toQuery: () => ({ sql: text, params: [...values] }), getSQL: () => statement };
   return statement;
@@ -224,10 +224,10 @@ export interface KyselyLike<Tx extends KyselyTransactionLike> {
 }
 
 /**
- * For a `Kysely` on Postgres. The transaction that handlers get is its `Transaction`.
+ * Adapter for `Kysely` on Postgres. Handlers get a Kysely `Transaction`.
  *
- * Kysely does not expose its pool. Give the pool a listener, `pool.on('error', () => undefined)`: without one, an idle connection that
- * Postgres ends, as in a restart, ends the process.
+ * Kysely does not expose its pool, so add a listener yourself: `pool.on('error', () => undefined)`. Without one, the
+ * process crashes when Postgres closes an idle connection, as in a restart.
  * @publicApi
  */
 export function fromKysely<Tx extends KyselyTransactionLike>(db: KyselyLike<Tx>): StanSql<Tx> {
@@ -266,7 +266,7 @@ export interface KnexLike<Tx extends KnexTransactionLike> {
 }
 
 /**
- * For a `Knex` on Postgres. The transaction that handlers get is its `Transaction`.
+ * Adapter for `Knex` on Postgres. Handlers get a Knex `Transaction`.
  * @publicApi
  */
 export function fromKnex<Tx extends KnexTransactionLike>(knex: KnexLike<Tx>): StanSql<Tx> {
@@ -297,14 +297,14 @@ export interface MikroOrmLike<Manager extends MikroOrmManagerLike> {
 }
 
 /**
- * For a `MikroORM` of `@mikro-orm/postgresql`. The transaction that handlers get is an `EntityManager` of its own: what it has
- * persisted is flushed before the commit, and an injected `EntityManager` takes part in the same transaction.
+ * Adapter for `MikroORM` with `@mikro-orm/postgresql`. Handlers get a forked `EntityManager`, which is flushed before
+ * the commit. An injected `EntityManager` joins the same transaction.
  * @publicApi
  */
 export function fromMikroOrm<Manager extends MikroOrmManagerLike>(orm: MikroOrmLike<Manager>): StanSql<Manager> {
   const query = async (manager: Manager, text: string, values: readonly unknown[]) => {
     const given: unknown[] = [];
-    // Its places are `?`, in order: a value that the statement names twice is given twice.
+    // MikroORM uses positional `?` placeholders, so a value that is referenced twice is passed twice.
     const positional = text.replace(/\$(\d+)/g, (_, number: string) => {
       given.push(values[Number(number) - 1]);
       return '?';
@@ -313,7 +313,7 @@ export function fromMikroOrm<Manager extends MikroOrmManagerLike>(orm: MikroOrmL
   };
   return {
     transaction: (work) =>
-      // The value of its enum: the enum itself is not ours to import.
+      // A literal, because importing the enum would load MikroORM.
       transact(
         (steps) => orm.em.fork().transactional(steps, { isolationLevel: 'read committed' as never }),
         work,
@@ -330,9 +330,10 @@ export interface TransactionHostLike<Tx> {
 }
 
 /**
- * For a `TransactionHost` of @nestjs-cls/transactional: what injects it takes part in the transaction without an argument.
- * @param host - its adapter must be one for the database of the event store, at READ COMMITTED
- * @param query - runs one statement in its `tx`, as the other adapters do
+ * Adapter for a `TransactionHost` of @nestjs-cls/transactional. Providers that inject the host join the transaction
+ * implicitly.
+ * @param host - must use the event store's database, at READ COMMITTED
+ * @param query - runs one statement in the host's `tx`, such as `fromTypeOrm(dataSource).query`
  * @publicApi
  */
 export function fromTransactionHost<Tx>(host: TransactionHostLike<Tx>, query: StanSql<Tx>['query']): StanSql<Tx> {
@@ -343,9 +344,9 @@ export function fromTransactionHost<Tx>(host: TransactionHostLike<Tx>, query: St
 }
 
 /**
- * Runs `work` in a transaction of the app's library, and proves before the commit that it is sound: Postgres answers COMMIT after
- * a failed statement with a silent roll-back, so if a handler had swallowed that statement's error, its event would be acked and
- * its effects gone.
+ * Runs `work` in a transaction of the app's library, and checks before the commit that it has not been aborted. After a
+ * failed statement Postgres turns COMMIT into a silent rollback, so a handler that swallowed the error would have its
+ * event acked and its writes lost.
  */
 async function transact<Tx, T>(
   begin: (steps: (tx: Tx) => Promise<T>) => Promise<T>,
@@ -366,25 +367,25 @@ async function transact<Tx, T>(
   try {
     return await begin(steps);
   } catch (error) {
-    // If the roll-back fails as well, some libraries report only that.
+    // If the rollback fails too, some libraries report only the rollback's error.
     throw failure === undefined ? error : failure.error;
   }
 }
 
-/** Pools that have a listener for errors of idle connections. Without one a restart of Postgres ends the process. */
+/** Pools with a listener for errors of idle connections. Without one, a Postgres restart crashes the process. */
 const idleGuardedPools = new WeakSet<object>();
 
-/** The pool has removed such a connection, and opens another one when it needs it. */
+/** The error can be ignored: the pool has already dropped the connection, and opens a new one on demand. */
 function guardIdleConnections(pool: unknown): void {
   if (!isEmitter(pool) || idleGuardedPools.has(pool)) return;
   idleGuardedPools.add(pool);
   pool.on('error', () => undefined);
 }
 
-/** Pools whose connections have a listener for errors, which pg asks for while they are in use. */
+/** Pools whose checked-out connections have the error listener that pg requires. */
 const guardedPools = new WeakSet<object>();
 
-/** Keeps a connection that Postgres ends in the middle of a transaction from ending the process; its next statement fails. */
+/** Prevents a crash when Postgres closes a connection during a transaction. The next statement fails instead. */
 function guardConnections(pool: unknown): void {
   guardIdleConnections(pool);
   if (!isEmitter(pool) || guardedPools.has(pool)) return;
@@ -397,12 +398,12 @@ function guardConnections(pool: unknown): void {
   });
 }
 
-/** Connections of Kysely whose client has a listener for errors. */
+/** Kysely connections whose pg client has an error listener. */
 const guardedConnections = new WeakSet<object>();
 
 /**
- * The same for a connection in a transaction of Kysely, which does not expose pg's client. pg hands its own connection
- * to a query that submits itself, and a listener there leads to the client.
+ * Like {@link guardConnections} for Kysely, which does not expose the pg client. pg passes its protocol connection to a
+ * custom query's `submit()`, and one of that connection's listeners leads to the client.
  */
 async function guardKyselyConnection(tx: KyselyTransactionLike): Promise<void> {
   await (tx as Partial<KyselyExecutorOwner>).getExecutor?.().provideConnection(async (connection) => {
@@ -410,14 +411,14 @@ async function guardKyselyConnection(tx: KyselyTransactionLike): Promise<void> {
     guardedConnections.add(connection);
     const submit = (inner: EventEmitter): Error => {
       findClient(inner)?.on('error', () => undefined);
-      // pg sends nothing then, and goes on with the next query.
+      // When `submit()` returns an error, pg sends nothing and continues with the next query.
       return new Error('there is nothing to send');
     };
     await connection.executeQuery({ sql: { submit, handleError: () => undefined }, parameters: [] });
   });
 }
 
-/** The client that listens to a connection of pg: it passes notices on as its own. */
+/** Finds the client of a pg connection by capturing `this` when the client re-emits a notice. */
 function findClient(connection: EventEmitter): EventEmitter | undefined {
   const [passOn] = connection.listeners('notice');
   const emit = Object.getOwnPropertyDescriptor(EventEmitter.prototype, 'emit');
@@ -427,7 +428,7 @@ function findClient(connection: EventEmitter): EventEmitter | undefined {
     clients.push(this);
     return false;
   };
-  // Nothing else can run until the real one is back.
+  // The patch is synchronous, so no other code can observe it.
   Object.defineProperty(EventEmitter.prototype, 'emit', { ...emit, value: capture });
   try {
     (passOn as (message: object) => void)({});

@@ -1,10 +1,10 @@
-/** An error of the database itself, with the code that it gives. */
+/** An error from the database, without the wrapping of the app's library. */
 export class DatabaseError extends Error {
   override readonly name = 'DatabaseError';
 
   constructor(
     message: string,
-    /** Of SQL, or of the system if there was no connection. */
+    /** The SQLSTATE, or a system error code if there was no connection. */
     readonly code: string | undefined,
   ) {
     super(message);
@@ -12,8 +12,8 @@ export class DatabaseError extends Error {
 }
 
 /**
- * What the database says of a statement of the store that has failed. The libraries add the statement with its values to the
- * message, and those are customers' data.
+ * Extracts the database's own message and code. Libraries add the statement and its values to the message, which may
+ * contain customer data.
  */
 export function toDatabaseError(error: unknown, statement: string): DatabaseError {
   const wrapped = withWrapped(error);
@@ -22,13 +22,13 @@ export function toDatabaseError(error: unknown, statement: string): DatabaseErro
   return new DatabaseError(withoutStatement(innermost ?? String(error), statement), code);
 }
 
-/** What Postgres answers in a transaction in which a statement has failed. */
+/** `in_failed_sql_transaction` */
 export const failedTransaction = '25P02';
 
-/** `serialization_failure` and `deadlock_detected`; P2034 is what Prisma makes of both. */
+/** `serialization_failure` and `deadlock_detected`. Prisma reports both as P2034. */
 const conflictCodes: readonly unknown[] = ['40001', '40P01', 'P2034'];
 
-/** Whether an error only says that the transaction lost against another one. */
+/** Whether the error is a serialization failure or a deadlock. */
 export function isConflict(error: unknown): boolean {
   return withWrapped(error).some(
     ({ code, originalCode }) => conflictCodes.includes(code) || conflictCodes.includes(originalCode),
@@ -42,19 +42,21 @@ interface Wrapped {
   readonly originalMessage?: unknown;
 }
 
-/** Where the libraries keep the database's own error. */
+/** The properties in which the libraries keep the original error. */
 const wrappers = ['cause', 'driverError', 'originalError', 'meta', 'driverAdapterError'] as const;
 
-/** How deep errors are wrapped at most. */
 const maxDepth = 5;
 
-/** An error and what it wraps, the outermost first. */
+/** Returns an error and the errors that it wraps, outermost first. */
 function withWrapped(error: unknown, depth = 0): Wrapped[] {
   if (typeof error !== 'object' || error === null || depth > maxDepth) return [];
   return [error, ...wrappers.flatMap((name) => withWrapped(Reflect.get(error, name), depth + 1))];
 }
 
-/** Knex puts the statement and a dash before the message, and MikroORM a line behind it that may show the whole row. */
+/**
+ * Knex prefixes the message with the statement and a dash. MikroORM appends a detail line that may contain the whole
+ * row.
+ */
 function withoutStatement(text: string, statement: string): string {
   const [message = text] = text.split('\n - detail: ');
   const [beginning = ''] = statement.trim().split('$');

@@ -3,7 +3,7 @@ import type { SqlRow } from './adapters.js';
 import { quoted } from './migrations.js';
 import { getCells } from './rows.js';
 
-/** Reads what the tables of a `PostgresEventStore` have about one event. */
+/** Reads the records of one event from the tables of a `PostgresEventStore`. */
 export async function readEventRecords(read: ReadRows, schema: string, event: RecordedEvent): Promise<EventRecords> {
   const tables = quoted(schema);
   return {
@@ -13,11 +13,12 @@ export async function readEventRecords(read: ReadRows, schema: string, event: Re
   };
 }
 
-/** Runs one statement that only reads. */
+/** Runs one statement and returns its rows. */
 export type ReadRows = (text: string, values: unknown[]) => Promise<readonly SqlRow[]>;
 
 async function readInbox(read: ReadRows, tables: string, { ids }: RecordedEvent): Promise<EventRecords['inbox']> {
-  // The index begins with the consumer: stepping from one to the next spares a look at every id that was ever recorded.
+  // A skip scan: the index starts with the consumer, so jumping from consumer to consumer avoids reading the whole
+  // inbox.
   const rows = await read(
     `WITH RECURSIVE names AS (
        (SELECT consumer FROM ${tables}.inbox ORDER BY consumer LIMIT 1)

@@ -1,4 +1,4 @@
-/* The entry point nestjs-stan/postgres: the event store on Postgres, and adapters for what an app reaches it with. */
+/* The entry point nestjs-stan/postgres: the Postgres event store, with adapters for database libraries. */
 export { PostgresEventStore } from './postgres-event-store.js';
 export { migrateModes } from './postgres-event-store.options.js';
 export type { MigrateMode, PostgresEventStoreOptions } from './postgres-event-store.options.js';

@@ -1,10 +1,10 @@
-/** Statements of one migration each, in order; the number of a migration is its place, from 1. Never changed once released. */
+/** The statements of each migration, numbered from 1. A released migration never changes. */
 const migrations: readonly ((schema: string) => readonly string[])[] = [
   (schema) => [
     `CREATE TABLE IF NOT EXISTS ${schema}.inbox (
        consumer text NOT NULL, message_id text NOT NULL, handled_at bigint NOT NULL,
        PRIMARY KEY (consumer, message_id))`,
-    // Versions are updated in place: room on each page keeps an update from touching the index.
+    // Versions are updated in place, and the fillfactor leaves room for HOT updates.
     `CREATE TABLE IF NOT EXISTS ${schema}.versions (
        consumer text NOT NULL, stream text NOT NULL, key text NOT NULL,
        version bigint NOT NULL, parked_to bigint NOT NULL DEFAULT -1,
@@ -21,16 +21,16 @@ const migrations: readonly ((schema: string) => readonly string[])[] = [
 /** The migration that this version of the package needs. */
 export const newestMigration = migrations.length;
 
-/** An index of the marks. It is made last: where it is, the marks can be relied on. */
+/** The index on the `due` marks. It is created last, so its presence means that the marks are reliable. */
 export const marksIndex = 'parked_due';
 
-/** The indexes beside the primary keys. Without them the store works, only slower. */
+/** The secondary indexes. Without them the store works, only slower. */
 export const indexNames: readonly string[] = ['inbox_handled_at', 'parked_early', marksIndex];
 
 /**
- * Statements that make what is missing of the indexes, and mark parked events whose predecessor has counted, so that a look for
- * them reads no others. They have no number, since every release works on tables with and without them: the database itself sets
- * the marks at each change of a version.
+ * Statements that create missing indexes and a `due` mark on parked events whose predecessor has been applied, so that
+ * the sweep reads only those. They have no migration number: a trigger maintains the marks, so every release works with
+ * and without them.
  */
 export function markStatements(schema: string): string[] {
   const name = quoted(schema);
@@ -39,12 +39,13 @@ export function markStatements(schema: string): string[] {
   const column = `pg_attribute WHERE attrelid = CAST('${name}.parked' AS regclass) AND attname = 'due'`;
   const trigger = `pg_trigger WHERE tgrelid = CAST('${name}.versions' AS regclass) AND tgname = 'mark_due'`;
   const indexed = (index: string): string => `pg_indexes WHERE schemaname = '${schema}' AND indexname = '${index}'`;
-  // By itself CREATE INDEX waits for all running handlers, and new ones for it, also if the index is there.
+  // Even if the index exists, CREATE INDEX waits for running handlers and blocks new ones.
   const createIndex = (index: string, on: string): string =>
     unless(indexed(index), `CREATE INDEX IF NOT EXISTS ${index} ON ${name}.${on}`);
   return [
     createIndex('inbox_handled_at', 'inbox (handled_at)'),
-    // All are marked until the trigger is there: one mark too many costs a look, one too few an event.
+    // All rows are marked until the trigger exists. A spurious mark costs one read, but a missing mark would strand an
+    // event.
     unless(column, `ALTER TABLE ${name}.parked ADD COLUMN due boolean NOT NULL DEFAULT true`),
     unless(
       trigger,
@@ -58,7 +59,7 @@ export function markStatements(schema: string): string[] {
          FOR EACH ROW WHEN (NEW.parked_to > NEW.version) EXECUTE FUNCTION ${name}.mark_due()`,
     ),
     unless(indexed(marksIndex), `ALTER TABLE ${name}.parked ALTER COLUMN due SET DEFAULT false`),
-    // Waits for no handler: what one has locked keeps its mark.
+    // Does not wait for handlers: a locked row keeps its mark.
     unless(
       indexed(marksIndex),
       `UPDATE ${name}.parked AS p SET due = false FROM (
@@ -72,17 +73,17 @@ export function markStatements(schema: string): string[] {
   ].map(locked);
 }
 
-/** The lock for making tables: Postgres' IF NOT EXISTS fails if two sessions make them at the same time. */
+/** The advisory lock for DDL. IF NOT EXISTS alone fails when two sessions create the same object concurrently. */
 export const migrationLock = 7_266_736_178;
 
 /**
- * All statements that lead from nothing to the newest migration. Each can be run again, by itself, and by several processes at
- * the same time. Some tools take a semicolon at the end of a line for the end of a statement, so no line within one has it.
+ * All statements from an empty database to the newest migration. Each is idempotent, and safe to run alone or
+ * concurrently. No inner line ends with a semicolon, because some migration tools split statements there.
  */
 export function migrationStatements(schema: string): string[] {
   const name = quoted(schema);
   return [
-    // CREATE SCHEMA IF NOT EXISTS asks for the right to create schemas even if there is nothing to create.
+    // CREATE SCHEMA IF NOT EXISTS requires the CREATE privilege even if the schema exists.
     locked(
       `IF NOT EXISTS (SELECT 1 FROM pg_catalog.pg_namespace WHERE nspname = '${schema}') THEN CREATE SCHEMA ${name}; END IF`,
     ),
@@ -101,7 +102,7 @@ export function locked(statement: string): string {
   return `DO $$ BEGIN PERFORM pg_advisory_xact_lock(${migrationLock}); ${statement}; END $$`;
 }
 
-/** A schema may be called as SQL calls something of its own, such as "user". */
+/** The schema name may be a reserved word, such as "user". */
 export function quoted(schema: string): string {
   return `"${schema}"`;
 }

@@ -12,9 +12,8 @@ export type MigrateMode = (typeof migrateModes)[number];
  */
 export class PostgresEventStoreOptions {
   /**
-   * The schema of its tables.
-   * Limits: letters, digits, `_` and `-`, at most 63, the first a letter or `_`, and not `pg_` in front, which Postgres reserves.
-   * Capitals count: `Shop` is not `shop`.
+   * The schema of the store's tables. It is case-sensitive.
+   * Limits: at most 63 letters, digits, `_` and `-`, starting with a letter or `_`. Postgres reserves `pg_`.
    * @defaultValue 'nestjs_stan'
    */
   @Expect(
@@ -23,21 +22,21 @@ export class PostgresEventStoreOptions {
   )
   readonly schema?: string = 'nestjs_stan';
   /**
-   * What happens to the tables at start: `'auto'` makes what is missing, `'check'` refuses to start if something is,
-   * `'off'` does not look.
+   * How tables are handled at start: `'auto'` creates missing ones, `'check'` fails the start if any are missing, and
+   * `'off'` skips the check.
    * @defaultValue 'auto'
    */
   @ExpectOneOf(migrateModes)
   readonly migrate?: MigrateMode = 'auto';
   /**
-   * How long ids of handled events are kept; an event that comes again later counts again.
-   * Unit: milliseconds, 1 to 9007199254740991. Keep it above the longest time an event can stay in its channel.
+   * How long the ids of handled events are kept. A duplicate that arrives later is applied again.
+   * Unit: milliseconds, 1 to 9007199254740991. Keep it above the retention of the channels.
    * @defaultValue 2592000000
    */
   @ExpectDurationMs({ min: 1, max: Number.MAX_SAFE_INTEGER })
   readonly retentionMs?: number = 2_592_000_000;
   /**
-   * How often each process looks for parked events that wait for a retry, or for a process that died.
+   * How often each process polls for parked and outbox events that are due, or that a crashed process left behind.
    * Unit: milliseconds, 10 to 2147483647.
    * @defaultValue 1000
    */
@@ -50,7 +49,7 @@ export class MigrationSqlOptions extends PostgresEventStoreOptions {
   readonly outbox?: boolean;
 }
 
-/** Goes into statements between quotes, so it must be a plain name. */
+/** The name is interpolated into statements, so it must not contain quotes or other special characters. */
 export function isSchemaName(value: unknown): value is string {
   return typeof value === 'string' && /^(?!pg_)[a-z_][\w-]{0,62}$/i.test(value);
 }

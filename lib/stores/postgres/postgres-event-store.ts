@@ -27,7 +27,8 @@ import { isConnectionGone, readTransactionLimits, detectTimeout } from './transa
 import type { SqlRow, StanSql } from './adapters.js';
 
 /**
- * The event store on Postgres, in the database that the handlers write to, over whatever the app reaches it with.
+ * The Postgres event store. It uses the app's own database library, so its records commit together with the handlers'
+ * writes.
  * @publicApi
  */
 export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
@@ -35,7 +36,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
   override readonly sweepMs: number;
   private readonly sql: StanSql<Tx>;
   private readonly options: Required<PostgresEventStoreOptions>;
-  /** As statements name it. */
+  /** Quoted, for use in statements. */
   private readonly schema: string;
   private preparing: Promise<void> | undefined;
   private isMarked = false;
@@ -76,7 +77,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
   }
 
   /**
-   * Makes or checks the tables, as `migrate` says.
+   * Creates or checks the tables, depending on the option `migrate`.
    * @throws StoreSchemaError (STAN_STORE_SCHEMA)
    */
   override prepare(): Promise<void> {
@@ -104,7 +105,8 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     const found = { isReadOnly: false };
     const check = async (tx: Tx): Promise<void> => {
       found.isReadOnly = await this.isReadOnly(tx);
-      // A pool would keep it. A new connection may lead to the new primary, or to a database that takes writes again.
+      // Close the connection so that the pool drops it. A new one may reach the new primary, or a database that is
+      // writable again.
       if (found.isReadOnly) await this.sql.query(tx, 'SELECT pg_terminate_backend(pg_backend_pid()) AS ended', []);
     };
     await this.sql.transaction(check).catch((error: unknown) => {
@@ -134,7 +136,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     }
   }
 
-  /** The shortest one. */
+  /** The shortest of the configured timeouts. */
   override async transactionLimit(): Promise<TransactionLimit | undefined> {
     const [shortest] = await readTransactionLimits(this.sql);
     return shortest;
@@ -191,7 +193,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
 
   override async advance(tx: Tx, entity: VersionedEntity): Promise<Advance> {
     const { version, first, mode, unknownKey } = entity;
-    // Its RETURNING reads the row as it is once its lock is ours, so a park that was committed meanwhile is seen.
+    // RETURNING reads the row after acquiring its lock, so it sees a park that committed in the meantime.
     const [advanced] = await this.sql.query(tx, this.advanceStatement(entity), toEntityValues(entity));
     if (advanced !== undefined) {
       this.undoLog.add(tx, advanced, this.stepBack(entity));
@@ -235,7 +237,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
          VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13) ON CONFLICT DO NOTHING`,
       [
         ...[...toEntityValues(parked), parked.handler, parked.subject, parked.sequence],
-        // Above 2^53: a driver would send the double in a form that is no bigint.
+        // The value exceeds 2^53, and a driver might format the double in a way that is not a valid bigint.
         BigInt(Math.round(parked.timestampNs)),
         ...[parked.headerText, parked.payload, parked.parkedAtMs, parked.attempts, Math.round(parked.notBeforeMs)],
       ],
@@ -277,7 +279,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
       ...(exceptSubjects.length === 0 ? [] : [`p.channel NOT IN (${others})`]),
     ];
     const rows = await this.queryParked(
-      // In the order of an index that each consumer has for itself. Without locks: takeParked() would pass over them.
+      // One ordered index scan per consumer. It takes no locks, because `takeParked()` skips locked rows.
       (isMarked) => `SELECT due.* FROM (VALUES ${names.join(', ')}) AS names (consumer) CROSS JOIN LATERAL (
          SELECT p.consumer, p.stream, p.key, p.version FROM ${schema}.parked AS p
            JOIN ${schema}.versions AS v ON v.consumer = p.consumer AND v.stream = p.stream AND v.key = p.key
@@ -331,7 +333,8 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     const { schema } = this;
     const ofEntity = 'o.consumer = p.consumer AND o.stream = p.stream AND o.key = p.key';
     const rows = await this.queryParked(
-      // From the oldest event on, as an index has them: what is young is not read. Of each entity the first one parked counts.
+      // Scans the index from the oldest event, so recent ones are not read. Each entity is reported by its first parked
+      // event.
       (isMarked) => `SELECT p.consumer, p.stream, p.key, v.version + 1 AS expected, entity.parked, p.parked_at
          FROM ${schema}.parked AS p
          JOIN ${schema}.versions AS v ON v.consumer = p.consumer AND v.stream = p.stream AND v.key = p.key
@@ -353,7 +356,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
       `SELECT stream, count(*) AS parked, min(parked_at) AS since FROM ${this.schema}.parked
         WHERE ${filter}consumer IN (${toPlaceholders(consumers, 1)}) GROUP BY stream`;
     const rows = await this.queryParked(
-      // Each part is in an index, so no payload is read.
+      // Each half is an index-only scan, so no payload is read.
       (isMarked) => `SELECT stream, sum(parked) AS parked, min(since) AS since
          FROM (${isMarked ? `${part('due AND ')} UNION ALL ${part('NOT due AND ')}` : part('')}) AS parts
         GROUP BY stream ORDER BY stream`,
@@ -391,7 +394,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
   override async prune(handledBefore: number): Promise<number> {
     const { schema } = this;
     const rows = await this.read(
-      // By their places: a join would read the whole table for each batch.
+      // Deletes by ctid, because a join would scan the whole table for each batch.
       `DELETE FROM ${schema}.inbox WHERE ctid = ANY(ARRAY(
          SELECT ctid FROM ${schema}.inbox WHERE handled_at < $1 LIMIT ${pruneLimit} FOR UPDATE SKIP LOCKED))
        RETURNING 1 AS removed`,
@@ -411,7 +414,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
   private async prepareOnce(): Promise<void> {
     const { migrate } = this.options;
     if (migrate === 'off') {
-      // Without a look at the tables, a service starts while the database is away.
+      // With `migrate: 'off'` a service can start while the database is down.
       await this.assertPrimary().catch((error: unknown) => {
         if (error instanceof StoreReadOnlyError) throw error;
       });
@@ -430,7 +433,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     return this.transaction((tx) => this.sql.query(tx, text, values));
   }
 
-  /** Runs a statement that is quicker where parked events are marked. */
+  /** Runs a query that is faster if the `due` marks exist. */
   private queryParked(text: (isMarked: boolean) => string, values: readonly unknown[]): Promise<readonly SqlRow[]> {
     return this.transaction(async (tx) => {
       this.isMarked ||= await this.tables.hasMarks(tx);
@@ -458,12 +461,12 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
                WHERE stored.version + 1 = EXCLUDED.version RETURNING parked_to, ${transactionId}`;
   }
 
-  /** Makes the row of an entity; false if there is one, or another transaction is about to make it. Does not wait. */
+  /** Inserts an entity's row without waiting. Returns false if it exists, or if another transaction is inserting it. */
   private async tryCreateEntity(tx: Tx, entity: EntityVersion, version: number): Promise<boolean> {
     const { schema } = this;
     const [created] = await this.sql.query(
       tx,
-      // DO NOTHING alone would wait: for a transaction that has changed the row which is there.
+      // DO NOTHING alone would wait for a transaction that has updated the existing row.
       `INSERT INTO ${schema}.versions (consumer, stream, key, version)
          SELECT ${entityPlaceholders}, CAST($4 AS bigint)
           WHERE NOT EXISTS (SELECT 1 FROM ${schema}.versions WHERE consumer = $1 AND stream = $2 AND key = $3)
@@ -476,7 +479,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     return true;
   }
 
-  /** Takes a version back that has been recorded. */
+  /** The statement that undoes a recorded version. */
   private stepBack(entity: EntityVersion): Statement {
     return [
       `UPDATE ${this.schema}.versions SET version = version - 1
@@ -485,23 +488,23 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     ];
   }
 
-  /** A row that does not exist cannot be locked: an advisory lock of this number stands for it until the transaction ends. */
+  /** The key of an advisory lock that stands in for an entity's row, which cannot be locked before it exists. */
   private entityLockKey(): string {
     const name = `jsonb_build_array('${this.options.schema}', ${entityPlaceholders})`;
     return `hashtextextended(CAST(${name} AS text), ${migrationLock})`;
   }
 }
 
-/** What a write fails with in a database that is read-only. */
+/** `read_only_sql_transaction` */
 const readOnlyTransaction = '25006';
 
-/** The last column of what a record returns; see {@link UndoLog}. */
+/** The last column returned by each recording statement; see {@link UndoLog}. */
 const transactionId = 'CAST(txid_current() AS text) AS transaction_id';
 
-/** Ids that one statement removes. */
+/** The maximum number of ids that one `prune()` deletes. */
 const pruneLimit = 5_000;
 
-/** Casts for the parameters, since Postgres cannot infer their types in every place. */
+/** Explicit casts, since Postgres cannot always infer the parameter types. */
 const entityPlaceholders = 'CAST($1 AS text), CAST($2 AS text), CAST($3 AS text)';
 
 function toEntityValues({ consumer, stream, key, version }: EntityVersion): unknown[] {

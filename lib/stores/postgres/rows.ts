@@ -2,14 +2,14 @@ import type { EntityVersion, ParkedEvent, ParkedGap, ParkedStream } from '../../
 import type { SqlRow } from './adapters.js';
 
 /**
- * The cells of a row, in the order of its statement. An app's library may rename columns (Kysely's `CamelCasePlugin`), so they
- * are never read by name.
+ * The values of a row in column order. They are never read by name, because a library may rename columns (Kysely's
+ * `CamelCasePlugin`).
  */
 export function getCells(row: SqlRow): unknown[] {
   return Object.values(row);
 }
 
-/** What `toParkedEvent()` reads. */
+/** The columns that `toParkedEvent()` reads. */
 export const parkedColumns =
   'consumer, stream, key, version, handler, channel, sequence, stored_at, headers, payload, parked_at, attempts, ' +
   'not_before, last_error';
@@ -55,7 +55,7 @@ export function toStream(row: SqlRow): ParkedStream {
   return { stream: toText(stream), parked: Number(parked), sinceMs: Number(since) };
 }
 
-/** A library that parses whatever looks like JSON (Kysely's `ParseJSONResultsPlugin`) does so with a key such as `["a",1]`. */
+/** Kysely's `ParseJSONResultsPlugin` parses any text that looks like JSON, including a key such as `["a",1]`. */
 function toText(cell: unknown): string {
   return typeof cell === 'string' ? cell : JSON.stringify(cell);
 }

@@ -1,6 +1,6 @@
 /**
- * Lends a client of pg to `work` for the time of one transaction. A handler that has not awaited all it does may write on after its
- * end: on the same connection, and so perhaps in the transaction of another event.
+ * Gives `work` a pg client that is bound to one transaction. A handler that forgets an `await` may query after the
+ * transaction has ended, and that query must not run in the connection's next transaction.
  */
 export async function withScopedClient<Client extends object, T>(
   client: Client,
@@ -32,7 +32,7 @@ export async function withScopedClient<Client extends object, T>(
     later = (...args) => queryOnPool(pool, args);
     return result;
   } catch (error) {
-    // The event is tried again, and would have this effect twice.
+    // The event will be retried, so a late write would take effect twice.
     later = () => Promise.reject(new Error(rolledBack, { cause: error }));
     throw error;
   }
@@ -42,7 +42,7 @@ interface Queryable {
   query(...args: unknown[]): unknown;
 }
 
-/** Libraries end the transaction over the same client. */
+/** Libraries send COMMIT and ROLLBACK through the same client. */
 function isEnding(statement: unknown): boolean {
   const text = typeof statement === 'string' ? statement : (statement as { readonly text?: unknown } | undefined)?.text;
   return typeof text === 'string' && /^(commit|rollback)$/i.test(text);

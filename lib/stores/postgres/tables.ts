@@ -12,25 +12,25 @@ import {
 } from './migrations.js';
 import { getCells } from './rows.js';
 
-/** Makes or checks the tables of the event store in one schema. */
+/** Creates or checks the event store's tables in one schema. */
 export class Tables<Tx> {
   constructor(
     private readonly sql: StanSql<Tx>,
     private readonly schema: string,
   ) {}
 
-  /** @throws StoreSchemaError if something is missing that this role may not make, or a newer release has changed the tables */
+  /** @throws StoreSchemaError if this role may not create a missing table, or a newer release has changed the tables */
   async create(): Promise<void> {
     await this.sql.transaction((tx) => this.migrate(tx)).catch((error: unknown) => this.explain(error));
     await this.createMarks();
   }
 
-  /** @throws StoreSchemaError if something is missing, or a newer release has changed the tables */
+  /** @throws StoreSchemaError if a table is missing, or a newer release has changed the tables */
   async check(): Promise<void> {
     await this.sql.transaction((tx) => this.assertMigrated(tx)).catch((error: unknown) => this.explain(error));
   }
 
-  /** Whether parked events are marked once they are due. */
+  /** Whether the `due` marks on parked events exist. */
   hasMarks(tx: Tx): Promise<boolean> {
     return this.hasIndexes(tx, [marksIndex]);
   }
@@ -40,11 +40,11 @@ export class Tables<Tx> {
     throw isDenied ? new StoreSchemaError(this.schema, 1, 0, { cause: error }) : error;
   }
 
-  /** Also makes an index again that an administrator has dropped. If it fails, the next start tries again. */
+  /** Also restores dropped indexes. After a failure, the next start tries again. */
   private async createMarks(): Promise<void> {
     if (await this.sql.transaction((tx) => this.hasIndexes(tx, indexNames))) return;
     for (const statement of markStatements(this.schema)) {
-      // A transaction for each: older instances are at work on the tables, and may neither lock it out nor wait long for it.
+      // One short transaction per statement, with a lock timeout, because older instances are using the tables.
       const isDone = this.sql.transaction(async (tx) => {
         const limits = `set_config('lock_timeout', '3s', true) AS locks, set_config('statement_timeout', '0', true) AS statements`;
         await this.sql.query(tx, `SELECT ${limits}`, []);
@@ -56,9 +56,9 @@ export class Tables<Tx> {
   }
 
   private async migrate(tx: Tx): Promise<void> {
-    // As text: Prisma refuses to read a column of type void.
+    // Cast to text, because Prisma cannot read a column of type void.
     await this.sql.query(tx, `SELECT CAST(pg_advisory_xact_lock(${migrationLock}) AS text) AS locked`, []);
-    // A role that may write rows and not make tables starts if there is nothing to make.
+    // A role without DDL privileges can start if the tables are up to date.
     if ((await this.readMigration(tx)) >= newestMigration) return;
     for (const statement of migrationStatements(this.schema)) await this.sql.query(tx, statement, []);
   }

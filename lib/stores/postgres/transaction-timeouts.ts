@@ -4,7 +4,7 @@ import type { StanSql } from './adapters.js';
 import { toDatabaseError } from './database-error.js';
 import { getCells } from './rows.js';
 
-/** Reads the settings by which Postgres ends a transaction that takes long, the shortest first. */
+/** Reads the Postgres settings that abort long transactions, shortest first. */
 export async function readTransactionLimits<Tx>(sql: StanSql<Tx>): Promise<TransactionLimit[]> {
   const rows = await sql.transaction((tx) =>
     sql.query(
@@ -23,8 +23,8 @@ export async function readTransactionLimits<Tx>(sql: StanSql<Tx>): Promise<Trans
 }
 
 /**
- * The timeout that has ended a transaction, if it was one. Libraries report only that the connection is gone, so the settings and
- * the time that the transaction took have to tell.
+ * Returns the timeout that aborted a transaction, if any. Libraries report only a lost connection, so it is inferred
+ * from the settings and the transaction's duration.
  */
 export async function detectTimeout<Tx>(
   sql: StanSql<Tx>,
@@ -38,12 +38,12 @@ export async function detectTimeout<Tx>(
     : new TransactionTimeoutError(reached.setting, reached.value, { cause: error });
 }
 
-/** Whether an error means that the connection of a transaction is gone. Errors of a live one have a code of SQL. */
+/** Whether an error means that the connection is lost. Errors on a live connection have a SQLSTATE. */
 export function isConnectionGone(error: unknown): boolean {
   const { code = '' } = toDatabaseError(error, '');
   return !/^[0-9A-Z]{5}$/.test(code) || /^(08|57P|25P0[34])/.test(code);
 }
 
-/** Between two statements, and, since Postgres 17, from the beginning to the end. */
+/** The first limits the time between two statements, the second (Postgres 17 and later) the whole transaction. */
 const idleTimeout = 'idle_in_transaction_session_timeout';
 const wholeTimeout = 'transaction_timeout';

@@ -8,34 +8,34 @@ import { isConnectionGone } from './transaction-timeouts.js';
 export type Statement = readonly [text: string, values: readonly unknown[]];
 
 /**
- * What the store has recorded in the transactions that are open. A handler that commits one by itself and fails afterwards would
- * leave its event recorded as handled, and no further try would run: then the records are taken back.
+ * Tracks the store's writes in open transactions, and undoes them if a handler commits by itself and then fails.
+ * Otherwise the event would stay recorded as handled and never be retried.
  */
 export class UndoLog<Tx> {
   private readonly open = new Map<Tx, { id: string | undefined; readonly undo: Statement[] }>();
 
   constructor(private readonly sql: StanSql<Tx>) {}
 
-  /** Notes a record, by a row that ends with the id of its transaction, and how to take it back. */
+  /** Tracks a write with the statement that undoes it. The last column of `row` is the transaction id. */
   add(tx: Tx, row: SqlRow, undo: Statement): void {
-    // An app may also record something in a transaction of its own.
+    // Writes in the app's own transactions are not tracked.
     const records = this.open.get(tx);
     if (records === undefined) return;
     records.id = String(getCells(row).at(-1));
-    // In this order, an event is parked again before its version steps back, which marks it as due.
+    // Undone in this order, so an event is parked again before the version is decremented, which marks it as due.
     records.undo.push(undo);
   }
 
   /**
-   * Runs `work`, and returns its result or throws its error, within the transaction `tx`.
-   * @param onGone - called if it fails and the connection of the transaction is gone
+   * Runs `work` in the transaction `tx`, tracking the store's writes.
+   * @param onGone - called if `work` fails and the transaction's connection is lost
    */
   async during<T>(tx: Tx, work: (tx: Tx) => Promise<T>, onGone: () => void): Promise<T> {
     this.open.set(tx, { id: undefined, undo: [] });
     try {
       return await work(tx);
     } catch (error) {
-      // A statement would wait for that of a handler that works on.
+      // The handler is still running, and any query would queue behind its statement.
       if (isUnfinished(error)) throw error;
       throw (await this.undoIfCommitted(tx, onGone)) ? new EarlyCommitError({ cause: error }) : error;
     } finally {
@@ -48,13 +48,13 @@ export class UndoLog<Tx> {
     const records = this.open.get(tx);
     if (records?.id === undefined) return false;
     const text = `SELECT CASE txid_status(${records.id}) WHEN 'committed' THEN 1 ELSE 0 END AS committed`;
-    // Fails after a failed statement: then the transaction is still open, and is rolled back as a whole.
+    // This fails in an aborted transaction, which is still open and will be rolled back entirely.
     const [row = {}] = await this.sql.query(tx, text, []).catch((error: unknown) => {
       if (isConnectionGone(error)) onGone();
       return [];
     });
     if (Number(getCells(row)[0]) !== 1) return false;
-    // The handler may have begun another one.
+    // The handler may have started a new transaction.
     for (const [undo, values] of [['ROLLBACK', []] as const, ...records.undo]) await this.sql.query(tx, undo, values);
     return true;
   }
