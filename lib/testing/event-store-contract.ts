@@ -161,7 +161,10 @@ const cases: Readonly<Record<string, CheckStore>> = {
     );
     deepEqual(await store.listParked(consumer, { limit: 10 }), [event]);
   },
-  'lists a parked event as due once its predecessor is applied and its backoff has elapsed': async (store, consumer) => {
+  'lists a parked event as due once its predecessor is applied and its backoff has elapsed': async (
+    store,
+    consumer,
+  ) => {
     await park(store, createParked(consumer, 1));
     await park(store, createParked(consumer, 2));
     const due = async (now: number) =>

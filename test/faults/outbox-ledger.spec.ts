@@ -119,6 +119,10 @@ async function run(t: Contract, database: Database) {
   };
   for (const fault of faults) {
     await makeProgress();
+    if (isFull)
+      process.stderr.write(
+        `${fault} after ${await countCommitted()} commits, ${await t.broker.facts.storedCount(subject)} stored\n`,
+      );
     await inject[fault]();
   }
   await makeProgress();

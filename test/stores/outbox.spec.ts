@@ -295,6 +295,18 @@ function worksEndToEnd(
         }
       });
 
+      it('publishes each event once while several writers commit', async () => {
+        const { store } = create();
+        const { app } = await startServiceApp(t.broker, { options: { service: 'orders', store, outbox: true } });
+        const [outbox, subject] = [app.get(StanOutbox), fresh('order')];
+        const write = async (writer: number) => {
+          for (const n of upTo(25)) await store.transaction((tx) => outbox.add(tx, subject, n, { key: `k${writer}` }));
+        };
+        await Promise.all(upTo(4).map(write));
+        await eventually(async () => (await outbox.stats()).waiting === 0, { timeoutMs: 30_000 });
+        expect(await t.broker.facts.storedCount(subject)).toBe(100);
+      });
+
       it('find and doctor report what is in the outbox', async () => {
         const { flags } = await fill();
         const find = (...argv: string[]) => runCommand(t.broker, 'find', 'orders', ...argv, ...flags);

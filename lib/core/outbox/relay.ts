@@ -15,6 +15,7 @@ const renewBelowMs = 2_000;
 
 /** Rounds start at least this far apart unless there is a backlog, so that concurrent commits share a round. */
 const minGapMs = 5;
+const maxGapMs = 25;
 /** The interval of rounds while some instance holds the lease. */
 const busyIntervalMs = 20;
 const slowRoundMs = 50;
@@ -167,13 +168,14 @@ export class OutboxRelay {
     }
 
     const hasReadyEvents = (await this.sweepIfDue(round)) > 0 || state.hasReadyEvents;
-    if (state.lease !== 'mine' && !hasReadyEvents) return idle;
+    if (state.lease !== 'mine' && !hasReadyEvents) return { ...idle, lease: state.lease };
     const isLeaseFresh = state.lease === 'mine' && state.leaseLeftMs >= renewBelowMs;
     if (state.lease === 'other' || (!isLeaseFresh && !(await round.acquireLease(owner, leaseMs))))
       return { lease: 'other', events: [], hasWork: true };
 
     const events = query.limit > 0 && query.maxBytes > 0 ? await round.read(query) : [];
-    if (events.length > 0 || query.exceptRefs.length > 0) return { lease: 'mine', events, hasWork: true };
+    if (events.length > 0 || query.exceptRefs.length > 0)
+      return { lease: 'mine', events, hasWork: true, isBatchFull: events.length >= query.limit };
     await round.releaseLease(owner);
     return idle;
   }
@@ -197,10 +199,7 @@ export class OutboxRelay {
       this.wake();
       return;
     }
-    const [count, tookMs] = [result.events.length, now - startedAtMs];
-    // A round that had to skip many blocked events is expensive. Pausing for as long caps the load on the database.
-    const pauseMs = Math.max(minGapMs - Math.max(0, tookMs), count === 0 || tookMs > slowRoundMs ? tookMs : 0);
-    this.pause = { fromMs: now, ms: count >= windowSize / 2 ? 0 : pauseMs };
+    this.pause = { fromMs: now, ms: getPauseMs(result, Math.max(0, now - startedAtMs)) };
     this.wake(result.lease === 'free' ? this.setup.sweepMs : busyIntervalMs);
     if (this.queues.hasRetries) this.wake(retryStalledMs);
   }
@@ -251,6 +250,17 @@ interface RoundResult {
   readonly events: readonly StoredOutboxEvent[];
   /** Whether events are being published, or are about to be. */
   readonly hasWork: boolean;
+  /** Whether the read stopped at its limit. */
+  readonly isBatchFull?: boolean;
 }
 
 const idle: RoundResult = { lease: 'free', events: [], hasWork: false };
+
+/** How long to pause after a round, even if a commit asks for the next one. */
+function getPauseMs({ events: { length: count }, isBatchFull = false }: RoundResult, tookMs: number): number {
+  if (count >= windowSize / 2) return 0;
+  // The more commits a round has collected, the longer the next one collects: each round costs the database the same.
+  const gapMs = isBatchFull ? minGapMs : Math.min(maxGapMs, minGapMs * Math.max(1, count));
+  // A round that had to skip many blocked events is expensive. Pausing for as long caps the load on the database.
+  return Math.max(gapMs - tookMs, count === 0 || tookMs > slowRoundMs ? tookMs : 0);
+}

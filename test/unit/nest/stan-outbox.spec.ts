@@ -66,7 +66,9 @@ describe('StanOutbox', () => {
     await store.transaction(async (tx) => {
       const codes: unknown[] = [];
       for (const [, subject, data, options] of invalid)
-        codes.push(await outbox.add(tx, subject, data, options as never).catch(({ code }) => code));
+        codes.push(
+          await outbox.add(tx, subject, data, options as never).catch((error: unknown) => (error as { code }).code),
+        );
       expect(codes).toEqual(invalid.map(([code]) => code));
       await expect(outbox.cancel(tx, 'orders', { $ne: '' } as never)).rejects.toMatchObject({
         code: 'STAN_INVALID_OPTION',

@@ -92,6 +92,19 @@ describe('the outbox relay', () => {
     expect(sent).toEqual(['a']);
   });
 
+  it('collects the commits of up to 25 ms in one round under sustained load', async () => {
+    const { clock, sent, inFlight, counts, startRelay, add } = createWorld();
+    const relay = startRelay();
+    for (let ms = 0; ms < 500; ms += 1) {
+      await add(String(ms));
+      relay.onCommit();
+      await clock.advance(1);
+      for (const { done } of inFlight.splice(0)) done();
+    }
+    expect(sent.length).toBeGreaterThanOrEqual(475);
+    expect(counts.rounds).toBeLessThan(25);
+  });
+
   it('polls an open transaction at most 50 ms apart, and gives up after a minute', async () => {
     const { clock, sent, counts, startRelay, add, settle } = createWorld();
     const relay = startRelay();
@@ -162,9 +175,9 @@ describe('the outbox relay', () => {
         await clock.advance(1_100);
       }
       await add('b1', { key: 'b' });
-      await clock.advance(20);
+      await clock.advance(30);
       settle('a1');
-      await clock.advance(20);
+      await clock.advance(30);
       expect(sent.slice(-3)).toEqual(['a1', 'b1', 'a2']);
     },
   );
@@ -235,7 +248,7 @@ describe('the outbox relay', () => {
     for (let n = 0; n < 1_200; n += 1) await add(String(n), { dueAtMs: 0 });
     startRelay();
     for (let step = 0; step < 4; step += 1) {
-      await clock.advance(20);
+      await clock.advance(30);
       for (const { done } of inFlight.splice(0)) done();
     }
     expect(sent).toHaveLength(1_200);
