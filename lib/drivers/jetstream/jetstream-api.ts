@@ -41,7 +41,7 @@ export class JetStreamApiError extends Error {
 
   /** Whether a retry may succeed without any change to the configuration. */
   get isTransient(): boolean {
-    return this.classification.kind === 'passes';
+    return this.classification.kind === 'transient';
   }
 }
 

@@ -130,7 +130,7 @@ export class JetStreamDriver implements Driver {
       connection: () => this.connection,
       onLookup: (subject, problem) => {
         const key = `events for ${subject}`;
-        if (problem === undefined) this.reconnector.solve(key);
+        if (problem === undefined) this.reconnector.clearProblem(key);
         else this.reconnector.report(key, problem, transientProblemMs);
       },
     });
@@ -372,7 +372,7 @@ export class JetStreamDriver implements Driver {
     this.cancelGiveUp();
     this.isUp = true;
     this.reconnectDelay.connectionRestored();
-    this.reconnector.solve('login');
+    this.reconnector.clearProblem('login');
     this.wire?.transportRestored();
     this.streams.forgetAll();
     this.later.onConnected();

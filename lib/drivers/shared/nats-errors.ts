@@ -4,7 +4,7 @@
  * - `setup`: the request fails until the server, account or stream is reconfigured.
  * - `final`: the request itself is invalid.
  */
-export type ErrorKind = 'passes' | 'setup' | 'final';
+export type ErrorKind = 'transient' | 'setup' | 'final';
 
 export interface KnownError {
   /** The start of the server's text, compared case-insensitively. */
@@ -27,21 +27,21 @@ export const natsErrors: readonly KnownError[] = [
   { text: 'Authorization Violation', kind: 'final', advice: 'check user, password, token or credentials' },
   {
     text: 'Authentication Timeout',
-    kind: 'passes',
+    kind: 'transient',
     advice: 'this process took longer to log in than the server waits; keep its thread free while it starts',
   },
   { text: 'User Authentication Expired', kind: 'setup', advice: newCredentials },
   { text: 'User Authentication Revoked', kind: 'setup', advice: newCredentials },
   { text: 'Account Authentication Expired', kind: 'setup', advice: 'renew the account' },
-  { text: 'Failed Account Registration', kind: 'passes', advice: "check the account's limits" },
-  { text: 'maximum connections exceeded', kind: 'passes', advice: 'raise max_connections of the server' },
+  { text: 'Failed Account Registration', kind: 'transient', advice: "check the account's limits" },
+  { text: 'maximum connections exceeded', kind: 'transient', advice: 'raise max_connections of the server' },
   {
     text: 'maximum account active connections exceeded',
-    kind: 'passes',
+    kind: 'transient',
     advice: 'raise the connection limit of the account',
   },
-  { text: 'Connection throttling is active', kind: 'passes', advice: 'the server takes new connections slowly' },
-  { text: 'Stale Connection', kind: 'passes', advice: "this process did not respond to the server's pings" },
+  { text: 'Connection throttling is active', kind: 'transient', advice: 'the server takes new connections slowly' },
+  { text: 'Stale Connection', kind: 'transient', advice: "this process did not respond to the server's pings" },
   {
     text: 'Secure Connection - TLS Required',
     kind: 'final',

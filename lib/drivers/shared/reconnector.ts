@@ -103,18 +103,18 @@ export class Reconnector {
    * or the affected object.
    */
   report(key: string | object, error: StanError, lastsMs = Infinity): void {
-    if (this.note(key, error, lastsMs)) this.emit({ type: 'warning', error });
+    if (this.recordProblem(key, error, lastsMs)) this.emit({ type: 'warning', error });
   }
 
   /** Records a problem without a warning. Returns false if it was already known. */
-  note(key: string | object, { message: text }: Pick<StanError, 'message'>, lastsMs = Infinity): boolean {
+  recordProblem(key: string | object, { message: text }: Pick<StanError, 'message'>, lastsMs = Infinity): boolean {
     const nowMs = this.clock.nowMs();
     const before = this.known.get(key);
     this.known.set(key, { text, untilMs: nowMs + lastsMs });
     return before?.text !== text || before.untilMs < nowMs;
   }
 
-  solve(key: string | object): void {
+  clearProblem(key: string | object): void {
     this.known.delete(key);
   }
 
@@ -135,13 +135,13 @@ export class Reconnector {
     tries: Pick<Attempts, 'isFinal' | 'limitMs'>,
   ): Promise<void> {
     const onFailed: Attempts['onFailed'] = (failed) => {
-      this.note(subscription, failed.error);
+      this.recordProblem(subscription, failed.error);
       this.emit({ type: 'subscribeAttemptFailed', subject, ...failed });
     };
     try {
       await this.repeat(attachOnce, { action: 'subscribe', ...tries, onFailed });
     } finally {
-      this.solve(subscription);
+      this.clearProblem(subscription);
     }
   }
 

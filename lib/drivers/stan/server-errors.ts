@@ -15,7 +15,12 @@ export interface StanServerError extends Omit<KnownError, 'kind'> {
   readonly kind: { readonly [Request in StanRequest]?: StanErrorKind };
 }
 
-const alwaysTransient = { connect: 'passes', subscribe: 'passes', publish: 'passes', close: 'passes' } as const;
+const alwaysTransient = {
+  connect: 'transient',
+  subscribe: 'transient',
+  publish: 'transient',
+  close: 'transient',
+} as const;
 const failOver = 'the cluster is electing a new leader';
 const store = "check the server's log and its store";
 const report = 'report this as a bug: the server cannot parse the request';
@@ -29,7 +34,7 @@ const invalidOption = 'correct the option';
 export const stanErrors: readonly StanServerError[] = [
   {
     text: 'stan: clientID already registered',
-    kind: { connect: 'passes' },
+    kind: { connect: 'transient' },
     advice: 'give each process a clientId of its own',
   },
   { text: 'stan: invalid clientID', kind: { connect: 'final' }, advice: invalidOption },
@@ -55,12 +60,12 @@ export const stanErrors: readonly StanServerError[] = [
   {
     // With partitioning, this server may not know the session yet.
     text: 'stan: invalid subscription request',
-    kind: { subscribe: 'passes' },
+    kind: { subscribe: 'transient' },
     advice: 'the server has not registered the client yet',
   },
   {
     text: 'stan: duplicate durable registration',
-    kind: { subscribe: 'passes' },
+    kind: { subscribe: 'transient' },
     advice: 'the server still holds the durable for an earlier session',
   },
   { text: 'stan: clientID missing', kind: { subscribe: 'final' }, advice: report },
@@ -86,7 +91,7 @@ export const stanErrors: readonly StanServerError[] = [
   },
   {
     text: 'stan: channel is being deleted',
-    kind: { subscribe: 'passes', publish: 'passes' },
+    kind: { subscribe: 'transient', publish: 'transient' },
     advice: 'the server will recreate the channel',
   },
 

@@ -261,7 +261,7 @@ export class StanDriver implements Driver {
 
   private transportRestored(session: StanSession, isOtherServer: boolean): void {
     if (session !== this.session) return;
-    this.reconnector.solve('login');
+    this.reconnector.clearProblem('login');
     this.reconnector.emit({ type: 'transportRestored' });
     this.reconnector.wakeWaiters();
     if (isOtherServer) void this.renewSubscriptions(session);
@@ -307,7 +307,7 @@ export class StanDriver implements Driver {
         ({ attempt }) => (attempts = attempt + 1),
       );
       const downMs = Math.round(this.reconnector.clock.nowMs() - startedAt);
-      this.reconnector.solve('login');
+      this.reconnector.clearProblem('login');
       this.reconnector.emit({ type: 'sessionRestored', downMs, attempts, serverChanged });
       await this.subscriptions.attachAll(session);
       this.reportIfConnected();

@@ -14,7 +14,7 @@ import { classifyConnectError, findKnownError } from '../shared/nats-errors.js';
 import { getAdvice, classifyStanError, stanErrors } from './server-errors.js';
 
 export function toPublishError(subject: string, reason: string): PublishAttemptError {
-  const isTransient = classifyStanError('publish', reason) === 'passes';
+  const isTransient = classifyStanError('publish', reason) === 'transient';
   const details = { retryable: isTransient, mayBeStored: isTransient, advice: getAdvice(reason) };
   return { outcome: isTransient ? 'unknown' : 'refused', cause: new PublishRefusedError(subject, reason, details) };
 }
@@ -57,7 +57,7 @@ export function toConnectError(error: unknown, options: ResolvedConnectionOption
   const stanError = findKnownError(stanErrors, text);
   const known =
     stanError === undefined ? classifyConnectError(text) : { kind: stanError.kind.connect, advice: stanError.advice };
-  const retryable = known === undefined ? !unusableCredentials.test(text) : known.kind === 'passes';
+  const retryable = known === undefined ? !unusableCredentials.test(text) : known.kind === 'transient';
   const advice = known === undefined ? {} : { advice: known.advice };
   return new ConnectFailedError(servers, text, { retryable, ...advice, ...toErrorOptions(error) });
 }
@@ -69,7 +69,7 @@ export function toSubscribeError(subject: string, clientId: string, error: unkno
   const text = getErrorText(error);
   const means = classifyStanError('subscribe', text);
   if (means === 'session') return new SessionLostError(clientId, text, toErrorOptions(error));
-  const details = { retryable: means === 'passes', advice: getAdvice(text), ...toErrorOptions(error) };
+  const details = { retryable: means === 'transient', advice: getAdvice(text), ...toErrorOptions(error) };
   return new SubscribeFailedError(subject, text, details);
 }
 

@@ -151,9 +151,9 @@ contract(
         const { start, add } = await setUp();
         await add({ ack_wait: secondNs });
         const { log } = await start();
-        expect(log.filter(({ text }) => text.includes('redelivers an event after 1000 ms')).map(({ text }) => text)).toEqual([
-          expect.stringContaining('set ackWaitMs: 1000'),
-        ]);
+        expect(
+          log.filter(({ text }) => text.includes('redelivers an event after 1000 ms')).map(({ text }) => text),
+        ).toEqual([expect.stringContaining('set ackWaitMs: 1000')]);
       });
     });
   },

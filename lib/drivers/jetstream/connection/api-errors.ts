@@ -12,7 +12,7 @@ export interface ApiErrorClass {
   readonly advice?: string;
 }
 
-const transient: ApiErrorClass = { kind: 'passes' };
+const transient: ApiErrorClass = { kind: 'transient' };
 const final: ApiErrorClass = { kind: 'final' };
 const missing: ApiErrorClass = { kind: 'missing' };
 const alreadyExists: ApiErrorClass = { kind: 'exists' };
@@ -47,7 +47,7 @@ export const apiErrors: ReadonlyMap<number, ApiErrorClass> = new Map([
   [10_202, transient], // cluster member change is in progress
   [10_226, transient], // stream reconfiguration already in progress
   // The cluster has not discovered all its servers yet, or is too small for the replicas [JS-CONN-3].
-  [10_005, { kind: 'passes', advice: 'use at most as many replicas as there are servers with free storage' }],
+  [10_005, { kind: 'transient', advice: 'use at most as many replicas as there are servers with free storage' }],
 
   // Generic codes whose description gives the reason; see `storeProblems`.
   [10_012, transient], // {why the consumer could not be made}

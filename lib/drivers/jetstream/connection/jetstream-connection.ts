@@ -168,7 +168,7 @@ function toConnectError(error: unknown, options: ResolvedConnectionOptions): Sta
   const reason = errorText(error);
   const known = classifyConnectError(reason);
   const isWrongOption = error instanceof Error && error.name === 'InvalidArgumentError';
-  const retryable = known === undefined ? !isWrongOption : known.kind === 'passes';
+  const retryable = known === undefined ? !isWrongOption : known.kind === 'transient';
   const details = { retryable, advice: known?.advice ?? advice, cause: error };
   return new ConnectFailedError(options.servers, reason === '' ? 'no response' : reason, details);
 }

@@ -11,7 +11,7 @@ import { findScheduleStream } from './schedule-stream.js';
 export const auditIntervalMs = 30_000;
 
 export interface DeliveryAuditHost {
-  readonly reconnector: Pick<Reconnector, 'clock' | 'stopped' | 'isConnected' | 'report' | 'solve'>;
+  readonly reconnector: Pick<Reconnector, 'clock' | 'stopped' | 'isConnected' | 'report' | 'clearProblem'>;
   version(): string;
   /** The subjects and patterns that this connection subscribes to, or emits delayed events to. */
   subjects(): Iterable<string>;
@@ -60,7 +60,7 @@ export class DeliveryAudit {
         const later = await (finding ??= findScheduleStream(this.api));
         if (later === undefined || !(await this.check(later, subject))) this.inUse.delete(subject);
         this.failing.delete(subject);
-        reconnector.solve(describeDelayed(subject));
+        reconnector.clearProblem(describeDelayed(subject));
       } catch (error) {
         this.onFailure(subject, error);
       }

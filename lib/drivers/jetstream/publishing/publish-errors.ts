@@ -21,7 +21,7 @@ export function toPublishError(subject: string, { error }: PubAck): PublishAttem
   } = error ?? {};
   const { kind, advice } = classifyApiError(errorCode, code, description);
   const isInProgress = code === inProgress;
-  const retryable = isInProgress || kind === 'passes' || kind === 'missing' || wrongLastSequence.has(errorCode);
+  const retryable = isInProgress || kind === 'transient' || kind === 'missing' || wrongLastSequence.has(errorCode);
   const cause = new PublishRefusedError(subject, description, { retryable, mayBeStored: isInProgress, advice });
   return { outcome: isInProgress ? 'unknown' : 'refused', cause };
 }

@@ -89,7 +89,7 @@ export class AckConfirmations {
   }
 
   private clearProblem(): void {
-    if (this.isReported) this.host.problems.solve(this);
+    if (this.isReported) this.host.problems.clearProblem(this);
     this.isReported = false;
   }
 

@@ -13,7 +13,7 @@ import { subscriptionProblem } from '../connection/jetstream-connection.js';
 interface ConsumerNoticesHost {
   readonly clientId: string;
   readonly clock: Clock;
-  readonly problems: Pick<Reconnector, 'note' | 'solve'>;
+  readonly problems: Pick<Reconnector, 'recordProblem' | 'clearProblem'>;
   onWarning(error: StanError): void;
 }
 
@@ -70,12 +70,12 @@ export class ConsumerNotices {
     const service = queueGroup ?? durableName ?? this.host.clientId;
     const ends = leftMs > endlessMs ? '' : ` until ${until}`;
     const message = `"${subject}" is paused on the server${ends}; ${resumeCommand(subject, service)} ends it`;
-    this.host.problems.note(this, { message }, leftMs);
+    this.host.problems.recordProblem(this, { message }, leftMs);
   }
 
   clearPause(): void {
     this.pausedUntilMs = -Infinity;
-    this.host.problems.solve(this);
+    this.host.problems.clearProblem(this);
   }
 
   /** A stream's `consumer_limits` also apply to durable consumers. */

@@ -69,7 +69,7 @@ export class DeliveryFilter {
 function isSubject({ bytes, subjectFrom, subjectTo }: InboundMessage, subject: Buffer): boolean {
   const { length } = subject;
   if (subjectTo - subjectFrom !== length) return false;
-  // For so few bytes a loop is faster than a native comparison. Most subjects differ at their end.
+  // For a few bytes a loop beats a native comparison. It runs backwards, since subjects usually differ at the end.
   for (let index = length - 1; index >= 0; index -= 1) if (bytes[subjectFrom + index] !== subject[index]) return false;
   return true;
 }

@@ -25,7 +25,7 @@ interface FollowedStreamHost {
   /** The streams that still store events of subjects they have stopped listening to. */
   readonly formerSubjects: StreamIndex;
   readonly clock: Clock;
-  readonly problems: Pick<Reconnector, 'report' | 'solve'>;
+  readonly problems: Pick<Reconnector, 'report' | 'clearProblem'>;
   /** External consumers are never deleted. */
   readonly hasExternalConsumers: boolean;
   onWarning(error: StanError): void;
@@ -189,7 +189,7 @@ export class FollowedStream {
   }
 
   clearProblem(): void {
-    this.host.problems.solve(this);
+    this.host.problems.clearProblem(this);
   }
 
   private async findTarget(): Promise<ReadTarget> {

@@ -259,7 +259,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     const checking = async (): Promise<void> => {
       try {
         await this.findConsumer();
-        problems.solve(this.filter);
+        problems.clearProblem(this.filter);
         if (this.stream?.name === before || !this.isReading()) return;
         this.requests.close();
         this.read();
@@ -428,7 +428,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     this.confirmations.close();
     this.requests.forgetProblem();
     this.followed.clearProblem();
-    this.host.problems.solve(this.filter);
+    this.host.problems.clearProblem(this.filter);
     this.notices.clearPause();
     const unacked = this.requests.takeUnacked();
     for (const { reply } of unacked) this.send(reply, nakText);

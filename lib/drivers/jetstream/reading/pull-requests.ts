@@ -18,7 +18,7 @@ export interface RequestHost {
   readonly api: JetStreamApi;
   readonly clock: Clock;
   /** Collects the problems that keep events from being handled. */
-  readonly problems: Pick<Reconnector, 'report' | 'note' | 'solve'>;
+  readonly problems: Pick<Reconnector, 'report' | 'recordProblem' | 'clearProblem'>;
   connection(): NatsConnection | undefined;
   wire(): JetStreamWire | undefined;
   isReady(): boolean;
@@ -147,7 +147,7 @@ export class PullRequests {
   }
 
   forgetProblem(): void {
-    this.host.problems.solve(this.problemName);
+    this.host.problems.clearProblem(this.problemName);
   }
 
   applyLimits({ max_batch: maxBatch = 0, max_expires: maxExpires = 0, max_bytes: maxBytes = 0 }: ConsumerConfig): void {

@@ -39,9 +39,9 @@ describe('what JetStream answers', () => {
   });
 
   it('tries again what a busy server refuses, and what it does not know by its status', () => {
-    expect(classifyApiError(10_167, 429, 'too many requests').kind).toBe('passes');
+    expect(classifyApiError(10_167, 429, 'too many requests').kind).toBe('transient');
     for (const status of [408, 409, 429, 500, 503])
-      expect(classifyApiError(10_999, status, 'news').kind).toBe('passes');
+      expect(classifyApiError(10_999, status, 'news').kind).toBe('transient');
     for (const status of [400, 404, 412]) expect(classifyApiError(10_999, status, 'news').kind).toBe('final');
   });
 
@@ -50,7 +50,7 @@ describe('what JetStream answers', () => {
     ['maximum messages per subject exceeded', 'setup'],
     ['write /data/1.blk: no space left on device', 'setup'],
     ['message too large', 'setup'],
-    ['store is closed', 'passes'],
+    ['store is closed', 'transient'],
   ])('reads the reason in an error of a general code: %s', (reason, means) => {
     expect(classifyApiError(10_077, 503, reason).kind).toBe(means);
   });
@@ -78,8 +78,8 @@ describe('what a STAN server answers', () => {
   it('means for a publish what it means for the event', () => {
     const passing = stan.raftTexts.filter((text: string) => !neverSent.includes(text));
     for (const text of [...passing, 'stan: channel is being deleted'])
-      expect(classifyStanError('publish', text)).toBe('passes');
-    for (const text of passing) expect(classifyStanError('subscribe', text)).toBe('passes');
+      expect(classifyStanError('publish', text)).toBe('transient');
+    for (const text of passing) expect(classifyStanError('subscribe', text)).toBe('transient');
     expect(classifyStanError('publish', 'stan: invalid publish request')).toBe('session');
     expect(classifyStanError('publish', 'too many channels')).toBe('setup');
     expect(classifyStanError('publish', 'write /data/msgs.1.dat: no space left on device')).toBe('setup');
