@@ -1,3 +1,5 @@
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+
 import type { StanBroker } from '../broker/index.js';
 import { errorText } from '../core/errors/describe.js';
 import { publishChannel } from '../core/observe/telemetry.js';
@@ -15,6 +17,6 @@ export function observeRejectedPublishes(broker: StanBroker, log: FactLog): () =
     // The channel is shared with other harnesses in this process.
     if (serverPort === port) log.remark(`${subject} publish by ${clientId} FAILED: ${errorText(error)}`);
   };
-  publishChannel.error.subscribe(onError);
-  return () => void publishChannel.error.unsubscribe(onError);
+  subscribe(publishChannel.error.name, onError);
+  return () => void unsubscribe(publishChannel.error.name, onError);
 }

@@ -1,5 +1,4 @@
 import { HttpException, ServiceUnavailableException } from '@nestjs/common';
-import { TimeoutError } from 'rxjs';
 import { expect, it } from 'vitest';
 import { isOutageError } from '../../../../lib/core/delivery/outage-errors.js';
 
@@ -16,7 +15,7 @@ it.each<[string, unknown]>([
   ['MongoDB', errorWith({ name: 'MongoServerSelectionError' })],
   ['ioredis', new Error('Connection is closed.')],
   ['gRPC', new Error('14 UNAVAILABLE: No connection established')],
-  ['rxjs', new TimeoutError()],
+  ['rxjs', new Error('Timeout has occurred')],
   ['AbortSignal.timeout()', new DOMException('aborted', 'TimeoutError')],
   ['a cause', new Error('Failed query', { cause: new Error('wrapped', { cause: errorWith({ code: 'EPIPE' }) }) })],
   ['an AggregateError', new AggregateError([errorWith({ code: 'ETIMEDOUT' })])],
