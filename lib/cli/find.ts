@@ -16,7 +16,7 @@ import type { DeadLetterEntry } from './dead-letters/dead-letter-entry.js';
 import { toEntries } from './dead-letters/dead-letter-entry.js';
 import { findDeadLetterChannels } from './dead-letters/find-dead-letter-channels.js';
 import { printDelayedEvent } from './find-delayed.js';
-import { isAcked } from './is-acked.js';
+import { isAcked } from './shared/is-acked.js';
 import { printOutboxEvents } from './find-in-outbox.js';
 import type { StoredMessage } from './shared/channel-reader.js';
 import { readChannel, readMessages, readConcurrency } from './shared/channel-reader.js';

@@ -28,7 +28,7 @@ import {
 import { requireChannel } from './shared/events.js';
 import { printTable } from './shared/output.js';
 import { createProgram, onRun, runProgram, toHandledSubject } from './shared/program.js';
-import { storePauses } from './store-pauses.js';
+import { storePauses } from './shared/store-pauses.js';
 
 interface ForgetOptions extends ConnectionFlags {
   readonly channel?: string;

@@ -26,7 +26,7 @@ import {
 import { requireChannel } from './shared/events.js';
 import { formatTime } from './shared/output.js';
 import { createProgram, onRun, runProgram, toDuration, toHandledSubject, toSubject } from './shared/program.js';
-import { storePauses } from './store-pauses.js';
+import { storePauses } from './shared/store-pauses.js';
 
 interface ServiceOptions extends ConnectionFlags {
   readonly service: string;

@@ -25,7 +25,7 @@ export interface FailingEvent {
 }
 
 /** Selects events of one subject by sequence. A query without it selects all events past their `maxDeliveries`. */
-export interface EventFilter {
+interface EventFilter {
   readonly subject: string;
   readonly sequences: readonly number[];
 }

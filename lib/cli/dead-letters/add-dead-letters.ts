@@ -8,7 +8,7 @@ import type { Driver } from '../../core/driver/driver.js';
 import { queryFailingEvents } from '../../core/failing-events.js';
 import { inParallel } from '../../core/in-parallel.js';
 import { getControlSubject } from '../../core/options/service.js';
-import { isAcked } from '../is-acked.js';
+import { isAcked } from '../shared/is-acked.js';
 import { readConcurrency, readLast, readMessages } from '../shared/channel-reader.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
 import type { CliIo } from '../shared/cli-io.js';
@@ -17,7 +17,7 @@ import type { ConnectionFlags } from '../shared/connection.js';
 import { currentUser, isJetStream, withBrokerConnection } from '../shared/connection.js';
 import { requireChannel } from '../shared/events.js';
 import { printJson } from '../shared/output.js';
-import { storePauses } from '../store-pauses.js';
+import { storePauses } from '../shared/store-pauses.js';
 import { getChannelSource } from './resolve-subject.js';
 
 export interface AddOptions extends ConnectionFlags {

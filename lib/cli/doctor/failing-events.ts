@@ -3,8 +3,8 @@ import type { SubscriptionFacts } from '../../core/channel-info.js';
 import { formatShellCommand, formatShellOption } from '../../core/errors/shell-command.js';
 import { maxReportedPerHandler } from '../../core/failing-events.js';
 import type { FailingEvent } from '../../core/failing-events.js';
-import { isAcked } from '../is-acked.js';
-import type { Finding } from './rules.js';
+import { isAcked } from '../shared/is-acked.js';
+import type { Finding } from './finding.js';
 import type { Snapshot } from './snapshot.js';
 
 /** One finding per service and subject with events that are past `maxDeliveries` and still unacked. */

@@ -5,7 +5,7 @@ import type { CliIo } from '../shared/cli-io.js';
 import { printMessage } from '../shared/cli-io.js';
 import { describeMissingOutbox, withOutbox } from '../shared/outbox.js';
 import { formatAge } from '../shared/output.js';
-import type { Finding } from './rules.js';
+import type { Finding } from './finding.js';
 
 /** Reports refused and long-waiting events in the outbox of `--database`. */
 export async function examineOutbox(

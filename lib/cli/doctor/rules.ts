@@ -9,20 +9,9 @@ import type { GroupHandlers, HandlerBySubject } from '../../core/group-members.j
 import { formatBytes, formatTime } from '../shared/output.js';
 import { toDelayedFinding } from './delayed-events.js';
 import { findFailingEvents } from './failing-events.js';
+import type { Finding } from './finding.js';
 import { isWaiting } from './snapshot.js';
 import type { Snapshot, LimitedChannel } from './snapshot.js';
-
-/** A current or imminent problem. */
-export interface Finding {
-  /** `error`: events are lost or not handled. `warning`: that is likely to happen. `info`: probably intentional. */
-  readonly severity: 'error' | 'warning' | 'info';
-  /** Stable across releases. */
-  readonly rule: string;
-  readonly subject?: string;
-  readonly service?: string;
-  readonly finding: string;
-  readonly remedy: string;
-}
 
 /** `weight` ranks the findings of a rule: a number of events, or a fraction of a limit. */
 type Weighed<Found> = Found & { readonly weight?: number };

@@ -10,7 +10,7 @@ import { takeSnapshot } from './snapshot.js';
 import { examineOutbox } from './outbox.js';
 import { printFindings } from './print-findings.js';
 import { examine } from './rules.js';
-import type { Finding } from './rules.js';
+import type { Finding } from './finding.js';
 
 interface DoctorOptions extends ConnectionFlags {
   readonly database?: string;

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { undone } from '../../../lib/cli/store-pauses.js';
-import { encodePauses } from '../../../lib/core/delivery/pauses.js';
-import { encodeHeaders } from '../../../lib/core/payload/headers.js';
+import { undone } from '../../../../lib/cli/shared/store-pauses.js';
+import { encodePauses } from '../../../../lib/core/delivery/pauses.js';
+import { encodeHeaders } from '../../../../lib/core/payload/headers.js';
 
 const at = new Date(0).toISOString();
 const event = (changed, ...subjects) => ({

@@ -1,11 +1,11 @@
 import { isDeepStrictEqual } from 'node:util';
-import { parseDeadLetterRequests } from '../core/delivery/dead-letter-requests.js';
-import type { DeadLetterRequest } from '../core/delivery/dead-letter-requests.js';
-import { PauseHistory, encodeChangeHeader, encodePauses, parsePauses } from '../core/delivery/pauses.js';
-import type { StanPause } from '../core/delivery/pauses.js';
-import { readChannel, readLast } from './shared/channel-reader.js';
-import type { StoredMessage } from './shared/channel-reader.js';
-import type { BrokerConnection } from './shared/connection.js';
+import { parseDeadLetterRequests } from '../../core/delivery/dead-letter-requests.js';
+import type { DeadLetterRequest } from '../../core/delivery/dead-letter-requests.js';
+import { PauseHistory, encodeChangeHeader, encodePauses, parsePauses } from '../../core/delivery/pauses.js';
+import type { StanPause } from '../../core/delivery/pauses.js';
+import { readChannel, readLast } from './channel-reader.js';
+import type { StoredMessage } from './channel-reader.js';
+import type { BrokerConnection } from './connection.js';
 
 /**
  * Publishes a service's pauses after one subject has changed, along with its dead-letter requests. Then reads the channel
