@@ -1,6 +1,6 @@
+import { overlaps } from '../../core/options/subject-patterns.js';
 import { nsPerMs } from '../../core/clock.js';
 import type { BusMessage } from '../nats/bus.js';
-import { overlap } from '../nats/subject.js';
 import type { Consumer } from './consumer.js';
 import type { ConsumerConfig } from './consumer-config.js';
 import { changeHeaders, statusBlock } from './headers.js';
@@ -137,7 +137,7 @@ export class JetStreamApi {
   private assertNoOverlap({ name, subjects = [] }: StreamConfig): void {
     const isTaken = [...this.host.streams.values()].some(
       ({ config }) =>
-        config.name !== name && (config.subjects ?? []).some((taken) => subjects.some((one) => overlap(taken, one))),
+        config.name !== name && (config.subjects ?? []).some((taken) => subjects.some((one) => overlaps(taken, one))),
     );
     if (isTaken) throw new RequestError(400, 10_065, 'subjects overlap with an existing stream');
   }
@@ -159,7 +159,7 @@ export class JetStreamApi {
   private listStreams({ body }: Request, what: 'names' | 'infos'): object {
     const { subject, ...page } = read<Page & { readonly subject?: string }>(body);
     const streams = [...this.host.streams.values()]
-      .filter(({ config }) => subject === undefined || (config.subjects ?? []).some((one) => overlap(one, subject)))
+      .filter(({ config }) => subject === undefined || (config.subjects ?? []).some((one) => overlaps(one, subject)))
       .sort((one, other) => (one.name < other.name ? -1 : 1));
     if (what === 'names') return paged('streams', streams, page, namesPerPage, ({ name }) => name);
     return paged('streams', streams, page, itemsPerPage, (stream) => stream.info());

@@ -150,8 +150,8 @@ export class JetStreamServer {
   /** Clients compare the ack byte by byte, so its whitespace matches the real server's. */
   private createPubAck(take: () => ReturnType<Stream['publish']>, stream: string): string {
     try {
-      const refusal = this.parts.faults.storeRefusal;
-      if (refusal !== undefined) throw new RequestError(503, 10_077, refusal);
+      const rejection = this.parts.faults.storeRefusal;
+      if (rejection !== undefined) throw new RequestError(503, 10_077, rejection);
       const { sequence, isDuplicate } = take();
       return `{"stream":"${stream}","seq":${sequence}${isDuplicate ? ',"duplicate": true' : ''}}`;
     } catch (error) {

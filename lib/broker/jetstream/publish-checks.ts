@@ -1,5 +1,6 @@
+import { overlaps } from '../../core/options/subject-patterns.js';
 import { parseGoDuration } from '../base/go-duration.js';
-import { isValidLiteralSubject, overlap } from '../nats/subject.js';
+import { isValidLiteralSubject } from '../nats/subject.js';
 import { getHeader } from './headers.js';
 import type { HeaderBlock } from './headers.js';
 import { getStoredSize } from './message-log.js';
@@ -59,7 +60,7 @@ function checkSchedule(subject: string, headers: HeaderBlock, config: StreamConf
   if (config.allow_msg_schedules !== true) throw new RequestError(400, 10_188, 'message schedules is disabled');
   parseDueMs(headers);
   const target = getHeader(headers, headerNames.scheduleTarget) ?? '';
-  const isKnown = (config.subjects ?? []).some((one) => overlap(one, target));
+  const isKnown = (config.subjects ?? []).some((one) => overlaps(one, target));
   if (!isValidLiteralSubject(target) || target === subject || !isKnown)
     throw new RequestError(400, 10_190, 'message schedules target is invalid');
   const ttl = getHeader(headers, headerNames.scheduleTtl);

@@ -77,25 +77,25 @@ export class PullRequests {
   /** Queues a request. Returns false, after sending a status, if it is rejected. */
   add(reply: string, body: string): boolean {
     const { host } = this;
-    const refuse = (status: string): false => {
+    const reject = (status: string): false => {
       host.status(reply, statusBlock(status));
       return false;
     };
     const request = readRequest(reply, body, host.nowMs());
-    if (typeof request === 'string') return refuse(`400 Bad Request - ${request}`);
-    const refusal = this.findRejection(request);
-    if (refusal !== undefined) return refuse(refusal);
+    if (typeof request === 'string') return reject(`400 Bad Request - ${request}`);
+    const rejection = this.findRejection(request);
+    if (rejection !== undefined) return reject(rejection);
     this.lastActiveMs = host.nowMs();
     if (request.noWait) {
-      if (host.availableCount === 0 && request.expiresMs === undefined) return refuse('404 No Messages');
+      if (host.availableCount === 0 && request.expiresMs === undefined) return reject('404 No Messages');
       this.review(false);
-      if (host.availableCount > 0 && host.availableCount < this.wantedCount) return refuse('408 Requests Pending');
+      if (host.availableCount > 0 && host.availableCount < this.wantedCount) return reject('408 Requests Pending');
     }
     if (this.open.length >= host.config.max_waiting) {
       this.review(false);
       // A client that asked for heartbeats notices that they are missing.
       if (this.open.length >= host.config.max_waiting)
-        return request.heartbeatMs === 0 ? refuse('409 Exceeded MaxWaiting') : false;
+        return request.heartbeatMs === 0 ? reject('409 Exceeded MaxWaiting') : false;
     }
     this.open.push(request);
     return true;
@@ -116,7 +116,7 @@ export class PullRequests {
         this.end(request, '423 Nats-Wrong-Pin-Id');
         continue;
       }
-      if (pinStatus === 'waits' || this.isSpare(request)) {
+      if (pinStatus === 'waits' || this.isBelowThreshold(request)) {
         this.open.push(...this.open.splice(0, 1));
         passed += 1;
         continue;
@@ -204,7 +204,7 @@ export class PullRequests {
   }
 
   /** With `overflow`: whether the backlog is below the request's thresholds. */
-  private isSpare({ minPending, minAckPending }: PullRequest): boolean {
+  private isBelowThreshold({ minPending, minAckPending }: PullRequest): boolean {
     const { config, unreadCount, unackedCount } = this.host;
     if (config.priority_policy !== 'overflow' || minPending + minAckPending === 0) return false;
     const isNeeded =

@@ -1,5 +1,6 @@
+import { overlaps } from '../../core/options/subject-patterns.js';
 import { nsPerMs } from '../../core/clock.js';
-import { isValidSubject, overlap } from '../nats/subject.js';
+import { isValidSubject } from '../nats/subject.js';
 import { invalidStream, RequestError, unsupported } from './request-error.js';
 import { SubjectTransform } from './subject-transform.js';
 import type { TransformConfig } from './subject-transform.js';
@@ -159,9 +160,9 @@ function checkSubjects({ subjects = [], mirror, sources = [], ...config }: Strea
     if (subjects.indexOf(subject) !== index) throw invalidStream('duplicate subjects detected');
     if (subject === '>' && config.no_ack !== true)
       throw invalidStream('capturing all subjects requires no-ack to be true');
-    if (config.no_ack !== true && overlap(subject, '$JS.>') && !subject.startsWith('$JS.EVENT.'))
+    if (config.no_ack !== true && overlaps(subject, '$JS.>') && !subject.startsWith('$JS.EVENT.'))
       throw invalidStream('subjects that overlap with jetstream api require no-ack to be true');
-    const other = subjects.slice(index + 1).find((one) => overlap(one, subject));
+    const other = subjects.slice(index + 1).find((one) => overlaps(one, subject));
     if (other !== undefined) throw invalidStream(`subject "${subject}" overlaps with "${other}"`);
   }
   if (subjects.length === 0 && mirror === undefined && sources.length === 0)

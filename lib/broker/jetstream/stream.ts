@@ -1,7 +1,6 @@
-import { covers } from '../../core/options/subject-patterns.js';
+import { covers, overlaps } from '../../core/options/subject-patterns.js';
 import { nsPerMs } from '../../core/clock.js';
 import type { ClockTimer } from '../clock/clock.js';
-import { overlap } from '../nats/subject.js';
 import { toBrokerTime } from './client-times.js';
 import { Consumer } from './consumer.js';
 import type { ConsumerHost } from './consumer.js';
@@ -366,7 +365,7 @@ export class Stream {
       throw new RequestError(400, 10_099, 'multiple non-filtered consumers not allowed on workqueue stream');
     const isShared = others.some((other) => {
       const taken = getFilters(other.config);
-      return taken.length === 0 || taken.some((one) => filters.some((filter) => overlap(one, filter)));
+      return taken.length === 0 || taken.some((one) => filters.some((filter) => overlaps(one, filter)));
     });
     if (isShared) throw new RequestError(400, 10_100, 'filtered consumer not unique on workqueue stream');
   }

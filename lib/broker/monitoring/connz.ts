@@ -1,4 +1,4 @@
-import type { ConnectionStats, SubscriptionFacts } from '../nats/nats-stats.js';
+import type { ConnectionStats, SubscriptionStats } from '../nats/nats-stats.js';
 import { paginate, textPage, uptime } from './view.js';
 import type { MonitoringView, Page } from './view.js';
 
@@ -113,7 +113,7 @@ function describe(view: MonitoringView, connection: ConnectionStats, shown: Deta
   };
 }
 
-function listed(shown: Details, cid: number, subscriptions: readonly SubscriptionFacts[]): object {
+function listed(shown: Details, cid: number, subscriptions: readonly SubscriptionStats[]): object {
   switch (shown.subscriptions) {
     case 'none':
       return {};
@@ -124,7 +124,7 @@ function listed(shown: Details, cid: number, subscriptions: readonly Subscriptio
   }
 }
 
-function detail(cid: number, { subject, queue, sid, delivered, maxMessages }: SubscriptionFacts): object {
+function detail(cid: number, { subject, queue, sid, delivered, maxMessages }: SubscriptionStats): object {
   return {
     subject,
     ...(queue !== undefined && { qgroup: queue }),

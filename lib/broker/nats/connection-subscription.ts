@@ -1,5 +1,5 @@
 import type { BusClient, BusMessage, BusSubscription } from './bus.js';
-import type { SubscriptionFacts } from './nats-stats.js';
+import type { SubscriptionStats } from './nats-stats.js';
 import { hasWildcard } from './subject.js';
 
 /** A client's SUB: forwards messages to the connection until the maximum of an UNSUB is reached. */
@@ -24,7 +24,7 @@ export class ConnectionSubscription implements BusSubscription {
     this.maxMessages = maxMessages ?? 0;
   }
 
-  get stats(): SubscriptionFacts {
+  get stats(): SubscriptionStats {
     const { subject, queue, sid, delivered, maxMessages } = this;
     return { subject, queue, sid, delivered, maxMessages: Number.isFinite(maxMessages) ? maxMessages : 0 };
   }

@@ -19,8 +19,8 @@ export function addTraffic(sum: Traffic, traffic: Readonly<Traffic>): void {
   sum.outBytes += traffic.outBytes;
 }
 
-/** Facts about a client's subscription. */
-export interface SubscriptionFacts {
+/** Statistics of a client's subscription. */
+export interface SubscriptionStats {
   readonly subject: string;
   readonly queue: string | undefined;
   readonly sid: string;
@@ -29,7 +29,7 @@ export interface SubscriptionFacts {
   readonly maxMessages: number;
 }
 
-/** Facts about a connection. */
+/** Statistics of a connection. */
 export interface ConnectionStats {
   readonly id: number;
   readonly address: string;
@@ -39,11 +39,11 @@ export interface ConnectionStats {
   readonly pendingBytes: number;
   readonly traffic: Readonly<Traffic>;
   readonly options: ConnectOptions;
-  readonly subscriptions: readonly SubscriptionFacts[];
+  readonly subscriptions: readonly SubscriptionStats[];
   readonly tls: { readonly protocol: string | null; readonly cipher: string } | undefined;
 }
 
-/** Facts about the subscriptions of a server, including its own. */
+/** Statistics of the subscriptions of a server, including its own. */
 export interface SubjectStats {
   readonly subscriptions: number;
   readonly inserts: number;

@@ -81,9 +81,9 @@ export class NatsParser {
   private holdLine(rest: Buffer): void {
     const line = this.line !== undefined ? Buffer.concat([this.line, rest]) : Buffer.from(rest);
     if (!canBecomeOperation(line)) {
-      this.refuse(this.handler.mayOperate ? 'unknownOperation' : 'unauthorized');
+      this.reject(this.handler.mayOperate ? 'unknownOperation' : 'unauthorized');
     } else if (line.length > maxControlLineBytes + longestOperation + 1) {
-      this.refuse('controlLine');
+      this.reject('controlLine');
     } else {
       this.line = line;
     }
@@ -93,16 +93,16 @@ export class NatsParser {
     const end = newlineAt > start && buffer[newlineAt - 1] === carriageReturn ? newlineAt - 1 : newlineAt;
     const operation = operationAt(buffer, start, end);
     if (operation !== 'connect' && !this.handler.mayOperate) {
-      this.refuse('unauthorized');
+      this.reject('unauthorized');
       return;
     }
     if (operation === undefined) {
-      this.refuse('unknownOperation');
+      this.reject('unknownOperation');
       return;
     }
     const from = start + operation.length;
     if (end - from > maxControlLineBytes + 1) {
-      this.refuse('controlLine');
+      this.reject('controlLine');
       return;
     }
     this.process(operation, buffer, from, end);
@@ -139,10 +139,10 @@ export class NatsParser {
         return;
       }
       case 'info':
-        if (!isJsonObject(buffer.toString('utf8', from, end))) this.refuse('badArguments');
+        if (!isJsonObject(buffer.toString('utf8', from, end))) this.reject('badArguments');
         return;
       case '-err':
-        this.refuse('badArguments'); // like the real server, drop a peer that sends -ERR
+        this.reject('badArguments'); // like the real server, drop a peer that sends -ERR
         return;
       case '+ok':
         return;
@@ -152,7 +152,7 @@ export class NatsParser {
   private processPub(buffer: Buffer, from: number, end: number): void {
     const { count } = this.args.read(buffer, from, end);
     if (count !== 2 && count !== 3) {
-      this.refuse('badArguments');
+      this.reject('badArguments');
       return;
     }
     this.subject = this.args.text(0);
@@ -162,12 +162,12 @@ export class NatsParser {
 
   private processHeaderPub(buffer: Buffer, from: number, end: number): void {
     if (!this.handler.headersAllowed) {
-      this.refuse('headersNotSupported');
+      this.reject('headersNotSupported');
       return;
     }
     const { count } = this.args.read(buffer, from, end);
     if (count !== 3 && count !== 4) {
-      this.refuse('badArguments');
+      this.reject('badArguments');
       return;
     }
     this.subject = this.args.text(0);
@@ -175,7 +175,7 @@ export class NatsParser {
     const headerBytes = this.args.size(count - 2);
     const totalBytes = this.args.size(count - 1);
     if (headerBytes < 0 || headerBytes > totalBytes) {
-      this.refuse('badArguments');
+      this.reject('badArguments');
       return;
     }
     this.expectPayload(headerBytes, totalBytes);
@@ -183,11 +183,11 @@ export class NatsParser {
 
   private expectPayload(headerBytes: number, totalBytes: number): void {
     if (totalBytes < 0) {
-      this.refuse('badArguments');
+      this.reject('badArguments');
       return;
     }
     if (totalBytes > this.handler.maxPayloadBytes) {
-      this.refuse('payload');
+      this.reject('payload');
       return;
     }
     this.headerBytes = headerBytes;
@@ -213,7 +213,7 @@ export class NatsParser {
     this.payloadFilled = 0;
     this.payloadBytes = -1;
     if (buffer[end] !== carriageReturn || buffer[end + 1] !== newline) {
-      this.refuse('unknownOperation');
+      this.reject('unknownOperation');
       return;
     }
     this.handler.publish(this.subject, this.reply, buffer.subarray(start, end), this.headerBytes);
@@ -222,7 +222,7 @@ export class NatsParser {
   private processSub(buffer: Buffer, from: number, end: number): void {
     const { count } = this.args.read(buffer, from, end);
     if (count !== 2 && count !== 3) {
-      this.refuse('badArguments');
+      this.reject('badArguments');
       return;
     }
     const queue = count === 3 ? this.args.text(1) : undefined;
@@ -232,14 +232,14 @@ export class NatsParser {
   private processUnsub(buffer: Buffer, from: number, end: number): void {
     const { count } = this.args.read(buffer, from, end);
     if (count !== 1 && count !== 2) {
-      this.refuse('badArguments');
+      this.reject('badArguments');
       return;
     }
     const max = count === 2 ? this.args.size(1) : undefined;
     this.handler.unsubscribe(this.args.text(0), max === undefined || max <= 0 ? undefined : max);
   }
 
-  private refuse(kind: Violation): void {
+  private reject(kind: Violation): void {
     this.stop();
     this.handler.violation(kind);
   }

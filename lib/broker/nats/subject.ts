@@ -28,15 +28,3 @@ export function isValidLiteralSubject(subject: string): boolean {
 export function hasEmptyToken(subject: string): boolean {
   return subject.includes('..') || subject.startsWith('.') || subject.endsWith('.');
 }
-
-/** True if some subject matches both patterns. */
-export function overlap(one: string, other: string): boolean {
-  const [left, right] = [one.split('.'), other.split('.')];
-  for (let index = 0; index < Math.max(left.length, right.length); index += 1) {
-    const [a, b] = [left[index], right[index]];
-    if (a === undefined || b === undefined) return false;
-    if (a === '>' || b === '>') return true;
-    if (a !== '*' && b !== '*' && a !== b) return false;
-  }
-  return true;
-}
