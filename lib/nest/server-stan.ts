@@ -320,12 +320,12 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   }
 
   /** Sets the source that is checked for lost events before subscribing, unless the option `lag` is set. @internal */
-  lookAtLag(source: StanLagSource): void {
+  setLagSource(source: StanLagSource): void {
     this.serverEvents.lagSource ??= source;
   }
 
   /** Reports the lost events in a lag that was read elsewhere, once. @internal */
-  lagSeen(lag: SubscriptionLag): void {
+  reportLag(lag: SubscriptionLag): void {
     this.serverEvents.onLoss(lag);
   }
 

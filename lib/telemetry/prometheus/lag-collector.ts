@@ -20,7 +20,7 @@ export class LagCollector {
     private readonly servers: readonly ServerStan[],
   ) {
     this.findSubscriptions();
-    if (source !== undefined) for (const server of servers) server.lookAtLag(source);
+    if (source !== undefined) for (const server of servers) server.setLagSource(source);
   }
 
   /** Sets the gauges. Never rejects, since an unreachable monitoring port must not fail the scrape. */
@@ -69,7 +69,7 @@ export class LagCollector {
       if (result.status === 'rejected' || result.value.lag === undefined) continue;
       const { server, lag } = result.value;
       setGauges(gauges, lag);
-      server.lagSeen(lag);
+      server.reportLag(lag);
     }
     gauges.monitoringUp.set(results.every(({ status }) => status === 'fulfilled') ? 1 : 0);
   }
