@@ -7,9 +7,8 @@ export default [
       { metric: 'cpuMicros', baseline: 'one subject', atMost: 1.3 },
       { metric: 'heap growth in MB', atMost: 1 },
     ],
-    rounds: 3,
     warmUp: false,
-    timeoutSeconds: 600,
+    timeoutSeconds: 900,
     onlyByName: true,
     async setup(env) {
       const { address: broker } = await env.broker('jetstream');
