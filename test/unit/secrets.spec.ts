@@ -95,8 +95,9 @@ beforeEach(() => {
     return Promise.reject(new Error(`getaddrinfo ENOTFOUND ${this.options.hosts.join()}/${this.options.dbName}`));
   });
   for (const name of ['resolve4', 'resolve6', 'lookup'] as const)
-    vi.spyOn(dns, name).mockImplementation(((...args: unknown[]) =>
-      (args.at(-1) as (error: Error) => void)(new Error('ENOTFOUND'))) as never);
+    vi.spyOn(dns, name).mockImplementation((...args: unknown[]) =>
+      (args.at(-1) as (error: Error) => void)(new Error('ENOTFOUND')),
+    );
 });
 afterEach(() => {
   vi.restoreAllMocks();

@@ -3,7 +3,7 @@ import { decodeUtf8 } from '../../core/payload/codec.js';
 import { parseExactly, replaceWhitespace } from './exact-json.js';
 
 /** A payload as the commands see it. `json` and `empty` are exactly the payloads that a handler can read by default. */
-export type Payload =
+type Payload =
   | { readonly kind: 'json'; readonly text: string; readonly value: unknown }
   | { readonly kind: 'text' | 'empty'; readonly text: string }
   | { readonly kind: 'binary' };

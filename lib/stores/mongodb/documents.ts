@@ -12,7 +12,8 @@ export function entityId({ consumer, stream, key }: Omit<EntityVersion, 'version
 
 /** The filter for one parked event. */
 export function toVersionFilter(entity: EntityVersion): EntityVersion {
-  return { ...entityId(entity), version: Number(entity.version as unknown) };
+  // eslint-disable-next-line @typescript-eslint/no-unnecessary-type-conversion -- a JavaScript caller may pass an object
+  return { ...entityId(entity), version: Number(entity.version) };
 }
 
 /** The fields of a parked event other than its version. `due` is set once its predecessor has been applied. */
