@@ -1,4 +1,6 @@
 // Services that write one row per event, exactly once.
+import { setImmediate } from 'node:timers';
+
 import { loadClient } from '../clients/index.mjs';
 import { startMeter, uniqueName } from '../harness/meter.mjs';
 

@@ -236,7 +236,7 @@ contract('StanBatch', (t) => {
       ['inbox', withInbox(), unnamed, { store, clientId: () => fresh('generated') }],
     ] as const;
     for (const [option, handle, options, server] of cases) {
-      const service = await start(await publish([1]), handle, options, server as Partial<StanServerOptions>);
+      const service = await start(await publish([1]), handle, options, server);
       await eventually(() => service.errors.length > 0);
       expect(service.errors[0]).toMatchObject({ code: 'STAN_INVALID_OPTION', option });
     }
