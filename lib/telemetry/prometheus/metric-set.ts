@@ -4,8 +4,8 @@ import type { Aggregator, Registry } from 'prom-client';
 import type { DeliverySkippedEvent } from '../../core/delivery/delivery-event.js';
 
 /**
- * Every metric there is, in one place: names, help texts and labels. None has a client id or an event id as a label, which
- * would grow without end.
+ * The names, help texts and labels of all metrics. No label holds a client id or an event id, whose cardinality is
+ * unbounded.
  */
 export class MetricSet {
   readonly handled;
@@ -118,7 +118,7 @@ export class MetricSet {
     });
     this.offline = this.gauge('durable_offline', '1 while a durable has no connected member', lagLabels, lag, 'max');
     this.lanes = this.gauge('lanes', 'Lanes that hold an event or wait for a redelivery', handlerLabels, load, 'sum');
-    this.paused = this.gauge('paused', 'Subscriptions that somebody has paused', handlerLabels, load, 'sum');
+    this.paused = this.gauge('paused', 'Paused subscriptions', handlerLabels, load, 'sum');
     this.parkedEvents = this.gauge(
       'parked_events',
       'Events that wait in the event store for an earlier version',
@@ -147,15 +147,15 @@ export class MetricSet {
       outbox,
       'max',
     );
-    this.monitoringUp = this.gauge('monitoring_up', '1 while the monitoring port answers', [], lag, 'min');
+    this.monitoringUp = this.gauge('monitoring_up', '1 while the monitoring port responds', [], lag, 'min');
   }
 
-  /** Takes them all out of the registry. */
+  /** Removes all metrics from the registry. */
   remove(): void {
     for (const name of this.names) this.config.registry.removeSingleMetric(name);
   }
 
-  /** `begin` makes the series that are there with 0 before anything is counted: `increase()` needs two values of a series. */
+  /** `begin` initializes the series to 0, because `increase()` needs two samples. */
   private counter<Label extends string>(
     name: string,
     help: string,
@@ -180,7 +180,7 @@ export class MetricSet {
     });
   }
 
-  /** `aggregator` makes one value of those of all workers of a `node:cluster`; all of them see the same server and store. */
+  /** `aggregator` combines the values of the workers of a `node:cluster`, which all see the same server and store. */
   private gauge<Label extends string>(
     name: string,
     help: string,
@@ -199,7 +199,6 @@ export class MetricSet {
   }
 }
 
-/** Where metrics are made. */
 export interface MetricConfig {
   readonly registry: Registry;
   readonly prefix: string;
@@ -207,8 +206,8 @@ export interface MetricConfig {
 }
 
 /**
- * What metrics ask at a scrape, before their values are read. prom-client reads all metrics at once, so each gauge has to wait
- * for its own.
+ * Callbacks that run at a scrape, before the values are read. prom-client collects all metrics concurrently, so each
+ * gauge has to await its own callback.
  */
 export interface Collectors {
   /** The handlers that are subscribed. */

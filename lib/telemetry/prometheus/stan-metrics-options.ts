@@ -6,7 +6,7 @@ import type { ServerStan } from '../../nest/server-stan.js';
 import type { StanOutbox } from '../../nest/stan-outbox.js';
 
 /**
- * Looks up the lag at each scrape: a `StanLag`.
+ * Fetches the lag at each scrape: a `StanLag`.
  * @publicApi
  */
 export type StanMetricsLag = Pick<StanLag, 'of'>;
@@ -21,8 +21,8 @@ export interface StanMetricsOptions {
   /** The clients whose publishes are measured. */
   readonly client?: ClientStan | readonly ClientStan[];
   /**
-   * Has the lag of each handler of `server` looked up at a scrape, from the server's monitoring port. A port that does not
-   * answer leaves the lag out, and sets `stan_monitoring_up` to 0.
+   * Fetches the lag of each handler of `server` at every scrape. If the monitoring port is unreachable, the lag is
+   * omitted and `stan_monitoring_up` is 0.
    */
   readonly lag?: StanMetricsLag;
   /** The outbox whose events are counted at each scrape. */
@@ -30,7 +30,7 @@ export interface StanMetricsOptions {
   /** @defaultValue prom-client's own registry, which /metrics usually shows */
   readonly registry?: Registry;
   /**
-   * What the name of each metric begins with.
+   * The prefix of every metric name.
    * @defaultValue 'stan_'
    */
   readonly prefix?: string;

@@ -19,8 +19,8 @@ export class StanMetricsModule implements OnApplicationShutdown {
   constructor(@Inject(StanMetrics) private readonly metrics: StanMetrics) {}
 
   /**
-   * Measures what the options name, and beside it the `ServerStan`, the `ClientStan` and the `StanLag` that every module can
-   * inject, as `StanModule.forRoot()` provides them.
+   * Measures the `ServerStan`, `ClientStan` and `StanLag` that `StanModule.forRoot()` provides, unless the options name
+   * others.
    */
   static register(options: StanMetricsOptions = {}): DynamicModule {
     return StanMetricsModule.registerAsync({
@@ -28,7 +28,7 @@ export class StanMetricsModule implements OnApplicationShutdown {
       useFactory: (server?: ServerStan, client?: ClientStan, lag?: StanLag, outbox?: StanOutbox) => ({
         ...(server !== undefined && { server }),
         ...(client !== undefined && hasStatus(client) && { client }),
-        // A scrape would count it as a monitoring port that does not answer.
+        // A scrape would report it as an unreachable monitoring port.
         ...(lag !== undefined && !(lag instanceof MissingLag) && { lag }),
         ...(outbox !== undefined && { outbox }),
         ...options,
@@ -36,7 +36,7 @@ export class StanMetricsModule implements OnApplicationShutdown {
     });
   }
 
-  /** Measures what `useFactory` names, made from what is injected into it. */
+  /** Like `register()`, with the options that `useFactory` returns. */
   static registerAsync({ imports = [], inject = [], useFactory }: StanMetricsAsyncOptions): DynamicModule {
     const metrics: FactoryProvider<StanMetrics> = {
       provide: StanMetrics,

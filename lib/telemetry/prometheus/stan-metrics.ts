@@ -21,9 +21,9 @@ const parkedTimeoutMs = 2_000;
 const defaultBuckets = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
 
 /**
- * Metrics of servers and clients for Prometheus, in a registry of prom-client. The servers and clients report
- * what is counted; gauges are read at each scrape. `close()` removes all metrics.
- * @throws InvalidOptionError (STAN_INVALID_OPTION) from the constructor, if the registry has metrics of these names
+ * Prometheus metrics for servers and clients, in a prom-client registry. Counters follow their events, and gauges are
+ * read at each scrape. `close()` removes all metrics.
+ * @throws InvalidOptionError (STAN_INVALID_OPTION) from the constructor, if the registry already has these metrics
  * @publicApi
  */
 export class StanMetrics {
@@ -77,7 +77,7 @@ export class StanMetrics {
       type: Type,
       listener: (event: Extract<DeliveryEvent, { type: Type }>) => void,
     ): void => {
-      // One listener per kind, of the kind's own type: the compiler cannot follow that for a type that is a parameter.
+      // The compiler cannot narrow the listener's type for a generic event type.
       server.on(type, listener as never);
       this.undo.push(() => server.off(type, listener as never));
     };
@@ -129,7 +129,7 @@ export class StanMetrics {
   private countSkipped(event: DeliverySkippedEvent): void {
     const { reason } = event;
     this.set.skipped.inc({ ...toLabels(event), reason });
-    // Of an event with a gate it is what became of it, as a run is of others.
+    // With `version` or `inbox`, being skipped is the event's final outcome.
     if (reason === 'stale' || reason === 'duplicate') this.countHandled(event, reason);
   }
 
@@ -137,13 +137,13 @@ export class StanMetrics {
     const subject = this.subjects.toLabel(given);
     const { published, publishDuration, publishResent } = this.set;
     if (receipt !== undefined) published.inc({ subject, outcome: 'stored' });
-    // A subject's first failure is an increase if its series begins with 0.
+    // Initializes the series to 0, so that `increase()` shows a subject's first failure.
     published.inc({ subject, outcome: 'failed' }, receipt === undefined ? 1 : 0);
     publishDuration.observe({ subject }, tookMs / 1_000);
     publishResent.inc({ subject }, receipt === undefined ? 0 : receipt.attempts - 1);
   }
 
-  /** Both gauges ask at a scrape: the store is asked once. */
+  /** Both gauges share one query per scrape. */
   private collectParked(): Promise<void> {
     this.parkedInFlight ??= this.readParked().finally(() => (this.parkedInFlight = undefined));
     return this.parkedInFlight;
@@ -187,7 +187,7 @@ export class StanMetrics {
   }
 }
 
-/** What is found within a time; nothing if it takes longer, or fails. */
+/** Resolves with an empty list on a timeout or an error. */
 async function within(ms: number, found: Promise<(readonly ParkedStream[])[]>): Promise<(readonly ParkedStream[])[]> {
   let timer: NodeJS.Timeout | undefined;
   const late = new Promise<never[]>((resolve) => (timer = setTimeout(() => resolve([]), ms)));
@@ -204,7 +204,7 @@ async function within(ms: number, found: Promise<(readonly ParkedStream[])[]>): 
 type HandlerIdentity = Pick<HandlerErrorEvent, 'subject' | 'pattern' | 'handler'>;
 type Timed = HandlerIdentity & Pick<HandlerErrorEvent, 'waitedMs' | 'tookMs'>;
 
-/** Of a handler by pattern the pattern, since each event may have a subject of its own. */
+/** Labels a wildcard handler with its pattern, since each event may have a different subject. */
 function toLabels({ subject, pattern = subject, handler }: HandlerIdentity): HandlerLabels {
   return { subject: pattern, handler };
 }
