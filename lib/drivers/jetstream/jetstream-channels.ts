@@ -228,7 +228,7 @@ function getFilterSubjects({ config }: ConsumerInfo, stream: StreamInfo): readon
 }
 
 function toUnavailableError(what: string): JetStreamApiError {
-  return new JetStreamApiError(`no server that has ${what} is there`, 503);
+  return new JetStreamApiError(`no server that has ${what} is available`, 503);
 }
 
 function toChannelInfo(subject: string, stream: StreamInfo, consumers: readonly ConsumerInfo[]): ChannelInfo {

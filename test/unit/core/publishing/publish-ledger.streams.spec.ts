@@ -36,7 +36,7 @@ async function setUp(options = {}, { isPartial = false, isConnected = true } = {
   if (isConnected) await driver.connect();
   const errors = new Map<string, StanError>();
   const publish = (subject: string, text = subject, schedule?: PublishSchedule) => {
-    const settle = (error: StanError | undefined) => void (error && errors.set(text, error));
+    const settle = (error: StanError | undefined) => error && errors.set(text, error);
     ledger.publish(subject, Buffer.from(text), { settle }, '', undefined, schedule);
   };
   const publishAll = (...subjects: string[]) => subjects.forEach((subject) => publish(subject));

@@ -113,7 +113,7 @@ describe('a list of all channels', () => {
     const doctor = await run(runDoctor, cluster, '--json');
     expect(doctor.code).toBe(1);
     expect(JSON.parse(doctor.out)).toContainEqual(
-      expect.objectContaining({ severity: 'error', rule: 'away', finding: `no server that has ${what} is there` }),
+      expect.objectContaining({ severity: 'error', rule: 'away', finding: `no server that has ${what} is available` }),
     );
   });
 });
