@@ -97,7 +97,7 @@ export class DelayedEvents {
   async find(subject: string): Promise<KnownStream> {
     assertDeliversDelayed(this.host.version());
     const { name, isClosed, isMirror } = await this.streams.find(subject);
-    if (isMirror === true) throw configurationError(`the stream "${name}" is a mirror`, 'publish to its origin stream');
+    if (isMirror) throw configurationError(`the stream "${name}" is a mirror`, 'publish to its origin stream');
     if (isClosed) throw new JetStreamApiError(`the stream "${name}" is still being copied from STAN`, 503);
     return this.serialize(name, async () => this.known(subject) ?? (await this.renewRoute(name, subject)));
   }
