@@ -10,23 +10,23 @@ import { fresh } from './fresh.js';
 import type { UsedPostgres } from './postgres/use-postgres.js';
 import type { StanApp } from './stan-app.js';
 
-/** One of the roads on which events come to their handler. */
-export interface Road {
+/** A source from which events reach their handler. */
+export interface Source {
   /** Completes "an event that …". */
   readonly title: string;
   /** The version that its events have. */
   readonly version: number;
   /** Does what has to be done before the events can come, and returns what has them come, in this order. */
-  prepare(scene: RoadScene, events: readonly RoadEvent[]): Promise<() => Promise<void>>;
+  prepare(scene: SourceFixture, events: readonly SourceEvent[]): Promise<() => Promise<void>>;
 }
 
-export interface RoadEvent {
+export interface SourceEvent {
   readonly id: string;
   readonly version: number;
   readonly lane: string;
 }
 
-export const roads: readonly Road[] = [
+export const sources: readonly Source[] = [
   {
     title: 'the server delivers',
     version: 0,
@@ -53,7 +53,7 @@ export const roads: readonly Road[] = [
 ];
 
 /** A service with the handler under test, whose events count in Postgres, and with one for the predecessors of parked events. */
-export class RoadScene {
+export class SourceFixture {
   readonly subject = fresh('ticket-updated');
   readonly predecessors = fresh('ticket-created');
   readonly dead = fresh('dead');
@@ -68,10 +68,10 @@ export class RoadScene {
 
   constructor(
     private readonly t: Contract,
-    private readonly road: Road,
+    private readonly source: Source,
     postgres: UsedPostgres,
   ) {
-    const isAway = (version: number): boolean => this.isStoreAway && version === road.version;
+    const isAway = (version: number): boolean => this.isStoreAway && version === source.version;
     this.store = new StoreThatFails(fromPg<pg.PoolClient>(postgres.pool), isAway, {
       schema: postgres.schema(),
       sweepMs: 100,
@@ -84,12 +84,15 @@ export class RoadScene {
     handle: Handle,
     decorators: readonly MethodDecorator[] = [],
   ): Promise<StanApp> {
-    const { id: key, version } = { id: (event: RoadEvent) => event.id, version: (event: RoadEvent) => event.version };
+    const { id: key, version } = {
+      id: (event: SourceEvent) => event.id,
+      version: (event: SourceEvent) => event.version,
+    };
     const shared = { ackWaitMs: 2_000, version: { stream: 'ticket', key, version, waitMs: 0 } };
     const deserializer = {
       deserialize: (bytes: Buffer) => {
-        const event = JSON.parse(bytes.toString()) as RoadEvent;
-        if (this.areBytesBad && event.version === this.road.version) throw new Error('no schema has this number');
+        const event = JSON.parse(bytes.toString()) as SourceEvent;
+        if (this.areBytesBad && event.version === this.source.version) throw new Error('no schema has this number');
         return event;
       },
     };
@@ -111,8 +114,8 @@ export class RoadScene {
 
   /** The same in two steps: they come when the returned function is called. */
   prepare(...ids: readonly string[]): Promise<() => Promise<void>> {
-    const { version } = this.road;
-    return this.road.prepare(
+    const { version } = this.source;
+    return this.source.prepare(
       this,
       ids.map((id) => ({ id, version, lane: id.slice(0, 1) })),
     );
@@ -132,7 +135,7 @@ export class RoadScene {
     await this.t.eventually(async () => (await this.store.listParked(this.service, { limit: 100 })).length === count);
   }
 
-  letterOf(event: RoadEvent, sequence: number): unknown {
+  letterOf(event: SourceEvent, sequence: number): unknown {
     const data = Buffer.from(JSON.stringify(event));
     const stored = { subject: this.subject, sequence, timestampNs: 1.7e18 + sequence * 1e9, headerText: '', data };
     const message = { ...stored, redelivered: false, redeliveryCount: 0, native: undefined };

@@ -5,8 +5,8 @@ import { timeout } from 'rxjs';
 import { expect, it } from 'vitest';
 import { contract } from '../support/contract.js';
 import { usePostgres } from '../support/postgres/use-postgres.js';
-import { RoadScene, roads } from '../support/roads.js';
-import type { RoadEvent } from '../support/roads.js';
+import { SourceFixture, sources } from '../support/sources.js';
+import type { SourceEvent } from '../support/sources.js';
 import { latch, quietFor } from '../support/wait.js';
 
 const postgres = usePostgres();
@@ -15,7 +15,7 @@ const postgres = usePostgres();
 function heldHandler() {
   const started: string[] = [];
   const open = new Map<string, () => void>();
-  const handle = ({ id }: RoadEvent): Promise<void> => {
+  const handle = ({ id }: SourceEvent): Promise<void> => {
     started.push(id);
     return new Promise((resolve) => open.set(id, resolve));
   };
@@ -26,15 +26,15 @@ function heldHandler() {
   return { started, handle, endAll };
 }
 
-// A new road gets a row in `roads`, and has to pass.
-for (const road of roads) {
-  contract(`an event that ${road.title}`, (t) => {
-    const scene = () => new RoadScene(t, road, postgres);
+// A new source gets a row in `sources`, and has to pass.
+for (const source of sources) {
+  contract(`an event that ${source.title}`, (t) => {
+    const scene = () => new SourceFixture(t, source, postgres);
 
     it('waits while its subject is paused', async () => {
       const s = scene();
       const ran: string[] = [];
-      const { server } = await s.start({}, ({ id }: RoadEvent) => ran.push(id));
+      const { server } = await s.start({}, ({ id }: SourceEvent) => ran.push(id));
       const come = await s.prepare('a');
       await server.pause({ subject: s.subject });
       await come();
@@ -61,7 +61,7 @@ for (const road of roads) {
     it('waits for its turn in its lane, beside other lanes', async () => {
       const s = scene();
       const { started, handle, endAll } = heldHandler();
-      const { server } = await s.start({ lane: ({ lane }: RoadEvent) => lane, ackWaitMs: 30_000 }, handle);
+      const { server } = await s.start({ lane: ({ lane }: SourceEvent) => lane, ackWaitMs: 30_000 }, handle);
       await s.send('a1', 'a2', 'b1');
       await t.eventually(() => started.length === 2 && s.waiting(server) === 1);
       await quietFor(100);
@@ -112,7 +112,7 @@ for (const road of roads) {
     it('uses up no delivery while the event store is away', async () => {
       const s = scene();
       const ran: string[] = [];
-      const { server } = await s.start({ maxDeliveries: 1, ackWaitMs: 1_000 }, ({ id }: RoadEvent) => ran.push(id));
+      const { server } = await s.start({ maxDeliveries: 1, ackWaitMs: 1_000 }, ({ id }: SourceEvent) => ran.push(id));
       const come = await s.prepare('a');
       s.isStoreAway = true;
       await come();
@@ -152,7 +152,7 @@ for (const road of roads) {
       await closed;
       expect(started).toHaveLength(1);
       const later: string[] = [];
-      await s.start(options, ({ id }: RoadEvent) => later.push(id));
+      await s.start(options, ({ id }: SourceEvent) => later.push(id));
       await t.eventually(() => later.length === 1, { timeoutMs: 20_000 });
       expect([...started, ...later].sort()).toEqual(['a', 'b']);
       expect(s.reported).toEqual({ failures: [], undecodable: [], deadLetters: [] });
