@@ -19,6 +19,8 @@ const maxGapMs = 25;
 /** The interval of rounds while some instance holds the lease. */
 const busyIntervalMs = 20;
 const slowRoundMs = 50;
+/** A longer pause could let the lease expire. */
+const maxPauseWithLeaseMs = 250;
 const retryFailedRoundMs = 500;
 
 /** An open transaction is polled after half its age, within these limits. After `forMs` the sweep interval applies. */
@@ -158,10 +160,16 @@ export class OutboxRelay {
     const { owner } = this;
     const state = await round.inspect(owner, [...this.transactions.keys()]);
     for (const transaction of state.ended) this.transactions.delete(transaction);
+    const mayPublish = this.status === 'connected' && !this.isStopped;
+    // Renewed before the writes, which may wait for a slow disk or a replica.
+    const isRenewed =
+      mayPublish &&
+      state.lease === 'mine' &&
+      (state.leaseLeftMs >= renewBelowMs || (await round.acquireLease(owner, leaseMs)));
     if (acked.length > 0) await round.remove(acked);
     if (refusals.length > 0) await round.refuse(refusals);
 
-    if (this.status !== 'connected' || this.isStopped) {
+    if (!mayPublish) {
       if (state.lease === 'mine') await round.releaseLease(owner);
       // A short-lived process may stop before its first connection is up.
       return { lease: 'free', events: [], hasWork: this.status === 'connecting' && state.hasReadyEvents };
@@ -169,9 +177,8 @@ export class OutboxRelay {
 
     const hasReadyEvents = (await this.sweepIfDue(round)) > 0 || state.hasReadyEvents;
     if (state.lease !== 'mine' && !hasReadyEvents) return { ...idle, lease: state.lease };
-    const isLeaseFresh = state.lease === 'mine' && state.leaseLeftMs >= renewBelowMs;
-    if (state.lease === 'other' || (!isLeaseFresh && !(await round.acquireLease(owner, leaseMs))))
-      return { lease: 'other', events: [], hasWork: true };
+    const holdsLease = isRenewed || (state.lease === 'free' && (await round.acquireLease(owner, leaseMs)));
+    if (!holdsLease) return { lease: 'other', events: [], hasWork: true };
 
     const events = query.limit > 0 && query.maxBytes > 0 ? await round.read(query) : [];
     if (events.length > 0 || query.exceptRefs.length > 0)
@@ -257,10 +264,11 @@ interface RoundResult {
 const idle: RoundResult = { lease: 'free', events: [], hasWork: false };
 
 /** How long to pause after a round, even if a commit asks for the next one. */
-function getPauseMs({ events: { length: count }, isBatchFull = false }: RoundResult, tookMs: number): number {
+function getPauseMs({ events: { length: count }, lease, isBatchFull = false }: RoundResult, tookMs: number): number {
   if (count >= windowSize / 2) return 0;
   // The more commits a round has collected, the longer the next one collects: each round costs the database the same.
   const gapMs = isBatchFull ? minGapMs : Math.min(maxGapMs, minGapMs * Math.max(1, count));
   // A round that had to skip many blocked events is expensive. Pausing for as long caps the load on the database.
-  return Math.max(gapMs - tookMs, count === 0 || tookMs > slowRoundMs ? tookMs : 0);
+  const restMs = count === 0 || tookMs > slowRoundMs ? tookMs : 0;
+  return Math.max(gapMs - tookMs, lease === 'mine' ? Math.min(restMs, maxPauseWithLeaseMs) : restMs);
 }

@@ -243,6 +243,25 @@ describe('the outbox relay', () => {
     expect(sent).toEqual(['a']);
   });
 
+  it('keeps its lease while every write takes 1.5 s', async () => {
+    const { clock, table, inFlight, startRelay, add } = createWorld();
+    let untilMs = clock.nowMs() + 3_000;
+    let minLeftMs = Infinity;
+    const slow = Object.assign(Object.create(table), {
+      inspect: async () => ({ ended: [], hasReadyEvents: true, lease: 'mine', leaseLeftMs: untilMs - clock.nowMs() }),
+      acquireLease: async (_, ms) => ((untilMs = clock.nowMs() + ms), true),
+      remove: (refs) => new Promise<void>((resume) => clock.after(1_500, resume)).then(() => table['remove'](refs)),
+    });
+    startRelay((work) => work(slow));
+    for (let step = 0; step < 150; step += 1) {
+      await add(String(step));
+      await clock.advance(100);
+      for (const { done } of inFlight.splice(0)) done();
+      minLeftMs = Math.min(minLeftMs, untilMs - clock.nowMs());
+    }
+    expect(minLeftMs).toBeGreaterThan(0);
+  });
+
   it('sweeps again at once while the batch of due events is full', async () => {
     const { clock, sent, inFlight, startRelay, add } = createWorld();
     for (let n = 0; n < 1_200; n += 1) await add(String(n), { dueAtMs: 0 });
