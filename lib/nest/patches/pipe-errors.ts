@@ -1,3 +1,4 @@
+import { isOutageError } from '../../core/delivery/outage-errors.js';
 import { patchMethod } from './patch-method.js';
 
 /**
@@ -16,7 +17,10 @@ export function patchPipes(consumer: object | undefined): boolean {
   );
 }
 
-/** Which kind of pipe threw an error; undefined if no pipe did. `validation` is Nest's ValidationPipe or a subclass. */
+/**
+ * Where an error came from; undefined if no pipe threw it. `validation` is anything from Nest's ValidationPipe or a
+ * subclass, except an outage in a custom validator.
+ */
 export function getThrowingPipe(error: unknown): PipeKind | undefined {
   return isObject(error) ? thrownBy.get(error) : undefined;
 }
@@ -36,7 +40,8 @@ function recordErrors(pipe: Pipe): Pipe {
         return await pipe.transform(...args);
       } catch (thrown) {
         // Not `instanceof`: the app may run on another copy of Nest.
-        const kind = 'toValidate' in pipe && 'exceptionFactory' in pipe ? 'validation' : 'other';
+        const isValidationPipe = 'toValidate' in pipe && 'exceptionFactory' in pipe;
+        const kind = isValidationPipe && !isValidatorOutage(thrown) ? 'validation' : 'other';
         // An `exceptionFactory` may return a string, which cannot be a key of the map.
         const error = kind === 'validation' && !isObject(thrown) ? new Error(String(thrown)) : thrown;
         if (isObject(error)) thrownBy.set(error, kind);
@@ -44,6 +49,11 @@ function recordErrors(pipe: Pipe): Pipe {
       }
     },
   };
+}
+
+/** A string or an RpcException comes from `exceptionFactory`, even if it says "timeout must be a number". */
+function isValidatorOutage(thrown: unknown): boolean {
+  return isObject(thrown) && !('getError' in thrown) && isOutageError(thrown);
 }
 
 function isObject(value: unknown): value is object {

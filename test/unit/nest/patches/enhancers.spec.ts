@@ -8,9 +8,9 @@ import {
   ValidationPipe,
 } from '@nestjs/common';
 import type { CallHandler } from '@nestjs/common';
-import { Payload } from '@nestjs/microservices';
+import { Payload, RpcException } from '@nestjs/microservices';
 import { Exclude, Transform } from 'class-transformer';
-import { IsInt, IsOptional } from 'class-validator';
+import { IsInt, IsOptional, ValidateBy } from 'class-validator';
 import { EMPTY, of, takeUntil, Subject } from 'rxjs';
 import { describe, expect, it } from 'vitest';
 
@@ -32,6 +32,11 @@ class Order {
 
   @IsOptional()
   details?: object;
+
+  /** Its validator rejects with the value as the message. */
+  @IsOptional()
+  @ValidateBy({ name: 'exists', validator: { validate: async (message) => fail(new Error(message)) } })
+  customer?: string;
 }
 
 const fail = (error: unknown): never => {
@@ -73,9 +78,18 @@ describe('pipes', () => {
     ['status 500', { errorHttpStatusCode: 500 }, '{"id":"x"}'],
     ['a plain error', { exceptionFactory: () => new Error('invalid') }, '{"id":"x"}'],
     ['a string', { exceptionFactory: () => 'invalid' }, '{"id":"x"}'],
+    ['a string about a timeout', { exceptionFactory: () => 'timeout is missing' }, '{"id":"x"}'],
+    ['an RpcException about a timeout', { exceptionFactory: () => new RpcException('no timeout') }, '{"id":"x"}'],
+    ['a 400 about a timeout', { exceptionFactory: () => new BadRequestException('no timeout') }, '{"id":"x"}'],
+    ['the error of a custom validator', {}, '{"id":1,"customer":"invalid input syntax for type uuid"}'],
     ['a stack overflow', {}, `{"id":1,"details":${'{"a":'.repeat(20_000)}1${'}'.repeat(20_000)}}`],
   ])('make a failure final if ValidationPipe throws %s', async (_, options, data) => {
     expect(await outcomeWith([UsePipes(new ValidationPipe(options))], () => undefined, data)).toBe('deadLetter');
+  });
+
+  it('do not make a failure final if the database of a custom validator is down', async () => {
+    const data = '{"id":1,"customer":"Connection terminated unexpectedly"}';
+    expect(await outcomeWith([UsePipes(new ValidationPipe())], () => undefined, data)).toBe('redelivery');
   });
 
   it('keep the meaning of a RetryLaterException thrown inside ValidationPipe', async () => {
