@@ -4,7 +4,7 @@ import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 
 import { describeMachine, formatProfile, formatTables, formatVerdicts, updatePage } from './harness/report.mjs';
-import { runCase } from './harness/run-case.mjs';
+import { defaultMinutes, runCase } from './harness/run-case.mjs';
 
 const usage = `Usage: npm run bench -- [NAME...] [options]
 
@@ -13,7 +13,7 @@ Runs the cases whose name contains a NAME, such as "jetstream/" or "batch". With
   --list        print the names of the cases
   --quick       a tenth of the events and one round: shows that the cases run, not how fast
   --rounds N    run exactly N rounds per case
-  --minutes N   start no case after this time (default 7)
+  --minutes N   start no case after this time (default ${defaultMinutes}); more also extends the timeout of each case
   --profile     print where this package's process spends its CPU time
   --json FILE   write the results as JSON
   --write       replace the tables in docs/benchmarks.md`;
@@ -65,7 +65,7 @@ function parseOptions() {
     allowPositionals: true,
   });
   const rounds = values.rounds === undefined ? undefined : Number(values.rounds);
-  const minutes = Number(values.minutes ?? 7);
+  const minutes = Number(values.minutes ?? defaultMinutes);
   if (rounds !== undefined && !(Number.isInteger(rounds) && rounds > 0))
     throw new Error(`--rounds must be a positive integer, got "${values.rounds}"`);
   if (!(minutes > 0)) throw new Error(`--minutes must be a positive number, got "${values.minutes}"`);

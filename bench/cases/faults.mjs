@@ -20,7 +20,8 @@ export default [
   scenario('process-killed', 'process killed during 100 events', ['handled'], async ({ call, waitFor, kill }) => {
     await call('serve');
     await call('publish', { events: createEvents(100, { workMs: 100 }) });
-    const before = await waitFor(({ started }) => started.length >= 20);
+    await waitFor(({ started }) => started.length >= 20);
+    const before = await call('freeze');
     await kill();
     await call('serve');
     const count = ({ handled }) => new Set([...before.handled, ...handled]).size;

@@ -3,6 +3,8 @@ import { Environment } from './environment.mjs';
 /** The contestant that every row is about. */
 export const own = 'nestjs-stan';
 
+export const defaultMinutes = 7;
+
 const [minRounds, maxRounds] = [3, 15];
 const defaultSeconds = 11;
 
@@ -11,7 +13,8 @@ const defaultSeconds = 11;
  * part of the result. See ../README.md for the fields of a case.
  */
 export async function runCase(benchCase, options) {
-  const { name, title, rows, timeoutSeconds = 90 } = benchCase;
+  const { name, title, rows } = benchCase;
+  const timeoutSeconds = (benchCase.timeoutSeconds ?? 90) * Math.max(1, options.minutes / defaultMinutes);
   const startedAt = performance.now();
   const contestants = new Set([own, ...rows.flatMap(({ baseline }) => baseline ?? [])]);
   const samples = new Map([...contestants].map((contestant) => [contestant, []]));

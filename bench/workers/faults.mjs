@@ -5,6 +5,7 @@ import { loadClient } from '../clients/index.mjs';
 const [started, handled] = [[], []];
 let failedCount = 0;
 let publishing;
+let isFrozen = false;
 
 /** Starts a service with an ack wait of 2 s and otherwise default options. */
 export async function serve({ client, broker, subject }) {
@@ -14,6 +15,7 @@ export async function serve({ client, broker, subject }) {
     const isFirst = !started.includes(id);
     started.push(id);
     await sleep(workMs);
+    if (isFrozen) await new Promise(() => undefined);
     if (failsOnce && isFirst) throw new Error('the first attempt fails on purpose');
     handled.push(id);
   });
@@ -21,6 +23,12 @@ export async function serve({ client, broker, subject }) {
 
 export function getProgress() {
   return { started, handled };
+}
+
+/** Keeps handlers from finishing, so that the progress is still exact when the process is killed. */
+export function freeze() {
+  isFrozen = true;
+  return getProgress();
 }
 
 /** Publishes 50 events at a time. Returns once `returnAfter` events are settled, and continues in the background. */
