@@ -26,9 +26,9 @@ it.skipIf(natsServerDelaySupport() !== 'durable')(
     cleanUpAfterTest(() => operator.close());
     const request = (subject, body = {}) =>
       eventually(async () => {
-        const reply = (
-          await operator.request(`$JS.API.${subject}`, JSON.stringify(body), { timeout: 2_000 })
-        ).json<any>();
+        const reply = JSON.parse(
+          (await operator.request(`$JS.API.${subject}`, JSON.stringify(body), { timeout: 2_000 })).string(),
+        );
         expect(reply.error).toBeUndefined();
         return reply;
       }, patiently);
@@ -56,16 +56,19 @@ it.skipIf(natsServerDelaySupport() !== 'durable')(
         emits.push(
           client.emitAsync(subject, id, options).then(
             () => acknowledged.push(id),
-            (error) => rejections.push(error.message),
+            (error: unknown) => rejections.push(String(error)),
           ),
         );
-        // A plain source resumes at the time of the target's last event, so other traffic makes it skip due events.
-        if (!operator.isClosed()) operator.publish(subject, '"traffic"');
       }
     };
-    emitPair();
-    await Promise.all(emits);
+    for (const subject of Object.values(subjects)) await client.emitAsync(subject, 'unused', { delayMs: 3_600_000 });
     expect((await request('STREAM.INFO.later')).config.num_replicas).toBe(3);
+    // A plain source that has copied nothing yet resumes at the time of the target's last event. So the first events fall
+    // due during an election, among other traffic.
+    const traffic = setInterval(() => Object.values(subjects).forEach((one) => operator.publish(one, '"traffic"')), 50);
+    cleanUpAfterTest(() => clearInterval(traffic));
+    upTo(5).forEach(emitPair);
+    await Promise.all(Object.values(subjects).map((stream) => request(`STREAM.LEADER.STEPDOWN.${stream}`)));
     const emitting = setInterval(emitPair, 100);
     cleanUpAfterTest(() => clearInterval(emitting));
 
@@ -92,6 +95,7 @@ it.skipIf(natsServerDelaySupport() !== 'durable')(
     }
     await quietFor(1_000);
     clearInterval(emitting);
+    clearInterval(traffic);
     await Promise.all(emits);
 
     const findUndelivered = () => acknowledged.filter((id) => !sequencesById.has(id));

@@ -51,7 +51,7 @@ async function connectOperator(url, login = {}) {
   const connection = await connect({ servers: url, ...login });
   cleanUpAfterTest(() => connection.close());
   const request = async (subject, body = {}) =>
-    (await connection.request(`$JS.API.${subject}`, JSON.stringify(body), { timeout: 10_000 })).json<any>();
+    JSON.parse((await connection.request(`$JS.API.${subject}`, JSON.stringify(body), { timeout: 10_000 })).string());
   const change = async (subject, body = {}) => expect((await request(subject, body)).error).toBeUndefined();
   const info = (stream) => request(`STREAM.INFO.${stream}`);
   return {
@@ -233,9 +233,9 @@ contract(
         await operator.add({ name: root, subjects: [`${root}.*.>`], max_msg_size: 2_000 });
         const client = await t.client();
         const options = { id: 'a b.c', delayMs: 0, ttlMs: hourMs, headers: { tenant: 'de' } };
-        const error = await client.emitAsync(subject, 'x'.repeat(2_000), options).catch((thrown) => thrown);
+        const error = await client.emitAsync(subject, 'x'.repeat(2_000), options).catch((thrown: unknown) => thrown);
         expect(error).toMatchObject({ code: 'STAN_PUBLISH_REFUSED', retryable: false, mayBeStored: false });
-        const excess = Number(/up to (\d+) bytes.*max_msg_size/.exec(error.message)![1]) - 2_000;
+        const excess = Number(/up to (\d+) bytes.*max_msg_size/.exec((error as Error).message)![1]) - 2_000;
         await client.emitAsync(subject, 'x'.repeat(2_000 - excess), options);
         await advanceUntil(async () => (await operator.info(root)).state.messages === 1);
       });
@@ -317,6 +317,17 @@ contract(
         expect(wasCancelled).not.toContain(true);
         const expected = [...ids, ...replaced.map((id) => `new ${id}`)];
         await advanceUntil(() => expect(seen.toSorted()).toEqual(expected.toSorted()));
+      });
+
+      it('neither cancels nor replaces an event that is due, even if the server has not fired it yet', async () => {
+        const { subject } = await setUp();
+        const { seen } = await subscribe(subject);
+        const client = await t.client();
+        await client.emitAsync(subject, 'due', { id: 'a', at: new Date(0) });
+        expect(await client.cancel(subject, 'a')).toBe(false);
+        await client.emitAsync(subject, 'old', { id: 'b', at: new Date(0) });
+        await client.emitAsync(subject, 'new', { id: 'b', at: new Date(0) });
+        await advanceUntil(() => expect(seen).toEqual(['due', 'old', 'new']));
       });
 
       it('keeps exactly one event when two clients replace the same id at once', async () => {
