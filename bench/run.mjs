@@ -4,7 +4,7 @@ import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 
 import { describeMachine, formatProfile, formatTables, formatVerdicts, updatePage } from './harness/report.mjs';
-import { defaultMinutes, runCase } from './harness/run-case.mjs';
+import { defaultMinutes, defaultSeconds, runCase } from './harness/run-case.mjs';
 
 const usage = `Usage: npm run bench -- [NAME...] [options]
 
@@ -40,9 +40,9 @@ async function main() {
   const results = [];
   for (const benchCase of cases) {
     const elapsedSeconds = (performance.now() - startedAt) / 1_000;
-    // A slow machine gets fewer rounds before it loses cases.
     const secondsLeft = options.minutes * 60 - elapsedSeconds;
-    const result = await runCase(benchCase, { ...options, secondsLeft, casesLeft: cases.length - results.length });
+    const secondsPlanned = cases.slice(results.length).reduce((sum, { seconds = defaultSeconds }) => sum + seconds, 0);
+    const result = await runCase(benchCase, { ...options, secondsLeft, secondsPlanned });
     results.push(result);
     console.error(`${benchCase.name}: ${result.seconds.toFixed(0)} s`);
     for (const line of [...result.errors, ...formatVerdicts([result])]) console.error(`  ${line}`);

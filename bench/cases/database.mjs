@@ -13,9 +13,9 @@ export default ['stan', 'jetstream'].flatMap((kind) => [
     ],
     seconds: 20,
     setup: ingest(kind, 'postgres', {
-      [own]: ['batch', 30_000],
-      [perEvent]: ['inbox', 2_000],
-      'raw batching consumer': ['rawBatch', 30_000],
+      [own]: ['batch', 20_000],
+      [perEvent]: ['inbox', 1_200],
+      'raw batching consumer': ['rawBatch', 20_000],
     }),
   },
   {
@@ -23,14 +23,17 @@ export default ['stan', 'jetstream'].flatMap((kind) => [
     title: 'exactly once into MongoDB with `StanBatch`',
     rows: [{ metric: 'perSecond', baseline: perEvent, atLeast: 5 }],
     seconds: 14,
-    setup: ingest(kind, 'mongodb', { [own]: ['batch', 10_000], [perEvent]: ['inbox', 1_000] }),
+    // The database is the limit, so one broker is enough for the default run.
+    onlyByName: kind === 'stan',
+    setup: ingest(kind, 'mongodb', { [own]: ['batch', 6_000], [perEvent]: ['inbox', 600] }),
   },
   {
     name: `${kind}/postgres/inbox`,
     title: '`inbox` on Postgres, one event per transaction',
     rows: [{ metric: 'perSecond', baseline: 'raw consumer', atLeast: 0.9 }],
     seconds: 14,
-    setup: ingest(kind, 'postgres', { [own]: ['inbox', 2_000], 'raw consumer': ['rawInbox', 2_000] }),
+    onlyByName: kind === 'stan',
+    setup: ingest(kind, 'postgres', { [own]: ['inbox', 1_200], 'raw consumer': ['rawInbox', 1_200] }),
   },
 ]);
 

@@ -13,14 +13,14 @@ export default [
       title: 'async handler with `ValidationPipe`',
       rows: enhanced,
       seconds: 14,
-      setup: deliver(kind, 'pipe', 25_000),
+      setup: deliver(kind, 'pipe', 16_000),
     },
     {
       name: `${kind}/handler/guard`,
       title: 'the same with a guard and an interceptor',
       rows: enhanced,
       seconds: 14,
-      setup: deliver(kind, 'guard', 20_000),
+      setup: deliver(kind, 'guard', 12_000),
     },
   ]),
   {
@@ -33,7 +33,7 @@ export default [
     name: 'stan/handler/class',
     title: 'contract with a class-validator class',
     rows: [{ metric: 'cpuMicros', baseline: 'raw client', atMost: 1 }],
-    setup: deliver('stan', 'class', 40_000),
+    setup: deliver('stan', 'class', 30_000),
   },
   {
     name: 'stan/handler/lanes',

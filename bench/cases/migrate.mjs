@@ -13,6 +13,7 @@ export default [100_000, 500_000].map((fullCount) => ({
   title: `\`migrate copy\` of ${fullCount.toLocaleString('en-US')} events`,
   rows: [{ metric: 'perSecond' }, { metric: 'megabytes' }],
   rounds: 1,
+  seconds: fullCount / 35_000,
   warmUp: false,
   async setup(env) {
     const [source, target] = [await env.broker('stan'), await env.broker('jetstream')];

@@ -50,6 +50,7 @@ export default [
     title: 'memory of a pending publish, without its payload',
     rows: [{ metric: 'bytes', atMost: 500 }],
     rounds: 1,
+    seconds: 3,
     async setup(env) {
       const broker = await env.broker('stan', { maxEvents: 1_000 });
       const args = { subject: await broker.createSubject(), count: env.count(100_000), event: createEvent('128 B') };
@@ -61,6 +62,7 @@ export default [
     title: 'memory of a subscription',
     rows: [{ metric: 'bytes', atMost: 20_000 }],
     rounds: 1,
+    seconds: 3,
     async setup(env) {
       const broker = await env.broker('stan');
       const subjects = await Promise.all(Array.from({ length: env.count(1_000) }, broker.createSubject));

@@ -5,8 +5,8 @@ export const own = 'nestjs-stan';
 
 export const defaultMinutes = 7;
 
-const [minRounds, maxRounds] = [3, 15];
-const defaultSeconds = 11;
+export const defaultSeconds = 11;
+const maxRounds = 15;
 
 /**
  * Runs one case on servers and processes of its own. Never rejects: a contestant that fails is dropped, and the error is
@@ -43,8 +43,10 @@ export async function runCase(benchCase, options) {
 
 async function runRounds(benchCase, env, options, { samples, errors }) {
   const { seconds = defaultSeconds, warmUp = true } = benchCase;
-  const fairShare = (options.secondsLeft / options.casesLeft) * (seconds / defaultSeconds);
-  const deadline = performance.now() + Math.min(seconds, fairShare) * 1_000;
+  // A run that is behind schedule gets fewer rounds before it loses cases.
+  const share = Math.min(1, options.secondsLeft / options.secondsPlanned);
+  const minRounds = share < 0.7 ? 1 : 3;
+  const deadline = performance.now() + seconds * share * 1_000;
   const fixedRounds = benchCase.rounds ?? options.rounds ?? (options.quick ? 1 : undefined);
   const run = await benchCase.setup(env);
   let contestants = [...samples.keys()];
