@@ -149,6 +149,7 @@ export type {
 export { StanOutbox } from './nest/stan-outbox.js';
 export type {
   NewOutboxEvent,
+  OutboxCallQueue,
   OutboxEvent,
   OutboxQuery,
   OutboxRefusal,

@@ -13,16 +13,32 @@ export interface OutboxStore<Tx = unknown> {
    * @returns a handle of the transaction for {@link OutboxRound.inspect}, or `undefined` if the store itself reports the commit
    * @throws NoTransactionError (STAN_NO_TRANSACTION) if `tx` is not an open transaction
    */
-  add(tx: Tx, event: NewOutboxEvent): Promise<unknown>;
+  add(tx: Tx, event: NewOutboxEvent, queue?: OutboxCallQueue): Promise<unknown>;
 
   /** Deletes a delayed event in the transaction. Resolves with false if there is none, or the relay has taken it. */
-  cancel(tx: Tx, subject: string, id: string): Promise<boolean>;
+  cancel(tx: Tx, subject: string, id: string, queue?: OutboxCallQueue): Promise<boolean>;
+
+  /**
+   * Returns an object for the transaction that `tx` stands for at this moment, if `tx` can stand for several. A queued call
+   * is rejected if that has changed by its turn. Without this method, or with `undefined`, `tx` itself is used.
+   */
+  identify?(tx: Tx): unknown;
 
   /** Runs one round of the relay. If it rejects, the relay repeats all writes of the round. */
   round<T>(work: (round: OutboxRound) => Promise<T>): Promise<T>;
 
   /** @param now - milliseconds since 1970 */
   stats(now: number): Promise<OutboxStats>;
+}
+
+/**
+ * Shared by overlapping calls on one transaction, which run one after the other. The app may roll back while some still
+ * wait, and those must not write in the connection's next transaction.
+ * @publicApi
+ */
+export interface OutboxCallQueue {
+  /** For the store to set: the database's id of the transaction in which the previous call ran. */
+  transactionId?: string;
 }
 
 /**

@@ -2,12 +2,13 @@ import type { OnApplicationBootstrap, OnModuleDestroy } from '@nestjs/common';
 import { AsyncResource } from 'node:async_hooks';
 import type { Subscription } from 'rxjs';
 
+import { NoTransactionError } from '../core/errors/delivery.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { InvalidHeadersError, PayloadTooLargeError } from '../core/errors/publish.js';
 import type { StanEventStore } from '../core/event-store.js';
 import { isObject } from '../core/options/rules.js';
 import { isEventStore } from '../core/options/server-and-client.js';
-import type { NewOutboxEvent, OutboxStats, OutboxStore } from '../core/outbox-store.js';
+import type { NewOutboxEvent, OutboxCallQueue, OutboxStats, OutboxStore } from '../core/outbox-store.js';
 import { OutboxMonitor } from '../core/outbox/outbox-monitor.js';
 import { OutboxRelay } from '../core/outbox/relay.js';
 import type { StanEmitOptions } from '../core/payload/headers.js';
@@ -29,7 +30,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
 {
   private readonly logger = new SafeLogger(StanOutbox.name);
   /** The last pending call on each transaction. */
-  private readonly lastCalls = new WeakMap<object, Promise<unknown>>();
+  private readonly lastCalls = new WeakMap<object, { readonly call: Promise<unknown>; readonly queue: OutboxCallQueue }>();
   /** The first `add()` may open the outbox. In its async context, nestjs-cls would join the app's transaction. */
   private readonly startContext = new AsyncResource(StanOutbox.name);
   private opening: Promise<OpenOutbox> | undefined;
@@ -58,10 +59,11 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     const encoding = this.encode(subject, data, options);
     // It is awaited only after earlier calls, and must not count as unhandled until then.
     encoding.catch(() => undefined);
-    return this.inCallOrder(tx, async () => {
+    return this.inCallOrder(tx, async (queue, assertSameTransaction) => {
       const event = await encoding;
       const { store, relay } = await this.open();
-      const transaction = await store.add(tx, event);
+      assertSameTransaction(event.subject);
+      const transaction = await store.add(tx, event, queue);
       if (transaction !== undefined) relay.watch(transaction);
       return { id: event.id };
     });
@@ -77,7 +79,11 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     const name = assertPattern(subject);
     assertCancelable(name, id, false);
     assertIndexable(name, 'id', id);
-    return this.inCallOrder(tx, async () => (await this.open()).store.cancel(tx, name, id));
+    return this.inCallOrder(tx, async (queue, assertSameTransaction) => {
+      const { store } = await this.open();
+      assertSameTransaction(name);
+      return store.cancel(tx, name, id, queue);
+    });
   }
 
   /** Counts the committed events of all instances of the service. Rejects if the database does. */
@@ -158,13 +164,22 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
    * Runs concurrent calls on one transaction one after the other, as in `Promise.all()`. Calls that are queued behind a failed
    * one fail with it: the app is rolling back by then, and their statements could end up in the connection's next transaction.
    */
-  private inCallOrder<T>(tx: Tx, work: () => Promise<T>): Promise<T> {
-    if (!isObject(tx)) return work();
-    const previous = this.lastCalls.get(tx);
-    const call: Promise<T> = (previous === undefined ? work() : previous.then(work)).finally(() => {
-      if (this.lastCalls.get(tx) === call) this.lastCalls.delete(tx);
+  private inCallOrder<T>(tx: Tx, work: (queue: OutboxCallQueue, assertSameTransaction: (subject: string) => void) => Promise<T>): Promise<T> {
+    const store = this.opened?.store;
+    const identify = (): unknown => store?.identify?.(tx) ?? tx;
+    const identity = identify();
+    const assertSameTransaction = (subject: string): void => {
+      if (identify() !== identity) throw new NoTransactionError(subject, { outboxTx: { received: tx } });
+    };
+    // A Knex transaction is a function.
+    if (!isObject(identity) && typeof identity !== 'function') return work({}, assertSameTransaction);
+    const previous = this.lastCalls.get(identity);
+    const queue = previous?.queue ?? {};
+    const run = (): Promise<T> => work(queue, assertSameTransaction);
+    const call: Promise<T> = (previous === undefined ? run() : previous.call.then(run)).finally(() => {
+      if (this.lastCalls.get(identity)?.call === call) this.lastCalls.delete(identity);
     });
-    this.lastCalls.set(tx, call);
+    this.lastCalls.set(identity, { call, queue });
     return call;
   }
 

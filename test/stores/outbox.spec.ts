@@ -13,7 +13,7 @@ import { usePostgres } from '../support/postgres/use-postgres.js';
 import { runCommand } from '../support/run-command.js';
 import { startServiceApp } from '../support/service-app.js';
 import { testIo } from '../support/test-io.js';
-import { eventually } from '../support/wait.js';
+import { eventually, latch } from '../support/wait.js';
 
 const noTransaction = {
   code: 'STAN_NO_TRANSACTION',
@@ -61,6 +61,19 @@ describe('the outbox on Postgres', () => {
       await expect(outbox.cancel(tx, 'orders', 'delayed')).rejects.toMatchObject(noTransaction);
     }
     expect(await outbox.stats(Date.now())).toMatchObject({ waiting: 0, later: 1 });
+  });
+
+  it("does not repeat a write in the connection's next transaction", async () => {
+    const outbox = await open(createStore());
+    const client = await connect();
+    await client.query('BEGIN');
+    // The first attempt only assigns the transaction's id.
+    const added = outbox.add(client, createEvent('rolled-back'));
+    const restarted = client.query('ROLLBACK; BEGIN; SELECT txid_current()');
+    await expect(added).rejects.toMatchObject(noTransaction);
+    await restarted;
+    await client.query('COMMIT');
+    expect(await readIds(outbox)).toEqual([]);
   });
 
   it('does not make add() wait for another transaction, and numbers by commit under SERIALIZABLE', async () => {
@@ -163,6 +176,10 @@ describe('the outbox on Postgres', () => {
       store: createStore({ schema, sweepMs: 3_600_000 }),
       flags: ['--database', postgres.url, '--schema', schema],
       ownTransaction: (work) => fromPg(postgres.pool).transaction(work),
+      openSession: async () => {
+        const tx = await connect();
+        return { tx, begin: () => tx.query('BEGIN'), restart: () => tx.query('ROLLBACK; BEGIN; SELECT txid_current()'), commit: () => tx.query('COMMIT') };
+      },
     };
   });
 });
@@ -199,12 +216,18 @@ describeWithMongo('the outbox on MongoDB', () => {
       store: new MongoEventStore(fromMongo(mongo.client, name), { sweepMs: 3_600_000 }),
       flags: ['--database', `${mongo.server.url}${name}`],
       ownTransaction: (work) => mongo.client.withSession((session) => session.withTransaction(work)),
+      openSession: async () => {
+        const tx = mongo.client.startSession();
+        cleanUpAfterTest(() => tx.endSession());
+        const begin = () => tx.startTransaction();
+        return { tx, begin, restart: () => tx.abortTransaction().then(begin), commit: () => tx.commitTransaction() };
+      },
     };
   });
 });
 
 function worksEndToEnd(
-  create: () => { store: StanEventStore; flags: string[]; ownTransaction: (work) => Promise<unknown> },
+  create: () => { store: StanEventStore; flags: string[]; ownTransaction: (work) => Promise<unknown>; openSession: () => Promise<{ tx; begin; restart; commit }> },
 ): void {
   /** One refused event that blocks another, one of another service with the same id, and a delayed one. */
   async function fill() {
@@ -293,6 +316,25 @@ function worksEndToEnd(
           await eventually(async () => (await app.get(StanOutbox).stats()).waiting === 0, { timeoutMs: 30_000 });
           expect(await t.broker.facts.storedCount(subject)).toBe(count);
         }
+      });
+
+      it("rejects a call that was still queued at the rollback, instead of writing in the connection's next transaction", async () => {
+        const { store, openSession } = create();
+        const restarted = latch();
+        const serialize = async ({ data }) => (data === 'queued' && (await restarted.promise), JSON.stringify(data));
+        const options = { service: 'orders', store, outbox: true, serializer: { serialize } };
+        const { app } = await startServiceApp(t.broker, { options });
+        const [outbox, subject] = [app.get(StanOutbox), fresh('order')];
+        const { tx, begin, restart, commit } = await openSession();
+        await begin();
+        const [first, queued] = ['first', 'queued'].map((data) => outbox.add(tx, subject, data, { delayMs: 3_600_000 }));
+        await first;
+        await restart();
+        restarted.open();
+        await expect(queued).rejects.toMatchObject(noTransaction);
+        await outbox.add(tx, subject, 'next', { delayMs: 3_600_000 });
+        await commit();
+        expect(await outbox.stats()).toMatchObject({ later: 1 });
       });
 
       it('publishes each event once while several writers commit', async () => {

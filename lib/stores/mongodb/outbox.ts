@@ -42,14 +42,15 @@ export class MongoOutbox<Session> implements OutboxStore<Session> {
   async add(tx: Session, event: NewOutboxEvent): Promise<TransactionHandle | undefined> {
     const { subject, id, key, headerText, payload, ttlMs, addedAtMs, dueAtMs } = event;
     const { service } = this.setup;
+    const transaction = this.identify(tx);
     const { events, keys } = await this.getCollections();
-    const session = assertInTransaction(tx, subject);
+    const session = assertInTransaction(tx, transaction, subject);
     const position = key === undefined ? addedAtMs * 1_000 : await takePosition(keys, { service, key }, session);
     const identity = { service, subject, id, isDelayed: dueAtMs !== undefined };
     const content = { headerText, payload, bytes: payload.length, ttlMs: ttlMs ?? null, addedAtMs, position };
     const state = { key: key ?? null, dueAtMs: dueAtMs ?? null, refusals: 0, error: null };
-    // If the transaction has ended meanwhile, the driver would write outside of it.
-    assertInTransaction(tx, subject);
+    // If the transaction has ended meanwhile, the driver would write outside of it, or in the session's next one.
+    assertInTransaction(tx, transaction, subject);
     if (identity.isDelayed) {
       const change = { $set: { ...content, ...state }, $setOnInsert: { _id: randomUUID() } };
       await events.updateOne(identity, change, { session, upsert: true }).catch(loseRace);
@@ -61,10 +62,15 @@ export class MongoOutbox<Session> implements OutboxStore<Session> {
   }
 
   async cancel(tx: Session, subject: string, id: string): Promise<boolean> {
+    const transaction = this.identify(tx);
     const { events } = await this.getCollections();
-    const session = assertInTransaction(tx, subject);
+    const session = assertInTransaction(tx, transaction, subject);
     const filter = { service: this.setup.service, subject, id, isDelayed: true };
     return (await events.deleteOne(filter, { session })).deletedCount > 0;
+  }
+
+  identify(tx: Session): unknown {
+    return (tx as Partial<MongoSession> | null | undefined)?.transaction;
   }
 
   async round<T>(work: (round: OutboxRound) => Promise<T>): Promise<T> {
@@ -103,8 +109,9 @@ interface MongoOutboxSetup<Session> {
 const unauthorized = 13;
 const keyLifetimeSeconds = 86_400;
 
-function assertInTransaction(tx: unknown, subject: string): MongoSession {
-  if ((tx as Partial<MongoSession> | null | undefined)?.inTransaction?.() === true) return tx as MongoSession;
+function assertInTransaction(tx: unknown, transaction: unknown, subject: string): MongoSession {
+  const session = tx as Partial<MongoSession> | null | undefined;
+  if (session?.inTransaction?.() === true && session.transaction === transaction) return tx as MongoSession;
   throw new NoTransactionError(subject, { outboxTx: { received: tx } });
 }
 

@@ -1,6 +1,6 @@
 import { NoTransactionError } from '../../core/errors/delivery.js';
-import type { NewOutboxEvent, OutboxRound, OutboxStats, OutboxStore } from '../../core/outbox-store.js';
-import type { SqlRow, StanSql } from './adapters.js';
+import type { NewOutboxEvent, OutboxCallQueue, OutboxRound, OutboxStats, OutboxStore } from '../../core/outbox-store.js';
+import type { StanSql } from './adapters.js';
 import { quoted } from './migrations.js';
 import { PostgresOutboxRound } from './outbox-round.js';
 import { isDelayed, keyBuckets, keyBucketsSetting, prepareOutboxTables } from './outbox-tables.js';
@@ -26,37 +26,45 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
     if (migrate !== 'off') await prepareOutboxTables(this.sql, schema, migrate === 'auto');
   }
 
-  async add(tx: Tx, event: NewOutboxEvent): Promise<string | undefined> {
+  async add(tx: Tx, event: NewOutboxEvent, queue: OutboxCallQueue = {}): Promise<string | undefined> {
     const { subject, id, key, headerText, payload, ttlMs, addedAtMs, dueAtMs } = event;
     const replace = `ON CONFLICT (service, subject, id) WHERE ${isDelayed} DO UPDATE SET headers = EXCLUDED.headers,
       payload = EXCLUDED.payload, ttl_ms = EXCLUDED.ttl_ms, added_at = EXCLUDED.added_at, due_at = EXCLUDED.due_at`;
-    const row = await this.queryInTransaction(
+    await this.writeInTransaction(
       tx,
       subject,
-      `INSERT INTO ${this.schema}.outbox (service, subject, id, key, headers, payload, ttl_ms, added_at, due_at)
+      queue,
+      `WITH added AS (INSERT INTO ${this.schema}.outbox (service, subject, id, key, headers, payload, ttl_ms, added_at, due_at)
          SELECT CAST($1 AS text), CAST($2 AS text), CAST($3 AS text), CAST($4 AS text), CAST($5 AS text), CAST($6 AS bytea),
                 CAST($7 AS bigint), CAST($8 AS bigint), CAST($9 AS bigint)
-          WHERE ${hasTransactionId} ${dueAtMs === undefined ? '' : replace}
-       RETURNING CAST(txid_current() AS text) AS transaction_id, set_config('${keyBucketsSetting}',
-         CAST(${keyBuckets} | COALESCE(CAST(1 AS bigint) << (hashtext(key) & 63), 0) AS text), true) AS buckets`,
+          WHERE ${isOpen(10)} ${dueAtMs === undefined ? '' : replace}
+       RETURNING set_config('${keyBucketsSetting}',
+         CAST(${keyBuckets} | COALESCE(CAST(1 AS bigint) << (hashtext(key) & 63), 0) AS text), true) AS buckets)
+       SELECT count(*) AS opened, count(buckets) AS added, ${transactionIdColumn} FROM added`,
       [this.service, subject, id, key ?? null, headerText, payload, ttlMs ?? null, addedAtMs, dueAtMs ?? null],
     );
     if (dueAtMs !== undefined) return undefined;
     this.onAdded(tx);
-    return String(getCells(row)[0]);
+    return queue.transactionId;
   }
 
-  async cancel(tx: Tx, subject: string, id: string): Promise<boolean> {
-    const row = await this.queryInTransaction(
+  async cancel(tx: Tx, subject: string, id: string, queue: OutboxCallQueue = {}): Promise<boolean> {
+    const count = await this.writeInTransaction(
       tx,
       subject,
-      `WITH open AS MATERIALIZED (SELECT 1 WHERE ${hasTransactionId}), deleted AS (
+      queue,
+      `WITH open AS MATERIALIZED (SELECT 1 WHERE ${isOpen(4)}), deleted AS (
          DELETE FROM ${this.schema}.outbox
           WHERE service = $1 AND subject = $2 AND id = $3 AND ${isDelayed} AND EXISTS (SELECT 1 FROM open) RETURNING 1)
-       SELECT (SELECT count(*) FROM deleted) AS deleted FROM open`,
+       SELECT count(*) AS opened, (SELECT count(*) FROM deleted) AS deleted, ${transactionIdColumn} FROM open`,
       [this.service, subject, id],
     );
-    return Number(getCells(row)[0]) > 0;
+    return count > 0;
+  }
+
+  /** An injected `EntityManager` of MikroORM stands for the transaction of each request that uses it. */
+  identify(tx: Tx): unknown {
+    return (tx as { getTransactionContext?: () => unknown } | null | undefined)?.getTransactionContext?.();
   }
 
   round<T>(work: (round: OutboxRound) => Promise<T>): Promise<T> {
@@ -73,21 +81,43 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
   }
 
   /**
-   * Runs a statement that does nothing and returns no row unless its transaction already has an id. A transaction that has not
-   * written yet is given one, and the statement is repeated. On a pool the id is gone by then, since each statement commits.
+   * Runs a write with the condition `isOpen()`, and returns its row count. A transaction that has not written yet gets its id
+   * from the first attempt, and the write is repeated under that id. On a pool, or after a rollback, the id is gone by then.
+   * @param text - returns whether the condition held, the row count, and `txid_current()`
    */
-  private async queryInTransaction(tx: Tx, subject: string, text: string, values: readonly unknown[]): Promise<SqlRow> {
+  private async writeInTransaction(
+    tx: Tx,
+    subject: string,
+    queue: OutboxCallQueue,
+    text: string,
+    values: readonly unknown[],
+  ): Promise<number> {
     if (tx === undefined || tx === null) throw new NoTransactionError(subject, { outboxTx: { received: tx } });
-    const [first] = await this.sql.query(tx, text, values);
-    if (first !== undefined) return first;
-    await this.sql.query(tx, 'SELECT CAST(txid_current() AS text) AS transaction_id', []);
-    const [second] = await this.sql.query(tx, text, values);
-    if (second === undefined) throw new NoTransactionError(subject, { outboxTx: { received: tx } });
-    return second;
+    let requiredId: string | null = null;
+    for (let attempt = 0; attempt < 2; attempt += 1) {
+      const [row = {}] = await this.sql.query(tx, text, [...values, requiredId, queue.transactionId ?? null]);
+      const [opened, count, transactionId] = getCells(row);
+      requiredId = String(transactionId);
+      if (Number(opened) === 0) continue;
+      queue.transactionId = requiredId;
+      return Number(count);
+    }
+    throw new NoTransactionError(subject, { outboxTx: { received: tx } });
   }
 }
 
-const hasTransactionId = 'txid_current_if_assigned() IS NOT NULL';
+/**
+ * Whether the transaction has an id, which equals parameter `first` unless that is null. The next parameter is the transaction
+ * of the previous queued call: if that was rolled back, the connection is in somebody else's transaction now.
+ */
+function isOpen(first: number): string {
+  const toId = (number: number): string => `CAST(CAST($${number} AS text) AS bigint)`;
+  return `txid_current_if_assigned() = COALESCE(${toId(first)}, txid_current_if_assigned())
+    AND txid_status(${toId(first + 1)}) IS DISTINCT FROM 'aborted'`;
+}
+
+/** Selected next to an aggregate, so that the id is assigned only after `isOpen()` has been evaluated. */
+const transactionIdColumn = 'CAST(txid_current() AS text) AS transaction_id';
 
 const isLater = 'error IS NULL AND due_at IS NOT NULL AND due_at > CAST($1 AS bigint)';
 

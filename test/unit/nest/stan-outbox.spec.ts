@@ -104,6 +104,18 @@ describe('StanOutbox', () => {
     expect(emitted('orders')).toEqual([1, 20, 40, 41]);
   });
 
+  it('keeps the order of concurrent calls on a transaction that is a function, as in Knex', async () => {
+    const serialize = async ({ data }) => {
+      for (let tick = data; tick < 50; tick += 1) await Promise.resolve();
+      return String(data);
+    };
+    const { outbox, harness, emitted } = await start({ serializer: { serialize } });
+    const tx = () => undefined;
+    await Promise.all([1, 20, 40].map((n) => outbox.add(tx, 'orders', n, { key: 'k' })));
+    await harness.settle();
+    expect(emitted('orders')).toEqual([1, 20, 40]);
+  });
+
   it('stores the trace of add(), and publishes within it', async () => {
     const traces = recordTraces();
     const { add, harness } = await start({ telemetry: openTelemetry({ meterProvider: metrics.getMeterProvider() }) });
