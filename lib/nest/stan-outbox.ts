@@ -30,7 +30,10 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
 {
   private readonly logger = new SafeLogger(StanOutbox.name);
   /** The last pending call on each transaction. */
-  private readonly lastCalls = new WeakMap<object, { readonly call: Promise<unknown>; readonly queue: OutboxCallQueue }>();
+  private readonly lastCalls = new WeakMap<
+    object,
+    { readonly call: Promise<unknown>; readonly queue: OutboxCallQueue }
+  >();
   /** The first `add()` may open the outbox. In its async context, nestjs-cls would join the app's transaction. */
   private readonly startContext = new AsyncResource(StanOutbox.name);
   private opening: Promise<OpenOutbox> | undefined;
@@ -164,7 +167,10 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
    * Runs concurrent calls on one transaction one after the other, as in `Promise.all()`. Calls that are queued behind a failed
    * one fail with it: the app is rolling back by then, and their statements could end up in the connection's next transaction.
    */
-  private inCallOrder<T>(tx: Tx, work: (queue: OutboxCallQueue, assertSameTransaction: (subject: string) => void) => Promise<T>): Promise<T> {
+  private inCallOrder<T>(
+    tx: Tx,
+    work: (queue: OutboxCallQueue, assertSameTransaction: (subject: string) => void) => Promise<T>,
+  ): Promise<T> {
     const store = this.opened?.store;
     const identify = (): unknown => store?.identify?.(tx) ?? tx;
     const identity = identify();

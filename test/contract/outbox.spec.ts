@@ -2,6 +2,7 @@ import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import type { StanContext, StanServiceOptions } from 'nestjs-stan';
 import { StanModule, StanOutbox } from 'nestjs-stan';
+import { openTelemetry } from 'nestjs-stan/opentelemetry';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../support/cleanup.js';
@@ -71,6 +72,20 @@ contract(
       expect(await store.transaction((tx) => outbox.cancel(tx, subject, 'b'))).toBe(false);
       await eventually(async () => expect(await outbox.stats()).toEqual(empty), patient);
     });
+
+    it.each([false, true])(
+      'publishes a delayed event again whose id was used before (telemetry: %s)',
+      async (isObserved) => {
+        const subject = fresh('poll');
+        const { add } = await start(isObserved ? { telemetry: openTelemetry() } : {});
+        const received = await listen(subject);
+        for (const round of [1, 2]) {
+          await add(subject, round, { id: 'timer', delayMs: 10 });
+          await eventually(() => received.length === round, patient);
+        }
+        expect(received).toEqual([1, 2].map((data) => ({ data, headers: { id: 'timer' } })));
+      },
+    );
 
     it('stays ready while the broker is unreachable, and publishes everything in order afterwards', async () => {
       const subject = fresh('order');

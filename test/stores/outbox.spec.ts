@@ -178,7 +178,12 @@ describe('the outbox on Postgres', () => {
       ownTransaction: (work) => fromPg(postgres.pool).transaction(work),
       openSession: async () => {
         const tx = await connect();
-        return { tx, begin: () => tx.query('BEGIN'), restart: () => tx.query('ROLLBACK; BEGIN; SELECT txid_current()'), commit: () => tx.query('COMMIT') };
+        return {
+          tx,
+          begin: () => tx.query('BEGIN'),
+          restart: () => tx.query('ROLLBACK; BEGIN; SELECT txid_current()'),
+          commit: () => tx.query('COMMIT'),
+        };
       },
     };
   });
@@ -227,7 +232,12 @@ describeWithMongo('the outbox on MongoDB', () => {
 });
 
 function worksEndToEnd(
-  create: () => { store: StanEventStore; flags: string[]; ownTransaction: (work) => Promise<unknown>; openSession: () => Promise<{ tx; begin; restart; commit }> },
+  create: () => {
+    store: StanEventStore;
+    flags: string[];
+    ownTransaction: (work) => Promise<unknown>;
+    openSession: () => Promise<{ tx; begin; restart; commit }>;
+  },
 ): void {
   /** One refused event that blocks another, one of another service with the same id, and a delayed one. */
   async function fill() {
@@ -327,7 +337,9 @@ function worksEndToEnd(
         const [outbox, subject] = [app.get(StanOutbox), fresh('order')];
         const { tx, begin, restart, commit } = await openSession();
         await begin();
-        const [first, queued] = ['first', 'queued'].map((data) => outbox.add(tx, subject, data, { delayMs: 3_600_000 }));
+        const [first, queued] = ['first', 'queued'].map((data) =>
+          outbox.add(tx, subject, data, { delayMs: 3_600_000 }),
+        );
         await first;
         await restart();
         restarted.open();

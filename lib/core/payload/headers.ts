@@ -54,6 +54,12 @@ export interface StanEmitOptions {
 /** The prefix of encoded headers. A field without it was written by another client. */
 export const headersPrefix = 'stan-headers/1?';
 
+/**
+ * Tells apart the occurrences of a delayed outbox event whose id is used again, as by a recurring timer. JetStream would
+ * drop them as duplicates. It is not a legal header name, so decoders drop it and handlers never see or forward it.
+ */
+export const dueTimeField = '_due';
+
 const newerPrefix = /^stan-headers\/\d+(?=\?)/;
 
 /** The maximum length of encoded headers, prefix included. They are ASCII, so characters equal bytes. */
@@ -181,7 +187,8 @@ export function encodeWithAdded(
   headers: ReadonlyMap<string, string>,
   ownNames: ReadonlySet<string>,
 ): string {
-  const all = new Map([...headers].filter(([name, value]) => isHeaderName(name) && typeof value === 'string'));
+  const isLegal = (name: string): boolean => ownNames.has(name) || isHeaderName(name);
+  const all = new Map([...headers].filter(([name, value]) => isLegal(name) && typeof value === 'string'));
   const added = [...all.keys()].filter((name) => !ownNames.has(name));
   const leaveOut = [...added].sort((a, b) => getDropOrder(a) - getDropOrder(b));
   for (;;) {

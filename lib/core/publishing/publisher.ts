@@ -9,7 +9,7 @@ import { StanClosedError } from '../errors/connection.js';
 import type { PublishAbout, ResolvedClientOptions } from '../options/server-and-client.js';
 import { assertEmittable, emptiedIn } from '../payload/json-limits.js';
 import { assertSubject } from '../options/subscription.js';
-import { decodeHeaders, encodeHeaders, encodeWithAdded } from '../payload/headers.js';
+import { dueTimeField, encodeHeaders, encodeWithAdded, headersPrefix } from '../payload/headers.js';
 import type { StanEmitOptions } from '../payload/headers.js';
 import { isPromise } from '../payload/codec.js';
 import type { Encoder } from '../payload/codec.js';
@@ -63,10 +63,11 @@ export class Publisher {
     const metadata = dispatchHook.isSet() ? dispatchHook.getMetadata(pattern, data) : undefined;
     const headers = toOutgoingHeaders(subject, options, metadata) ?? new Map<string, string>();
     const [id, key] = [headers.get('id') ?? randomUUID(), headers.get('key')];
+    const { atMs, ttlMs } = parseOutboxTiming(options, isStan);
+    if (atMs !== undefined && headers.has('id')) headers.set(dueTimeField, String(atMs));
     const ownNames = new Set(headers.set('id', id).keys());
     observer.inject(headers);
     const headerText = encodeWithAdded(subject, headers, ownNames);
-    const { atMs, ttlMs } = parseOutboxTiming(options, isStan);
     const encoded = this.encode(subject, data, metadata);
     return {
       subject,
@@ -86,7 +87,7 @@ export class Publisher {
       if (this.setup.isClosed()) throw new StanClosedError(`publish to "${subject}"`);
       if (!this.setup.observer.isOn()) this.dispatch(subject, payload, headerText, outcome, timing);
       else {
-        const headers = new Map(decodeHeaders(headerText));
+        const headers = new Map(new URLSearchParams(headerText.slice(headersPrefix.length)));
         this.dispatchObserved({ subject, bytes: payload, headerText, headers, timing }, outcome);
       }
     } catch (error) {

@@ -1,5 +1,11 @@
 import { NoTransactionError } from '../../core/errors/delivery.js';
-import type { NewOutboxEvent, OutboxCallQueue, OutboxRound, OutboxStats, OutboxStore } from '../../core/outbox-store.js';
+import type {
+  NewOutboxEvent,
+  OutboxCallQueue,
+  OutboxRound,
+  OutboxStats,
+  OutboxStore,
+} from '../../core/outbox-store.js';
 import type { StanSql } from './adapters.js';
 import { quoted } from './migrations.js';
 import { PostgresOutboxRound } from './outbox-round.js';

@@ -1,7 +1,8 @@
 import { covers } from '../../../core/options/subject-patterns.js';
-import { headersPrefix } from '../../../core/payload/headers.js';
+import { dueTimeField, headersPrefix } from '../../../core/payload/headers.js';
 
 const idStart = `${headersPrefix}id=`;
+const dueTimeStart = `&${dueTimeField}=`;
 const printableAscii = /^[!-~]+$/;
 const hasEscapes = /[%+]/;
 
@@ -31,8 +32,17 @@ export function toMessageId(encodedId: string, subject: string, stream: IdScope,
   return isNamedAfterSubject ? id : `${id}@${subject}`;
 }
 
-/** The URL-encoded id in the text form of an event's headers; empty if there is none. */
+/**
+ * The URL-encoded id in the text form of an event's headers; empty if there is none. The due time of a delayed outbox event
+ * is appended after a NUL, which no id in the outbox contains.
+ */
 export function extractEncodedId(headerText: string): string {
+  const dueTimeAt = headerText.indexOf(dueTimeStart);
+  if (dueTimeAt < 0) return findId(headerText);
+  return `${findId(headerText)}%00${Number.parseInt(headerText.slice(dueTimeAt + dueTimeStart.length), 10)}`;
+}
+
+function findId(headerText: string): string {
   // The id comes first, unless a hook of the app has set other headers.
   if (!headerText.startsWith(idStart)) return /&id=([^&]*)/.exec(headerText)?.[1] ?? '';
   const end = headerText.indexOf('&', idStart.length);
