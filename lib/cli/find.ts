@@ -73,11 +73,11 @@ export function runFind(argv: readonly string[], io: CliIo): Promise<number> {
       const existing = await channels.channel(subject, onUnavailable);
       const hasEvents = existing !== undefined && existing.events > 0;
       const events = hasEvents ? await search((await connect()).driver, existing, options, matches) : [];
-      // Scripts rely on exit code 0 meaning that the event is in its stream.
-      if (events.length === 0 && (await printDelayedEvent(connect, subject, options, io))) return exitCodes.failed;
+      // A waiting event is a finding. It is not 0, which scripts take to mean that the event is in its stream.
+      if (events.length === 0 && (await printDelayedEvent(connect, subject, options, io))) return exitCodes.found;
       const matchesInOutbox = toPredicate(options, { total: 0, unreadable: 0 });
       if (events.length === 0 && (await printOutboxEvents(subject, options, matchesInOutbox, io)))
-        return exitCodes.failed;
+        return exitCodes.found;
       const channel = existing ?? (await requireChannel(channels, subject));
       const notSearched =
         searched.unreadable === 0

@@ -365,7 +365,7 @@ function worksEndToEnd(
         const { flags } = await fill();
         const find = (...argv: string[]) => runCommand(t.broker, 'find', 'orders', ...argv, ...flags);
         expect(await find('--id', 'big')).toMatchObject({
-          exitCode: 2,
+          exitCode: 1,
           out: expect.stringMatching(/^orders "big" is in the outbox of orders: refused for .*: it is too large\n$/),
         });
         expect((await find('--where', 'order=o-expiry')).out).toContain('delayed until 2100-01-01');

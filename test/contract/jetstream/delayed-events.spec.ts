@@ -211,7 +211,7 @@ contract(
       for (const subject of [own, `${shop}.expired`]) {
         await client.emitAsync(subject, 1, { id: 'a b.c', at });
         const dueAt = at.toISOString();
-        expect(await find(subject, 'a b.c')).toEqual({ exitCode: 2, out: expect.stringContaining(dueAt), err: '' });
+        expect(await find(subject, 'a b.c')).toEqual({ exitCode: 1, out: expect.stringContaining(dueAt), err: '' });
         expect(JSON.parse((await find(subject, 'a b.c', '--json')).out)).toMatchObject([
           { subject, id: 'a b.c', dueAt },
         ]);
