@@ -39,6 +39,17 @@ contract('instances of a forRoot() service', (t) => {
     expect(JSON.stringify(log)).not.toContain('whole history');
   });
 
+  it.each<StanSubscriptionOptions>([
+    { inbox: { id: 'header' } },
+    { version: { stream: 'price', key: () => 'a', version: () => 0 } },
+    { singleActive: true, concurrency: 1 },
+  ])('run a broadcast() handler although the default is %j', async (subscription) => {
+    const { subject, seen, start } = setUp(broadcast());
+    const { client } = await start({ subscription });
+    await client.emitAsync(subject, 'new');
+    await eventually(() => expect(seen).toEqual(['new']));
+  });
+
   it('leave no durable under the name of a pod with queueGroup: false, but keep that of a fixed client id', async () => {
     runInPod();
     const { service, start } = setUp({ queueGroup: false });

@@ -3,11 +3,19 @@ import type { StanSubscriptionOptions } from './subscription.js';
 
 /**
  * Options for a handler that runs in every instance, as for caches and WebSockets: no queue group, no durable, and only
- * events that are published while the instance is running.
+ * events that are published while the instance is running. It turns off a server's default `inbox`, `version` and
+ * `singleActive`, which let only one instance handle an event.
  * @publicApi
  */
 export function broadcast(): BroadcastOptions {
-  return Object.freeze({ queueGroup: false, durableName: false, startAt: 'new' });
+  return Object.freeze({
+    queueGroup: false,
+    durableName: false,
+    startAt: 'new',
+    inbox: false,
+    version: false,
+    singleActive: false,
+  });
 }
 
 /**
@@ -18,6 +26,9 @@ export interface BroadcastOptions {
   readonly queueGroup: false;
   readonly durableName: false;
   readonly startAt: 'new';
+  readonly inbox: false;
+  readonly version: false;
+  readonly singleActive: false;
 }
 
 /**
