@@ -217,8 +217,10 @@ export class CloseTimeoutError extends StanError {
     readonly timeoutMs: number,
     options?: ErrorOptions,
   ) {
+    // There is no wait while the connection is down.
+    const waited = timeoutMs === 0 ? '' : ` within ${timeoutMs} ms`;
     super(
-      `the server did not confirm the close of ${what} within ${timeoutMs} ms; the connection was dropped, and the server releases it once heartbeats fail`,
+      `the server did not confirm the close of ${what}${waited}; the connection was dropped, and the server releases it once heartbeats fail`,
       options,
     );
   }

@@ -460,7 +460,11 @@ describe('a session that is closed', () => {
   it('waits for nothing while its transport is lost', async () => {
     const scene = await SessionScene.opened();
     scene.client.emit('disconnect');
-    expect(await scene.session.close()).toBeInstanceOf(CloseTimeoutError);
+    const problem = await scene.session.close();
+    expect(problem).toBeInstanceOf(CloseTimeoutError);
+    expect((problem as Error).message).toContain(
+      'did not confirm the close of the session; the connection was dropped',
+    );
     expect([scene.client.closeCount, scene.session.isAlive()]).toEqual([0, false]);
   });
 
