@@ -12,14 +12,25 @@ import { root, writePageFiles } from './page-files.js';
 
 const page = await readFile(join(root, 'docs/example-service.md'), 'utf8');
 const folder = await writePageFiles('example-service', page);
+const jetStreamPage = page.replace("// broker: 'jetstream',", "broker: 'jetstream',");
+const jetStreamFolder = await writePageFiles('example-service-jetstream', jetStreamPage);
 
 describe('docs/example-service.md', () => {
   const postgres = usePostgres();
-  beforeAll(() => void vi.stubEnv('DATABASE_URL', postgres.url));
+  beforeAll(() => {
+    vi.stubEnv('DATABASE_URL', postgres.url);
+    vi.stubEnv('TEST_DATABASE_URL', postgres.url);
+  });
   afterAll(() => void vi.unstubAllEnvs());
 
   describe('its own test', async () => {
     await import(join(folder, 'orders.spec.ts'));
+  });
+
+  it('shows how to run its test on JetStream', () => expect(jetStreamPage).not.toBe(page));
+
+  describe('its own test, on JetStream', async () => {
+    await import(join(jetStreamFolder, 'orders.spec.ts'));
   });
 
   it('runs on JetStream: it is healthy, and a payment cancels the expiry', async () => {
