@@ -52,11 +52,11 @@ describe('the outbox on Postgres', () => {
     return client;
   };
 
-  it('rejects a pool, an idle connection and nothing in place of a transaction, and changes no row', async () => {
+  it('rejects a pool, an idle connection and anything else in place of a transaction, and changes no row', async () => {
     const store = createStore();
     const outbox = await open(store);
     await store.transaction((tx) => outbox.add(tx, createEvent('delayed', { dueAtMs: Date.now() + 60_000 })));
-    for (const tx of [postgres.pool, await connect(), undefined]) {
+    for (const tx of [postgres.pool, await connect(), undefined, {}, 'orders']) {
       await expect(outbox.add(tx, createEvent('1', { key: 'k' }))).rejects.toMatchObject(noTransaction);
       await expect(outbox.cancel(tx, 'orders', 'delayed')).rejects.toMatchObject(noTransaction);
     }

@@ -18,7 +18,8 @@ export class StanPublishOptions {
   /**
    * The size of the buffer for pending publishes, including those in flight. When it is full, a publish is rejected at
    * once. Each counts as its payload and headers plus 256 bytes. Subjects of more than 64 characters count extra, and so does
-   * each stream or channel beyond the first 1,000.
+   * each stream or channel beyond the first 1,000. With small events, a full buffer and its promises take up to twice this
+   * much memory.
    * Unit: bytes, from 1.
    * @defaultValue 67108864
    */

@@ -98,17 +98,25 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
     text: string,
     values: readonly unknown[],
   ): Promise<number> {
-    if (tx === undefined || tx === null) throw new NoTransactionError(subject, { outboxTx: { received: tx } });
+    const outboxTx = { received: tx };
+    if (tx === undefined || tx === null) throw new NoTransactionError(subject, { outboxTx });
     let requiredId: string | null = null;
     for (let attempt = 0; attempt < 2; attempt += 1) {
-      const [row = {}] = await this.sql.query(tx, text, [...values, requiredId, queue.transactionId ?? null]);
-      const [opened, count, transactionId] = getCells(row);
+      let rows: readonly Readonly<Record<string, unknown>>[];
+      try {
+        rows = await this.sql.query(tx, text, [...values, requiredId, queue.transactionId ?? null]);
+      } catch (cause) {
+        // The adapter called a method that `tx` does not have, so it is not a transaction of that library.
+        const isForeign = cause instanceof Error && cause.message.endsWith(' is not a function');
+        throw isForeign ? new NoTransactionError(subject, { outboxTx, cause }) : cause;
+      }
+      const [opened, count, transactionId] = getCells(rows[0] ?? {});
       requiredId = String(transactionId);
       if (Number(opened) === 0) continue;
       queue.transactionId = requiredId;
       return Number(count);
     }
-    throw new NoTransactionError(subject, { outboxTx: { received: tx } });
+    throw new NoTransactionError(subject, { outboxTx });
   }
 }
 
