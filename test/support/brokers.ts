@@ -1,6 +1,6 @@
 import type { StanDriverChoice } from 'nestjs-stan';
 import type { StanBroker } from 'nestjs-stan/broker';
-import { describe } from 'vitest';
+import { describe, it } from 'vitest';
 import { startEmbeddedBroker } from './embedded-broker.js';
 import { startEmbeddedJetStream } from './embedded-jetstream-broker.js';
 import type { BrokerFacts } from './monitoring.js';
@@ -168,6 +168,7 @@ export function describeBrokers(
   rows = brokers,
   needs: readonly (keyof BrokerFeatures)[] = [],
 ): void {
+  if (!rows.some(isWanted)) it.skip(`${title} (runs only on ${rows.map((row) => row.title).join(' and ')})`);
   for (const row of rows.filter(isWanted)) {
     if (row.missing && process.env['CI'] === 'true') throw new Error(`${row.title} is missing in CI: ${row.missing}`);
     const absent = needs.find((feature) => !row.features[feature]);

@@ -78,7 +78,9 @@ contract('nestjs-stan forget', (t) => {
     expect(runs).toEqual([1, 1, 2]);
     await second.close();
     expect(await forget(t, [name, '--yes', '--channel', `${name}:dead.replay`])).toMatchObject({ code: 0 });
-    expect(await t.broker.facts.subscriptions(`${name}:dead.replay`)).toEqual([]);
+    // An ephemeral consumer that the service used at start may not have expired yet.
+    const subscriptions = await t.broker.facts.subscriptions(`${name}:dead.replay`);
+    expect(subscriptions.filter(({ is_durable }) => is_durable)).toEqual([]);
   });
 
   it('refuses while somebody is connected', async () => {
