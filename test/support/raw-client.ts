@@ -4,6 +4,7 @@ import type { TestBroker } from './brokers.js';
 import { cleanUpAfterTest } from './cleanup.js';
 import { fresh } from './fresh.js';
 import { connectRawJetStreamClient } from './jetstream-raw-client.js';
+import { eventually } from './wait.js';
 
 /** A STAN client that is not ours, for what a test must do or see without the library. */
 export interface RawClient {
@@ -11,14 +12,14 @@ export interface RawClient {
   readonly stan: Stan;
   /** Publishes bytes as they are; resolves with the guid once the server has stored them. */
   publish(subject: string, data: string | Buffer): Promise<string>;
-  /** Every message of a channel from its start, each acked on arrival. */
+  /** Every stored message of a channel. On STAN the array keeps growing as later messages arrive. */
   readAll(subject: string): Promise<readonly Message[]>;
   close(): Promise<void>;
 }
 
 /** Connects a {@link RawClient} for the running test. */
 export async function connectRawClient(
-  broker: Pick<TestBroker, 'url' | 'clusterId' | 'driver'>,
+  broker: Pick<TestBroker, 'url' | 'clusterId' | 'driver'> & Partial<Pick<TestBroker, 'facts'>>,
   clientId = fresh('raw'),
 ): Promise<RawClient> {
   if (broker.driver !== undefined) return connectRawJetStreamClient(broker.url, clientId);
@@ -52,15 +53,19 @@ export async function connectRawClient(
       new Promise((resolve, reject) =>
         stan.publish(subject, data, (error, guid) => (error ? reject(error) : resolve(guid))),
       ),
-    readAll: (subject) => {
+    readAll: async (subject) => {
+      const storedCount = (await broker.facts?.storedCount(subject)) ?? 0;
       const messages: Message[] = [];
       const subscription: Subscription = stan.subscribe(subject, stan.subscriptionOptions().setDeliverAllAvailable());
       subscription.on('message', (message: Message) => void messages.push(message));
-      return new Promise((resolve, reject) => {
+      await new Promise((resolve, reject) => {
         subscription.on('error', reject);
         subscription.on('timeout', reject);
-        subscription.on('ready', () => resolve(messages));
+        subscription.on('ready', resolve);
       });
+      // STAN confirms a subscription before it sends the stored messages.
+      await eventually(() => messages.length >= storedCount, { what: 'the stored messages', timeoutMs: 60_000 });
+      return messages;
     },
   };
 }
