@@ -16,7 +16,7 @@ import { eventually, quietFor } from '../support/wait.js';
 
 /** More with `COUNTING_SEEDS=20`. */
 const seeds = Number(process.env['COUNTING_SEEDS'] ?? 1);
-/** The same runs without the gate must fail: a few of them say that. */
+/** The same runs must fail without the gate. That checks the test itself, so a few runs on one broker are enough. */
 const seedsWithoutGate = Math.min(seeds, 3);
 
 /** How many kills a run has: one is enough to see that the gate is missing. */
@@ -76,7 +76,7 @@ function survivesKilledMembers(load: Load, makeEffects: () => Effects | Promise<
         });
       }
 
-      for (let seed = 1; seed <= seedsWithoutGate; seed += 1) {
+      for (let seed = 1; t.name === 'real' && seed <= seedsWithoutGate; seed += 1) {
         it(`does not without the gate, so the run above can see it (seed ${seed})`, async ({ annotate }) => {
           const outcome = await run(t, seed, await makeEffects(), load, { isGated: false });
           await annotate(figures(load, outcome));

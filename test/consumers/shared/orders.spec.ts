@@ -45,7 +45,7 @@ class Publisher {
   constructor(@InjectStanClient() readonly events: ClientStan) {}
 }
 
-describe('an app under Jest', () => {
+describe('an app under its own test runner', () => {
   it('handles an event that its own client has published', async () => {
     const harness = await StanTestHarness.start({
       moduleFor: ({ url, clusterId }) => {
