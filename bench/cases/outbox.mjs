@@ -10,27 +10,29 @@ export default [
       title: 'outbox on Postgres, backlog',
       rows: [{ metric: 'perSecond', baseline: polling, atLeast: 0.85 }],
       seconds: 14,
-      setup: run(kind, 'drainBacklog', (contestant) => ({ relay: getRelay(contestant), count: 4_000 })),
+      setup: run(kind, 'drainBacklog', (contestant) => ({ relay: getRelay(contestant), count: 8_000 })),
     },
     {
       name: `${kind}/outbox/writers`,
       title: 'outbox on Postgres, eight writers',
-      rows: [{ metric: 'perSecond', baseline: polling, atLeast: 0.8 }],
+      rows: [{ metric: 'perSecond', baseline: polling, atLeast: 0.8 }, { metric: 'cpuMicros', baseline: polling }],
       seconds: 14,
-      setup: run(kind, 'writeConcurrently', (contestant) => ({ relay: getRelay(contestant), count: 1_500 })),
+      setup: run(kind, 'writeConcurrently', (contestant) => ({ relay: getRelay(contestant), count: 2_000 })),
     },
   ]),
   {
     name: 'jetstream/outbox/large-backlog',
-    title: 'outbox on Postgres, backlog of 50,000',
+    title: 'outbox on Postgres, backlog of 80,000',
     rows: [
       { metric: 'perSecond', baseline: small, atLeast: 1 },
       { metric: 'megabytes', baseline: small, atMost: 1.2 },
     ],
-    rounds: 1,
+    rounds: 3,
     warmUp: false,
+    timeoutSeconds: 240,
+    onlyByName: true,
     setup: run('jetstream', 'drainBacklog', (contestant) => {
-      return { relay: 'StanOutbox', count: contestant === own ? 50_000 : 5_000, samplesMemory: true };
+      return { relay: 'StanOutbox', count: contestant === own ? 80_000 : 8_000, samplesMemory: true };
     }),
   },
 ];

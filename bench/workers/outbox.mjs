@@ -17,11 +17,15 @@ const writerCount = 8;
 /** Measures how fast a relay empties an outbox that already holds `count` events. */
 export async function drainBacklog({ count, samplesMemory = false, ...setup }) {
   const service = await openService(setup);
-  for (let first = 0; first < count; first += 100) {
-    await service.transaction(async (tx) => {
-      for (let index = first; index < Math.min(count, first + 100); index += 1) await service.add(tx, index);
-    });
-  }
+  // One connection per quarter of the keys, so that the fillers' commits do not reorder a key.
+  const fill = async (filler) => {
+    for (let first = filler; first < count; first += 400) {
+      await service.transaction(async (tx) => {
+        for (let index = first; index < Math.min(count, first + 400); index += 4) await service.add(tx, index);
+      });
+    }
+  };
+  await Promise.all([0, 1, 2, 3].map(fill));
   await service.pool.query(`ANALYZE ${service.table}`);
   let peakBytes = 0;
   const sampler = samplesMemory

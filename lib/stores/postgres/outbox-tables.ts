@@ -43,9 +43,9 @@ const findTables = `
    WHERE n.nspname = $1 AND t.relname IN ('outbox', 'outbox_relays')`;
 
 /** A setting, local to the transaction, with one bit for each of the 64 buckets that its keys hash to. */
-export const keyBucketsSetting = 'nestjs_stan.keys';
+const keyBucketsSetting = 'nestjs_stan.keys';
 
-export const keyBuckets = `CAST(COALESCE(NULLIF(current_setting('${keyBucketsSetting}', true), ''), '0') AS bigint)`;
+const keyBuckets = `CAST(COALESCE(NULLIF(current_setting('${keyBucketsSetting}', true), ''), '0') AS bigint)`;
 
 /** The first half of the advisory lock keys for the buckets. */
 const bucketLockClass = 726_673_617;
@@ -61,6 +61,8 @@ export function outboxStatements(schema: string): string[] {
   // CREATE INDEX IF NOT EXISTS would lock the table even if the index exists.
   const createIndex = (index: string, definition: string, kind = 'INDEX'): string =>
     `IF to_regclass('${name}.${index}') IS NULL THEN CREATE ${kind} ${index} ON ${name}.outbox ${definition}; END IF`;
+  const insert = `INSERT INTO ${name}.outbox (service, subject, id, key, headers, payload, ttl_ms, added_at, due_at)
+           VALUES (p_service, p_subject, p_id, p_key, p_headers, p_payload, p_ttl_ms, p_added_at, p_due_at)`;
   return [
     // Rows are deleted once acked. The default scale factor would delay vacuuming while many delayed events wait.
     `CREATE TABLE IF NOT EXISTS ${name}.outbox (
@@ -83,6 +85,18 @@ export function outboxStatements(schema: string): string[] {
                      WHERE tgrelid = CAST('${name}.outbox' AS regclass) AND tgname = 'outbox_number') THEN
        CREATE CONSTRAINT TRIGGER outbox_number AFTER INSERT ON ${name}.outbox DEFERRABLE INITIALLY DEFERRED
          FOR EACH ROW WHEN (NEW.key IS NOT NULL) EXECUTE FUNCTION ${name}.outbox_number(); END IF`,
+    // A function, because Postgres caches its plans. Planning the same statement at every add() costs more than running it.
+    // Its parameters are named, since the adapters for Knex and MikroORM rewrite `$1`.
+    `CREATE OR REPLACE FUNCTION ${name}.outbox_add(p_service text, p_subject text, p_id text, p_key text, p_headers text,
+       p_payload bytea, p_ttl_ms bigint, p_added_at bigint, p_due_at bigint, p_required_id text, p_previous_id text,
+       OUT opened int, OUT added int, OUT transaction_id text) LANGUAGE plpgsql AS $add$ BEGIN
+       opened := 0; IF ${isOpen('p_required_id', 'p_previous_id')} THEN
+         IF p_due_at IS NULL THEN ${insert}; ELSE ${insert}
+           ON CONFLICT (service, subject, id) WHERE ${isDelayed} DO UPDATE SET headers = EXCLUDED.headers,
+             payload = EXCLUDED.payload, ttl_ms = EXCLUDED.ttl_ms, added_at = EXCLUDED.added_at,
+             due_at = EXCLUDED.due_at; END IF; PERFORM set_config('${keyBucketsSetting}',
+           CAST(${keyBuckets} | COALESCE(CAST(1 AS bigint) << (hashtext(p_key) & 63), 0) AS text), true); opened := 1; END
+       IF; added := opened; transaction_id := txid_current(); END $add$`,
     // Created last: if it exists, everything else does.
     `CREATE TABLE IF NOT EXISTS ${name}.outbox_relays (service text PRIMARY KEY, owner text NOT NULL, until timestamptz NOT NULL)`,
   ].map(locked);
@@ -90,3 +104,13 @@ export function outboxStatements(schema: string): string[] {
 
 /** A refused event has a `due_at` too: the time of its next attempt. */
 export const isDelayed = 'due_at IS NOT NULL AND error IS NULL';
+
+/**
+ * Whether the transaction has an id, which equals `requiredId` unless that is null. `previousId` is the transaction
+ * of the previous queued call: if that was rolled back, the connection is in somebody else's transaction now.
+ */
+export function isOpen(requiredId: string, previousId: string): string {
+  const toId = (value: string): string => `CAST(CAST(${value} AS text) AS bigint)`;
+  return `txid_current_if_assigned() = COALESCE(${toId(requiredId)}, txid_current_if_assigned())
+    AND txid_status(${toId(previousId)}) IS DISTINCT FROM 'aborted'`;
+}

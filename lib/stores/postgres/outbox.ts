@@ -9,7 +9,7 @@ import type {
 import type { StanSql } from './adapters.js';
 import { quoted } from './migrations.js';
 import { PostgresOutboxRound } from './outbox-round.js';
-import { isDelayed, keyBuckets, keyBucketsSetting, prepareOutboxTables } from './outbox-tables.js';
+import { isDelayed, isOpen, prepareOutboxTables } from './outbox-tables.js';
 import type { PostgresEventStoreOptions } from './postgres-event-store.options.js';
 import { getCells } from './rows.js';
 
@@ -34,19 +34,13 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
 
   async add(tx: Tx, event: NewOutboxEvent, queue: OutboxCallQueue = {}): Promise<string | undefined> {
     const { subject, id, key, headerText, payload, ttlMs, addedAtMs, dueAtMs } = event;
-    const replace = `ON CONFLICT (service, subject, id) WHERE ${isDelayed} DO UPDATE SET headers = EXCLUDED.headers,
-      payload = EXCLUDED.payload, ttl_ms = EXCLUDED.ttl_ms, added_at = EXCLUDED.added_at, due_at = EXCLUDED.due_at`;
     await this.writeInTransaction(
       tx,
       subject,
       queue,
-      `WITH added AS (INSERT INTO ${this.schema}.outbox (service, subject, id, key, headers, payload, ttl_ms, added_at, due_at)
-         SELECT CAST($1 AS text), CAST($2 AS text), CAST($3 AS text), CAST($4 AS text), CAST($5 AS text), CAST($6 AS bytea),
-                CAST($7 AS bigint), CAST($8 AS bigint), CAST($9 AS bigint)
-          WHERE ${isOpen(10)} ${dueAtMs === undefined ? '' : replace}
-       RETURNING set_config('${keyBucketsSetting}',
-         CAST(${keyBuckets} | COALESCE(CAST(1 AS bigint) << (hashtext(key) & 63), 0) AS text), true) AS buckets)
-       SELECT count(*) AS opened, count(buckets) AS added, ${transactionIdColumn} FROM added`,
+      `SELECT * FROM ${this.schema}.outbox_add(CAST($1 AS text), CAST($2 AS text), CAST($3 AS text), CAST($4 AS text),
+         CAST($5 AS text), CAST($6 AS bytea), CAST($7 AS bigint), CAST($8 AS bigint), CAST($9 AS bigint), CAST($10 AS text),
+         CAST($11 AS text))`,
       [this.service, subject, id, key ?? null, headerText, payload, ttlMs ?? null, addedAtMs, dueAtMs ?? null],
     );
     if (dueAtMs !== undefined) return undefined;
@@ -59,7 +53,7 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
       tx,
       subject,
       queue,
-      `WITH open AS MATERIALIZED (SELECT 1 WHERE ${isOpen(4)}), deleted AS (
+      `WITH open AS MATERIALIZED (SELECT 1 WHERE ${isOpen('$4', '$5')}), deleted AS (
          DELETE FROM ${this.schema}.outbox
           WHERE service = $1 AND subject = $2 AND id = $3 AND ${isDelayed} AND EXISTS (SELECT 1 FROM open) RETURNING 1)
        SELECT count(*) AS opened, (SELECT count(*) FROM deleted) AS deleted, ${transactionIdColumn} FROM open`,
@@ -118,16 +112,6 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
     }
     throw new NoTransactionError(subject, { outboxTx });
   }
-}
-
-/**
- * Whether the transaction has an id, which equals parameter `first` unless that is null. The next parameter is the transaction
- * of the previous queued call: if that was rolled back, the connection is in somebody else's transaction now.
- */
-function isOpen(first: number): string {
-  const toId = (number: number): string => `CAST(CAST($${number} AS text) AS bigint)`;
-  return `txid_current_if_assigned() = COALESCE(${toId(first)}, txid_current_if_assigned())
-    AND txid_status(${toId(first + 1)}) IS DISTINCT FROM 'aborted'`;
 }
 
 /** Selected next to an aggregate, so that the id is assigned only after `isOpen()` has been evaluated. */
