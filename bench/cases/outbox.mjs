@@ -15,7 +15,10 @@ export default [
     {
       name: `${kind}/outbox/writers`,
       title: 'outbox on Postgres, eight writers',
-      rows: [{ metric: 'perSecond', baseline: polling, atLeast: 0.8 }, { metric: 'cpuMicros', baseline: polling }],
+      rows: [
+        { metric: 'perSecond', baseline: polling, atLeast: 0.8 },
+        { metric: 'cpuMicros', baseline: polling },
+      ],
       seconds: 14,
       setup: run(kind, 'writeConcurrently', (contestant) => ({ relay: getRelay(contestant), count: 2_000 })),
     },

@@ -37,8 +37,8 @@ export function formatTables(results, machine) {
   const sections = [...new Set([...Object.keys(headings), ...results.map(group)])].flatMap((key) => {
     const lines = results.filter((result) => group(result) === key).flatMap(formatRows);
     if (lines.length === 0) return [];
-    const header = '| case | unit | nestjs-stan | baseline | its result | ratio (range) | target |';
-    return [`### ${headings[key] ?? key}`, [header, '|-|-|-:|-|-:|-:|-|', ...lines].join('\n')];
+    const header = '| case | unit | nestjs-stan | baseline | its result | ratio (range) |';
+    return [`### ${headings[key] ?? key}`, [header, '|-|-|-:|-|-:|-:|', ...lines].join('\n')];
   });
   return format([`Measured on ${machine}.`, ...sections].join('\n\n'), { parser: 'markdown' });
 }
@@ -49,8 +49,7 @@ function formatRows({ title, rows }) {
     const range = min === undefined ? '' : ` (${formatNumber(min)}–${formatNumber(max)})`;
     const comparison =
       baseline === undefined ? ['', '', ''] : [baseline, formatNumber(baseValue), formatNumber(figure) + range];
-    const target = formatTarget(row) && `${formatTarget(row)}, ${getVerdict(row)}`;
-    const cells = [index === 0 ? title : '', units[metric] ?? metric, formatNumber(value), ...comparison, target];
+    const cells = [index === 0 ? title : '', units[metric] ?? metric, formatNumber(value), ...comparison];
     return `| ${cells.join(' | ')} |`;
   });
 }
