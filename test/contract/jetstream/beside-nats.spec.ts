@@ -10,20 +10,21 @@ import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
 import { collectingLogger, moduleOf } from '../../support/stan-app.js';
-import { eventually } from '../../support/wait.js';
+import { eventually, latch } from '../../support/wait.js';
 
 contract(
   "requests by Nest's own NATS transport",
   (t) => {
     /** A shop with a handler for requests, one for events, and one that names no transport. */
-    async function startShop(requests: string) {
+    async function startShop(requests: string, mayReply: Promise<void> = Promise.resolve()) {
       const root = fresh('shop');
       const [placed, paid] = [`${root}.placed`, `${root}.paid`];
       const seen: string[] = [];
       @Controller()
       class Shop {
         @MessagePattern(`${root}${requests}`, Transport.NATS)
-        price(@Payload() id: number) {
+        async price(@Payload() id: number) {
+          await mayReply;
           return id * 100;
         }
 
@@ -61,7 +62,10 @@ contract(
     });
 
     it('are answered by a stream that has their subject, which a warning says', async () => {
-      const { root, ask, warnings } = await startShop('.price.get');
+      // The handler and the stream race to reply, so the handler is held back.
+      const mayReply = latch();
+      const { root, ask, warnings } = await startShop('.price.get', mayReply.promise);
+      cleanUpAfterTest(() => mayReply.open());
       // The stream's `{ stream, seq }` is no answer of Nest's, which takes it for an empty one.
       expect(await ask(7).catch(() => undefined)).not.toBe(700);
       await eventually(() =>
