@@ -95,15 +95,6 @@ const crashes = 'test/e2e/sample-app/crashes.spec.ts';
 /** Cases of JetStream alone. */
 const jetStreamOnly = 'test/contract/jetstream/**';
 
-/** What `npm test` runs on the embedded JetStream, in a few seconds; `contract-embedded-jetstream` has the rest. */
-const quickOnJetStream = [
-  'acknowledging',
-  'retrying',
-  'queue-groups',
-  'jetstream/dedup',
-  'jetstream/streams-of-others',
-].map((name) => `test/contract/${name}.spec.ts`);
-
 /** No rows of brokers: they start what they need themselves, so they run once, in `faults`. */
 const withoutBrokerRows = ['test/faults/migrate/**', 'test/faults/nemesis-*.spec.ts'];
 
@@ -193,13 +184,7 @@ export default defineConfig({
         testTimeout: 60_000,
         isolate: false,
         include: ['test/contract/**/*.spec.ts'],
-        exclude: [realServer, storesAlone, ...quickOnJetStream],
-        env: { TEST_BROKERS: 'embedded-jetstream' },
-      }),
-      suite('quick-embedded-jetstream', {
-        testTimeout: 60_000,
-        isolate: false,
-        include: quickOnJetStream,
+        exclude: [realServer, storesAlone],
         env: { TEST_BROKERS: 'embedded-jetstream' },
       }),
       suite('faults-jetstream', {
