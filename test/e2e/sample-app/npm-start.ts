@@ -48,7 +48,8 @@ export async function startShopProcess(
   cleanUpAfterTest(remove);
   const printed = collect(child);
   showWhenTestFails(printed);
-  const url = await eventually(() => /page +(http:\S+)/.exec(printed())?.[1] ?? false, {
+  // Waits for the last line of the banner, since its lines can arrive one at a time.
+  const url = await eventually(() => /page +(http:\S+)[^]*Ctrl-C stops everything/.exec(printed())?.[1] ?? false, {
     what: 'the shop to print where its page is',
     timeoutMs: 110_000,
   });
