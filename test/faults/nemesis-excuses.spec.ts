@@ -33,10 +33,21 @@ class TraceWriter {
   }
 
   leads(node: number): this {
+    return this.startsPromotion(node).finishesPromotion();
+  }
+
+  startsPromotion(node: number): this {
     this.leader = node;
-    return this.info('server became leader, performing leader promotion actions').info(
-      'finished leader promotion actions',
-    );
+    return this.info('server became leader, performing leader promotion actions');
+  }
+
+  finishesPromotion(): this {
+    return this.info('finished leader promotion actions');
+  }
+
+  removesMember(subId: number): this {
+    const member = `subject=orders, inbox=_INBOX.X, queue=workers:workers, subid=${String(subId)}`;
+    return this.line('DBG', `[Client:consumer-1] Removed member from durable queue subscription, ${member}`);
   }
 
   stepsDown(): this {
@@ -119,7 +130,21 @@ describe('an event that a subscription never handled', () => {
     expect(await judge(lostByTheGroup(), forgotten())).toEqual({ failed: [], excused: 1 });
   });
 
+  const sentDuringPromotion = () => new TraceWriter().startsPromotion(7_002).delivers(3, 1, 'Redelivering');
+
+  it('is excused where a leader sent it during its promotion to a member that it then removed', async () => {
+    const trace = sentDuringPromotion().removesMember(1).finishesPromotion().delivers(4, 4);
+    expect(await judge(lostByTheGroup(), trace)).toEqual({ failed: [], excused: 1 });
+  });
+
   it.each<[string, TraceWriter]>([
+    ['was sent during a promotion to a member that stayed', sentDuringPromotion().removesMember(4).finishesPromotion()],
+    ['was acked by the removed member', sentDuringPromotion().takesAck(3).removesMember(1).finishesPromotion()],
+    [
+      'was passed on from the removed member',
+      sentDuringPromotion().removesMember(1).finishesPromotion().delivers(3, 4, 'Redelivering'),
+    ],
+    ['was sent to the removed member after the promotion', new TraceWriter().delivers(3).removesMember(1)],
     ['was never sent', new TraceWriter().delivers(2).leads(7_002).delivers(4)],
     ['was sent by the leader that served to the end', new TraceWriter().delivers(3).delivers(4)],
     ['was sent again by the last leader', forgotten().delivers(3, 1, 'Redelivering')],

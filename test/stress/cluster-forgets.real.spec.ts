@@ -1,6 +1,6 @@
-// What a cluster forgets by itself, shown with the vendor's client alone: the rules STAN-FO-5 and STAN-FO-6, and the ground
+// What a cluster forgets by itself, shown with the vendor's client alone: the rules STAN-FO-5, -6 and -9, and the ground
 // on which the nemesis excuses a loss. Elections fall as they like: a case is tried again until one falls as it needs it.
-import type { Message } from 'node-nats-streaming';
+import type { Message, Subscription } from 'node-nats-streaming';
 import { describe, expect, it } from 'vitest';
 import { fresh } from '../support/fresh.js';
 import type { SubscriptionFacts } from '../support/monitoring.js';
@@ -17,6 +17,8 @@ const attempts = 6;
 const ackWaitMs = 2_000;
 /** The leader tells the others what was sent and acked every second. */
 const replicationMs = 1_000;
+/** A new leader redelivers all pending events as part of its promotion, so this many prolong it. */
+const heldCount = 10_000;
 
 /** What came of one try: `undefined` where the election did not fall as the case needs it. */
 interface Outcome {
@@ -38,6 +40,12 @@ describe.skipIf(findRealServer() === undefined)('a real cluster, by its own moni
   it('never sends an event again to a queue group when its leader dies just after it had sent later ones to another member', async () => {
     const outcome = await untilOneFits(forgetsOfGroup);
     expect(outcome).toEqual({ unacked: 1, cameAgain: 0, stored: 151, next: { last_sent: 151, pending_count: 0 } });
+  });
+
+  it('drops the pending events of a group member that leaves while a new leader is being promoted', async () => {
+    const outcome = await untilOneFits(forgetsLeavingMember);
+    const next = { last_sent: heldCount, pending_count: 0 };
+    expect(outcome).toEqual({ unacked: 1, cameAgain: 0, stored: heldCount, next });
   });
 });
 
@@ -109,6 +117,33 @@ async function forgetsOfGroup(topology: Topology): Promise<Outcome | undefined> 
   return outcomeOf(next, subject, first, 1, later);
 }
 
+/** All deliveries are replicated here. The member leaves as soon as the new leader's first redelivery arrives. */
+async function forgetsLeavingMember(topology: Topology): Promise<Outcome | undefined> {
+  const leader = await topology.leader();
+  const follower = topology.nodes.find((node) => node !== leader);
+  const [one, other] = [await connect(topology, follower), await connect(topology, follower)];
+  const subject = fresh('orders');
+  const leaving = new Events(one, subject, heldCount, 'workers', 10_000);
+  for (let event = 1; event <= heldCount; event += 1) leaving.hold(event);
+  await leaving.ready;
+  await Promise.all(Array.from({ length: heldCount }, (_, index) => one.publish(subject, String(index + 1))));
+  await leaving.came(heldCount);
+  const staying = new Events(other, subject, heldCount, 'workers');
+  await staying.ready;
+  await quietFor(2 * replicationMs);
+
+  // Without a quorum until the ack wait is over, so that the promotion has all events to redeliver.
+  const third = topology.nodes.find((node) => node !== leader && node !== follower);
+  await leader.kill();
+  await third?.freeze();
+  await quietFor(10_000);
+  leaving.subscription.once('message', () => leaving.subscription.close());
+  third?.thaw();
+  const next = await topology.leader();
+  const outcome = await outcomeOf(next, subject, staying, 1);
+  return { ...outcome, cameAgain: staying.countOf(1) };
+}
+
 function connect(topology: Topology, entrance: RealServer | undefined): Promise<RawClient> {
   return connectRawClient({ url: entrance?.url ?? '', clusterId: topology.clusterId });
 }
@@ -140,19 +175,21 @@ async function outcomeOf(
 /** A durable of the vendor's client that acks what it is not told to hold. */
 class Events {
   readonly ready: Promise<void>;
+  readonly subscription: Subscription;
   private readonly held = new Map<number, Message | undefined>();
   private readonly seen: number[] = [];
 
-  constructor(raw: RawClient, subject: string, maxInFlight: number, group?: string) {
+  constructor(raw: RawClient, subject: string, maxInFlight: number, group?: string, waitMs = ackWaitMs) {
     const options = raw.stan
       .subscriptionOptions()
       .setDurableName('durable')
       .setDeliverAllAvailable()
       .setManualAckMode(true)
-      .setAckWait(ackWaitMs)
+      .setAckWait(waitMs)
       .setMaxInFlight(maxInFlight);
     const subscription =
       group === undefined ? raw.stan.subscribe(subject, options) : raw.stan.subscribe(subject, group, options);
+    this.subscription = subscription;
     subscription.on('message', (message: Message) => this.take(message));
     this.ready = new Promise((resolve) => subscription.on('ready', () => resolve()));
   }

@@ -91,6 +91,7 @@ function proofOf(claim: Claim, record: ServerRecord, acks: ReadonlySet<string>):
 /**
  * Forgotten by the servers [STAN-FO-5, STAN-FO-6]: a leader sent it to this subscription, none took an ack for it, none left
  * us, and a later leader served the subscription without sending it, to the end, where none waits for an ack any more.
+ * Or [STAN-FO-9]: a leader sent it to a member during its promotion, removed that member, and gave the event to no other.
  */
 function proofOfForgetting(
   key: string,
@@ -101,6 +102,11 @@ function proofOfForgetting(
   const last = record.sentTo(key, sequence).at(-1);
   const isAcked = record.hasAck(key, sequence) || acks.has(`${key} ${String(sequence)}`);
   if (last === undefined || isAcked) return undefined;
+  if (last.isDuringPromotion && record.wasRemovedFromGroup(last.subId))
+    return (
+      `sequence ${String(sequence)} was sent last to member ${last.subId} at ${String(last.at)}, during the promotion of leader ` +
+      `${String(last.reign)}, never acked, and not sent to another member when that one was removed`
+    );
   const servedUntil = record.lastReignFor(key);
   if (servedUntil <= last.reign) return undefined;
   return (

@@ -26,6 +26,8 @@ export interface Sent {
   readonly isFirst: boolean;
   /** In which time of leadership, of all servers together, in their order. */
   readonly reign: number;
+  /** Whether the server had been elected, but had not finished its promotion. */
+  readonly isDuringPromotion: boolean;
 }
 
 /** What the servers say of some sequences. Subscriptions by the checker's keys; a `watch` without its incarnation. */
@@ -33,24 +35,33 @@ export class ServerRecord {
   private readonly sent = new Map<string, Sent[]>();
   private readonly acked = new Set<string>();
   private readonly lastReign = new Map<string, number>();
+  private readonly removedMembers = new Set<string>();
 
   /** Reads the lines about these sequences, and of all others only when each subscription was served last. */
   static async read(path: string, sequences: ReadonlySet<number>): Promise<ServerRecord> {
     const record = new ServerRecord();
     const keys = await readSubscriptions(path);
     const reigns = new Map<string, number>();
+    const promoting = new Set<string>();
     let count = 0;
     for await (const line of linesOf(path)) {
       const node = line.slice(0, line.indexOf(' '));
-      if (line.includes('server became leader')) reigns.set(node, (count += 1));
+      if (line.includes('server became leader')) {
+        reigns.set(node, (count += 1));
+        promoting.add(node);
+      } else if (line.includes('finished leader promotion')) promoting.delete(node);
+      const member = removedMember.exec(line)?.[1];
+      if (member !== undefined) record.removedMembers.add(member);
       const [, at, what, subId = '', sequence] = deliveryOrAck.exec(line) ?? [];
       const key = keys.get(subId);
       if (at === undefined || key === undefined) continue;
       const reign = reigns.get(node) ?? 0;
       if (what !== 'Processing ack for') record.lastReign.set(key, reign);
       if (!sequences.has(Number(sequence))) continue;
+      const isFirst = what === 'Delivering msg to';
+      const sent = { at: timeOf(at), subId, isFirst, reign, isDuringPromotion: promoting.has(node) };
       if (what === 'Processing ack for') record.acked.add(`${key} ${sequence ?? ''}`);
-      else record.add(key, Number(sequence), { at: timeOf(at), subId, isFirst: what === 'Delivering msg to', reign });
+      else record.add(key, Number(sequence), sent);
     }
     return record;
   }
@@ -69,6 +80,11 @@ export class ServerRecord {
     return this.lastReign.get(key) ?? 0;
   }
 
+  /** Whether this member left its queue group while other members remained. */
+  wasRemovedFromGroup(subId: string): boolean {
+    return this.removedMembers.has(subId);
+  }
+
   private add(key: string, sequence: number, sent: Sent): void {
     const of = `${key} ${String(sequence)}`;
     const all = this.sent.get(of);
@@ -79,6 +95,8 @@ export class ServerRecord {
 
 const deliveryOrAck =
   /^\d+ \[\d+\] (\S+ \S+) \[TRC\] STREAM: \[Client:\S+\] (Delivering msg to|Redelivering msg to|Processing ack for) subid=(\d+), subject=\S+, seq=(\d+)/;
+
+const removedMember = /Removed member from durable queue subscription, .* subid=(\d+)/;
 
 const subscription = /\[Client:(\S+)\] .*subscription, subject=\S+, inbox=\S+,( durable=| queue=)?.* subid=(\d+)/;
 
