@@ -1,4 +1,4 @@
-/** Everything in a schema of a Postgres database as SQL that makes it anew: tables, identities, constraints, indexes, rows. */
+/** Dumps a Postgres schema as SQL: tables, identities, rows, constraints, indexes, functions and triggers. */
 export async function dumpSchema(client, schema) {
   const rowsOf = async (sql, values = [schema]) => (await client.query(sql, values)).rows;
   const tables = await rowsOf(
@@ -11,7 +11,7 @@ export async function dumpSchema(client, schema) {
   const constrained = [];
   for (const { oid, name, options } of tables) {
     const columns = await rowsOf(
-      `SELECT quote_ident(attname) AS name, attidentity AS identity,
+      `SELECT quote_ident(attname) AS name, quote_literal(attname) AS literal, attidentity AS identity,
               concat_ws(' ', quote_ident(attname), format_type(atttypid, atttypmod), CASE WHEN attnotnull THEN 'NOT NULL' END,
                         CASE attidentity WHEN 'a' THEN 'GENERATED ALWAYS AS IDENTITY' END,
                         'DEFAULT ' || pg_get_expr(d.adbin, d.adrelid)) AS definition
@@ -28,13 +28,13 @@ export async function dumpSchema(client, schema) {
     );
     for (const { row } of rows)
       filled.push(`INSERT INTO ${name} (${names.join(', ')}) OVERRIDING SYSTEM VALUE VALUES (${row});`);
-    for (const { name: column } of columns.filter(({ identity }) => identity === 'a'))
+    for (const { name: column, literal } of columns.filter(({ identity }) => identity === 'a'))
       filled.push(
-        `SELECT setval(pg_get_serial_sequence('${name}', '${column}'), (SELECT COALESCE(max(${column}), 0) + 1 FROM ${name}), false);`,
+        `SELECT setval(pg_get_serial_sequence('${name}', ${literal}), (SELECT COALESCE(max(${column}), 0) + 1 FROM ${name}), false);`,
       );
     const constraints = await rowsOf(
       `SELECT quote_ident(conname) AS name, pg_get_constraintdef(oid) AS definition FROM pg_constraint
-        WHERE conrelid = $1 AND contype <> 'n' ORDER BY contype = 'f', conname`,
+        WHERE conrelid = $1 AND contype NOT IN ('n', 't') ORDER BY contype = 'f', conname`,
       [oid],
     );
     for (const constraint of constraints)
@@ -48,5 +48,14 @@ export async function dumpSchema(client, schema) {
   }
   // Foreign keys need the keys that they name.
   constrained.sort((one, other) => one.includes('FOREIGN KEY') - other.includes('FOREIGN KEY'));
-  return `${[...made, ...filled, ...constrained].join('\n')}\n`;
+  const functions = await rowsOf(
+    `SELECT pg_get_functiondef(oid) AS definition FROM pg_proc WHERE pronamespace = $1::regnamespace ORDER BY proname`,
+  );
+  const triggers = await rowsOf(
+    `SELECT pg_get_triggerdef(oid) AS definition FROM pg_trigger WHERE tgrelid = ANY ($1) AND NOT tgisinternal ORDER BY tgname`,
+    [tables.map(({ oid }) => oid)],
+  );
+  // After the rows, which a trigger would change.
+  const code = [...functions, ...triggers].map(({ definition }) => `${definition.trim()};`);
+  return `${[...made, ...filled, ...constrained, ...code].join('\n')}\n`;
 }

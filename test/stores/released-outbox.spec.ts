@@ -1,0 +1,100 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { BSON } from 'mongodb';
+import { StanOutbox } from 'nestjs-stan';
+import type { StanEventStore } from 'nestjs-stan';
+import { StanBroker } from 'nestjs-stan/broker';
+import { MongoEventStore, fromMongo } from 'nestjs-stan/mongodb';
+import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
+import { describe, expect, it } from 'vitest';
+import { cleanUpAfterTest } from '../support/cleanup.js';
+import { listenerFor } from '../support/contract.js';
+import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
+import { usePostgres } from '../support/postgres/use-postgres.js';
+import { startServiceApp } from '../support/service-app.js';
+import { eventually } from '../support/wait.js';
+
+const sweepMs = 20;
+
+describe('an outbox that a release left in Postgres', () => {
+  const postgres = usePostgres();
+
+  it.each(['check', 'auto'] as const)('is published whole and in order: format 1, migrate %s', async (migrate) => {
+    await postgres.pool.query(read('1.sql'));
+    cleanUpAfterTest(() => postgres.pool.query('DROP SCHEMA nestjs_stan CASCADE'));
+    await expectPublished(new PostgresEventStore(fromPg(postgres.pool), { migrate, sweepMs }));
+  });
+});
+
+describeWithMongo('an outbox that a release left in MongoDB', () => {
+  const mongo = useMongo();
+
+  it('is published whole and in order: format 1', async () => {
+    const database = mongo.client.db(mongo.database());
+    for (const { name, indexes, documents } of JSON.parse(read('1.json'))) {
+      const collection = await database.createCollection(name);
+      if (indexes.length > 0) await collection.createIndexes(indexes);
+      if (documents.length > 0) await collection.insertMany(BSON.EJSON.deserialize(documents, { relaxed: false }));
+    }
+    await expectPublished(new MongoEventStore(fromMongo(mongo.client, database.databaseName), { sweepMs }));
+  });
+});
+
+async function expectPublished(store: StanEventStore): Promise<void> {
+  const broker = await StanBroker.start({ port: 0 });
+  cleanUpAfterTest(() => broker.close());
+  // Subjects are delivered independently, so the order comes from the broker and the contents from the handlers.
+  const stored: string[] = [];
+  broker.observe((event) => {
+    if (event.type === 'published') stored.push(`${event.channel}#${event.sequence}`);
+  });
+  const ids = new Map<string, string>();
+  const received = {};
+  const controllers = ['order:created', 'order:paid', 'order:expired'].map((subject) =>
+    listenerFor(subject, {}, (_data, context) => {
+      const { id, ...headers } = Object.fromEntries(context.getHeaders());
+      ids.set(`${subject}#${context.getSequence()}`, id);
+      received[id] = [subject, headers, Buffer.from(context.getRawData())];
+    }),
+  );
+  const deserializer = { deserialize: (data) => ({ data }) };
+  const options = { service: 'orders', store, outbox: true, deserializer };
+  const outbox = (await startServiceApp(broker, { controllers, options })).app.get(StanOutbox);
+  const expectCounts = (events: number, later: number) =>
+    eventually(
+      async () => {
+        expect(await outbox.stats()).toMatchObject({ waiting: 0, refused: 0, later });
+        expect(ids.size).toBe(events);
+      },
+      { timeoutMs: 30_000 },
+    );
+
+  await store.transaction((tx) => outbox.add(tx, 'order:paid', { total: 3 }, { id: 'new', key: 'o-1' }));
+  // The retry of the refused event is then due, whatever the date is.
+  outbox.advanceClock(Date.UTC(2099, 11, 31) - Date.now());
+  await expectCounts(7, 2);
+  expect(await store.transaction((tx) => outbox.cancel(tx, 'order:expired', 'to-cancel'))).toBe(true);
+  outbox.advanceClock(86_400_000);
+  await expectCounts(8, 0);
+
+  const json = (data: unknown) => Buffer.from(JSON.stringify(data));
+  const headers = { key: 'o-2', tenant: 'Zoë & Co', 'content-type': 'application/json' };
+  expect(received).toEqual({
+    refused: ['order:created', { key: 'o-1' }, json({ note: 'x'.repeat(600) })],
+    'behind-refused': ['order:paid', { key: 'o-1' }, json({ total: 1 })],
+    new: ['order:paid', { key: 'o-1' }, json({ total: 3 })],
+    'with-headers': ['order:created', headers, json({ city: 'Köln' })],
+    binary: ['order:paid', { key: 'o-2' }, Buffer.from([0, 255, 39, 92, 10, 128])],
+    'after-binary': ['order:paid', { key: 'o-2' }, json({ total: 2 })],
+    'without-key': ['order:created', {}, json({ guest: true })],
+    delayed: ['order:expired', { key: 'o-2' }, json({ order: 'o-2' })],
+  });
+  const inOrder = (key: string) =>
+    stored.map((position) => ids.get(position)).filter((id) => received[id]?.[1].key === key);
+  expect(inOrder('o-1')).toEqual(['refused', 'behind-refused', 'new']);
+  expect(inOrder('o-2')).toEqual(['with-headers', 'binary', 'after-binary', 'delayed']);
+}
+
+function read(file: string): string {
+  return readFileSync(join(import.meta.dirname, '../released/outbox', file), 'utf8');
+}
