@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { NestFactory } from '@nestjs/core';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { parse } from 'yaml';
-import { startService } from 'nestjs-stan';
+import { StanHealthIndicator, startService } from 'nestjs-stan';
 import { StanTestHarness } from 'nestjs-stan/testing';
 import { violationsOf } from '../infra/kubernetes-schema.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
@@ -36,6 +36,7 @@ describe('docs/example-service.md', () => {
   it('runs on JetStream: it is healthy, and a payment cancels the expiry', async () => {
     const { AppModule } = await import(join(folder, 'app.module.ts'));
     let url;
+    let health;
     const harness = await StanTestHarness.start({
       broker: 'jetstream',
       timeoutMs: 30_000,
@@ -43,6 +44,7 @@ describe('docs/example-service.md', () => {
         const app = await NestFactory.create(AppModule, { logger: false });
         await startService(app, 0, '127.0.0.1');
         url = await app.getUrl();
+        health = app.get(StanHealthIndicator);
         return app;
       },
     });
@@ -53,7 +55,7 @@ describe('docs/example-service.md', () => {
     };
     const [paid, unpaid] = [await createOrder(), await createOrder()];
     await harness.emitted('order:created', ({ id }) => id === paid);
-    expect(await (await fetch(`${url}/health`)).json()).toMatchObject({ status: 'ok' });
+    expect(await health.check('stan')).toMatchObject({ stan: { status: 'up' } });
 
     await harness.emit('payment:received', { orderId: paid, amount: 20 }, { id: paid });
     await harness.acked('payment:received');
