@@ -12,8 +12,9 @@ import { fromPg } from 'nestjs-stan/postgres';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 
 import { runCli } from '../../lib/cli/run-cli.js';
-import { typedFlag } from '../../lib/cli/shared/connection.js';
+import { resolveMonitoringUrl, typedFlag } from '../../lib/cli/shared/connection.js';
 import { readEventStore } from '../../lib/cli/shared/event-store.js';
+import { parseMonitoringUrls } from '../../lib/core/environment/environment.js';
 import { describeFileError, redactPath, redactSecrets } from '../../lib/core/errors/redact.js';
 import { createSignedLogin } from '../../lib/drivers/shared/signed-login.js';
 import { resolveSettings } from '../../lib/nest/module/service-options.js';
@@ -105,7 +106,7 @@ afterEach(() => {
 });
 
 /** Checks everything that `run` logs, returns or throws, causes and fields included. */
-function neverShows(values: fc.Arbitrary<string>, run: (value: string) => unknown): Promise<void> {
+function neverShows(values: fc.Arbitrary<string>, run: (value: string) => unknown, runs = numRuns): Promise<void> {
   const property = fc.asyncProperty(values, async (value) => {
     const outcome = await Promise.resolve(value)
       .then(run)
@@ -114,7 +115,7 @@ function neverShows(values: fc.Arbitrary<string>, run: (value: string) => unknow
       mark,
     );
   });
-  return fc.assert(property, { seed: 56, numRuns, endOnFailure: true, includeErrorInReport: true });
+  return fc.assert(property, { seed: 56, numRuns: runs, endOnFailure: true, includeErrorInReport: true });
 }
 
 async function command(argv: string[], env: Record<string, string> = {}): Promise<string> {
@@ -215,6 +216,28 @@ describe('no secret is printed', () => {
     neverShows(passwords, (value) => new ServerStan({ ...client, [name]: value })),
   );
 
+  // Each is also a valid list of servers, so it cannot be rejected.
+  it.each([`${mark}:12,ab:cd`, `app:12,${mark},ab:cd`, `app:a@${mark},b:c`, `a@${mark},b`])(
+    'from the credentials %s, whose first part looks like a server',
+    (credentials) =>
+      neverShows(
+        fc.constant(credentials),
+        async () => {
+          const [servers, monitoring] = [`nats://${credentials}@host:4222`, `http://${credentials}@host:8222`];
+          return Promise.allSettled([
+            connect({ servers }),
+            connect({ servers: servers.split(',') }),
+            connect({ servers, driver: jetstream() }),
+            command(['channels', ...quick], { NATS_URL: servers }),
+            command(['channels', ...quick], { NATS_URL: servers, NATS_DRIVER: 'jetstream' }),
+            command(['channels', ...quick], { NATS_URL: 'nats://host', NATS_MONITORING_URL: monitoring }),
+            command(['dead-letters', 'list', '--subject', 'dead', ...quick], { NATS_URL: servers }),
+          ]);
+        },
+        1,
+      ),
+  );
+
   it('from any other option', () =>
     neverShows(misplaced, (value) =>
       Promise.allSettled(
@@ -225,7 +248,31 @@ describe('no secret is printed', () => {
     ));
 });
 
+describe('a list of URLs with credentials', () => {
+  it.each([
+    ['http://u:p@a:1,u:p@b:2', ['http://u:p@a:1', 'http://u:p@b:2']],
+    ['http://a:1,http://u:p@b:2', ['http://a:1', 'http://u:p@b:2']],
+    ['a:1,u:p@b:2', ['http://a:1', 'http://u:p@b:2']],
+    ['http://a:1,http://u:12,ab:cd@b:2', ['http://a:1', 'http://u:12,ab:cd@b:2']],
+  ])('%s has the monitoring URLs %j', (text, parsed) => expect(parseMonitoringUrls(text)).toEqual(parsed));
+
+  it.each([
+    ['nats://a:1,nats://u:p@b:2', 'http://a:8222'],
+    ['nats://u:p@a:1,u:p@b:2', 'http://a:8222'],
+    ['nats://u:12,ab:cd@b:2', 'http://b:8222'],
+  ])('%s is monitored at %s by default', (servers, url) => expect(resolveMonitoringUrl({ servers })).toBe(url));
+});
+
 describe('what is not a secret stays readable', () => {
+  it.each([
+    ['a:1,b:2', ['nats://a:1', 'nats://b:2']],
+    ['nats://u:p@a:1,b:2', ['nats://***@a:1', 'nats://b:2']],
+    ['nats://u:p@a:1,u:p@b:2', ['nats://***@a:1', 'nats://***@b:2']],
+    ['nats://a:1,u:p@b:2', ['nats://***', 'nats://***@b:2']],
+  ])('the servers of %s', async (servers, shown) => {
+    await expect(connect({ servers })).rejects.toMatchObject({ servers: shown });
+  });
+
   it.each([
     'nats://a:4222,nats://b:4222',
     'nats://[::1]:4222',

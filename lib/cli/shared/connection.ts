@@ -9,10 +9,23 @@ import { MonitoredChannels, StanMonitoring } from '../../monitoring/index.js';
 import { isHttpUrls } from '../../monitoring/monitoring-options.js';
 import { DuplicateClientIdError } from '../../core/errors/connection.js';
 import { formatShellOption } from '../../core/errors/shell-command.js';
-import { describeFileError, redactPath, redactSecrets, redactServerUrl } from '../../core/errors/redact.js';
+import {
+  describeFileError,
+  mayBeCredentials,
+  redactPath,
+  redactSecrets,
+  redactServerUrl,
+} from '../../core/errors/redact.js';
 import { resolveConnectionOptions, resolvePublishOptions } from '../../core/options/resolve-server.js';
 import { parseServerUrls, uniqueClientId, StanConnectionOptions } from '../../core/options/connection.js';
-import { parsePath, parseSecret, parseText, parseKeyword } from '../../core/options/parse-settings.js';
+import {
+  parsePath,
+  parseSecret,
+  parseText,
+  parseKeyword,
+  parseList,
+  splitBeforeSchemes,
+} from '../../core/options/parse-settings.js';
 import type { PublishOutcome } from '../../core/publishing/publish-queue.js';
 import { PublishLedger } from '../../core/publishing/publish-ledger.js';
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
@@ -87,14 +100,7 @@ export function typedFlag(name: string, value: string): string {
   if (secretFlags.includes(name)) return formatShellOption(name, '***');
   if (fileFlags.includes(name)) return formatShellOption(name, redactPath(value));
   if (!urlFlags.includes(name)) return formatShellOption(name, redactSecrets(value));
-  // Only a comma before a scheme is certain to separate two URLs.
-  return formatShellOption(
-    name,
-    value
-      .split(/,(?=\s*[a-z]+:\/\/)/i)
-      .map(redactServerUrl)
-      .join(),
-  );
+  return formatShellOption(name, splitBeforeSchemes(value).map(redactServerUrl).join());
 }
 
 /** The connection flags (and `others`) that were passed to a command, for repeating in a suggested command. */
@@ -164,7 +170,10 @@ export function resolveMonitoringUrl({ monitoring, servers }: Pick<ConnectionFla
       `--monitoring (NATS_MONITORING_URL) takes a URL such as http://stan:8222, not "${redactServerUrl(monitoring)}"`,
     );
   }
-  const [first = ''] = parseServerUrls(servers, {});
+  const urls = parseServerUrls(servers, {});
+  const [firstPart = ''] = splitBeforeSchemes(parseList(servers).join(','));
+  const candidates = urls.slice(0, parseList(firstPart).length);
+  const first = candidates.find((url, index) => !mayBeCredentials(url, index, candidates)) ?? '';
   return `http://${new URL(first).hostname}:8222`;
 }
 

@@ -1,3 +1,4 @@
+import { mayBeCredentials } from '../errors/redact.js';
 import {
   isSplitInCredentials,
   parseList,
@@ -5,6 +6,7 @@ import {
   parseSecret,
   parseText,
   parseKeyword,
+  splitBeforeSchemes,
 } from '../options/parse-settings.js';
 
 /** `process.env`, or a test's replacement for it. */
@@ -36,8 +38,11 @@ export function readDriverName(env: Environment): string {
 export function parseMonitoringUrls(text: string): string[] {
   // With a scheme added, a bare port would be parsed as an IP address.
   const isUrl = (url: string) => url.includes('://') || /^\d+$/.test(url);
-  const entries = parseList(text);
-  // A comma is legal in the password of an HTTP URL.
-  const urls = isSplitInCredentials(entries) ? entries.join(',').split(/,(?=https?:\/\/)/) : entries;
+  const urls = splitBeforeSchemes(parseList(text).join(',')).flatMap((part) => {
+    const entries = parseList(part);
+    // A comma is legal in the password of an HTTP URL.
+    const isOneUrl = isSplitInCredentials(entries) || (part.includes('://') && entries.some(mayBeCredentials));
+    return isOneUrl ? [part] : entries;
+  });
   return urls.map((url) => (isUrl(url) ? url : `http://${url}`).replace(/\/streaming(\/.*)?$/, ''));
 }

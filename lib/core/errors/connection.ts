@@ -1,6 +1,6 @@
 import { StanError } from './base.js';
 import { errorText } from './describe.js';
-import { redactServerUrl } from './redact.js';
+import { mayBeCredentials, redactServerUrls } from './redact.js';
 import type { PublishFailureDetails } from './publish.js';
 
 /**
@@ -14,15 +14,17 @@ export class ConnectFailedError extends StanError {
   readonly servers: readonly string[];
   /** False if no later attempt can succeed, e.g. on wrong credentials. */
   override readonly retryable: boolean;
+  readonly reason: string;
 
-  constructor(
-    servers: readonly string[],
-    readonly reason: string,
-    options: ConnectFailedDetails = {},
-  ) {
-    const shown = servers.map(redactServerUrl);
+  constructor(servers: readonly string[], reason: string, options: ConnectFailedDetails = {}) {
+    const shown = redactServerUrls(servers);
     const { retryable = true, advice = getAdvice(retryable), ...errorOptions } = options;
-    super(`could not connect to ${shown.join(', ')}: ${reason}; ${advice}`, errorOptions);
+    // A system error names the host after its code, as in "getaddrinfo ENOTFOUND host".
+    const hidesHost = servers.some(mayBeCredentials);
+    const shownReason = hidesHost ? reason.replace(/(\bE[A-Z_]{4,}) .*/s, '$1') : reason;
+    const hint = hidesHost ? commaHint : '';
+    super(`could not connect to ${shown.join(', ')}: ${shownReason}; ${advice}${hint}`, hidesHost ? {} : errorOptions);
+    this.reason = shownReason;
     this.servers = Object.freeze(shown);
     this.retryable = retryable;
   }
@@ -37,6 +39,8 @@ export interface ConnectFailedDetails extends ErrorOptions {
   /** Overrides the default advice, which is for a STAN server. */
   readonly advice?: string;
 }
+
+const commaHint = '; write a "," in a user, password or token as "%2C"';
 
 function getAdvice(retryable: boolean): string {
   return retryable ? 'check servers, clusterId and the network' : 'check credentials and clusterId';
@@ -71,9 +75,12 @@ export class ConnectTimeoutError extends StanError {
     readonly timeoutMs: number,
     options: ConnectTimeoutDetails = {},
   ) {
-    const shown = servers.map(redactServerUrl);
+    const shown = redactServerUrls(servers);
     const { broker = 'STAN server', clusterId, advice = stanAdvice(clusterId), ...errorOptions } = options;
-    super(`no ${broker} responded at ${shown.join(', ')} within ${timeoutMs} ms; ${advice}`, errorOptions);
+    const message = `no ${broker} responded at ${shown.join(', ')} within ${timeoutMs} ms; ${advice}`;
+    // The cause may name a host.
+    const hidesHost = servers.some(mayBeCredentials);
+    super(hidesHost ? message + commaHint : message, hidesHost ? {} : errorOptions);
     this.servers = Object.freeze(shown);
   }
 }

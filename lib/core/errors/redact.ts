@@ -20,6 +20,31 @@ export function redactServerUrl(url: string): string {
   return isKeyMaterial(shown) ? hidden : scheme + shown.replace(secretParameter, `$1${hidden}`);
 }
 
+/**
+ * Whether an entry of a list of URLs may be the first part of a later entry's credentials, as in
+ * `nats://app:12,ab:cd@host`. Such a list is also valid as it stands, so it is used, but the entry is never shown.
+ */
+export function mayBeCredentials(url: string, index: number, urls: readonly string[]): boolean {
+  const own = getCredentials(url);
+  // A token after anything but a token is rejected if it could be the rest of a password: see `isSplitInCredentials()`.
+  const isToken = own?.includes(':') === false;
+  return urls
+    .slice(index + 1)
+    .map(getCredentials)
+    .some((later) => later !== undefined && later !== own && (isToken || later.includes(':')));
+}
+
+function getCredentials(url: string): string | undefined {
+  return /^(.*)@/s.exec(url.replace(schemePrefix, ''))?.[1];
+}
+
+/** Hides the credentials in each URL, and all of an entry that {@link mayBeCredentials}. */
+export function redactServerUrls(urls: readonly string[]): string[] {
+  return urls.map((url, index) =>
+    mayBeCredentials(url, index, urls) ? (schemePrefix.exec(url)?.[0] ?? '') + hidden : redactServerUrl(url),
+  );
+}
+
 /** Hides what is recognizable as a secret in a value of any setting: URL credentials, secret parameters and keys. */
 export function redactSecrets(text: string): string {
   const colon = text.indexOf(':');

@@ -24,6 +24,11 @@ export function parseList(list: string | readonly string[]): string[] {
   return entries.map((entry) => entry.replace(/^["'\s]+|["'\s]+$/g, '')).filter((entry) => entry !== '');
 }
 
+/** Splits a list of URLs only where that is certain to be right: at a comma before a scheme. */
+export function splitBeforeSchemes(urls: string): string[] {
+  return urls.split(/,(?=\s*[a-z]+:\/\/)/i);
+}
+
 /** Parses a case-insensitive keyword to lowercase. */
 export function parseKeyword(text: string): string {
   return parseText(text).toLowerCase();
