@@ -3,6 +3,7 @@ import type { StanSubscriptionOptions } from '../core/options/subscription.js';
 import { ContractRules } from '../core/payload/contract-rules.js';
 import type { ContractOptions } from '../core/payload/contract-rules.js';
 import type { InputOf, OutputOf, PayloadSchema, VersionedPayload } from '../core/payload/schemas.js';
+import { assertObjectIfSet } from '../core/options/rules.js';
 import { STAN_TRANSPORT, StanEventPattern } from './stan-event-pattern.js';
 
 /* eslint-disable @typescript-eslint/no-explicit-any -- a map of any events, and a handler with any further arguments */
@@ -21,6 +22,7 @@ export function defineEvents<const Definitions extends Readonly<Record<string, D
   { [Subject in keyof Definitions]: InputOf<Definitions[Subject]> },
   { [Subject in keyof Definitions]: OutputOf<Definitions[Subject]> }
 > {
+  assertObjectIfSet(options, 'defineEvents');
   return new EventContract(ContractRules.define(definitions, options));
 }
 
@@ -58,6 +60,7 @@ export class EventContract<
     options: StanSubscriptionOptions = {},
     transport: symbol = STAN_TRANSPORT,
   ): EventHandlerDecorator<PayloadFitting<THandled, Subject>> => {
+    assertObjectIfSet(options, '@EventPattern');
     // Throws for an unknown subject, when the class is defined.
     const rules = this.rules.pickFitting(subject);
     // A symbol key is not validated as an option.

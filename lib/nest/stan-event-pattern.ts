@@ -2,6 +2,7 @@ import { EventPattern } from '@nestjs/microservices';
 
 import { InvalidOptionError, MessagePatternUnsupportedError } from '../core/errors/options.js';
 import type { StanSubscriptionOptions } from '../core/options/subscription.js';
+import { assertObjectIfSet } from '../core/options/rules.js';
 import { clearExtras, getDeclarations, declarationsKey, getNestPatterns } from './metadata/handler-metadata.js';
 import type { DeclaredPattern, MethodDeclarations, NestPatterns } from './metadata/handler-metadata.js';
 import { rememberDecorated } from './metadata/replaced-methods.js';
@@ -26,6 +27,7 @@ export function StanEventPattern(
   return (target, propertyKey, descriptor) => {
     const handlerName = `${target.constructor.name}.${String(propertyKey)}`;
     const method = getMethod(descriptor, handlerName);
+    assertObjectIfSet(options, handlerName);
     rememberDecorated(target, propertyKey, method);
     const below = getNestPatterns(method);
     if (below !== undefined) assertCompatible(below, transport, handlerName);

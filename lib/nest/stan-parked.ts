@@ -2,6 +2,7 @@ import { InvalidOptionError } from '../core/errors/options.js';
 import type { EntityVersion, ParkedEvent, StanEventStore } from '../core/event-store.js';
 import { inTransaction } from '../core/inbox/gated-handler.js';
 import { toStoreKey } from '../core/store-keys.js';
+import { assertObjectIfSet } from '../core/options/rules.js';
 
 /**
  * Lists the events of one service that are parked because an earlier version is missing, and resolves gaps that will
@@ -23,8 +24,10 @@ export class StanParked {
    * The parked events, in order of stream, key and version.
    * @throws InvalidOptionError (STAN_INVALID_OPTION)
    */
-  async list({ stream, key, limit = defaultLimit }: StanParkedQuery = {}): Promise<ParkedEvent[]> {
+  async list(filter: StanParkedQuery = {}): Promise<ParkedEvent[]> {
     const owner = 'StanParked.list()';
+    assertObjectIfSet(filter, owner, 'filter');
+    const { stream, key, limit = defaultLimit } = filter;
     const query = {
       stream: stream === undefined ? undefined : toStoreKey(stream, 'stream', owner),
       key: key === undefined ? undefined : toStoreKey(key, 'key', owner),

@@ -2,7 +2,7 @@ import { ConfigurableModuleBuilder, Inject, Module } from '@nestjs/common';
 import type { DynamicModule, FactoryProvider, InjectionToken, Provider, ValueProvider } from '@nestjs/common';
 
 import { InvalidOptionError } from '../core/errors/options.js';
-import { isObject } from '../core/options/rules.js';
+import { assertObjectIfSet, isObject } from '../core/options/rules.js';
 import type { StanClientOptions } from '../core/options/server-and-client.js';
 import type { StanPublishContract } from '../core/options/publish.js';
 import { StanLag } from '../monitoring/index.js';
@@ -181,6 +181,7 @@ function withContract<Options extends Pick<StanClientOptions, 'contract'>>(
   contract: StanPublishContract | undefined,
   owner: string,
 ): Options {
+  assertObjectIfSet(options, owner);
   // A factory may return undefined if its configuration is missing. The caller rejects that with a full message.
   if ((options as Options | undefined) === undefined) return options;
   if (contract === undefined) return options;

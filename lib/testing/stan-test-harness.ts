@@ -8,6 +8,7 @@ import type { StanDriverChoice } from '../core/options/connection.js';
 import type { PublishReceipt } from '../core/options/publish.js';
 import { createDecoder } from '../core/payload/codec.js';
 import type { StanEmitOptions } from '../core/payload/headers.js';
+import { assertObjectIfSet } from '../core/options/rules.js';
 import { ClientStan } from '../nest/client-stan.js';
 import type { StanContext } from '../nest/stan-context.js';
 import type { ServerStan } from '../nest/server-stan.js';
@@ -57,6 +58,8 @@ export class StanTestHarness {
   static async start(options: StanTestHarnessOptions): Promise<StanTestHarness> {
     const log = new FactLog();
     const wanted = options.broker === 'jetstream' ? { jetstream: true } : options.broker;
+    assertObjectIfSet(wanted, 'StanTestHarness', 'broker');
+    assertObjectIfSet(options.server, 'StanTestHarness', 'server');
     const broker = await StanBroker.start({ port: 0, clock: 'virtual', ...wanted });
     const driver = wanted?.jetstream === true ? (options.server?.driver ?? (await chooseJetStream())) : undefined;
     const harness = new StanTestHarness(broker, log, options.timeoutMs ?? harnessDefaults.timeoutMs, driver);
@@ -201,8 +204,10 @@ export class StanTestHarness {
     kind: FactKind,
     subject: string,
     predicate: FactPredicate<T> | undefined,
-    { times = 1, timeoutMs = this.timeoutMs }: WaitForFactOptions = {},
+    options: WaitForFactOptions = {},
   ): Promise<HarnessFact<T>> {
+    assertObjectIfSet(options, `StanTestHarness.${kind}()`);
+    const { times = 1, timeoutMs = this.timeoutMs } = options;
     const found = await this.log.expect({ kind, subject, predicate, times, timeoutMs });
     return found as HarnessFact<T>;
   }

@@ -113,6 +113,15 @@ export function assertKnownNames(
   }
 }
 
+/**
+ * For options that are spread or destructured, which would silently ignore a non-object. A falsy value counts as unset,
+ * as in `token && { token }`.
+ * @throws InvalidOptionError (STAN_INVALID_OPTION)
+ */
+export function assertObjectIfSet(value: unknown, owner: string, option = 'options'): void {
+  if (Boolean(value) && !isObject(value)) throw new InvalidOptionError(option, 'an object', value, { owner });
+}
+
 function assertValidValues(
   group: new () => object,
   candidate: Readonly<Record<string, unknown>>,

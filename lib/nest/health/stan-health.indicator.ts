@@ -2,6 +2,7 @@ import type { Observable, Subscription } from 'rxjs';
 
 import type { StanStatus } from '../../core/driver/driver.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
+import { assertObjectIfSet } from '../../core/options/rules.js';
 import { checkLag, parseLagRules } from './lag-health.js';
 import type { StanOutbox } from '../stan-outbox.js';
 import type { HealthLagOptions, HealthSubscription, LagHealth, LagRules, SubscribedSource } from './lag-health.js';
@@ -24,7 +25,9 @@ export class StanHealthIndicator {
   private readonly idle = new Set<StanHealthSource>();
 
   /** @param sources - the connections to monitor, by their name in the result */
-  constructor(sources: Readonly<Record<string, StanHealthSource>>, { lag, outbox }: StanHealthOptions = {}) {
+  constructor(sources: Readonly<Record<string, StanHealthSource>>, options: StanHealthOptions = {}) {
+    assertObjectIfSet(options, owner);
+    const { lag, outbox } = options;
     // Nest passes no argument if the class is listed in `providers`.
     if ((sources as object | undefined) === undefined)
       throw new InvalidOptionError('sources', sourcesExpected, sources, { owner });

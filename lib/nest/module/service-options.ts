@@ -9,7 +9,13 @@ import { clientIdSourceKey, uniqueClientId, StanConnectionOptions } from '../../
 import type { StanDriverChoice } from '../../core/options/connection.js';
 import { clientOptionGroups, serverOptionGroups } from '../../core/options/server-and-client.js';
 import type { StanClientOptions, StanServerOptions } from '../../core/options/server-and-client.js';
-import { Expect, getOptionNames, assertKnownOptions, readKnownOptions } from '../../core/options/rules.js';
+import {
+  assertObjectIfSet,
+  Expect,
+  getOptionNames,
+  assertKnownOptions,
+  readKnownOptions,
+} from '../../core/options/rules.js';
 import { getControlSubject, isServiceName, serviceNameExpected } from '../../core/options/service.js';
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
 import { readDriverName, parseMonitoringUrls, readVariable } from '../../core/environment/environment.js';
@@ -60,6 +66,7 @@ export async function resolveSettings(options: Partial<StanServiceOptions>): Pro
   assertKnownOptions(groups, options, createOptionLocation('server', owner, stanOptionNames));
   const { service } = options;
   if (!isServiceName(service)) throw new InvalidOptionError('service', serviceNameExpected, service, { owner });
+  assertObjectIfSet(options.connection, owner, 'connection');
   const test = testEnvironment.getStore();
   const env = test?.variables ?? process.env;
   const given = pick(options, groups);

@@ -1,4 +1,5 @@
 import type { StanTelemetry } from '../../core/options/server-and-client.js';
+import { assertObjectIfSet } from '../../core/options/rules.js';
 import { EventMetrics } from './event-metrics.js';
 import { EventTracing } from './event-tracing.js';
 import type { OpenTelemetryOptions } from './open-telemetry-options.js';
@@ -11,6 +12,7 @@ import type { OpenTelemetryOptions } from './open-telemetry-options.js';
  * @publicApi
  */
 export function openTelemetry(options: OpenTelemetryOptions = {}): StanTelemetry {
+  assertObjectIfSet(options, 'openTelemetry()');
   const tracing = new EventTracing(options);
   const { meterProvider } = options;
   return meterProvider === undefined ? tracing : new EventMetrics(tracing, meterProvider);

@@ -1,6 +1,7 @@
 import { Inject, Module } from '@nestjs/common';
 import type { DynamicModule, FactoryProvider, OnApplicationShutdown } from '@nestjs/common';
 
+import { assertObjectIfSet } from '../../core/options/rules.js';
 import { MissingLag, StanLag } from '../../monitoring/index.js';
 import { ClientStan } from '../../nest/client-stan.js';
 import { hasStatus } from '../../nest/client/mock-client.js';
@@ -23,6 +24,7 @@ export class StanMetricsModule implements OnApplicationShutdown {
    * others.
    */
   static register(options: StanMetricsOptions = {}): DynamicModule {
+    assertObjectIfSet(options, 'StanMetricsModule.register()');
     return StanMetricsModule.registerAsync({
       inject: [ServerStan, ClientStan, StanLag, StanOutbox].map((token) => ({ token, optional: true })),
       useFactory: (server?: ServerStan, client?: ClientStan, lag?: StanLag, outbox?: StanOutbox) => ({

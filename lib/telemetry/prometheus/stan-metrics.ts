@@ -7,6 +7,7 @@ import type { ParkedStream } from '../../core/event-store.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import type { PublishSettledEvent } from '../../core/observe/publish-observer.js';
 import type { StanStatus } from '../../core/driver/driver.js';
+import { assertObjectIfSet } from '../../core/options/rules.js';
 import type { ClientStan } from '../../nest/client-stan.js';
 import type { ServerStan } from '../../nest/server-stan.js';
 import { BoundedSubjects } from '../bounded-subjects.js';
@@ -36,6 +37,7 @@ export class StanMetrics {
   private parkedInFlight: Promise<void> | undefined;
 
   constructor(options: StanMetricsOptions) {
+    assertObjectIfSet(options, 'StanMetrics');
     const { server = [], client = [], lag, registry = register, prefix = 'stan_', buckets = defaultBuckets } = options;
     this.servers = toArray(server);
     this.clients = toArray(client);
