@@ -1,3 +1,4 @@
+import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import {
   ClientStan,
@@ -23,13 +24,16 @@ const client = { clusterId: 'c', clientId: 'a' };
 const events = defineEvents({ created: payload() });
 const decorate = (decorator) => decorator({}, 'handle', { value: () => undefined });
 
+@Module({})
+class AppModule {}
+
 async function create(module): Promise<void> {
   const app = await NestFactory.createApplicationContext(module, { logger: false, abortOnError: false });
   await app.close();
 }
 
 async function startHarness(options): Promise<StanTestHarness> {
-  const harness = await StanTestHarness.start({ module: class App {}, ...options });
+  const harness = await StanTestHarness.start({ module: AppModule, ...options });
   cleanUpAfterTest(() => harness.close());
   return harness;
 }

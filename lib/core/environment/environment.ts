@@ -1,13 +1,4 @@
-import { mayBeCredentials } from '../errors/redact.js';
-import {
-  isSplitInCredentials,
-  parseList,
-  parsePath,
-  parseSecret,
-  parseText,
-  parseKeyword,
-  splitBeforeSchemes,
-} from '../options/parse-settings.js';
+import { parseHttpUrlList, parseKeyword, parsePath, parseSecret, parseText } from '../options/parse-settings.js';
 
 /** `process.env`, or a test's replacement for it. */
 export type Environment = Readonly<Record<string, string | undefined>>;
@@ -38,11 +29,5 @@ export function readDriverName(env: Environment): string {
 export function parseMonitoringUrls(text: string): string[] {
   // With a scheme added, a bare port would be parsed as an IP address.
   const isUrl = (url: string) => url.includes('://') || /^\d+$/.test(url);
-  const urls = splitBeforeSchemes(parseList(text).join(',')).flatMap((part) => {
-    const entries = parseList(part);
-    // A comma is legal in the password of an HTTP URL.
-    const isOneUrl = isSplitInCredentials(entries) || (part.includes('://') && entries.some(mayBeCredentials));
-    return isOneUrl ? [part] : entries;
-  });
-  return urls.map((url) => (isUrl(url) ? url : `http://${url}`).replace(/\/streaming(\/.*)?$/, ''));
+  return parseHttpUrlList(text).map((url) => (isUrl(url) ? url : `http://${url}`).replace(/\/streaming(\/.*)?$/, ''));
 }

@@ -1,5 +1,7 @@
 import { homedir } from 'node:os';
 
+import { mayBeCredentials } from '../errors/redact.js';
+
 // Tolerant parsers for settings from the environment, files and flags: one for each kind of setting.
 
 /** Strips whitespace, a byte order mark, CRLF, and the quotes that `docker run --env-file` passes on. */
@@ -27,6 +29,15 @@ export function parseList(list: string | readonly string[]): string[] {
 /** Splits a list of URLs only where that is certain to be right: at a comma before a scheme. */
 export function splitBeforeSchemes(urls: string): string[] {
   return urls.split(/,(?=\s*[a-z]+:\/\/)/i);
+}
+
+/** Like {@link parseList}, for HTTP URLs, in whose passwords a comma is legal. */
+export function parseHttpUrlList(text: string): string[] {
+  return splitBeforeSchemes(parseList(text).join(',')).flatMap((part) => {
+    const entries = parseList(part);
+    const isOneUrl = isSplitInCredentials(entries) || (part.includes('://') && entries.some(mayBeCredentials));
+    return isOneUrl ? [part] : entries;
+  });
 }
 
 /** Parses a case-insensitive keyword to lowercase. */
