@@ -17,13 +17,20 @@ const sections = [
   ['Dead letter', 'DeadLetterOptions', 'deadLetter.'],
   ['Version', 'VersionOptions', 'version.'],
   ['Inbox', 'InboxOptions', 'inbox.'],
-  ['Batch', 'StanBatchOptions', ''],
+
   ['Publishing', 'StanPublishOptions', ''],
   ['Shutdown', 'StanDrainOptions', ''],
   ['Server', 'StanServerOptions', ''],
   ['Client', 'StanClientOptions', ''],
   ['Module', 'StanServiceOptions', ''],
 ];
+
+/** Options whose docstring repeats a section of the guide. The page links to that section instead. */
+const explainedInGuide = {
+  sparesOutages: 'Keeps an [outage](failures.md#outages) from producing dead letters.',
+  singleActive:
+    'Extends the order of `lane` [to all instances](../ordering.md#ordering-across-instances). Needs JetStream 2.11 or later, a durable queue group, and `lane` or `concurrency: 1`.',
+};
 
 const config = ts.readConfigFile(join(root, 'tsconfig.json'), (path) => readFileSync(path, 'utf8')).config;
 const { options } = ts.convertCompilerOptionsFromJson(config.compilerOptions, root);
@@ -35,11 +42,14 @@ const exported = new Map(
     .map((symbol) => [symbol.name, symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol]),
 );
 
+/** The docstrings of the other types only restate the heading, or the option that takes them. */
+const describedSections = new Set(['Subscription', 'Retry', 'Publishing', 'Server']);
+
 const seen = new Set();
 const text = [
   '# Options',
   '<!-- Written by `npm run docs:options` from the docstrings in lib/. -->',
-  '`StanModule.forRoot()` takes all of these options, and the defaults shown are those of [a service](configuration.md#defaults). Subscription options go on a handler, or in `subscription`. An unknown or invalid option fails the start with an error that names it. For the options of `jetstream()`, see [JetStream](../jetstream.md#streams).',
+  '`StanModule.forRoot()` takes all of these options, and requires only `service`. The defaults shown are [its defaults](configuration.md#defaults). An unknown or invalid option fails the start with an error that names it. [`jetstream()`](../jetstream.md#streams) and [`StanBatch`](../batches.md) have their own options.',
   ...sections.flatMap(([heading, typeName, prefix]) => describe(heading, typeName, prefix)),
 ].join('\n\n');
 const formatted = await prettier.format(text, { ...(await prettier.resolveConfig(page)), parser: 'markdown' });
@@ -63,7 +73,13 @@ function describe(heading, typeName, prefix) {
     seen.add(declarationOf(property));
     return option(prefix, property);
   });
-  return [`## ${heading}`, plain(ts.displayPartsToString(symbol.getDocumentationComment(checker))), ...blocks];
+  return [
+    `## ${heading}`,
+    ...(describedSections.has(heading)
+      ? [plain(ts.displayPartsToString(symbol.getDocumentationComment(checker)))]
+      : []),
+    ...blocks,
+  ];
 }
 
 function option(prefix, property) {
@@ -82,12 +98,16 @@ function option(prefix, property) {
   const [text, serviceDefault] = comment.split('\nWith `forRoot()`: ');
   const [description, unit] = text.split('\nUnit: ');
   const summary = [
-    // `any` says nothing; the description has the type.
-    type !== 'any' && `\`${type}\``,
+    // `any` says nothing, and a unit implies `number`.
+    type !== 'any' && !(type === 'number' && unit) && `\`${type}\``,
     unit?.replace(/\.$/, ''),
     describeDefault(tag('defaultValue'), serviceDefault?.replace(/\.$/, '')),
   ];
-  return [`### ${prefix}${property.name}`, summary.filter(Boolean).join(' · '), description]
+  return [
+    `### ${prefix}${property.name}`,
+    summary.filter(Boolean).join(' · '),
+    explainedInGuide[property.name] ?? description,
+  ]
     .filter(Boolean)
     .join('\n\n');
 }
