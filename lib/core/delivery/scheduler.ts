@@ -1,3 +1,4 @@
+import { setImmediate } from '../clock.js';
 import type { DeliveryPipelineSetup } from './delivery-event.js';
 import type { Delivery } from './delivery.js';
 import type { FailureMemory } from './failure-memory.js';
@@ -14,6 +15,9 @@ export class Scheduler {
   private readonly lanes: Lanes | undefined;
   private readonly ackedOnArrival: boolean;
   private running = 0;
+  /** How many handlers may run before the event loop has had a turn; see `maxBurst`. */
+  private burstLimit = maxBurst;
+  private isNextBurstScheduled = false;
   private isStarting = false;
   private state: 'open' | 'paused' | 'stopped' = 'open';
   private idleWaiters: (() => void)[] = [];
@@ -92,6 +96,7 @@ export class Scheduler {
   /** Frees the slot of a finished run, and its lane unless the delivery is held for a retry. */
   ended(delivery: Delivery): void {
     this.running -= 1;
+    this.burstLimit = Math.min(this.burstLimit, this.running + maxBurst);
     if (delivery.state === 'running') this.leave(delivery);
     this.startWaiting();
     if (this.idleWaiters.length === 0 || this.isBusy()) return;
@@ -186,7 +191,7 @@ export class Scheduler {
 
   private begin(delivery: Delivery, afterMs: number): void {
     if (afterMs > 0) this.hold(delivery, afterMs);
-    else if (this.running < this.setup.options.concurrency && this.waiting.isEmpty()) this.start(delivery);
+    else if (this.waiting.isEmpty() && this.hasFreeSlot()) this.start(delivery);
     else this.waiting.push(delivery);
   }
 
@@ -203,7 +208,21 @@ export class Scheduler {
 
   private nextToStart(): Delivery | undefined {
     const isOver = this.state !== 'open' && !this.ackedOnArrival;
-    return isOver || this.running >= this.setup.options.concurrency ? undefined : this.waiting.take();
+    return isOver || this.waiting.isEmpty() || !this.hasFreeSlot() ? undefined : this.waiting.take();
+  }
+
+  /** If only the burst limit is in the way, it is raised in the next turn of the event loop. */
+  private hasFreeSlot(): boolean {
+    if (this.running >= this.setup.options.concurrency) return false;
+    if (this.running < this.burstLimit) return true;
+    if (this.isNextBurstScheduled) return false;
+    this.isNextBurstScheduled = true;
+    setImmediate(() => {
+      this.isNextBurstScheduled = false;
+      this.burstLimit = this.running + maxBurst;
+      this.startWaiting();
+    });
+    return false;
   }
 
   private start(delivery: Delivery): void {
@@ -228,6 +247,12 @@ export class Scheduler {
     delivery.origin?.left(delivery.isSettled());
   }
 }
+
+/**
+ * The number of running handlers grows by at most this much in one turn of the event loop. If hundreds start at once, their
+ * promises interleave and survive garbage collections, which costs a third more CPU time with a `ValidationPipe`.
+ */
+const maxBurst = 64;
 
 /**
  * With `singleActive`, no event starts in this last fraction of its ack wait, so that its handler has time to finish.
