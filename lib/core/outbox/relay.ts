@@ -15,7 +15,7 @@ const renewBelowMs = 2_000;
 
 /** Rounds start at least this far apart unless there is a backlog, so that concurrent commits share a round. */
 const minGapMs = 5;
-const maxGapMs = 25;
+const maxGapMs = 50;
 /** The interval of rounds while some instance holds the lease. */
 const busyIntervalMs = 20;
 const slowRoundMs = 50;

@@ -74,12 +74,13 @@ export function outboxStatements(schema: string): string[] {
     createIndex('outbox_due', '(service, due_at) WHERE due_at IS NOT NULL'),
     createIndex('outbox_refused', '(service, key) WHERE error IS NOT NULL'),
     createIndex('outbox_delayed', `(service, subject, id) WHERE ${isDelayed}`, 'UNIQUE INDEX'),
+    // Both functions assign to `ignored`, because PERFORM would run a whole query.
     // Without enable_seqscan = off, a plan cached while the table was empty scans all of a backlog at every commit.
     `CREATE OR REPLACE FUNCTION ${name}.outbox_number() RETURNS trigger LANGUAGE plpgsql SET enable_seqscan = off AS $number$
-       DECLARE buckets bigint := ${keyBuckets}; BEGIN
+       DECLARE buckets bigint := ${keyBuckets}; ignored text; BEGIN
        IF buckets <> 0 THEN
-         PERFORM pg_advisory_xact_lock(${bucketLockClass}, b) FROM generate_series(0, 63) AS b
-           WHERE (buckets >> b) & 1 = 1; PERFORM set_config('${keyBucketsSetting}', '0', true); END IF; UPDATE ${name}.outbox
+         FOR b IN 0..63 LOOP IF (buckets >> b) & 1 = 1 THEN ignored := pg_advisory_xact_lock(${bucketLockClass}, b); END IF; END
+         LOOP; ignored := set_config('${keyBucketsSetting}', '0', true); END IF; UPDATE ${name}.outbox
        SET position = DEFAULT WHERE ctid = NEW.ctid; RETURN NULL; END $number$`,
     `IF NOT EXISTS (SELECT 1 FROM pg_catalog.pg_trigger
                      WHERE tgrelid = CAST('${name}.outbox' AS regclass) AND tgname = 'outbox_number') THEN
@@ -89,12 +90,12 @@ export function outboxStatements(schema: string): string[] {
     // Its parameters are named, since the adapters for Knex and MikroORM rewrite `$1`.
     `CREATE OR REPLACE FUNCTION ${name}.outbox_add(p_service text, p_subject text, p_id text, p_key text, p_headers text,
        p_payload bytea, p_ttl_ms bigint, p_added_at bigint, p_due_at bigint, p_required_id text, p_previous_id text,
-       OUT opened int, OUT added int, OUT transaction_id text) LANGUAGE plpgsql AS $add$ BEGIN
+       OUT opened int, OUT added int, OUT transaction_id text) LANGUAGE plpgsql AS $add$ DECLARE ignored text; BEGIN
        opened := 0; IF ${isOpen('p_required_id', 'p_previous_id')} THEN
          IF p_due_at IS NULL THEN ${insert}; ELSE ${insert}
            ON CONFLICT (service, subject, id) WHERE ${isDelayed} DO UPDATE SET headers = EXCLUDED.headers,
              payload = EXCLUDED.payload, ttl_ms = EXCLUDED.ttl_ms, added_at = EXCLUDED.added_at,
-             due_at = EXCLUDED.due_at; END IF; PERFORM set_config('${keyBucketsSetting}',
+             due_at = EXCLUDED.due_at; END IF; ignored := set_config('${keyBucketsSetting}',
            CAST(${keyBuckets} | COALESCE(CAST(1 AS bigint) << (hashtext(p_key) & 63), 0) AS text), true); opened := 1; END
        IF; added := opened; transaction_id := txid_current(); END $add$`,
     // Created last: if it exists, everything else does.

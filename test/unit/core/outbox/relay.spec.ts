@@ -92,7 +92,7 @@ describe('the outbox relay', () => {
     expect(sent).toEqual(['a']);
   });
 
-  it('collects the commits of up to 25 ms in one round under sustained load', async () => {
+  it('collects the commits of up to 50 ms in one round under sustained load', async () => {
     const { clock, sent, inFlight, counts, startRelay, add } = createWorld();
     const relay = startRelay();
     for (let ms = 0; ms < 500; ms += 1) {
@@ -101,8 +101,8 @@ describe('the outbox relay', () => {
       await clock.advance(1);
       for (const { done } of inFlight.splice(0)) done();
     }
-    expect(sent.length).toBeGreaterThanOrEqual(475);
-    expect(counts.rounds).toBeLessThan(25);
+    expect(sent.length).toBeGreaterThanOrEqual(450);
+    expect(counts.rounds).toBeLessThan(15);
   });
 
   it('polls an open transaction at most 50 ms apart, and gives up after a minute', async () => {
