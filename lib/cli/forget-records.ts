@@ -19,6 +19,6 @@ export function withServiceRecords<T>(
   return withMongo(location, 'write', (database) => work(getMongoRecords(database, schema, selector)));
 }
 
-export function formatCounts({ versions, inbox, parked }: RecordCounts): string {
-  return `${versions} versions, ${inbox} inbox ids, ${parked} parked events`;
+export function formatCounts({ versions, inbox, parked, runs }: RecordCounts): string {
+  return `${versions} versions, ${inbox} inbox ids, ${parked} parked events${runs === 0 ? '' : `, ${runs} run records`}`;
 }

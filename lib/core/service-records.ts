@@ -8,7 +8,8 @@ export interface ServiceSelector {
 
 export const recordKinds = ['versions', 'inbox', 'parked'] as const;
 
-export type RecordCounts = Record<(typeof recordKinds)[number], number>;
+/** `inbox` does not include `runs`. */
+export type RecordCounts = Record<(typeof recordKinds)[number] | 'runs', number>;
 
 /** The records of one service in an event store. */
 export interface ServiceRecords {

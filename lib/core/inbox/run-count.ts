@@ -1,4 +1,5 @@
 import type { DriverMessage } from '../driver/driver.js';
+import { runsSuffix } from '../options/service.js';
 import type { GatedHandler, GateSetup } from './gated-handler.js';
 import { getDeliveryId, inTransaction } from './gated-handler.js';
 
@@ -15,7 +16,7 @@ export class RunCount {
     { service, subject }: Pick<GatedHandler, 'service' | 'subject'>,
     private readonly maxDeliveries: number,
   ) {
-    this.consumer = `${service}/${subject}#runs`;
+    this.consumer = `${service}/${subject}${runsSuffix}`;
   }
 
   /** Records the start of a run for a redelivered event. Resolves with the number of earlier runs. */

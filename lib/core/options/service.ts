@@ -9,6 +9,9 @@ export function isServiceName(value: unknown): value is string {
   return typeof value === 'string' && /^[a-zA-Z0-9_-]+$/.test(value) && value.length <= maxNameLength;
 }
 
+/** Run records are stored in the inbox, under the consumer `service/subject` with this suffix. */
+export const runsSuffix = '#runs';
+
 /** The subject on which a service stores its pauses. */
 export function getControlSubject(service: string): string {
   return `${service}:control`;

@@ -1,5 +1,6 @@
+import { runsSuffix } from '../../core/options/service.js';
 import { recordKinds } from '../../core/service-records.js';
-import type { RecordCounts, ServiceRecords, ServiceSelector } from '../../core/service-records.js';
+import type { ServiceRecords, ServiceSelector } from '../../core/service-records.js';
 import { readAs } from './driver.js';
 import type { MongoDatabase } from './driver.js';
 
@@ -17,17 +18,19 @@ export function getServiceRecords(
     inbox: { '_id.consumer': { $in: [ofService, ...consumers] } },
     parked: { consumer: service },
   };
-  const count = async (kind: keyof RecordCounts): Promise<number> => {
+  const count = async (kind: keyof typeof filters, only: object = {}): Promise<number> => {
     const [result] = await collection(kind)
-      .aggregate([{ $match: filters[kind] }, { $count: 'total' }])
+      .aggregate([{ $match: filters[kind] }, { $match: only }, { $count: 'total' }])
       .toArray();
     return Number(result?.['total'] ?? 0);
   };
+  const isRuns = new RegExp(`${runsSuffix}$`);
   return {
     count: async () => ({
       versions: await count('versions'),
-      inbox: await count('inbox'),
+      inbox: await count('inbox', { '_id.consumer': { $not: isRuns } }),
       parked: await count('parked'),
+      runs: await count('inbox', { '_id.consumer': isRuns }),
     }),
     delete: async () => {
       // No transaction: a large inbox would exceed its time limit.

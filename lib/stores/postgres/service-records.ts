@@ -1,3 +1,4 @@
+import { runsSuffix } from '../../core/options/service.js';
 import { recordKinds } from '../../core/service-records.js';
 import type { ServiceRecords, ServiceSelector } from '../../core/service-records.js';
 import type { SqlRow } from './adapters.js';
@@ -10,17 +11,18 @@ export function getServiceRecords(
   { service, consumers }: ServiceSelector,
 ): ServiceRecords {
   // A subject has no "/", so the consumer "a/b/c" belongs to the service "a/b", not to "a".
-  const isInboxOfService = `consumer = ANY($2) OR regexp_replace(consumer, '/[^/]*$', '') = $1`;
+  const isInboxOfService = `(consumer = ANY($2) OR regexp_replace(consumer, '/[^/]*$', '') = $1)`;
   const rows = recordKinds.map(
     (table) => `${quoted(schema)}.${table} WHERE ${table === 'inbox' ? isInboxOfService : 'consumer = $1'}`,
   );
   const values = [service, consumers];
   return {
     count: async () => {
-      const counts = rows.map((from, index) => `(SELECT count(*) FROM ${from}) AS n${index}`);
+      const runRows = `${quoted(schema)}.inbox WHERE ${isInboxOfService} AND consumer LIKE '%${runsSuffix}'`;
+      const counts = [...rows, runRows].map((from, index) => `(SELECT count(*) FROM ${from}) AS n${index}`);
       const [row = {}] = await query(`SELECT ${counts.join(', ')}`, values);
-      const [versions = 0, inbox = 0, parked = 0] = Object.values(row).map(Number);
-      return { versions, inbox, parked };
+      const [versions = 0, inbox = 0, parked = 0, runs = 0] = Object.values(row).map(Number);
+      return { versions, inbox: inbox - runs, parked, runs };
     },
     delete: async () => {
       // One statement, so that it is atomic.

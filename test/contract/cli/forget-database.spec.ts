@@ -34,10 +34,15 @@ contract('forget --database', (t) => {
     ]);
 
     const forgotten = await forget('--yes');
-    expect(forgotten).toMatchObject({ exitCode: 0, out: expect.stringContaining('1 versions, 2 inbox ids, 1 parked') });
+    expect(forgotten).toMatchObject({
+      exitCode: 0,
+      out: expect.stringContaining('1 versions, 1 inbox ids, 1 parked events, 1 run records'),
+    });
     expect(await w.parked.list()).toEqual([]);
     // The durables are gone already.
     expect(await forget('--yes', '--consumer', 'mails')).toMatchObject({ exitCode: 0 });
+    await w.store.transaction((tx) => w.store.recordRun(tx, `${w.service}/placed#runs`, 'only', Date.now()));
+    expect(await forget('--yes')).toMatchObject({ exitCode: 0, out: expect.stringContaining('0 inbox ids') });
     expect(await consumers()).toEqual(others);
 
     await postgres.pool.query(`TRUNCATE ${w.schema}.effects`);

@@ -383,10 +383,11 @@ describeWithMongo('MongoEventStore', () => {
       for (const other of others)
         await store.transaction((session) => store.recordInbox(session, other, 'a.1', Date.now()));
       await store.transaction((session) => store.recordInbox(session, `${service}/paid`, 'a.1', Date.now()));
+      await store.transaction((session) => store.recordRun(session, `${service}/paid#runs`, 'a.1#1', Date.now()));
       await server.close();
       await t.eventually(async () => {
         const { out, err } = await runCommand(t.broker, 'forget', service, '--database', url, '--yes');
-        expect(out + err).toMatch(/1 versions, \d+ inbox ids, 1 parked/);
+        expect(out + err).toMatch(/1 versions, 2 inbox ids, 1 parked events, \d+ run records/);
       });
       const left = async (name: string) => connection.collection(`nestjs_stan.${name}`).distinct('_id.consumer');
       expect([await left('inbox'), await left('versions'), await parked.list()]).toEqual([others, [], []]);
