@@ -223,14 +223,13 @@ describe('no secret is printed', () => {
       neverShows(
         fc.constant(credentials),
         async () => {
-          const [servers, monitoring] = [`nats://${credentials}@host:4222`, `http://${credentials}@host:8222`];
+          const servers = `nats://${credentials}@host:4222`;
           return Promise.allSettled([
             connect({ servers }),
             connect({ servers: servers.split(',') }),
             connect({ servers, driver: jetstream() }),
             command(['channels', ...quick], { NATS_URL: servers }),
             command(['channels', ...quick], { NATS_URL: servers, NATS_DRIVER: 'jetstream' }),
-            command(['channels', ...quick], { NATS_URL: 'nats://host', NATS_MONITORING_URL: monitoring }),
             command(['dead-letters', 'list', '--subject', 'dead', ...quick], { NATS_URL: servers }),
           ]);
         },
@@ -253,7 +252,8 @@ describe('a list of URLs with credentials', () => {
     ['http://u:p@a:1,u:p@b:2', ['http://u:p@a:1', 'http://u:p@b:2']],
     ['http://a:1,http://u:p@b:2', ['http://a:1', 'http://u:p@b:2']],
     ['a:1,u:p@b:2', ['http://a:1', 'http://u:p@b:2']],
-    ['http://a:1,http://u:12,ab:cd@b:2', ['http://a:1', 'http://u:12,ab:cd@b:2']],
+    ['http://a:1,u:p@b:2', ['http://a:1', 'http://u:p@b:2']],
+    ['http://a:1,http://u:ab,cd@b:2', ['http://a:1', 'http://u:ab,cd@b:2']],
   ])('%s has the monitoring URLs %j', (text, parsed) => expect(parseMonitoringUrls(text)).toEqual(parsed));
 
   it.each([

@@ -1,7 +1,5 @@
 import { homedir } from 'node:os';
 
-import { mayBeCredentials } from '../errors/redact.js';
-
 // Tolerant parsers for settings from the environment, files and flags: one for each kind of setting.
 
 /** Strips whitespace, a byte order mark, CRLF, and the quotes that `docker run --env-file` passes on. */
@@ -35,8 +33,7 @@ export function splitBeforeSchemes(urls: string): string[] {
 export function parseHttpUrlList(text: string): string[] {
   return splitBeforeSchemes(parseList(text).join(',')).flatMap((part) => {
     const entries = parseList(part);
-    const isOneUrl = isSplitInCredentials(entries) || (part.includes('://') && entries.some(mayBeCredentials));
-    return isOneUrl ? [part] : entries;
+    return isSplitInCredentials(entries) ? [part] : entries;
   });
 }
 
