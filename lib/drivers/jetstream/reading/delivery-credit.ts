@@ -29,15 +29,6 @@ export class DeliveryCredit {
     return this.requestedCount;
   }
 
-  /** Whether less than a quarter of the slots is free. */
-  get isNearlyFull(): boolean {
-    return this.freeSlots * 4 < this.maxInFlight;
-  }
-
-  private get freeSlots(): number {
-    return this.maxInFlight - this.openCount - this.requestedCount;
-  }
-
   /** Without duplicates, even if an event was delivered twice. */
   unackedSequences(): ReadonlySet<number> {
     return new Set(this.held.filter(({ isOpen }) => isOpen).map(({ sequence }) => sequence));
@@ -48,7 +39,9 @@ export class DeliveryCredit {
    * since a request per ack would double the cost.
    */
   available(): number {
-    return this.isRequesting && this.isNearlyFull ? 0 : Math.max(0, this.freeSlots);
+    const room = this.maxInFlight - this.openCount - this.requestedCount;
+    if (room <= 0 || (this.requestedCount > 0 && room * 4 < this.maxInFlight)) return 0;
+    return room;
   }
 
   requested(count: number): void {

@@ -1,6 +1,6 @@
 import { nsPerMs } from '../../../core/clock.js';
 import { backoffDelayMs } from '../../../core/backoff.js';
-import { afterAtMost, systemClock } from '../../../core/clock.js';
+import { systemClock } from '../../../core/clock.js';
 import type { Clock } from '../../../core/clock.js';
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import { isSingleSlotMember } from '../../../core/options/single-slot.js';
@@ -38,8 +38,6 @@ interface PullListener {
  */
 const redeliveryMarginMs = 500;
 const pullExpiresMs = 30_000;
-/** During a backlog each pull request is served at once, so without a gap every ack would cause one. */
-const smallPullGapMs = 5;
 /** The interval of the server's idle heartbeats. */
 export const heartbeatMs = 3_000;
 /** After this long without a message or heartbeat, the pull request is considered lost. */
@@ -83,7 +81,6 @@ export class PullRequests {
   /** The number of consecutive pull requests that got exactly one reply. */
   private singleReplyCount = 0;
   private cancelPause: (() => void) | undefined;
-  private isPullDeferred = false;
   private policy: PullPolicy = { maxBatch: Infinity };
   private lastPullAtMs = 0;
 
@@ -173,19 +170,7 @@ export class PullRequests {
   settled(message: JetStreamMessage): void {
     if (!message.isOpen) return;
     this.credit.settled(message);
-    // The test harness would take the gap for an idle app.
-    const mayDefer = this.host.clock === systemClock && this.credit.isNearlyFull;
-    if (mayDefer && this.msSinceLastPull() < smallPullGapMs) this.deferPull();
-    else this.pull();
-  }
-
-  private deferPull(): void {
-    if (this.isPullDeferred) return;
-    this.isPullDeferred = true;
-    afterAtMost(this.host.clock, smallPullGapMs, () => {
-      this.isPullDeferred = false;
-      this.pull();
-    });
+    this.pull();
   }
 
   /** Sorted by sequence, because the server redelivers in the order of the naks. */
