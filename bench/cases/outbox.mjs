@@ -19,8 +19,9 @@ export default [
         { metric: 'perSecond', baseline: polling, atLeast: 0.8 },
         { metric: 'cpuMicros', baseline: polling },
       ],
-      seconds: 14,
-      setup: run(kind, 'writeConcurrently', (contestant) => ({ relay: getRelay(contestant), count: 2_000 })),
+      seconds: 50,
+      // In shorter rounds, a third of the CPU time goes to the JIT compiler.
+      setup: run(kind, 'writeConcurrently', (contestant) => ({ relay: getRelay(contestant), count: 4_000 })),
     },
   ]),
   {
