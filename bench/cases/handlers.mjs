@@ -27,6 +27,7 @@ export default [
     name: 'stan/handler/zod',
     title: 'contract with zod',
     rows: [{ metric: 'cpuMicros', baseline: 'raw client', atMost: 0.6 }],
+    seconds: 22,
     setup: deliver('stan', 'zod', 100_000),
   },
   {

@@ -6,7 +6,7 @@ const throughput = (atLeast) => ({ metric: 'perSecond', baseline, atLeast });
 const cpu = (atMost) => ({ metric: 'cpuMicros', baseline, atMost });
 
 export default [
-  publish('stan', '128 B', 100_000, [throughput(3), cpu(0.28)]),
+  publish('stan', '128 B', 100_000, [throughput(3), cpu(0.28)], 35),
   publish('stan', '1 KB', 40_000, [throughput(), cpu(0.4)], 7),
   publish('stan', '16 KB', 6_000, [throughput(), cpu(0.5)], 7),
   {
