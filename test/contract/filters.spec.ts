@@ -68,9 +68,8 @@ contract('an exception filter', (t) => {
   it('that answers null at once has answered if the installed Nest says so', async () => {
     const { errors, pending } = await handleWith(filterThat(() => null));
     const isAnswer = await isAnswerForNest(null);
-    expect({ errors, pending: await pending() }).toEqual(
-      isAnswer ? { errors: [], pending: 0 } : { errors: [cause], pending: 1 },
-    );
+    expect(errors).toEqual(isAnswer ? [] : [cause]);
+    await t.eventually(async () => (await pending()) === (isAnswer ? 0 : 1));
   });
 
   it.each<[string, () => unknown]>([
