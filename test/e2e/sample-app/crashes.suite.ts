@@ -28,6 +28,11 @@ export function crashSuite(row: BrokerRow, postgres: TestPostgres): void {
     const shop = await startTestShop(broker, postgres.url, 3);
     const tickets = await createTickets(shop, ticketCount);
     const orderTickets = await createTickets(shop, orderTicketCount);
+    // Before the load begins: on a busy machine, opening a database connection under load can exceed the pool's timeout.
+    await eventually(
+      async () => (await shop.databases.orders.query('SELECT FROM tickets')).rowCount === ticketCount + orderTicketCount,
+      { what: 'orders to know the tickets', timeoutMs: 60_000, intervalMs: 100 },
+    );
 
     const fire = new CrossFire(shop, broker);
     const [, orders] = await Promise.all([
@@ -98,10 +103,6 @@ interface PlacedOrder {
 
 /** Orders one ticket again and again; the last order stands. */
 async function orderAndCancel(shop: TestShop, ticketId: string): Promise<PlacedOrder[]> {
-  await eventually(
-    async () => (await shop.databases.orders.query('SELECT FROM tickets WHERE id = $1', [ticketId])).rowCount === 1,
-    { what: 'orders to know the ticket', timeoutMs: 60_000 },
-  );
   const orders: PlacedOrder[] = [];
   for (let turn = 1; turn <= ordersPerTicket; turn += 1) {
     const [id, cancelled] = [randomUUID(), turn < ordersPerTicket];
