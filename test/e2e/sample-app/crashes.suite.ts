@@ -30,7 +30,8 @@ export function crashSuite(row: BrokerRow, postgres: TestPostgres): void {
     const orderTickets = await createTickets(shop, orderTicketCount);
     // Before the load begins: on a busy machine, opening a database connection under load can exceed the pool's timeout.
     await eventually(
-      async () => (await shop.databases.orders.query('SELECT FROM tickets')).rowCount === ticketCount + orderTicketCount,
+      async () =>
+        (await shop.databases.orders.query('SELECT FROM tickets')).rowCount === ticketCount + orderTicketCount,
       { what: 'orders to know the tickets', timeoutMs: 60_000, intervalMs: 100 },
     );
 
