@@ -64,7 +64,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     encoding.catch(() => undefined);
     return this.inCallOrder(tx, async (queue, assertSameTransaction) => {
       const event = await encoding;
-      const { store, relay } = await this.open();
+      const { store, relay } = this.opened ?? (await this.open());
       assertSameTransaction(event.subject);
       const transaction = await store.add(tx, event, queue);
       if (transaction !== undefined) relay.watch(transaction);
@@ -157,10 +157,17 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     assertIndexable(subject, 'key', key ?? '');
     const limitBytes = getMaxDataBytes(subject, headerText.length) ?? Infinity;
     if (payload.length > limitBytes) throw new PayloadTooLargeError(subject, payload.length, Math.max(0, limitBytes));
-    const event = { subject, id, headerText, payload, ttlMs: ttlMs === undefined ? undefined : Math.round(ttlMs) };
-    if (atMs === undefined) return { ...event, key, addedAtMs: this.now(), dueAtMs: undefined };
-    const dueAtMs = Math.round(atMs + this.clockOffsetMs);
-    return { ...event, key: undefined, addedAtMs: Math.max(dueAtMs, this.now()), dueAtMs };
+    const dueAtMs = atMs === undefined ? undefined : Math.round(atMs + this.clockOffsetMs);
+    return {
+      subject,
+      id,
+      key: dueAtMs === undefined ? key : undefined,
+      headerText,
+      payload,
+      ttlMs: ttlMs === undefined ? undefined : Math.round(ttlMs),
+      addedAtMs: Math.max(dueAtMs ?? 0, this.now()),
+      dueAtMs,
+    };
   }
 
   /**

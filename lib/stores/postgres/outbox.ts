@@ -16,6 +16,7 @@ import { getCells } from './rows.js';
 /** The outbox of one service in a `PostgresEventStore`. */
 export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
   private readonly schema: string;
+  private readonly addStatement: string;
 
   /** @param onAdded - called with each transaction that has added an event */
   constructor(
@@ -25,6 +26,9 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
     private readonly onAdded: (tx: Tx) => void,
   ) {
     this.schema = quoted(options.schema);
+    // In the select list, because a function in FROM takes much longer to plan. As text, because Prisma cannot read a record.
+    this.addStatement = `SELECT CAST(${this.schema}.outbox_add($1, $2, $3, $4, $5, $6,
+      CAST($7 AS bigint), CAST($8 AS bigint), CAST($9 AS bigint), $10, $11) AS text) AS outcome`;
   }
 
   async prepare(): Promise<void> {
@@ -34,21 +38,25 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
 
   async add(tx: Tx, event: NewOutboxEvent, queue: OutboxCallQueue = {}): Promise<string | undefined> {
     const { subject, id, key, headerText, payload, ttlMs, addedAtMs, dueAtMs } = event;
-    await this.writeInTransaction(
-      tx,
+    const values = [
+      this.service,
       subject,
-      queue,
-      `SELECT * FROM ${this.schema}.outbox_add(CAST($1 AS text), CAST($2 AS text), CAST($3 AS text), CAST($4 AS text),
-         CAST($5 AS text), CAST($6 AS bytea), CAST($7 AS bigint), CAST($8 AS bigint), CAST($9 AS bigint), CAST($10 AS text),
-         CAST($11 AS text))`,
-      [this.service, subject, id, key ?? null, headerText, payload, ttlMs ?? null, addedAtMs, dueAtMs ?? null],
-    );
+      id,
+      key ?? null,
+      headerText,
+      payload,
+      ttlMs ?? null,
+      addedAtMs,
+      dueAtMs ?? null,
+    ];
+    await this.writeInTransaction(tx, subject, queue, this.addStatement, values);
     if (dueAtMs !== undefined) return undefined;
     this.onAdded(tx);
     return queue.transactionId;
   }
 
   async cancel(tx: Tx, subject: string, id: string, queue: OutboxCallQueue = {}): Promise<boolean> {
+    // `txid_current()` stands next to an aggregate, so that the id is assigned only after `isOpen()` has been evaluated.
     const count = await this.writeInTransaction(
       tx,
       subject,
@@ -56,7 +64,7 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
       `WITH open AS MATERIALIZED (SELECT 1 WHERE ${isOpen('$4', '$5')}), deleted AS (
          DELETE FROM ${this.schema}.outbox
           WHERE service = $1 AND subject = $2 AND id = $3 AND ${isDelayed} AND EXISTS (SELECT 1 FROM open) RETURNING 1)
-       SELECT count(*) AS opened, (SELECT count(*) FROM deleted) AS deleted, ${transactionIdColumn} FROM open`,
+       SELECT CAST(ROW(count(*), (SELECT count(*) FROM deleted), txid_current()) AS text) AS outcome FROM open`,
       [this.service, subject, id],
     );
     return count > 0;
@@ -83,7 +91,7 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
   /**
    * Runs a write with the condition `isOpen()`, and returns its row count. A transaction that has not written yet gets its id
    * from the first attempt, and the write is repeated under that id. On a pool, or after a rollback, the id is gone by then.
-   * @param text - returns whether the condition held, the row count, and `txid_current()`
+   * @param text - returns a record as text, such as `(1,1,742)`: whether the condition held, the row count, and `txid_current()`
    */
   private async writeInTransaction(
     tx: Tx,
@@ -104,18 +112,16 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
         const isForeign = cause instanceof Error && cause.message.endsWith(' is not a function');
         throw isForeign ? new NoTransactionError(subject, { outboxTx, cause }) : cause;
       }
-      const [opened, count, transactionId] = getCells(rows[0] ?? {});
+      const [outcome] = getCells(rows[0] ?? {});
+      const [opened, count, transactionId] = String(outcome).slice(1, -1).split(',');
       requiredId = String(transactionId);
-      if (Number(opened) === 0) continue;
+      if (opened !== '1') continue;
       queue.transactionId = requiredId;
       return Number(count);
     }
     throw new NoTransactionError(subject, { outboxTx });
   }
 }
-
-/** Selected next to an aggregate, so that the id is assigned only after `isOpen()` has been evaluated. */
-const transactionIdColumn = 'CAST(txid_current() AS text) AS transaction_id';
 
 const isLater = 'error IS NULL AND due_at IS NOT NULL AND due_at > CAST($1 AS bigint)';
 
