@@ -6,7 +6,7 @@ import { NoTransactionError } from '../core/errors/delivery.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { InvalidHeadersError, PayloadTooLargeError } from '../core/errors/publish.js';
 import type { StanEventStore } from '../core/event-store.js';
-import { isObject } from '../core/options/rules.js';
+import { assertObjectIfSet, isObject } from '../core/options/rules.js';
 import { isEventStore } from '../core/options/server-and-client.js';
 import type { NewOutboxEvent, OutboxCallQueue, OutboxStats, OutboxStore } from '../core/outbox-store.js';
 import { OutboxMonitor } from '../core/outbox/outbox-monitor.js';
@@ -147,6 +147,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   }
 
   private async encode(pattern: unknown, data: unknown, options: StanEmitOptions | undefined): Promise<NewOutboxEvent> {
+    assertObjectIfSet(options, 'StanOutbox.add()');
     const { publisher, getMaxDataBytes } = this.setup.client.outboxAccess;
     const { subject, id, key, headerText, payload, atMs, ttlMs } = await publisher.encodeForOutbox(
       pattern,

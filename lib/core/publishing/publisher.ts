@@ -21,15 +21,16 @@ import { parseOutboxTiming, parseTiming } from './publish-timing.js';
 import { publishOverheadBytes } from './publish-ledger.js';
 import type { PublishLedger } from './publish-ledger.js';
 import { createUnknownOptionCheck } from './unknown-emit-options.js';
+import type { EmitOptionsCheck } from './unknown-emit-options.js';
 
 /** Checks, encodes and observes the events of a client, and passes them to its ledger in the order of the calls. */
 export class Publisher {
   private readonly encodings = new PendingEncodings(systemClock);
   private readonly cancelOrder = new CancelOrder();
-  private readonly checkNames: (options: unknown) => void;
+  private readonly checkOptions: EmitOptionsCheck;
 
   constructor(private readonly setup: PublisherSetup) {
-    this.checkNames = createUnknownOptionCheck(setup.warn);
+    this.checkOptions = createUnknownOptionCheck(setup.warn);
   }
 
   /** Publishes an event. Never throws: whatever is wrong with the event becomes its outcome. */
@@ -55,11 +56,11 @@ export class Publisher {
   /** Validates and encodes an event for the outbox, without sending it. Adds an id if it has none, and the current trace. */
   async encodeForOutbox(pattern: unknown, given: unknown, givenOptions?: StanEmitOptions): Promise<EncodedEvent> {
     const { toSubject, dispatchHook, observer, isStan } = this.setup;
-    const { data, options = {} } = toGivenEvent(given, givenOptions);
+    const { data, options: unchecked } = toGivenEvent(given, givenOptions);
     const subject = toSubject(pattern);
     assertSubject(subject);
     assertEmittable(data);
-    this.checkNames(options);
+    const options = this.checkOptions(unchecked) ?? {};
     const metadata = dispatchHook.isSet() ? dispatchHook.getMetadata(pattern, data) : undefined;
     const headers = toOutgoingHeaders(subject, options, metadata) ?? new Map<string, string>();
     const [id, key] = [headers.get('id') ?? randomUUID(), headers.get('key')];
@@ -116,9 +117,9 @@ export class Publisher {
   }
 
   private prepare(pattern: unknown, given: unknown, givenOptions: StanEmitOptions | undefined): PreparedEvent {
-    const { data, options } = toGivenEvent(given, givenOptions);
+    const { data, options: unchecked } = toGivenEvent(given, givenOptions);
     const subject = this.assertPublishable(pattern, data);
-    if (options !== undefined) this.checkNames(options);
+    const options = this.checkOptions(unchecked);
     const { dispatchHook } = this.setup;
     const metadata = dispatchHook.isSet() ? dispatchHook.getMetadata(pattern, data) : undefined;
     const headers = toOutgoingHeaders(subject, options, metadata);

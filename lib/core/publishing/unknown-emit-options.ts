@@ -20,9 +20,9 @@ const maxWarnings = 100;
 
 /**
  * Returns a check that warns once per unknown option. It does not throw, because some programs pass their own objects
- * with unrelated properties.
+ * with unrelated properties. It returns the options, or `undefined` for a non-object: strings and arrays have a method `at`.
  */
-export function createUnknownOptionCheck(warn: (text: string) => void): (options: unknown) => void {
+export function createUnknownOptionCheck(warn: (text: string) => void): EmitOptionsCheck {
   const warned = new Set<string>();
   const warnOnce = (name: string, text: () => string): void => {
     if (warned.has(name) || warned.size >= maxWarnings) return;
@@ -30,17 +30,21 @@ export function createUnknownOptionCheck(warn: (text: string) => void): (options
     warn(text());
   };
   return (options) => {
+    if (options === undefined) return undefined;
     if (!isObject(options)) {
       const received = describeValue(options);
       warnOnce('', () => `the options of an event are an object, such as { id: '17' }: ${received} is ignored`);
-      return;
+      return undefined;
     }
     for (const name in options) {
       if (known.has(name) || (options as Readonly<Record<string, unknown>>)[name] === undefined) continue;
       warnOnce(name, () => `events have no option ${describeValue(name)}, so it is ignored: ${hintFor(name)}`);
     }
+    return options;
   };
 }
+
+export type EmitOptionsCheck = (options: unknown) => StanEmitOptions | undefined;
 
 function hintFor(name: string): string {
   const nearest = nearestName(name, names);

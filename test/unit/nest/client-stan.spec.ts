@@ -63,6 +63,18 @@ describe('emitAsync', () => {
     ]);
   });
 
+  it.each([['order-1'], [['order-1']], [5_000]])(
+    'ignores %j in place of the options, with a warning',
+    async (options) => {
+      const { client, sent } = makeClient();
+      await client.emitAsync('ticket:created', 1, options as never);
+      expect(sent()).toEqual(['1']);
+      expect(logger.lines.filter(({ level }) => level === 'warn')).toMatchObject([
+        { text: expect.stringContaining('is ignored') },
+      ]);
+    },
+  );
+
   it('resolves with the receipt once the server has stored the event', async () => {
     const { client, drivers } = makeClient({}, { acksAtOnce: false });
     const emitted = client.emitAsync('ticket:created', { id: 1 });

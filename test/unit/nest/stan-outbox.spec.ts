@@ -61,6 +61,8 @@ describe('StanOutbox', () => {
       ['STAN_INVALID_OPTION', 'orders', 1, { delayMs: NaN }],
       ['STAN_INVALID_OPTION', 'orders', 1, { at: '2030-01-01' }],
       ['STAN_INVALID_OPTION', 'orders', 1, { ttlMs: 5_000 }],
+      ['STAN_INVALID_OPTION', 'orders', 1, 5_000],
+      ['STAN_INVALID_OPTION', 'orders', 1, 'order-1'],
     ] as const;
     // The transaction commits, so anything that reached the store would be counted.
     await store.transaction(async (tx) => {
