@@ -52,6 +52,17 @@ describe('the outbox on Postgres', () => {
     return client;
   };
 
+  it('names the cause if the pool does not return bytes for bytea, and keeps the event', async () => {
+    const schema = postgres.schema();
+    const pool = new pg.Pool({ connectionString: postgres.url, types: { getTypeParser: () => String } as never });
+    cleanUpAfterTest(() => pool.end());
+    const store = createStore({ schema }, pool);
+    const outbox = await open(store);
+    await store.transaction((tx) => outbox.add(tx, createEvent('1')));
+    await expect(read(outbox)).rejects.toThrow(/returned a string for a bytea column.*type parser/);
+    expect(await readIds(await open(createStore({ schema })))).toEqual(['1']);
+  });
+
   it('rejects a pool, an idle connection and anything else in place of a transaction, and changes no row', async () => {
     const store = createStore();
     const outbox = await open(store);

@@ -1,5 +1,6 @@
 import type { EntityVersion, ParkedEvent, ParkedGap, ParkedStream } from '../../core/event-store.js';
 import type { SqlRow } from './adapters.js';
+import { DatabaseError } from './database-error.js';
 
 /**
  * The values of a row in column order. They are never read by name, because a library may rename columns (Kysely's
@@ -25,7 +26,7 @@ export function toParkedEvent(row: SqlRow): ParkedEvent {
     sequence: Number(sequence),
     timestampNs: Number(storedAt),
     headerText: toText(headers),
-    payload: toBuffer(payload as Uint8Array),
+    payload: toBuffer(payload),
     parkedAtMs: Number(parkedAt),
     attempts: Number(attempts),
     notBeforeMs: Number(notBefore),
@@ -60,6 +61,13 @@ function toText(cell: unknown): string {
   return typeof cell === 'string' ? cell : JSON.stringify(cell);
 }
 
-export function toBuffer(bytes: Uint8Array): Buffer {
+export function toBuffer(cell: unknown): Buffer {
+  if (typeof cell === 'string')
+    throw new DatabaseError(
+      'the database driver returned a string for a bytea column, expected bytes: ' +
+        "keep the default type parser for bytea, and do not set pg's option binary",
+      undefined,
+    );
+  const bytes = cell as Uint8Array;
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
