@@ -52,7 +52,10 @@ export interface OutboxRound {
   remove(refs: readonly string[]): Promise<void>;
   /** Marks events as refused. They are not ready until `sweep()` reaches their retry time. */
   refuse(refusals: readonly OutboxRefusal[]): Promise<void>;
-  /** Makes up to `limit` delayed and refused events ready whose time has come, and returns their number. */
+  /**
+   * Makes up to `limit` delayed and refused events ready whose time has come, and returns their number. The delayed events
+   * are then read in the order of their due times.
+   */
   sweep(now: number, limit: number): Promise<number>;
   /** Takes or renews the lease, by the database's clock. False if another owner holds it. */
   acquireLease(owner: string, durationMs: number): Promise<boolean>;

@@ -123,6 +123,11 @@ const cases: Readonly<Record<string, (fixture: Fixture) => Promise<void>>> = {
     equal(await sweep(now + 2_000), 1);
     deepEqual((await ids()).sort(), ['in-1', 'in-2']);
   },
+  'reads the delayed events of one sweep in the order of their due times': async ({ add, ids, sweep }) => {
+    await add(...[3, 1, 2].map((id) => ({ id: String(id), addedAtMs: now + id, dueAtMs: now + id })));
+    equal(await sweep(now + 3), 3);
+    deepEqual(await ids(), ['1', '2', '3']);
+  },
   'replaces the delayed event with the same subject and id': async ({ add, read, sweep }) => {
     const event = (text: string, dueAtMs: number) => ({ id: 'same', payload: Buffer.from(text), dueAtMs });
     await add(event('first', now), { ...event('other subject', now), subject: 'other' });
@@ -247,7 +252,11 @@ async function openFixture(store: StanEventStore): Promise<Fixture> {
         for (const event of events) await outbox.add(tx, createEvent(event));
       }),
     ids: async (query) => (await read(query)).map(({ headerText }) => headerText.slice(idPrefix.length)),
-    sweep: (atMs, limit = 100) => outbox.round((round) => round.sweep(atMs, limit)),
+    sweep: (atMs, limit = 100) =>
+      outbox.round(async (round) => {
+        await round.inspect('a', []);
+        return round.sweep(atMs, limit);
+      }),
     outside: (work) => context.runInAsyncScope(work),
     commits: () => commits,
   };

@@ -61,14 +61,20 @@ export class PostgresOutboxRound implements OutboxRound {
   }
 
   async sweep(now: number, limit: number): Promise<number> {
-    // A locked row is being cancelled or replaced.
-    const rows = await this.query(
-      `UPDATE ${this.events} SET due_at = NULL WHERE ctid = ANY (ARRAY(
-         SELECT ctid FROM ${this.events} WHERE service = $1 AND due_at <= $2 ORDER BY due_at LIMIT $3 FOR UPDATE SKIP LOCKED))
-       RETURNING 1 AS swept`,
+    // A locked row is being cancelled or replaced. A refused event keeps its position, ahead of the later events of its key.
+    // Delayed events get new ones in the order of `due`: without sequential scans, the join is a nested loop over it.
+    const [row = {}] = await this.query(
+      `WITH due AS (
+         SELECT ctid AS row_id, error FROM ${this.events} WHERE service = $1 AND due_at <= $2
+          ORDER BY due_at LIMIT $3 FOR UPDATE SKIP LOCKED),
+       delayed AS (
+         UPDATE ${this.events} SET due_at = NULL, position = DEFAULT FROM due WHERE ctid = row_id AND due.error IS NULL),
+       refused AS (
+         UPDATE ${this.events} SET due_at = NULL FROM due WHERE ctid = row_id AND due.error IS NOT NULL)
+       SELECT count(*) AS swept FROM due`,
       [this.service, now, limit],
     );
-    return rows.length;
+    return Number(getCells(row)[0]);
   }
 
   async acquireLease(owner: string, durationMs: number): Promise<boolean> {
@@ -124,7 +130,7 @@ export class PostgresOutboxRound implements OutboxRound {
         subject: String(subject).slice(1),
         key: typeof key === 'string' ? key.slice(1) : undefined,
         headerText: String(headerText),
-        payload: toBuffer(payload as Uint8Array),
+        payload: toBuffer(payload),
         ttlMs: ttlMs === null ? undefined : Number(ttlMs),
         refusals: Number(refusals),
       };
