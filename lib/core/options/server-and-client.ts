@@ -124,7 +124,8 @@ export const serverOptionGroups = [
  */
 export class OwnClientOptions {
   /**
-   * Encodes payloads, sync or async; JSON by default. Every consumer of the subject must be able to decode the result.
+   * Encodes payloads, sync or async; JSON by default. `serialize()` receives `{ pattern, data }`, and returns bytes, a
+   * string or a packet. Every consumer of the subject must be able to decode the result.
    * Source: Nest microservices 12.1.1 interfaces/serializer.interface.d.ts.
    */
   @Expect('an object with a method serialize()', (value) => hasMethod(value, 'serialize'))
