@@ -54,7 +54,7 @@ describe('the outbox on Postgres', () => {
 
   it('names the cause if the pool does not return bytes for bytea, and keeps the event', async () => {
     const schema = postgres.schema();
-    const pool = new pg.Pool({ connectionString: postgres.url, types: { getTypeParser: () => String } as never });
+    const pool = new pg.Pool({ connectionString: postgres.url, types: { getTypeParser: () => String } });
     cleanUpAfterTest(() => pool.end());
     const store = createStore({ schema }, pool);
     const outbox = await open(store);
