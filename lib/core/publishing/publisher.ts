@@ -66,9 +66,8 @@ export class Publisher {
     const [id, key] = [headers.get('id') ?? randomUUID(), headers.get('key')];
     const { atMs, ttlMs } = parseOutboxTiming(options, isStan);
     if (atMs !== undefined && headers.has('id')) headers.set(dueTimeField, String(atMs));
-    const ownNames = new Set(headers.set('id', id).keys());
-    observer.inject(headers);
-    const headerText = encodeWithAdded(subject, headers, ownNames);
+    headers.set('id', id);
+    const headerText = observer.isOn() ? this.encodeWithTrace(subject, headers) : encodeHeaders(subject, headers);
     const encoded = this.encode(subject, data, metadata);
     return {
       subject,
@@ -127,6 +126,12 @@ export class Publisher {
     const timing = options === undefined ? undefined : parseTiming(options, this.setup.isStan);
     // The last step, since nothing handles the rejection of a serializer's promise if a later one throws.
     return { subject, headers, headerText, timing, bytes: this.encode(subject, data, metadata) };
+  }
+
+  private encodeWithTrace(subject: string, headers: Map<string, string>): string {
+    const ownNames = new Set(headers.keys());
+    this.setup.observer.inject(headers);
+    return encodeWithAdded(subject, headers, ownNames);
   }
 
   private assertPublishable(pattern: unknown, data: unknown): string {
