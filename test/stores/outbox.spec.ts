@@ -100,11 +100,15 @@ describe('the outbox on Postgres', () => {
     expect(await readIds(outbox)).toEqual(['second', 'first']);
   });
 
-  it('holds back the commit of a key until the previous one is visible', async () => {
+  it.each([
+    ['one key', []],
+    ['several keys', ['a', 'b', 'c']],
+  ])('holds back the commit of a key until the previous one, with %s, is visible', async (_, otherKeys) => {
     const outbox = await open(createStore());
     const [first, second] = [await connect(), await connect()];
     for (const client of [first, second]) await client.query('BEGIN');
     await outbox.add(second, createEvent('second', { key: 'k' }));
+    for (const key of otherKeys) await outbox.add(first, createEvent(key, { key }));
     await outbox.add(first, createEvent('first', { key: 'k' }));
     // Runs the trigger now, as if the commit then took long.
     await first.query('SET CONSTRAINTS ALL IMMEDIATE');
@@ -112,7 +116,7 @@ describe('the outbox on Postgres', () => {
     await eventually(async () => (await postgres.pool.query(`SELECT 1 FROM pg_locks WHERE NOT granted`)).rowCount! > 0);
     await first.query('COMMIT');
     await committed;
-    expect(await readIds(outbox)).toEqual(['first', 'second']);
+    expect(await readIds(outbox)).toEqual([...otherKeys, 'first', 'second']);
   });
 
   it('has no deadlock when transactions add the same keys in opposite orders', async () => {

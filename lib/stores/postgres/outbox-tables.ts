@@ -47,6 +47,10 @@ const keyBucketsSetting = 'nestjs_stan.keys';
 
 const keyBuckets = `CAST(COALESCE(NULLIF(current_setting('${keyBucketsSetting}', true), ''), '0') AS bigint)`;
 
+const toBucket = (key: string): string => `hashtext(${key}) & 63`;
+
+const toBit = (key: string): string => `(CAST(1 AS bigint) << (${toBucket(key)}))`;
+
 /** The first half of the advisory lock keys for the buckets. */
 const bucketLockClass = 726_673_617;
 
@@ -75,10 +79,12 @@ export function outboxStatements(schema: string): string[] {
     createIndex('outbox_refused', '(service, key) WHERE error IS NOT NULL'),
     createIndex('outbox_delayed', `(service, subject, id) WHERE ${isDelayed}`, 'UNIQUE INDEX'),
     // Both functions assign to `ignored`, because PERFORM would run a whole query.
+    // Most transactions have one key, and skip the loop.
     // Without enable_seqscan = off, a plan cached while the table was empty scans all of a backlog at every commit.
     `CREATE OR REPLACE FUNCTION ${name}.outbox_number() RETURNS trigger LANGUAGE plpgsql SET enable_seqscan = off AS $number$
        DECLARE buckets bigint := ${keyBuckets}; ignored text; BEGIN
-       IF buckets <> 0 THEN
+       IF buckets = ${toBit('NEW.key')} THEN ignored := pg_advisory_xact_lock(${bucketLockClass}, ${toBucket('NEW.key')}); ELSIF
+         buckets <> 0 THEN
          FOR b IN 0..63 LOOP IF (buckets >> b) & 1 = 1 THEN ignored := pg_advisory_xact_lock(${bucketLockClass}, b); END IF; END
          LOOP; ignored := set_config('${keyBucketsSetting}', '0', true); END IF; UPDATE ${name}.outbox
        SET position = DEFAULT WHERE ctid = NEW.ctid; RETURN NULL; END $number$`,
@@ -96,7 +102,7 @@ export function outboxStatements(schema: string): string[] {
            ON CONFLICT (service, subject, id) WHERE ${isDelayed} DO UPDATE SET headers = EXCLUDED.headers,
              payload = EXCLUDED.payload, ttl_ms = EXCLUDED.ttl_ms, added_at = EXCLUDED.added_at,
              due_at = EXCLUDED.due_at; END IF; ignored := set_config('${keyBucketsSetting}',
-           CAST(${keyBuckets} | COALESCE(CAST(1 AS bigint) << (hashtext(p_key) & 63), 0) AS text), true); opened := 1; END
+           CAST(${keyBuckets} | COALESCE(${toBit('p_key')}, 0) AS text), true); opened := 1; END
        IF; added := opened; transaction_id := txid_current(); END $add$`,
     // Created last: if it exists, everything else does.
     `CREATE TABLE IF NOT EXISTS ${name}.outbox_relays (service text PRIMARY KEY, owner text NOT NULL, until timestamptz NOT NULL)`,
