@@ -190,9 +190,11 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     const previous = this.lastCalls.get(identity);
     const queue = previous?.queue ?? {};
     const run = (): Promise<T> => work(queue, assertSameTransaction);
-    const call: Promise<T> = (previous === undefined ? run() : previous.call.then(run)).finally(() => {
+    const call = previous === undefined ? run() : previous.call.then(run);
+    const forget = (): void => {
       if (this.lastCalls.get(identity)?.call === call) this.lastCalls.delete(identity);
-    });
+    };
+    call.then(forget, forget);
     this.lastCalls.set(identity, { call, queue });
     return call;
   }
