@@ -20,8 +20,9 @@ export default [
         { metric: 'cpuMicros', baseline: polling },
       ],
       seconds: 50,
-      // In shorter rounds, a third of the CPU time goes to the JIT compiler.
-      setup: run(kind, 'writeConcurrently', (contestant) => ({ relay: getRelay(contestant), count: 4_000 })),
+      timeoutSeconds: 400,
+      // Short rounds also measure the JIT compiler, new database connections and the relay's pause after the last commit.
+      setup: run(kind, 'writeConcurrently', (contestant) => ({ relay: getRelay(contestant), count: 12_000 })),
     },
   ]),
   {
