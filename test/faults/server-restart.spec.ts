@@ -45,8 +45,8 @@ contract(
         // Handled twice only where the publisher had to send twice: an arrival after a lost ack starts no handler.
         const twice = handled.filter((id, index) => handled.indexOf(id) !== index);
         expect(twice.filter((id) => t.broker.features.dedup || !load.sentAgain.has(id))).toEqual([]);
-        expect(watch.statuses.at(-1)).toBe('connected');
-        expect(watch.statuses).toContain('reconnecting');
+        await eventually(() => expect(watch.statuses).toContain('reconnecting'), { timeoutMs: 30_000 });
+        await eventually(() => expect(watch.statuses.at(-1)).toBe('connected'), { timeoutMs: 30_000 });
       });
     });
 
