@@ -7,6 +7,7 @@ import type { StanError } from '../../core/errors/base.js';
 import {
   CloseTimeoutError,
   NotConnectedError,
+  SessionLostError,
   StanClosedError,
   SubscribeTimeoutError,
 } from '../../core/errors/connection.js';
@@ -15,6 +16,7 @@ import type { ResolvedConnectionOptions } from '../../core/options/connection.js
 import type { StartAt } from '../../core/options/subscription.js';
 import type { MessageReceiver } from './inbound-messages.js';
 import { createUnknownClientError } from './liveness.js';
+import { LostAckDetector } from './lost-ack-detector.js';
 import { MsgProto, varint, varintLength, writeVarint } from './msg-proto.js';
 import type { OutboundCommands } from './outbound-commands.js';
 import { classifyStanError } from './server-errors.js';
@@ -104,6 +106,12 @@ export class StanSubscription implements DriverSubscription {
       this.lastTimestampNs = message.timestampNs;
     }
     if (!message.redelivered) attachment.hasNewEvents = true;
+    else if (attachment.lostAcks.recordRedelivery(message.sequence) && attachment.session.isReady()) {
+      // The other subscriptions of the session were made at the same time, so they are likely to be affected too.
+      const reason = `the server ignores the acks for "${attachment.subject}"`;
+      attachment.session.fail(new SessionLostError(this.options.clientId, reason));
+      return;
+    }
     this.onMessage(message);
     if (!this.request.manualAck) message.ack();
   }
@@ -121,7 +129,7 @@ export class StanSubscription implements DriverSubscription {
     };
     const native = session.subscribe(request, startAt, receiver);
     if (native === undefined) throw new NotConnectedError('subscribe');
-    const attachment = new Attachment(session, native, request.subject);
+    const attachment = new Attachment(session, native, request);
     this.attachment = attachment;
     attachment.confirmed = this.confirmation(attachment);
     return attachment.confirmed;
@@ -272,13 +280,19 @@ class Attachment implements MessageOrigin {
   /** Settles with the server's response. */
   confirmed: Promise<void> = Promise.resolve();
 
+  readonly subject: string;
+  readonly lostAcks: LostAckDetector;
+
   private acks: AckEncoder | undefined;
 
   constructor(
     readonly session: StanSession,
     readonly native: StanSubscriptionObject,
-    readonly subject: string,
-  ) {}
+    { subject, ackWaitMs }: DriverSubscriptionRequest,
+  ) {
+    this.subject = subject;
+    this.lostAcks = new LostAckDetector(ackWaitMs, session.clock);
+  }
 
   isLive(): boolean {
     return !this.closed && this.session.isAlive();
@@ -298,8 +312,9 @@ class Attachment implements MessageOrigin {
     for (const sequence of early) this.sendAck(sequence);
   }
 
-  sendAck(sequence: number): boolean {
+  sendAck(sequence: number, isRedelivered = false): boolean {
     if (!this.isLive()) return false;
+    if (isRedelivered) this.lostAcks.recordAck(sequence);
     if (!this.isReady && this.native.ackInbox === undefined) {
       // At most `maxInFlight`. Without their acks the messages would be redelivered.
       this.earlyAcks.push(sequence);
@@ -322,7 +337,7 @@ class Attachment implements MessageOrigin {
 export interface MessageOrigin {
   readonly subject: string;
   /** Sends an ack; false if it cannot reach the session that delivered the message. May throw. */
-  sendAck(sequence: number): boolean;
+  sendAck(sequence: number, isRedelivered: boolean): boolean;
 }
 
 /** One delivery of a message. */
@@ -370,7 +385,7 @@ export class StanDriverMessage implements DriverMessage {
 
   ack(): boolean {
     try {
-      return this.origin.sendAck(this.sequence);
+      return this.origin.sendAck(this.sequence, this.redelivered);
     } catch {
       // The vendor throws if its connection has just been lost. The server redelivers the message.
       return false;

@@ -1,0 +1,66 @@
+// STAN-FO-10 on a real cluster. The subscription has to arrive during a promotion, so the case is set up until it does.
+import { describe, expect, it } from 'vitest';
+import { fresh } from '../support/fresh.js';
+import { brokerFacts } from '../support/monitoring.js';
+import { connectRawClient } from '../support/raw-client.js';
+import { findRealServer } from '../support/real-server.js';
+import type { Topology } from '../support/topologies.js';
+import { startTopology } from '../support/topologies.js';
+import { eventually, quietFor } from '../support/wait.js';
+import { DriverScene } from '../unit/drivers/stan/driver-scene.js';
+
+const attempts = 6;
+/** A new leader redelivers all pending events as part of its promotion, so this many prolong it. */
+const heldCount = 15_000;
+const heldAckWaitMs = 10_000;
+
+describe.skipIf(findRealServer() === undefined)('a real cluster (needs npm run server:install)', () => {
+  it('ignores the acks of a subscription that is made during a promotion, until its session is replaced', async () => {
+    for (let attempt = 1; attempt <= attempts; attempt += 1) {
+      const topology = await startTopology('cluster');
+      const subject = fresh('orders');
+      const { scene, messages } = await subscribeDuringPromotion(topology, subject);
+      const leader = await topology.leader();
+      const facts = brokerFacts(() => leader.monitoringUrl);
+      await eventually(
+        async () => expect(await facts.subscriptions(subject)).toMatchObject([{ last_sent: 3, pending_count: 0 }]),
+        { timeoutMs: 30_000 },
+      );
+      const lost = scene.events.find((event) => event.type === 'sessionLost');
+      await scene.driver.close();
+      for (const node of topology.nodes) await node.kill();
+      if (messages.length === 3) continue;
+      expect(lost?.error.message).toContain(`the server ignores the acks for "${subject}"`);
+      return;
+    }
+    expect.unreachable(`no subscription arrived during a promotion in ${attempts} attempts`);
+  });
+});
+
+async function subscribeDuringPromotion(topology: Topology, subject: string) {
+  const { clusterId } = topology;
+  const leader = await topology.leader();
+  const [follower, third] = topology.nodes.filter((node) => node !== leader);
+  const raw = await connectRawClient({ url: follower!.url, clusterId });
+  for (const text of ['1', '2', '3']) await raw.publish(subject, text);
+
+  const held = fresh('held');
+  const options = raw.stan.subscriptionOptions().setDeliverAllAvailable().setManualAckMode(true);
+  const holder = raw.stan.subscribe(held, options.setAckWait(heldAckWaitMs).setMaxInFlight(heldCount));
+  await Promise.all(Array.from({ length: heldCount }, () => raw.publish(held, 'held')));
+  const scene = new DriverScene(follower!.port, { clusterId, connectTimeoutMs: 10_000, pingIntervalMs: 60_000 });
+  await scene.driver.connect();
+  // Deliveries are replicated every second.
+  await quietFor(2_000);
+
+  // Without a quorum until the ack wait is over, so that the promotion has all events to redeliver.
+  await leader.kill();
+  await third!.freeze();
+  await quietFor(heldAckWaitMs);
+  const redelivered = new Promise((resolve) => holder.once('message', resolve));
+  third!.thaw();
+  await redelivered;
+  const request = { subject, durableName: 'durable', ackWaitMs: 1_000, maxInFlight: 1, manualAck: false };
+  const { messages } = await scene.subscribe(request);
+  return { scene, messages };
+}
