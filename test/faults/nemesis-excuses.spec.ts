@@ -8,7 +8,7 @@ import { checkHistory } from './nemesis/checker.js';
 import { excuseServers } from './nemesis/excuses.js';
 import type { HistoryRecord } from './nemesis/history.js';
 import { consumers } from './nemesis/history.js';
-import { readLeaderChanges, ServerRecord } from './nemesis/server-record.js';
+import { readIgnoredMembers, readLeaderChanges, ServerRecord } from './nemesis/server-record.js';
 
 // What the servers' traces prove is excused, and nothing else: each proof here lacks one piece in the tests after it.
 
@@ -43,6 +43,11 @@ class TraceWriter {
 
   finishesPromotion(): this {
     return this.info('finished leader promotion actions');
+  }
+
+  addsMember(subId: number): this {
+    const member = `subject=orders, inbox=_INBOX.X, queue=workers:workers, subid=${String(subId)}`;
+    return this.line('DBG', `[Client:consumer-1] Added member to durable queue subscription, ${member}`);
   }
 
   removesMember(subId: number): this {
@@ -257,6 +262,15 @@ describe('the excuses for a cluster', () => {
     expect(await readLeaderChanges(path)).toEqual([
       { at: at(5), until: at(6) },
       { at: at(7), until: at(10) },
+    ]);
+  });
+
+  it('treat acks as ignored only for a member that joined during a promotion, until it leaves or the leader changes', async () => {
+    const trace = new TraceWriter().at(100).startsPromotion(7_002).addsMember(5).addsMember(6).finishesPromotion();
+    const path = trace.addsMember(7).removesMember(5).leads(7_003).save();
+    expect(await readIgnoredMembers(path)).toEqual([
+      { client: 'consumer-1', at: begin + 102, until: begin + 106 },
+      { client: 'consumer-1', at: begin + 103, until: begin + 107 },
     ]);
   });
 });

@@ -14,13 +14,13 @@ import { excuseServers } from './excuses.js';
 import type { Fault } from './faults.js';
 import { nextFaults } from './faults.js';
 import type { HistoryRecord } from './history.js';
-import { readHistory } from './history.js';
+import { consumers, readHistory } from './history.js';
 import { between, seededRandom } from './random.js';
 import { brokerNames } from './scene.js';
 import { longestPauses } from './pauses.js';
 import { describeCounts, describeOutcome } from './report.js';
 import { checkAcks, countAcks } from './sent-acks.js';
-import { readLeaderChanges, ServerRecord } from './server-record.js';
+import { readIgnoredMembers, readLeaderChanges, ServerRecord } from './server-record.js';
 import { World } from './world.js';
 
 const say = (line: string) => void process.stdout.write(`${line}\n`);
@@ -71,7 +71,11 @@ const leaderless: HistoryRecord[] = changes.map((change) => ({
   ...change,
   ...{ type: 'fault', kind: 'change of the leader', targets: ['server'] },
 }));
-const history = [...(await readHistory(historyFile)), ...leaderless];
+const ignored = (await readIgnoredMembers(serverRecordFile)).map(({ client, at, until }): HistoryRecord => {
+  const targets = consumers.filter((name) => name === client);
+  return { type: 'fault', kind: 'leader ignores acks', targets, at, until };
+});
+const history = [...(await readHistory(historyFile)), ...leaderless, ...ignored];
 const found = checkHistory(history, stalls, { storesOnce: broker === 'jetstream' });
 const { counts } = found;
 // Only the acks of STAN are watched.

@@ -122,6 +122,47 @@ export async function readLeaderChanges(path: string): Promise<{ readonly at: nu
   return changes;
 }
 
+/**
+ * The periods in which a leader ignored the acks of a group member that had joined during its promotion [STAN-FO-10]. Each
+ * lasts until the member leaves or the next leader takes over.
+ */
+export async function readIgnoredMembers(path: string): Promise<IgnoredMember[]> {
+  const periods: IgnoredMember[] = [];
+  const open = new Map<string, IgnoredMember>();
+  let promoting: string | undefined;
+  for await (const line of linesOf(path)) {
+    const node = line.slice(0, line.indexOf(' '));
+    const [, changedAt = '', change] = leadership.exec(line) ?? [];
+    if (change === 'server became leader') {
+      for (const period of open.values()) period.until = timeOf(changedAt);
+      open.clear();
+      promoting = node;
+    } else if (change === 'finished leader promotion' && node === promoting) promoting = undefined;
+
+    const [, time, client = '', action, subId = ''] = memberChange.exec(line) ?? [];
+    if (time === undefined) continue;
+    if (action === 'Removed' || action === 'Suspended') {
+      const period = open.get(subId);
+      if (period) period.until = timeOf(time);
+      open.delete(subId);
+    } else if (node === promoting) {
+      const period = { client, at: timeOf(time), until: Infinity };
+      periods.push(period);
+      open.set(subId, period);
+    }
+  }
+  return periods;
+}
+
+interface IgnoredMember {
+  readonly client: string;
+  readonly at: number;
+  until: number;
+}
+
+const memberChange =
+  /^\d+ \[\d+\] (\S+ \S+) \[DBG\] STREAM: \[Client:(\S+)\] (\w+) [\w ]*queue subscription, .* subid=(\d+)/;
+
 const leadership =
   /^\d+ \[\d+\] (\S+ \S+) \[INF\] STREAM: (server lost leadership|server became leader|finished leader promotion)/;
 
