@@ -1,7 +1,10 @@
 import type { ChildProcess } from 'node:child_process';
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
+import { once } from 'node:events';
 import { chown, mkdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
+import type { AddressInfo } from 'node:net';
+import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import type { PostgresBinaries } from './postgres-binaries.js';
@@ -14,7 +17,7 @@ const password = 'shop';
 export interface EmbeddedPostgresOptions {
   /** Folder of its data; created if it does not exist. */
   readonly folder: string;
-  /** Port on 127.0.0.1. */
+  /** Port on 127.0.0.1; 0 picks a free one. */
   readonly port: number;
 }
 
@@ -44,11 +47,13 @@ export class EmbeddedPostgres {
    * Creates the data folder if there is none; resolves once connections are accepted.
    * @throws Error with the last lines of Postgres' output if it does not start
    */
-  static async start({ folder, port }: EmbeddedPostgresOptions): Promise<EmbeddedPostgres> {
+  static async start({ folder, port: wanted }: EmbeddedPostgresOptions): Promise<EmbeddedPostgres> {
     const owner = await findOwner();
     const found = await findPostgresBinaries();
     const binaries = owner.uid === undefined ? found : await publicCopyOf(found);
     const data = await prepareFolder(folder, owner, binaries);
+    // Postgres has no port 0. Picked as late as possible, since another process can take the port until Postgres listens.
+    const port = wanted === 0 ? await findFreePort() : wanted;
     // Not in our process group: Ctrl-C reaches the whole group, and the database must be the last to stop.
     const flags = ['-D', data, '-p', String(port), '-h', '127.0.0.1', '-k', '', '-c', 'max_connections=200'];
     const child = spawn(binaries.postgres, flags, { ...owner, detached: true, stdio: ['ignore', 'ignore', 'pipe'] });
@@ -75,6 +80,14 @@ export class EmbeddedPostgres {
     clearTimeout(impatience);
     process.off('exit', this.killWithUs);
   }
+}
+
+async function findFreePort(): Promise<number> {
+  const probe = createServer().listen(0, '127.0.0.1');
+  await once(probe, 'listening');
+  const { port } = probe.address() as AddressInfo;
+  await once(probe.close(), 'close');
+  return port;
 }
 
 /** Postgres refuses to run as root: for root it runs as `postgres`, or as `nobody` if that user does not exist. */

@@ -6,7 +6,6 @@ import { Database } from '../../database/database.js';
 import type { Queryable } from '../../database/database.js';
 import { startKeptPostgres } from '../shop/kept-postgres.js';
 import type { KeptPostgres } from '../shop/kept-postgres.js';
-import { portNear } from '../shop/free-port.js';
 import type { Books, DemoEvent } from './books.js';
 
 /** A Postgres for one run. Event and effect are one transaction in it. */
@@ -23,7 +22,7 @@ export class DemoDatabase {
 
   static async start(): Promise<DemoDatabase> {
     const folder = await mkdtemp(join(tmpdir(), 'nestjs-stan-demo-'));
-    const postgres = await startKeptPostgres({ folder: join(folder, 'postgres'), port: await portNear(0) });
+    const postgres = await startKeptPostgres({ folder: join(folder, 'postgres'), port: 0 });
     const database = new Database(postgres.url);
     await database.query(
       `CREATE TABLE written (nr bigint GENERATED ALWAYS AS IDENTITY, id text, version integer, price integer)`,

@@ -14,7 +14,7 @@ export interface InstancesOptions {
   readonly clusterId: string;
   readonly monitoringUrl?: string | undefined;
   readonly databaseUrls: Readonly<Record<ServiceName, string>>;
-  /** A free port for the instance of this name. */
+  /** A free port for this instance, or 0 to let it pick one. */
   portFor(service: ServiceName, index: number): Promise<number>;
   /** @defaultValue where this file was compiled to */
   readonly programs?: string;

@@ -16,14 +16,14 @@ export interface NatsServer {
 const startTimeoutMs = 10_000;
 
 /**
- * Starts nats-server with JetStream, which begins empty.
+ * Starts nats-server with JetStream, which begins empty. With port 0 the server picks a free one.
  * @throws Error that says what to install, or contains the server's output
  */
 export async function startNatsServer(port: number): Promise<NatsServer> {
   const cached = join(projectFolder(), '.cache', 'bin', 'nats-server');
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-shop-'));
   const binary = existsSync(cached) ? cached : 'nats-server';
-  const server = spawn(binary, ['-a', '127.0.0.1', '-p', String(port), '-js', '-sd', folder], {
+  const server = spawn(binary, ['-a', '127.0.0.1', '-p', String(port === 0 ? -1 : port), '-js', '-sd', folder], {
     stdio: ['ignore', 'ignore', 'pipe'],
   });
   const ended = once(server, 'exit').catch(() => undefined);
@@ -37,15 +37,15 @@ export async function startNatsServer(port: number): Promise<NatsServer> {
     rmSync(folder, { recursive: true, force: true, maxRetries: 5 });
   };
   try {
-    await untilReady(server);
+    return { url: `nats://${await untilReady(server)}`, exited: ended, stop };
   } catch (error) {
     await stop();
     throw error;
   }
-  return { url: `nats://127.0.0.1:${port}`, exited: ended, stop };
 }
 
-function untilReady(server: ReturnType<typeof spawn>): Promise<void> {
+/** Resolves with the address that the server listens on. */
+function untilReady(server: ReturnType<typeof spawn>): Promise<string> {
   return new Promise((resolve, reject) => {
     let log = '';
     const fail = (reason: string): void => {
@@ -57,9 +57,10 @@ function untilReady(server: ReturnType<typeof spawn>): Promise<void> {
     server.once('exit', () => fail('it ended'));
     server.stderr?.setEncoding('utf8').on('data', (text: string) => {
       if (log.length < 10_000) log += text;
-      if (!text.includes('Server is ready')) return;
+      const address = /client connections on (\S+)[^]*Server is ready/.exec(log)?.[1];
+      if (address === undefined) return;
       clearTimeout(timer);
-      resolve();
+      resolve(address);
     });
   });
 }

@@ -86,9 +86,11 @@ export class ServiceInstance extends EventEmitter<InstanceEvents> {
 
   start(): void {
     const { programs, service, environment } = this.options;
+    // A restarted instance keeps the port that it picked at its first start.
+    const port = this.announcedUrl && { PORT: new URL(this.announcedUrl).port };
     // A process group of its own: Ctrl-C must reach the supervisor alone, which then stops things in the right order.
     const child = fork(join(programs, 'playground', 'instance', 'main.js'), [service], {
-      env: { ...process.env, ...environment },
+      env: { ...process.env, ...environment, ...port },
       execArgv: [],
       detached: true,
       stdio: ['ignore', 'pipe', 'pipe', 'ipc'],

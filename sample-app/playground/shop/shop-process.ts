@@ -1,5 +1,5 @@
 import type { INestApplication } from '@nestjs/common';
-import { portNear } from './free-port.js';
+import { isPortFree } from './is-port-free.js';
 import { servePage } from './serve-page.js';
 import type { ShopOptions } from './shop-options.js';
 import type { Shop } from './shop.js';
@@ -75,6 +75,6 @@ export class ShopProcess {
 
 /** Checked before anything starts, so that a busy port fails immediately. */
 async function assertPortIsFree(port: number): Promise<void> {
-  if (port === 0 || (await portNear(port)) === port) return;
+  if (port === 0 || (await isPortFree(port))) return;
   throw new Error(`port ${port} is in use; is the shop running already? Otherwise: npm start -- --port ${port + 1}`);
 }

@@ -3,7 +3,7 @@ import { StanBroker } from 'nestjs-stan/broker';
 import { startKeptPostgres } from './kept-postgres.js';
 import { createServiceDatabases } from './service-databases.js';
 import { services } from '../../service/service-environment.js';
-import { portNear } from './free-port.js';
+import { isPortFree } from './is-port-free.js';
 import { startKeptNatsServer } from './kept-nats-server.js';
 import { Instances } from './instances.js';
 import type { ShopOptions } from './shop-options.js';
@@ -107,7 +107,10 @@ async function prepareInstances(options: ShopOptions, database: Part, bus: BusPa
   });
 }
 
-/** The usual port, if it is free. If the page takes any free port, so does everything else. */
-function usualPort(usual: number, pagePort: number): Promise<number> {
-  return portNear(pagePort === 0 ? 0 : usual);
+/**
+ * The usual port if it is free, or else 0, so that the server picks one when it starts: a port picked here could be taken
+ * by then. If the page takes any free port, so does everything else.
+ */
+async function usualPort(usual: number, pagePort: number): Promise<number> {
+  return pagePort !== 0 && usual <= 65_535 && (await isPortFree(usual)) ? usual : 0;
 }

@@ -49,10 +49,12 @@ export async function startShopProcess(
   const printed = collect(child);
   showWhenTestFails(printed);
   // Waits for the last line of the banner, since its lines can arrive one at a time.
-  const url = await eventually(() => /page +(http:\S+)[^]*Ctrl-C stops everything/.exec(printed())?.[1] ?? false, {
-    what: 'the shop to print where its page is',
-    timeoutMs: 110_000,
-  });
+  const findUrl = () => /page +(http:\S+)[^]*Ctrl-C stops everything/.exec(printed())?.[1];
+  // The error below has the output, which explains more than a timeout does.
+  await eventually(() => findUrl() !== undefined || child.exitCode !== null, { timeoutMs: 110_000 }).catch(() => false);
+  const url = findUrl();
+  if (url === undefined)
+    throw new Error(`the shop did not start (exit code ${String(child.exitCode)}):\n${printed().slice(-2_000)}`);
   const ended = () => withDeadline(exited, { what: 'the shop to end', timeoutMs: 30_000 });
   return { url, pid: child.pid ?? 0, printed, signal: (signal) => void child.kill(signal), ended, remove };
 }
