@@ -14,7 +14,7 @@ import type { OutboxCollections, OutboxDocument } from './outbox-collections.js'
 import type { Transactions } from './transactions.js';
 
 /**
- * One round of the relay. It writes outside of transactions: a relay that is killed or frozen inside one would keep its
+ * One round of the relay. It writes outside of transactions where it can: a relay that is killed or frozen inside one would keep its
  * documents locked for a minute.
  */
 export class MongoOutboxRound<Session> implements OutboxRound {
@@ -61,13 +61,16 @@ export class MongoOutboxRound<Session> implements OutboxRound {
       .sort({ dueAtMs: 1 })
       .limit(limit)
       .toArray();
-    return due.length === 0
-      ? 0
-      : this.makeReady(
-          due.map(({ _id }) => _id),
-          isDue,
-          performance.now() + maxSweepMs,
-        );
+    if (due.length === 0) return 0;
+    const ids = due.map(({ _id }) => _id);
+    try {
+      // MongoDB has no SKIP LOCKED: this write waits for a transaction that is cancelling or replacing one of the events.
+      await events.updateMany({ _id: { $in: ids }, ...isDue }, makeReady, { maxTimeMS: maxLockWaitMs, ...unreplicated });
+      return ids.length;
+    } catch (error) {
+      if (!hasCode(error, maxTimeExpired)) throw error;
+      return this.sweepUnlocked(ids, isDue, performance.now() + maxSweepMs);
+    }
   }
 
   async acquireLease(owner: string, durationMs: number): Promise<boolean> {
@@ -111,22 +114,22 @@ export class MongoOutboxRound<Session> implements OutboxRound {
   }
 
   /**
-   * MongoDB has no SKIP LOCKED: a write waits for the transaction that is cancelling or replacing a document. So the write has
-   * a time limit, and a batch that runs into it is halved until the locked document is alone.
+   * A timeout can mean a lock or a slow server. A transaction tells them apart, because it fails at once on a locked
+   * document. A batch that fails is halved until the locked document is alone.
    */
-  private async makeReady(ids: readonly unknown[], isDue: object, deadlineMs: number): Promise<number> {
-    try {
-      const change = { $set: { dueAtMs: null, isDelayed: false } };
-      const options = { maxTimeMS: maxLockWaitMs, ...unreplicated };
-      await this.collections.events.updateMany({ _id: { $in: ids }, ...isDue }, change, options);
-      return ids.length;
-    } catch (error) {
-      if (!hasCode(error, maxTimeExpired)) throw error;
-      if (ids.length === 1 || performance.now() > deadlineMs) return 0;
-      const halves = [ids.slice(0, ids.length >> 1), ids.slice(ids.length >> 1)];
-      const counts = await Promise.all(halves.map((half) => this.makeReady(half, isDue, deadlineMs)));
-      return counts.reduce((sum, count) => sum + count);
-    }
+  private async sweepUnlocked(ids: readonly unknown[], isDue: object, deadlineMs: number): Promise<number> {
+    const { transactions } = this;
+    const isSwept = await transactions.run((session) =>
+      transactions.tryFirst(session, false, async () => {
+        await this.collections.events.updateMany({ _id: { $in: ids }, ...isDue }, makeReady, { session });
+        return true;
+      }),
+    );
+    if (isSwept) return ids.length;
+    if (ids.length === 1 || performance.now() > deadlineMs) return 0;
+    const halves = [ids.slice(0, ids.length >> 1), ids.slice(ids.length >> 1)];
+    const counts = await Promise.all(halves.map((half) => this.sweepUnlocked(half, isDue, deadlineMs)));
+    return counts.reduce((sum, count) => sum + count);
   }
 }
 
@@ -140,6 +143,8 @@ export interface TransactionHandle {
 const majority = { writeConcern: { w: 'majority' } };
 /** Losing these writes in a failover only causes duplicates. */
 const unreplicated = { writeConcern: { w: 1 } };
+
+const makeReady = { $set: { dueAtMs: null, isDelayed: false } };
 
 const minBatchSize = 500;
 const maxLockWaitMs = 100;

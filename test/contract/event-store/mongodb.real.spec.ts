@@ -230,7 +230,8 @@ describeWithMongo('MongoEventStore', () => {
   it('runs a transaction again that its server has lost in a restart', async () => {
     const server = await MongoServer.start();
     cleanUpAfterTest(() => server.close());
-    const store = await storeOn(fromMongo(await connect({}, server.url), 'orders'));
+    // On a busy machine the restart takes longer than the default of 20 s.
+    const store = await storeOn(fromMongo(await connect({}, server.url), 'orders'), { lockWaitMs: 120_000 });
     let runs = 0;
     const isFirst = await store.transaction(async (session) => {
       runs += 1;
@@ -239,6 +240,17 @@ describeWithMongo('MongoEventStore', () => {
       return isNew;
     });
     expect([isFirst, runs]).toEqual([true, 2]);
+  }, 180_000);
+
+  it('sweeps the outbox on a server that is too slow for the time limit of a write', async () => {
+    const server = await MongoServer.start({ args: ['--setParameter', 'enableTestCommands=1'] });
+    cleanUpAfterTest(() => server.close());
+    const client = await connect({}, server.url);
+    const store = await storeOn(fromMongo(client, 'orders'));
+    await client.db('admin').command({ configureFailPoint: 'maxTimeAlwaysTimeOut', mode: 'alwaysOn' });
+    const sweeps = outboxContract(() => store).filter(({ title }) => title.includes('sweep'));
+    expect(sweeps).toHaveLength(3);
+    for (const { run } of sweeps) await run();
   });
 
   it('ends the transactions that a dead process has left open', async () => {
