@@ -22,9 +22,10 @@ export async function checkDelivery(check: DeliveryCheck, pattern: string): Prom
     const request = api.request<StoredEvent>(`STREAM.MSG.GET.${later.config.name}`, { seq, next_by_subj: filter });
     return (await unlessMissing(request))?.message;
   };
+  // In this order, so that an event that falls due between the two requests is found by one of them.
+  const schedule = await getNext(`${schedulePrefix}.${pattern}${pattern.endsWith('>') ? '' : '.*'}`, 1);
   let due = await getNext(toDueSubject(pattern), 1);
   if (due === undefined) {
-    const schedule = await getNext(`${schedulePrefix}.${pattern}${pattern.endsWith('>') ? '' : '.*'}`, 1);
     if (schedule !== undefined) await findSource(check, toEventSubject(schedule.subject));
     return schedule !== undefined;
   }
