@@ -179,8 +179,10 @@ export async function expireAckWait(
   config: ConsumerConfig,
   clock: Clock,
 ): Promise<ConsumerInfo> {
-  await putWithinLimits(api, stream, { ...config, ack_wait: nsPerMs }, 'update');
+  const info = await putWithinLimits(api, stream, { ...config, ack_wait: nsPerMs }, 'update');
   await new Promise<void>((resolve) => clock.after(shortAckWaitTakesMs, resolve));
+  // A busy server may not have run its timer yet, which the update would reset. A round trip lets it catch up.
+  await api.consumerInfo(stream, info.name).catch(() => undefined);
   return putWithinLimits(api, stream, config, 'update');
 }
 
