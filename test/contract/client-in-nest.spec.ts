@@ -28,8 +28,7 @@ function clientOptions(t: Contract, options: Partial<StanClientOptions> = {}): S
 async function channelTexts(t: Contract, subject: string): Promise<string[]> {
   const count = await t.broker.facts.storedCount(subject);
   if (count === 0) return [];
-  const messages = await (await t.rawClient()).readAll(subject);
-  await eventually(() => messages.length >= count);
+  const messages = await (await t.rawClient()).readAll(subject, count);
   return messages.map((message) => message.getRawData().toString());
 }
 

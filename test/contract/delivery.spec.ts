@@ -40,8 +40,8 @@ contract('delivery', (t) => {
     const receipt = await client.emitAsync(subject, { id: 7, tags: ['a', null] });
     expect(receipt).toMatchObject({ subject, guid: expect.stringMatching(/.+/) as string });
 
-    const messages = await (await t.rawClient()).readAll(subject);
-    await eventually(() => messages.length === 1);
+    const messages = await (await t.rawClient()).readAll(subject, 1);
+    expect(messages).toHaveLength(1);
     expect((messages[0] as Message).getRawData().toString()).toBe('{"id":7,"tags":["a",null]}');
   });
 

@@ -33,8 +33,8 @@ function emitIds(client: ClientStan, subject: string, ids: readonly number[]): P
 /** The ids that the channel holds, in the order of storing. */
 async function storedIds(t: Contract, subject: string): Promise<number[]> {
   const expected = await t.broker.facts.storedCount(subject);
-  const messages = expected === 0 ? [] : await (await t.rawClient()).readAll(subject);
-  await eventually(() => messages.length === expected, { what: `${expected} stored messages`, timeoutMs: 30_000 });
+  const messages = expected === 0 ? [] : await (await t.rawClient()).readAll(subject, expected);
+  expect(messages).toHaveLength(expected);
   return messages.map((message) => Number(message.getRawData().toString()));
 }
 
@@ -62,8 +62,8 @@ contract('publishing', (t) => {
   ])('A2 stores %s as they are', async (_what, bytes) => {
     const subject = fresh('bytes');
     await (await t.client({ serializer: asItIs })).emitAsync(subject, bytes);
-    const messages = await (await t.rawClient()).readAll(subject);
-    await eventually(() => messages.length === 1);
+    const messages = await (await t.rawClient()).readAll(subject, 1);
+    expect(messages).toHaveLength(1);
     expect(Buffer.from(messages[0]!.getRawData())).toEqual(bytes);
   });
 
@@ -85,8 +85,8 @@ contract('publishing', (t) => {
     const receipt = await client.emitAsync(subject, { order });
     expect(receipt.emptied).toEqual(['order.total', 'order.lines.0.tags']);
     expect(await client.emitAsync(subject, { order: {} })).not.toHaveProperty('emptied');
-    const messages = await (await t.rawClient()).readAll(subject);
-    await eventually(() => messages.length === 2);
+    const messages = await (await t.rawClient()).readAll(subject, 2);
+    expect(messages).toHaveLength(2);
     expect(messages[0]!.getData()).toBe('{"order":{"id":1,"total":{},"lines":[{"tags":{}}]}}');
   });
 
@@ -105,8 +105,8 @@ contract('publishing', (t) => {
     await expect(tooLarge).rejects.toBeInstanceOf(PayloadTooLargeError);
     expect((await largest!).attempts).toBe(1);
     expect((await next!).attempts).toBe(1);
-    const messages = await (await t.rawClient()).readAll(subject);
-    await eventually(() => messages.length === 2);
+    const messages = await (await t.rawClient()).readAll(subject, 2);
+    expect(messages).toHaveLength(2);
     expect(messages.map((message) => message.getRawData().length)).toEqual([limitBytes, 1]);
   });
 

@@ -88,8 +88,8 @@ contract("what a user's code does", (t) => {
       await client.emitAsync(subject, 'good');
       await settled(subject, 2);
       expect(handled).toEqual(['good']);
-      const letters = await (await t.rawClient()).readAll(dead);
-      await t.eventually(() => letters.length === 1);
+      const letters = await (await t.rawClient()).readAll(dead, 1);
+      expect(letters).toHaveLength(1);
       expect(JSON.parse(letters[0]?.getData().toString() ?? '') as DeadLetter).toMatchObject({
         subject,
         deliveries: 2,

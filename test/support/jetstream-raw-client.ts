@@ -3,6 +3,7 @@ import type { NatsConnection } from '@nats-io/transport-node';
 import type { Message, Stan } from 'node-nats-streaming';
 import { cleanUpAfterTest } from './cleanup.js';
 import type { RawClient } from './raw-client.js';
+import { eventually } from './wait.js';
 
 interface StoredMessage {
   readonly message?: {
@@ -31,7 +32,14 @@ export async function connectRawJetStreamClient(url: string, clientId: string): 
       if (ack.seq === undefined) throw new Error(`"${subject}" was not stored`);
       return `${stream}:${ack.seq}`;
     },
-    readAll: (subject) => readAll(nats, subject),
+    readAll: (subject, minCount = 0) =>
+      eventually(
+        async () => {
+          const messages = await readAll(nats, subject);
+          return messages.length >= minCount && messages;
+        },
+        { what: 'the stored messages', timeoutMs: 60_000 },
+      ),
   };
 }
 

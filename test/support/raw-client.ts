@@ -12,8 +12,8 @@ export interface RawClient {
   readonly stan: Stan;
   /** Publishes bytes as they are; resolves with the guid once the server has stored them. */
   publish(subject: string, data: string | Buffer): Promise<string>;
-  /** Every stored message of a channel. On STAN the array keeps growing as later messages arrive. */
-  readAll(subject: string): Promise<readonly Message[]>;
+  /** Every stored message of a channel, once there are at least `minCount`. Only on STAN does the array keep growing. */
+  readAll(subject: string, minCount?: number): Promise<readonly Message[]>;
   close(): Promise<void>;
 }
 
@@ -53,8 +53,8 @@ export async function connectRawClient(
       new Promise((resolve, reject) =>
         stan.publish(subject, data, (error, guid) => (error ? reject(error) : resolve(guid))),
       ),
-    readAll: async (subject) => {
-      const storedCount = (await broker.facts?.storedCount(subject)) ?? 0;
+    readAll: async (subject, minCount = 0) => {
+      const storedCount = Math.max(minCount, (await broker.facts?.storedCount(subject)) ?? 0);
       const messages: Message[] = [];
       const subscription: Subscription = stan.subscribe(subject, stan.subscriptionOptions().setDeliverAllAvailable());
       subscription.on('message', (message: Message) => void messages.push(message));

@@ -117,8 +117,8 @@ contract('the dead-letters command', (t) => {
       const bytes = Buffer.from([0, 255, 128]);
       await client.publish(dead, letterBytes({ subject: event, payload: encodePayload(bytes) }));
       await run(t, ['replay', '1', '--subject', dead]);
-      const stored = await client.readAll(event);
-      await t.eventually(() => stored.length === 1);
+      const stored = await client.readAll(event, 1);
+      expect(stored).toHaveLength(1);
       expect(stored[0]?.getRawData()).toEqual(bytes);
     });
 
@@ -336,7 +336,6 @@ function letterBytes(facts: Partial<DeadLetter>): Buffer {
 
 /** The first messages of a channel, once so many are there. */
 async function textsOn(t: Contract, client: RawClient, subject: string, count: number): Promise<string[]> {
-  const messages = await client.readAll(subject);
-  await t.eventually(() => messages.length >= count, { what: `${count} messages on ${subject}` });
+  const messages = await client.readAll(subject, count);
   return messages.map((message) => message.getRawData().toString('utf8'));
 }

@@ -309,8 +309,7 @@ function envelope(topic: string, payload: TicketEvent) {
 /** As `dead-letters replay` does: each letter comes back on the replay subject. */
 async function replay(t: Contract, dead: string): Promise<void> {
   const raw = await t.rawClient();
-  const letters = await raw.readAll(dead);
-  await t.eventually(() => letters.length > 0);
+  const letters = await raw.readAll(dead, 1);
   await raw.publish(replaySubject(dead), letters[0]!.getRawData());
 }
 

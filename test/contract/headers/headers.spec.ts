@@ -173,8 +173,8 @@ function factsOf(context: StanContext): Record<string, unknown> {
 
 /** The messages of a channel as node-nats-streaming shows them to somebody who does not use this package. */
 async function readAll(t: Contract, subject: string, count: number): Promise<readonly Message[]> {
-  const messages = await (await t.rawClient()).readAll(subject);
-  await t.eventually(() => messages.length === count);
+  const messages = await (await t.rawClient()).readAll(subject, count);
+  expect(messages).toHaveLength(count);
   return messages;
 }
 

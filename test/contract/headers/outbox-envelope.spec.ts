@@ -74,7 +74,6 @@ function factsOf(data: unknown, context: StanContext): unknown {
 }
 
 async function lastOf(t: Contract, subject: string): Promise<string> {
-  const messages = await (await t.rawClient()).readAll(subject);
-  await t.eventually(() => messages.length > 0);
+  const messages = await (await t.rawClient()).readAll(subject, 1);
   return String(messages.at(-1)?.getData());
 }
