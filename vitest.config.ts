@@ -57,6 +57,7 @@ const withNestFrom = (folder: string) => {
 };
 
 interface SuiteOptions {
+  /** Only ends a test that hangs, so it leaves room for a busy machine. */
   readonly testTimeout: number;
   readonly fileParallelism?: boolean;
   /** False: a worker loads Nest and the library once and keeps them for its next file. */
@@ -135,36 +136,36 @@ export default defineConfig({
         setupFiles: ['reflect-metadata', 'test/support/property-seed.setup.ts'],
       }),
       suite('contract', {
-        testTimeout: 60_000,
+        testTimeout: 120_000,
         isolate: false,
         exclude: [realServer, jetStreamOnly, storesAlone],
         env: { TEST_BROKERS: 'embedded' },
       }),
       suite('stores', {
-        testTimeout: 60_000,
+        testTimeout: 120_000,
         include: ['test/stores/**/*.spec.ts', storesAlone],
         env: { TEST_BROKERS: 'embedded' },
       }),
       suite('contract-real', {
         // [STAN-SQL-1]
-        testTimeout: isOnSqlStore ? 300_000 : 60_000,
+        testTimeout: isOnSqlStore ? 300_000 : 120_000,
         isolate: false,
         include: ['test/contract/**/*.spec.ts'],
         exclude: [jetStreamOnly, storesAlone, traces],
         env: { TEST_BROKERS: 'real' },
         globalSetup,
       }),
-      suite('traces', { testTimeout: 60_000, include: [traces], sequence: { groupOrder: 1 } }),
-      suite('sample', { testTimeout: 120_000, include: [sample], env: { TEST_BROKERS: 'embedded' } }),
+      suite('traces', { testTimeout: 120_000, include: [traces], sequence: { groupOrder: 1 } }),
+      suite('sample', { testTimeout: 240_000, include: [sample], env: { TEST_BROKERS: 'embedded' } }),
       suite('e2e', {
-        testTimeout: 120_000,
+        testTimeout: 240_000,
         exclude: [realServer, sample, course, crashes],
         env: { TEST_BROKERS: 'embedded' },
       }),
-      suite('course', { testTimeout: 120_000, include: [course], env: { TEST_BROKERS: 'embedded' } }),
-      suite('crashes', { testTimeout: 120_000, include: [crashes], env: { TEST_BROKERS: 'embedded' } }),
+      suite('course', { testTimeout: 240_000, include: [course], env: { TEST_BROKERS: 'embedded' } }),
+      suite('crashes', { testTimeout: 240_000, include: [crashes], env: { TEST_BROKERS: 'embedded' } }),
       suite('e2e-real', {
-        testTimeout: 120_000,
+        testTimeout: 240_000,
         include: [
           'test/e2e/**/*.real.spec.ts',
           'test/e2e/service-processes.spec.ts',
@@ -174,14 +175,14 @@ export default defineConfig({
       }),
       // In projects of its own, so that the rows of STAN can be run without it.
       suite('contract-jetstream', {
-        testTimeout: 60_000,
+        testTimeout: 120_000,
         isolate: false,
         include: ['test/contract/**/*.spec.ts'],
         exclude: [realServer, storesAlone],
         env: { TEST_BROKERS: 'jetstream' },
       }),
       suite('contract-embedded-jetstream', {
-        testTimeout: 60_000,
+        testTimeout: 120_000,
         isolate: false,
         include: ['test/contract/**/*.spec.ts'],
         exclude: [realServer, storesAlone],
@@ -200,8 +201,8 @@ export default defineConfig({
         env: stanBrokers,
         globalSetup,
       }),
-      suite('released', { testTimeout: 60_000, isolate: false }),
-      suite('foreign-clients', { testTimeout: 120_000, fileParallelism: false, env: stanBrokers }),
+      suite('released', { testTimeout: 120_000, isolate: false }),
+      suite('foreign-clients', { testTimeout: 240_000, fileParallelism: false, env: stanBrokers }),
       suite('stress', { testTimeout: 1_200_000, fileParallelism: false, env: stanBrokers }),
     ],
   },

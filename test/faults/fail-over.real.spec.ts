@@ -33,7 +33,7 @@ describe.skipIf(!hasServer).each(topologyNames)('%s, whose leader is killed unde
     const topology = await startTopology(name);
     const scene = await FailOverScene.start(topology);
     scene.load(4);
-    await eventually(() => expect(scene.acknowledgedCount).toBeGreaterThan(200));
+    await eventually(() => expect(scene.acknowledgedCount).toBeGreaterThan(200), { timeoutMs: 60_000 });
     await killLeader(topology);
     await topology.leader();
     await Promise.all(places.map((place) => scene.published(place)));

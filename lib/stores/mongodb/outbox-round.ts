@@ -65,7 +65,10 @@ export class MongoOutboxRound<Session> implements OutboxRound {
     const ids = due.map(({ _id }) => _id);
     try {
       // MongoDB has no SKIP LOCKED: this write waits for a transaction that is cancelling or replacing one of the events.
-      await events.updateMany({ _id: { $in: ids }, ...isDue }, makeReady, { maxTimeMS: maxLockWaitMs, ...unreplicated });
+      await events.updateMany({ _id: { $in: ids }, ...isDue }, makeReady, {
+        maxTimeMS: maxLockWaitMs,
+        ...unreplicated,
+      });
       return ids.length;
     } catch (error) {
       if (!hasCode(error, maxTimeExpired)) throw error;

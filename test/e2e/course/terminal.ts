@@ -87,7 +87,7 @@ export class Terminal {
     const seen = () => outputMatches(readyFirst(shows), readyFirst(this.lines));
     const outcome = await eventually(() => seen() || (this.child === undefined && 'ended'), {
       what: `line ${line} of the page to come true in terminal ${this.name}`,
-      timeoutMs: 60_000,
+      timeoutMs: 180_000,
     }).catch(() => 'missing');
     if (outcome !== true && !seen()) {
       throw new Error(

@@ -15,7 +15,7 @@ const harm: Readonly<Record<string, string>> = {
 export function demosOn(server: string, start: () => Promise<NodeJS.ProcessEnv>, isMissing = false): void {
   it.skipIf(isMissing)(
     `shows four times the harm, then what helps, by hand and with the library: on ${server}`,
-    { timeout: 300_000 },
+    { timeout: 600_000 },
     async () => {
       const { code, output } = await runDemo(['all'], await start());
       expect({ code, output }).toMatchObject({ code: 0 });

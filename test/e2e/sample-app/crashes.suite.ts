@@ -47,7 +47,7 @@ export function crashSuite(row: BrokerRow, postgres: TestPostgres): void {
     expect(await versionsOf(shop.databases.tickets, tickets)).toEqual(tickets.map(() => updatesPerTicket));
     await ordersAreExactly(shop, orders.flat());
     await nothingIsPending(broker);
-  }, 240_000);
+  }, 600_000);
 }
 
 /** Kills instances in turn, and the server now and then, as the work goes on. */

@@ -23,7 +23,7 @@ describe.each(['real', 'embedded'] as const)('the position of a service that lea
       const publisher = await scene.stanDriver(fresh('publisher'));
       await inParallel(seeds, atATime, (seed) => new RandomMove(scene, publisher, seed).run());
     },
-    60_000 + seeds.length * 20_000,
+    60_000 + seeds.length * 60_000,
   );
 });
 

@@ -17,9 +17,9 @@ describe('checkDelivery', () => {
     };
     const checked: string[] = [];
     const getSource = async (_target, subject) => {
- checked.push(subject);
- return {};
-};
+      checked.push(subject);
+      return {};
+    };
     const check = { api, later: { config: { name: 'later' } }, version: '2.15.2', getSource };
 
     expect(await checkDelivery(check as never, 'orders')).toBe(true);
