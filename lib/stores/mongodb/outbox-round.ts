@@ -14,8 +14,8 @@ import type { OutboxCollections, OutboxDocument } from './outbox-collections.js'
 import type { Transactions } from './transactions.js';
 
 /**
- * One round of the relay. It writes outside of transactions where it can: a relay that is killed or frozen inside one would keep its
- * documents locked for a minute.
+ * One round of the relay. It writes outside of transactions where it can: a relay that is killed or frozen inside
+ * one would keep its documents locked for a minute.
  */
 export class MongoOutboxRound<Session> implements OutboxRound {
   constructor(
