@@ -11,7 +11,7 @@ import { quietFor } from '../../support/wait.js';
 import type { Consumer, HandlerRecord, SubscriptionName } from './history.js';
 import { openHistory } from './history.js';
 import { between, seededRandom } from './random.js';
-import { ackWaitMs, driverOf, onCommand, readScene, sessionOptions, tell } from './scene.js';
+import { ackWaitMs, driverOf, onCommand, readScene, sessionOptions, tell, untilConnected } from './scene.js';
 import { watchAcks } from './sent-acks.js';
 
 const scene = readScene();
@@ -97,6 +97,7 @@ onCommand((command) => {
   if (command === 'end') void end();
 });
 async function end(): Promise<void> {
+  await untilConnected(strategy);
   await app.close();
   const handled = (await registry.getSingleMetric('stan_handled_total')?.get())?.values ?? [];
   const outcomes: Record<string, number> = {};

@@ -4,7 +4,7 @@ import { ClientStan } from '../../../lib/index.js';
 import { quietFor } from '../../support/wait.js';
 import { openHistory } from './history.js';
 import { between, seededRandom } from './random.js';
-import { driverOf, onCommand, publishTimeoutMs, readScene, sessionOptions, tell } from './scene.js';
+import { driverOf, onCommand, publishTimeoutMs, readScene, sessionOptions, tell, untilConnected } from './scene.js';
 
 /** Publishes that are open at a time. */
 const width = 20;
@@ -67,7 +67,13 @@ function publishMore(): void {
       });
   }
   if (paused && open === 0) tell('paused');
-  if (ended && open === 0) void client.close().then(() => tell('closed'));
+  if (ended && open === 0) void end();
+}
+
+async function end(): Promise<void> {
+  await untilConnected(client);
+  await client.close();
+  tell('closed');
 }
 
 client.status.subscribe((status) => status === 'connected' && serverId());

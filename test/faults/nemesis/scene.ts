@@ -1,3 +1,5 @@
+import type { Observable } from 'rxjs';
+import { filter, firstValueFrom } from 'rxjs';
 import type { StanDriverChoice } from '../../../lib/index.js';
 import { jetstream } from '../../../lib/jetstream/index.js';
 import type { Consumer } from './history.js';
@@ -49,4 +51,9 @@ export function onCommand(onLine: (line: string) => void): void {
 /** Tells the parent that something has come true. */
 export function tell(what: string): void {
   process.stdout.write(`@${what}\n`);
+}
+
+/** A process that closes between two sessions cannot unregister, and the server would keep its lost session for a while. */
+export async function untilConnected({ status }: { readonly status: Observable<string> }): Promise<void> {
+  await firstValueFrom(status.pipe(filter((current) => current === 'connected')));
 }
