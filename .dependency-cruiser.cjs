@@ -1,7 +1,7 @@
 /** The folders of lib/ and which way imports go (see CONTRIBUTING.md). */
 const folder = (name) => `^lib/${name}/`;
-/** Which everything in core may use; it imports nothing. */
-const clock = '^lib/core/(backoff|clock|in-parallel|kept-shapes)\\.ts$';
+/** Which everything in core may use; they import only the clock. */
+const clock = '^lib/core/(backoff|clock|in-parallel|kept-shapes|periodic-task|problems|synchronization)\\.ts$';
 const encodedData = '^lib/core/encoded-data\\.ts$';
 const eventStore = '^lib/core/(event|outbox)-store\\.ts$';
 /** The port by which a broker's channels are looked at. */
@@ -71,8 +71,8 @@ module.exports = {
     only(
       'clock-and-event-store-port',
       { path: [clock, encodedData, eventStore, channelFacts] },
-      ['^lib/core/outbox-store\\.ts$'],
-      'These import nothing, except that the event store names its outbox',
+      ['^lib/core/(clock|outbox-store)\\.ts$'],
+      'These import only the clock, except that the event store names its outbox',
     ),
     only('publishing', { path: folder('core/publishing') }, [
       clock,

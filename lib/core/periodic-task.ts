@@ -1,0 +1,91 @@
+import type { Clock, ClockTimer } from './clock.js';
+
+/**
+ * Runs a poll or a check repeatedly. Runs never overlap: the interval begins when a run ends. A run that fails does not
+ * end the task.
+ */
+export class PeriodicTask {
+  private timer: ClockTimer | undefined;
+  private isStarted = false;
+  private current: { readonly sinceMs: number; readonly done: Promise<void> } | undefined;
+
+  constructor(private readonly options: PeriodicTaskOptions) {
+    options.signal?.addEventListener('abort', () => this.stop(), { once: true });
+  }
+
+  /** How long the current asynchronous run has taken, to detect one that hangs; 0 between runs. */
+  get runningForMs(): number {
+    return this.current === undefined ? 0 : this.options.clock.nowMs() - this.current.sinceMs;
+  }
+
+  /** The first run follows after one interval. Does nothing if the task is already started. */
+  start(): void {
+    if (this.isStarted || this.options.signal?.aborted === true) return;
+    this.isStarted = true;
+    this.schedule();
+  }
+
+  /** Starts no further run until `start()`. A run may call it. */
+  stop(): void {
+    this.isStarted = false;
+    this.cancelTimer();
+  }
+
+  /** Runs a started task now instead of at the end of the interval, or joins the current run. Never rejects. */
+  runNow(): Promise<void> {
+    if (this.isStarted && this.current === undefined) this.run();
+    return this.whenIdle();
+  }
+
+  /** Resolves once the current run has ended. Never rejects. */
+  whenIdle(): Promise<void> {
+    return this.current?.done ?? Promise.resolve();
+  }
+
+  private schedule(): void {
+    if (!this.isStarted || this.timer !== undefined || this.current !== undefined) return;
+    const { clock, intervalMs, keepsProcessAlive = false } = this.options;
+    // Not `after()`: the virtual clock of a test stops for each of those timers.
+    this.timer = clock.startTimer(typeof intervalMs === 'number' ? intervalMs : intervalMs(), () => this.run());
+    if (!keepsProcessAlive) this.timer.unref();
+  }
+
+  private run(): void {
+    const { clock, run, onError = () => undefined } = this.options;
+    this.cancelTimer();
+    const sinceMs = clock.nowMs();
+    try {
+      const result = run();
+      if (result instanceof Promise) {
+        // The run may have restarted the task before its first `await`.
+        this.cancelTimer();
+        const done = result.then(undefined, onError).then(() => {
+          this.current = undefined;
+          this.schedule();
+        });
+        this.current = { sinceMs, done };
+      }
+    } catch (error) {
+      onError(error);
+    }
+    this.schedule();
+  }
+
+  private cancelTimer(): void {
+    this.timer?.cancel();
+    this.timer = undefined;
+  }
+}
+
+interface PeriodicTaskOptions {
+  readonly clock: Clock;
+  /** The pause between runs. A function is called before each pause, for example to back off. */
+  readonly intervalMs: number | (() => number);
+  readonly run: () => void | Promise<void>;
+  /** Receives the error of a failed run, and must not throw. Without it the error is dropped. */
+  readonly onError?: (error: unknown) => void;
+  /** Stops the task permanently. */
+  readonly signal?: AbortSignal;
+  /** @defaultValue false */
+  readonly keepsProcessAlive?: boolean;
+}
