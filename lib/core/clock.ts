@@ -2,10 +2,20 @@
 export interface Clock {
   /** Milliseconds since an arbitrary origin. */
   nowMs(): number;
-  /** Calls back once after `ms`, or a little later; returns the function that cancels. Keeps the process alive. */
+  /** Milliseconds since 1970, for dates. Unlike `nowMs()`, it follows changes to the wall clock. */
+  epochMs(): number;
+  /**
+   * Calls back once after `ms`, or a little later; returns the function that cancels. Keeps the process alive. Use it for a
+   * due time: the test harness's `advance()` stops for each such timer.
+   */
   after(ms: number, callback: () => void): () => void;
-  /** Like `after`, for a timer that may need to be unref'd. */
+  /**
+   * Like `after`, for a timer that may need to be unref'd. Use it for polls: `advance()` does not stop for such a timer, but
+   * fires it late, at its next stop.
+   */
   startTimer(ms: number, callback: () => void): ClockTimer;
+  /** Set on a clock that can jump ahead. See {@link realTimeOf}. */
+  readonly realTime?: Clock;
 }
 
 /** NATS measures times and durations in nanoseconds. */
@@ -28,6 +38,7 @@ const { clearTimeout: cancelRealTimer, setTimeout: startRealTimer } = globalThis
 /** Uses the current global timers, so that a test's fake timers control retry delays and timeouts. */
 export const systemClock: Clock = {
   nowMs: () => performance.now(),
+  epochMs: () => Date.now(),
   after(ms, callback) {
     const timer = setTimeout(callback, ms);
     return () => clearTimeout(timer);
@@ -37,6 +48,11 @@ export const systemClock: Clock = {
     return { ref: () => timer.ref(), unref: () => timer.unref(), cancel: () => clearTimeout(timer) };
   },
 };
+
+/** The clock for time limits on I/O and for detecting stalls, which must not expire when a test skips a day. */
+export function realTimeOf(clock: Clock): Clock {
+  return clock.realTime ?? clock;
+}
 
 /** Resolves after `ms`, or rejects with the signal's reason when it is aborted. */
 export function pauseFor(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {

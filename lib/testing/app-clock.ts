@@ -23,6 +23,8 @@ export function createAppClock(broker: BrokerClock): Clock {
   };
   return {
     nowMs: () => systemClock.nowMs() + broker.nowMs() - startedMs,
+    epochMs: () => systemClock.epochMs() + broker.nowMs() - startedMs,
+    realTime: systemClock,
     after: (ms, callback) => {
       const timer = start(ms, callback, 'event');
       return () => timer.cancel();

@@ -15,6 +15,11 @@ export class FakeClock implements Clock {
     return this.currentMs;
   }
 
+  /** Starts at midnight UTC on 1 January 2030. */
+  epochMs(): number {
+    return Date.UTC(2030, 0, 1) + this.nowMs();
+  }
+
   after(ms: number, callback: () => void): () => void {
     const timer = this.startTimer(ms, callback);
     return () => timer.cancel();
