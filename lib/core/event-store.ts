@@ -1,4 +1,5 @@
 import type { OutboxStore } from './outbox-store.js';
+import type { StoreAdmin } from './store-admin.js';
 
 /**
  * Records which events were applied, in the same transaction as their handlers' writes. The class is also the injection
@@ -108,6 +109,9 @@ export abstract class StanEventStore<Tx = unknown> {
    * @param onCommit - call it after `transaction()` has committed an event of this outbox, to wake the relay
    */
   openOutbox?(service: string, onCommit: () => void): OutboxStore<Tx>;
+
+  /** Gives `StanAdmin` and the dashboard access to the outbox and parked events of all services in this store. */
+  openAdmin?(): StoreAdmin;
 
   /** True for an error after which the transaction should be retried: a serialization failure or a deadlock. */
   isConflict(_error: unknown): boolean {

@@ -1,0 +1,186 @@
+import type { ActionResult, Page, PageQuery, PayloadView } from './common.js';
+
+/**
+ * Names a dead-letter queue. At least one field is required.
+ * @publicApi
+ */
+export interface DeadLetterQueueQuery {
+  readonly service?: string | undefined;
+  /** The dead-letter subject, for a service that has several. */
+  readonly queue?: string | undefined;
+}
+
+/** @publicApi */
+export type DeadLetterState = 'open' | 'replayed' | 'dropped';
+
+/**
+ * The error of a dead letter, without its stack.
+ * @publicApi
+ */
+export interface DeadLetterCause {
+  readonly name: string;
+  readonly message: string;
+  /** The innermost `cause`, as `name: message`, if the message does not contain it. */
+  readonly cause?: string | undefined;
+}
+
+/**
+ * The argument of `deadLetters.list()`.
+ * @publicApi
+ */
+export interface DeadLetterListQuery extends DeadLetterQueueQuery, PageQuery {
+  /** The `id` of a group. */
+  readonly group?: string | undefined;
+  /** @defaultValue 'open' */
+  readonly state?: DeadLetterState | 'all' | undefined;
+  /** Text to find in subject, handler, error, headers or payload, ignoring case. */
+  readonly q?: string | undefined;
+}
+
+/**
+ * A page of a dead-letter queue.
+ * @publicApi
+ */
+export interface DeadLetterPage<Item> extends Page<Item> {
+  /** True while the queue is still being indexed, or if it has more than 500,000 open entries. */
+  readonly partial: boolean;
+}
+
+/**
+ * A dead letter without stack and payload. An unreadable message has the error name `Unreadable`, and empty names.
+ * @publicApi
+ */
+export interface DeadLetterSummary {
+  /** Its sequence in the queue, by which all methods select it. */
+  readonly sequence: number;
+  readonly state: DeadLetterState;
+  readonly service: string;
+  readonly handler: string;
+  /** The subject and sequence of the event. */
+  readonly subject: string;
+  readonly eventSequence: number;
+  readonly deliveries: number;
+  readonly failedAt: string;
+  readonly error: DeadLetterCause;
+}
+
+/**
+ * A whole dead letter.
+ * @publicApi
+ */
+export interface DeadLetterDetails extends DeadLetterSummary {
+  readonly publishedAt: string;
+  readonly stack?: string | undefined;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly payload: PayloadView;
+  /** Who replayed or dropped it. `to` is the subject of the replay. */
+  readonly done?: { readonly at: string; readonly by: string; readonly to?: string | undefined } | undefined;
+}
+
+/**
+ * Open dead letters with the same subject, handler and error. Words with a digit or `@` are masked as `*`.
+ * @publicApi
+ */
+export interface DeadLetterGroup {
+  /** The same in every process. Groups beyond the first 200 are merged into `other`. */
+  readonly id: string;
+  readonly subject: string;
+  readonly handler: string;
+  readonly error: DeadLetterCause;
+  readonly open: number;
+  readonly firstAt: string;
+  readonly lastAt: string;
+  /** Pass it as `upTo`, so that later dead letters stay open. */
+  readonly lastSequence: number;
+  /** New dead letters per minute, over the last five minutes. */
+  readonly perMinute: number;
+}
+
+/**
+ * Selects dead letters by exactly one of: `sequences`, `group` with `upTo`, `all`, or a range of `from` and `upTo`.
+ * @publicApi
+ */
+export interface DeadLetterActionRequest extends DeadLetterQueueQuery {
+  readonly sequences?: readonly number[] | undefined;
+  readonly group?: string | undefined;
+  readonly all?: boolean | undefined;
+  readonly from?: number | undefined;
+  readonly upTo?: number | undefined;
+  /**
+   * What to do with an entry that is already replayed or dropped. `reject` applies only to `sequences`.
+   * @defaultValue 'skip'
+   */
+  readonly ifDone?: 'skip' | 'reject' | 'repeat' | undefined;
+  /** Returns the steps without taking them. */
+  readonly dryRun?: boolean | undefined;
+  /** @defaultValue `user@host` of this process */
+  readonly by?: string | undefined;
+  readonly onProgress?: ((done: number, total: number) => void) | undefined;
+}
+
+/**
+ * The argument of `deadLetters.replay()`.
+ * @publicApi
+ */
+export interface DeadLetterReplayRequest extends DeadLetterActionRequest {
+  /**
+   * `handler`: only the handler that failed. `subject`: every service that reads the event's subject.
+   * @defaultValue 'handler'
+   */
+  readonly target?: 'handler' | 'subject' | undefined;
+  /** Returns the payload to send instead of the original. Needs exactly one of `sequences`. */
+  readonly edit?: ((payload: Buffer, subject: string) => Buffer | Promise<Buffer>) | undefined;
+}
+
+/**
+ * The outcome of a replay or a drop.
+ * @publicApi
+ */
+export interface DeadLetterActionResult extends ActionResult {
+  readonly steps: readonly DeadLetterStep[];
+}
+
+/**
+ * A dead letter that was replayed or dropped.
+ * @publicApi
+ */
+export interface DeadLetterStep {
+  readonly sequence: number;
+  readonly action: 'replayed' | 'dropped';
+  /** The subject and size of the replay. */
+  readonly to: string | undefined;
+  readonly bytes: number;
+}
+
+/**
+ * The argument of `deadLetters.add()`.
+ * @publicApi
+ */
+export interface DeadLetterAddRequest {
+  readonly service: string;
+  /** The subject and sequences of the events. */
+  readonly subject: string;
+  readonly sequences: readonly number[];
+  /** The service's option `control`. By default it is looked up. */
+  readonly control?: string | undefined;
+  /** @defaultValue `user@host` of this process */
+  readonly by?: string | undefined;
+}
+
+/**
+ * `StanAdmin.deadLetters`
+ * @publicApi
+ */
+export interface StanAdminDeadLetters {
+  /** Newest first. */
+  list(query: DeadLetterListQuery): Promise<DeadLetterPage<DeadLetterSummary>>;
+  /** Largest first. */
+  groups(query: DeadLetterQueueQuery & PageQuery): Promise<DeadLetterPage<DeadLetterGroup>>;
+  entry(query: DeadLetterQueueQuery & { readonly sequence: number }): Promise<DeadLetterDetails>;
+  /** Sends dead letters back in order. An interrupted replay may send some twice when repeated, but loses none. */
+  replay(request: DeadLetterReplayRequest): Promise<DeadLetterActionResult>;
+  /** Marks dead letters as done without sending them. */
+  drop(request: DeadLetterActionRequest): Promise<DeadLetterActionResult>;
+  /** Asks a service to dead-letter events at their next delivery, without running the handler. */
+  add(request: DeadLetterAddRequest): Promise<ActionResult>;
+}

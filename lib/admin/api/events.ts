@@ -1,0 +1,127 @@
+import type { Page, PageQuery, PayloadView, UnavailableSource } from './common.js';
+import type { DeadLetterCause, DeadLetterState } from './dead-letters.js';
+import type { DelayedItem, OutboxItem } from './waiting.js';
+
+/**
+ * Selects events of a subject by exactly one of `id`, `key`, `where` and `sequence`.
+ * @publicApi
+ */
+export interface EventQuery extends PageQuery {
+  readonly subject: string;
+  /** The event's id, or the field `id` of its payload. */
+  readonly id?: string | undefined;
+  /** The event's ordering key. */
+  readonly key?: string | undefined;
+  /** A field of the payload, such as `ticketId=42` or `user.name=Ann`. */
+  readonly where?: string | undefined;
+  readonly sequence?: number | undefined;
+  /** Searches only this recent period of the stream. Unit: milliseconds. */
+  readonly sinceMs?: number | undefined;
+  /** The dead-letter subject to check. By default all are. */
+  readonly queue?: string | undefined;
+  /**
+   * The payload fields that hold the entity's key and version, for the lookup in the event stores.
+   * @defaultValue `{ key: 'id', version: 'version' }`
+   */
+  readonly entity?: { readonly key: string; readonly version: string } | undefined;
+}
+
+/**
+ * The matches in all sources. `items` are those in the stream, oldest first; the others are only on the first page.
+ * @publicApi
+ */
+export interface EventPage extends Page<FoundEvent> {
+  readonly outbox: readonly OutboxItem[];
+  /** Those in the broker. The delayed events of an outbox are in `outbox`. */
+  readonly delayed: readonly DelayedItem[];
+  /** How many events of the stream were searched, and how many of them are not JSON. */
+  readonly searched: number;
+  readonly unreadable: number;
+  readonly unavailable: readonly UnavailableSource[];
+  readonly warnings: readonly string[];
+}
+
+/**
+ * A stored event and its state at each service.
+ * @publicApi
+ */
+export interface FoundEvent {
+  readonly subject: string;
+  readonly sequence: number;
+  readonly storedAt: string;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly payload: PayloadView;
+  readonly services: readonly EventAtService[];
+  readonly deadLetters: readonly EventDeadLetter[];
+  /** Absent without `stores`. */
+  readonly records?: readonly EventRecord[] | undefined;
+}
+
+/**
+ * - `not-sent`: the subscription has not reached the event.
+ * - `never-sent`: the subscription started after the event.
+ * - `sent`: handled or still unacked; the broker does not report which.
+ * - `failing`: an instance reports that its handler fails.
+ * - `handled`: acked.
+ * - `dead-lettered`: its dead letter is open or dropped.
+ * - `replayed`: its dead letter was replayed, and the replay is not acked yet.
+ * - `handled-after-replay`: the replay is acked.
+ * @publicApi
+ */
+export type EventState =
+  'not-sent' | 'never-sent' | 'sent' | 'failing' | 'handled' | 'dead-lettered' | 'replayed' | 'handled-after-replay';
+
+/**
+ * The state of an event at one subscription.
+ * @publicApi
+ */
+export interface EventAtService {
+  readonly service: string;
+  /** The wildcard that the service subscribes with. */
+  readonly pattern?: string | undefined;
+  readonly state: EventState;
+  /** The position of the subscription. */
+  readonly lastSent: number;
+  readonly unacked: number;
+  readonly offline: boolean;
+  /** Only for `failing`. */
+  readonly failure?: { readonly deliveries: number; readonly error: string } | undefined;
+}
+
+/**
+ * A dead letter of an event.
+ * @publicApi
+ */
+export interface EventDeadLetter {
+  readonly queue: string;
+  readonly sequence: number;
+  readonly service: string;
+  readonly state: DeadLetterState;
+  readonly error: DeadLetterCause;
+}
+
+/**
+ * What an event store has recorded about an event. `service` is the service name, or its `inbox.consumer` option.
+ * @publicApi
+ */
+export type EventRecord =
+  | { readonly kind: 'inbox'; readonly service: string; readonly id: string; readonly handledAt: string }
+  | {
+      readonly kind: 'parked';
+      readonly service: string;
+      readonly stream: string;
+      readonly key: string;
+      readonly version: number;
+      readonly since: string;
+      readonly attempts: number;
+      readonly error?: string | undefined;
+    }
+  | {
+      readonly kind: 'version';
+      readonly service: string;
+      readonly stream: string;
+      readonly key: string;
+      /** The event's version, and the entity's. */
+      readonly version: number;
+      readonly storedVersion: number;
+    };

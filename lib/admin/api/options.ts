@@ -1,0 +1,49 @@
+import type { StanEventStore } from '../../core/event-store.js';
+import type { StanConnectionOptions } from '../../core/options/connection.js';
+
+/**
+ * The options of `StanAdmin`. Those for the connection mean the same as on `ServerStan`.
+ * @publicApi
+ */
+export interface StanAdminOptions extends Partial<
+  Pick<StanConnectionOptions, 'servers' | 'driver' | 'clusterId' | 'clientId' | 'connection'>
+> {
+  /** The monitoring URLs of all STAN servers. On STAN, only `deadLetters`, `outbox` and `parked` work without it. */
+  readonly monitoring?: string | readonly string[] | undefined;
+  /** The event stores of the services, for outbox and parked events. */
+  readonly stores?: readonly Pick<StanEventStore, 'openAdmin'>[] | undefined;
+  /**
+   * How long a call waits for the broker or a store. Unit: milliseconds.
+   * @defaultValue 10000
+   */
+  readonly timeoutMs?: number | undefined;
+  readonly limits?: StanAdminLimits | undefined;
+  readonly redact?: StanAdminRedaction | undefined;
+  /** Receives progress messages, such as a lost connection. */
+  readonly log?: ((message: string) => void) | undefined;
+}
+
+/**
+ * Bounds the work of one call, for callers that serve requests. There are no limits by default.
+ * @publicApi
+ */
+export interface StanAdminLimits {
+  /** After this time a call returns what it has, with `remaining`, `next` or `partial`. Unit: milliseconds. */
+  readonly timeMs?: number | undefined;
+  /** The dead letters that one call replays or drops. */
+  readonly actionEntries?: number | undefined;
+  /** The events or dead letters that one search reads. */
+  readonly searchedEvents?: number | undefined;
+  /** Longer payloads are cut. Unit: bytes. */
+  readonly payloadBytes?: number | undefined;
+}
+
+/**
+ * Applied to every event before it is searched, cut or returned. Replays send the original.
+ * @publicApi
+ */
+export interface StanAdminRedaction {
+  /** Returns the payload to show, or `undefined` to hide it. */
+  payload(data: Buffer): Buffer | undefined;
+  headers(headers: Readonly<Record<string, string>>): Readonly<Record<string, string>>;
+}

@@ -1,0 +1,130 @@
+import type { UnavailableSource } from './common.js';
+
+/**
+ * The argument of `StanAdmin.overview()`.
+ * @publicApi
+ */
+export interface OverviewQuery {
+  /**
+   * Reuses the replies of instances and databases from an earlier call for this long. Unit: milliseconds.
+   * @defaultValue 0
+   */
+  readonly reuseMs?: number | undefined;
+  /** Shell-quoted flags to add to the commands that remedies suggest, such as `--driver jetstream`. */
+  readonly commandFlags?: readonly string[] | undefined;
+  /** The same for the commands that need a database. */
+  readonly databaseFlags?: readonly string[] | undefined;
+}
+
+/**
+ * The state of a system. A source that fails is listed in `unavailable`, and the others are still read.
+ * @publicApi
+ */
+export interface Overview {
+  /** ISO 8601, like all times of this API. */
+  readonly at: string;
+  /** Errors first, and the worst of each rule first. */
+  readonly findings: readonly Finding[];
+  /** Worst first. Control channels, replay channels and the readers of this package are left out. */
+  readonly subscriptions: readonly SubscriptionOverview[];
+  readonly deadLetters: readonly DeadLetterQueueOverview[];
+  readonly unavailable: readonly UnavailableSource[];
+}
+
+/**
+ * A current or imminent problem.
+ * @publicApi
+ */
+export interface Finding {
+  /** `error`: events are lost or not handled. `warning`: that is likely to happen. `info`: probably intentional. */
+  readonly severity: 'error' | 'warning' | 'info';
+  /** Stable across releases. */
+  readonly rule: string;
+  readonly subject?: string;
+  readonly service?: string;
+  readonly finding: string;
+  readonly remedy: string;
+}
+
+/**
+ * How far a service is behind on a subject. All counts are in events.
+ * @publicApi
+ */
+export interface ServiceLag {
+  readonly subject: string;
+  readonly service: string;
+  /** Stored but not yet sent. */
+  readonly behind: number;
+  /** Sent but not acked. */
+  readonly unacked: number;
+  readonly members: number;
+  readonly offline: boolean;
+  /** Dropped by retention limits before they were sent. */
+  readonly lost: number;
+}
+
+/**
+ * Worst first. `losing`: events were dropped unread. `behind`: it has unsent events and makes progress.
+ * @publicApi
+ */
+export type SubscriptionState = 'losing' | 'stalled' | 'offline' | 'failing' | 'paused' | 'behind' | 'ok';
+
+/**
+ * A subscription in the overview.
+ * @publicApi
+ */
+export interface SubscriptionOverview extends ServiceLag {
+  readonly state: SubscriptionState;
+  /** When the oldest unsent event was stored. Read for the 20 worst rows only. */
+  readonly oldestAt?: string | undefined;
+  readonly pause?: Pick<Pause, 'by' | 'at' | 'until'> | undefined;
+}
+
+/**
+ * A dead-letter queue in the overview.
+ * @publicApi
+ */
+export interface DeadLetterQueueOverview {
+  readonly service: string;
+  /** The dead-letter subject. */
+  readonly queue: string;
+  readonly open: number;
+  /** True while the queue is still being indexed. */
+  readonly partial: boolean;
+}
+
+/**
+ * A paused subject of a service. A pause of a JetStream consumer has no author or start time.
+ * @publicApi
+ */
+export interface Pause {
+  readonly subject: string;
+  readonly service: string;
+  readonly by?: string | undefined;
+  readonly at?: string | undefined;
+  /** Absent for a pause without an end. */
+  readonly until?: string | undefined;
+}
+
+/**
+ * The argument of `StanAdmin.resume()`.
+ * @publicApi
+ */
+export interface ResumeRequest {
+  readonly service: string;
+  /** The subject or pattern of the handler. */
+  readonly subject: string;
+  /** The service's option `control`. By default it is looked up. */
+  readonly control?: string | undefined;
+}
+
+/**
+ * The argument of `StanAdmin.pause()`.
+ * @publicApi
+ */
+export interface PauseRequest extends ResumeRequest {
+  /** Resumes automatically after this time. Unit: milliseconds. */
+  readonly forMs?: number | undefined;
+  /** @defaultValue `user@host` of this process */
+  readonly by?: string | undefined;
+}

@@ -1,0 +1,143 @@
+import type { ActionResult, Page, PageQuery, UnavailableSource } from './common.js';
+
+/**
+ * Filters outbox, parked or delayed events.
+ * @publicApi
+ */
+export interface WaitingQuery extends PageQuery {
+  readonly service?: string | undefined;
+  readonly subject?: string | undefined;
+}
+
+/**
+ * A page of events from several sources. If every source fails, the call rejects instead.
+ * @publicApi
+ */
+export interface WaitingPage<Item> extends Page<Item> {
+  readonly unavailable: readonly UnavailableSource[];
+}
+
+/**
+ * An event that is not published yet.
+ * @publicApi
+ */
+export interface OutboxItem {
+  readonly service: string;
+  readonly subject: string;
+  readonly id: string;
+  /** `later`: a delayed event that is not due yet. */
+  readonly state: 'waiting' | 'refused' | 'later';
+  readonly bytes: number;
+  readonly refusals: number;
+  readonly error?: string | undefined;
+  readonly headers: Readonly<Record<string, string>>;
+  /** Only for `later`. */
+  readonly dueAt?: string | undefined;
+  /** For `waiting` and `refused`. */
+  readonly waitingSince?: string | undefined;
+  /** Only for `refused`. */
+  readonly retryAt?: string | undefined;
+}
+
+/**
+ * Selects events in an outbox.
+ * @publicApi
+ */
+export interface OutboxRequest {
+  readonly service?: string | undefined;
+  readonly subject?: string | undefined;
+  readonly id?: string | undefined;
+}
+
+/**
+ * The argument of `outbox.discard()`.
+ * @publicApi
+ */
+export interface OutboxDiscardRequest extends OutboxRequest {
+  readonly id: string;
+  /** Receives the event before it is deleted. If it throws, nothing is deleted. */
+  readonly confirm?: ((event: OutboxItem, payload: Buffer) => void | Promise<void>) | undefined;
+}
+
+/**
+ * `StanAdmin.outbox`
+ * @publicApi
+ */
+export interface StanAdminOutbox {
+  /** Refused events first, then waiting and delayed ones, each oldest first. */
+  list(query?: WaitingQuery): Promise<WaitingPage<OutboxItem>>;
+  /** Retries refused events now instead of after their backoff. */
+  retry(request?: OutboxRequest): Promise<ActionResult>;
+  /** Deletes one event, so that later events of its key are published. */
+  discard(request: OutboxDiscardRequest): Promise<ActionResult>;
+}
+
+/**
+ * The parked events of one entity.
+ * @publicApi
+ */
+export interface ParkedItem {
+  readonly service: string;
+  readonly stream: string;
+  readonly key: string;
+  /** `missing`: version `expected` has not arrived. `failing`: it is parked, and its handler fails. `due`: it runs next. */
+  readonly state: 'missing' | 'failing' | 'due';
+  /** The version that must be applied next. */
+  readonly expected: number;
+  /** The lowest parked version. Skip up to the version before it to release the events. */
+  readonly version: number;
+  /** The subject, failed runs and last error of that version. */
+  readonly subject: string;
+  readonly attempts: number;
+  readonly error?: string | undefined;
+  /** How many events are parked, and since when. */
+  readonly parked: number;
+  readonly since: string;
+}
+
+/**
+ * Names an entity with parked events.
+ * @publicApi
+ */
+export interface ParkedRequest {
+  readonly service: string;
+  readonly stream: string;
+  readonly key: string;
+}
+
+/**
+ * `StanAdmin.parked`
+ * @publicApi
+ */
+export interface StanAdminParked {
+  /** One item per entity, oldest first. */
+  list(query?: WaitingQuery): Promise<WaitingPage<ParkedItem>>;
+  /** Retries the failed parked events of an entity now. */
+  retry(request: ParkedRequest): Promise<ActionResult>;
+  /** Records the versions up to `upTo` as applied and deletes their parked events, so that later ones run. */
+  skip(request: ParkedRequest & { readonly upTo: number }): Promise<ActionResult>;
+}
+
+/**
+ * An event that is not due yet.
+ * @publicApi
+ */
+export interface DelayedItem {
+  readonly source: 'broker' | 'outbox';
+  /** Only an outbox records the service, so the filter `service` leaves out the broker's events. */
+  readonly service?: string | undefined;
+  readonly subject: string;
+  readonly id: string;
+  readonly dueAt: string;
+  readonly bytes: number;
+  readonly headers: Readonly<Record<string, string>>;
+}
+
+/**
+ * `StanAdmin.delayed`
+ * @publicApi
+ */
+export interface StanAdminDelayed {
+  /** The events in outboxes by due time, then those in the broker in the order in which they were scheduled. */
+  list(query?: WaitingQuery): Promise<WaitingPage<DelayedItem>>;
+}

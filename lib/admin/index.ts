@@ -1,0 +1,10 @@
+export { AdminError } from '../core/errors/admin.js';
+export type { AdminErrorCode } from '../core/errors/admin.js';
+export type * from './api/common.js';
+export type * from './api/dead-letters.js';
+export type * from './api/events.js';
+export type * from './api/forget.js';
+export type * from './api/options.js';
+export type * from './api/overview.js';
+export type * from './api/waiting.js';
+export { StanAdmin } from './stan-admin.js';
