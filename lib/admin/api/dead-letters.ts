@@ -59,6 +59,11 @@ export interface DeadLetterSummary {
   /** The subject and sequence of the event. */
   readonly subject: string;
   readonly eventSequence: number;
+  readonly eventId?: string | undefined;
+  /** The `id` of its group. */
+  readonly group: string;
+  /** The size of the payload. */
+  readonly bytes: number;
   readonly deliveries: number;
   readonly failedAt: string;
   readonly error: DeadLetterCause;
@@ -92,8 +97,8 @@ export interface DeadLetterGroup {
   readonly lastAt: string;
   /** Pass it as `upTo`, so that later dead letters stay open. */
   readonly lastSequence: number;
-  /** New dead letters per minute, over the last five minutes. */
-  readonly perMinute: number;
+  /** Its open dead letters in each of the last 60 minutes, oldest first. */
+  readonly perMinute: readonly number[];
 }
 
 /**

@@ -28,6 +28,8 @@ export interface Overview {
   /** Worst first. Control channels, replay channels and the readers of this package are left out. */
   readonly subscriptions: readonly SubscriptionOverview[];
   readonly deadLetters: readonly DeadLetterQueueOverview[];
+  /** The events in `stores`, and the delayed events in the broker. A count is absent if no source has it, or one fails. */
+  readonly waiting: Partial<Readonly<Record<'outbox' | 'parked' | 'delayed', number>>>;
   readonly unavailable: readonly UnavailableSource[];
 }
 
