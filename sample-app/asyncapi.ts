@@ -10,7 +10,6 @@ const environmentOf = (service: ServiceName): ServiceEnvironment => ({
   service,
   clientId: service,
   clusterId: 'test-cluster',
-  driver: undefined,
   databaseUrl: '',
   natsUrls: [],
   host: '127.0.0.1',

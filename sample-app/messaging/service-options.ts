@@ -4,9 +4,9 @@ import { PostgresEventStore } from 'nestjs-stan/postgres';
 import type { Database } from '../database/database.js';
 import type { ServiceEnvironment } from '../service/service-environment.js';
 
-/** The shop's options for `StanModule`; all others are derived from the service name. */
+/** The shop's options for `StanModule`; the others come from the service name and the environment. */
 export function serviceOptions(
-  { service, clientId, clusterId, natsUrls, driver }: ServiceEnvironment,
+  { service, clientId, clusterId, natsUrls }: ServiceEnvironment,
   database: Database,
 ): StanServiceOptions {
   return {
@@ -14,7 +14,6 @@ export function serviceOptions(
     clientId,
     clusterId,
     servers: natsUrls,
-    ...(driver && { driver }),
     telemetry: openTelemetry(),
     publishTimeoutMs: 5_000,
     // Keeps applied versions, parked events and the outbox in the database that the handlers write to.

@@ -1,5 +1,5 @@
 import 'reflect-metadata';
-import { startService } from '../service/start-service.js';
+import { bootstrap } from '../service/bootstrap.js';
 import { OrdersModule } from './orders.module.js';
 
-await startService('orders', (environment) => OrdersModule.register(environment));
+await bootstrap('orders', (environment) => OrdersModule.register(environment));

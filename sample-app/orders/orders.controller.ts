@@ -1,5 +1,6 @@
 import { Body, Controller, Delete, Get, Param, ParseUUIDPipe, Post } from '@nestjs/common';
 import { Database } from '../database/database.js';
+import { ValidateRequests } from '../service/validate-requests.js';
 import { PlaceOrder } from './order-requests.js';
 import type { Order } from './order.js';
 import { OrdersService } from './orders.service.js';
@@ -8,6 +9,7 @@ import type { TicketCopy } from './ticket-copies.repository.js';
 
 /** The orders over HTTP. */
 @Controller()
+@ValidateRequests()
 export class OrdersController {
   constructor(
     private readonly orders: OrdersService,

@@ -1,7 +1,5 @@
 import { uniqueClientId } from 'nestjs-stan';
-import type { StanDriverChoice } from 'nestjs-stan';
-import { jetstream } from 'nestjs-stan/jetstream';
-import { readBroker, readPort, readVariable } from './variables.js';
+import { readPort, readVariable } from './variables.js';
 
 /** The services of the shop. */
 export const services = ['tickets', 'orders'] as const;
@@ -20,8 +18,6 @@ export interface ServiceEnvironment {
   readonly databaseUrl: string;
   readonly natsUrls: readonly string[];
   readonly clusterId: string;
-  /** JetStream with `BROKER=jetstream`; `undefined` for NATS Streaming. */
-  readonly driver: StanDriverChoice | undefined;
   readonly host: string;
   readonly port: number;
 }
@@ -29,8 +25,7 @@ export interface ServiceEnvironment {
 const defaultPorts: Readonly<Record<ServiceName, number>> = { tickets: 3001, orders: 3002 };
 
 /**
- * Reads `DATABASE_URL`, `NATS_URL`, `NATS_CLUSTER_ID`, `NATS_CLIENT_ID`, `BROKER`,
- * `HOST` and `PORT`.
+ * Reads `DATABASE_URL`, `NATS_URL`, `NATS_CLUSTER_ID`, `NATS_CLIENT_ID`, `HOST` and `PORT`.
  * @throws Error that names the variable that is missing or wrong
  */
 export function readServiceEnvironment(service: ServiceName, env: NodeJS.ProcessEnv = process.env): ServiceEnvironment {
@@ -45,7 +40,6 @@ export function readServiceEnvironment(service: ServiceName, env: NodeJS.Process
     databaseUrl,
     natsUrls: (readVariable(env, 'NATS_URL') ?? 'nats://127.0.0.1:4222').split(','),
     clusterId: readVariable(env, 'NATS_CLUSTER_ID') ?? 'test-cluster',
-    driver: readBroker(env) === 'jetstream' ? jetstream() : undefined,
     host: readVariable(env, 'HOST') ?? '0.0.0.0',
     port: readPort(env, 'PORT', defaultPorts[service]),
   };

@@ -17,9 +17,12 @@ export function toWholeNumber(name: string, given: string, least: number, most: 
   throw new Error(`${name} must be a whole number from ${least} to ${most}, got '${given}'`);
 }
 
-/** Which event bus `BROKER` names. */
-export function readBroker(env: NodeJS.ProcessEnv): 'stan' | 'jetstream' {
-  const name = (readVariable(env, 'BROKER') ?? 'stan').toLowerCase();
-  if (name === 'stan' || name === 'jetstream') return name;
-  throw new Error(`BROKER must be stan or jetstream, got '${name}'`);
+/** JetStream if `NATS_DRIVER` or its alias `BROKER` names it, and otherwise STAN. */
+export function readDriver(env: NodeJS.ProcessEnv): 'stan' | 'jetstream' {
+  const names = ['NATS_DRIVER', 'BROKER'].map((variable) => {
+    const name = (readVariable(env, variable) ?? 'stan').toLowerCase();
+    if (name === 'stan' || name === 'jetstream') return name;
+    throw new Error(`${variable} must be stan or jetstream, got '${name}'`);
+  });
+  return names.includes('jetstream') ? 'jetstream' : 'stan';
 }

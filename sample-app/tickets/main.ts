@@ -1,5 +1,5 @@
 import 'reflect-metadata';
-import { startService } from '../service/start-service.js';
+import { bootstrap } from '../service/bootstrap.js';
 import { TicketsModule } from './tickets.module.js';
 
-await startService('tickets', (environment) => TicketsModule.register(environment));
+await bootstrap('tickets', (environment) => TicketsModule.register(environment));

@@ -1,10 +1,12 @@
 import { Body, Controller, Get, Param, ParseUUIDPipe, Patch, Post } from '@nestjs/common';
+import { ValidateRequests } from '../service/validate-requests.js';
 import { CreateTicket, RepriceTicket } from './ticket-requests.js';
 import type { Ticket } from './ticket.js';
 import { TicketsService } from './tickets.service.js';
 
 /** The tickets over HTTP. */
 @Controller('tickets')
+@ValidateRequests()
 export class TicketsController {
   constructor(private readonly tickets: TicketsService) {}
 

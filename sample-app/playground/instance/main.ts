@@ -8,7 +8,7 @@ import { ExpiryListener } from '../../orders/expiry.listener.js';
 import { OrdersModule } from '../../orders/orders.module.js';
 import { TicketsListener } from '../../orders/tickets.listener.js';
 import { services } from '../../service/service-environment.js';
-import { startService } from '../../service/start-service.js';
+import { bootstrap } from '../../service/bootstrap.js';
 import { OrdersListener } from '../../tickets/orders.listener.js';
 import { TicketsModule } from '../../tickets/tickets.module.js';
 import { FlowReporter } from './flow-reporter.js';
@@ -26,7 +26,7 @@ const { module, listeners } = parts[service];
 const supervisor = new SupervisorLink();
 const reporter = new FlowReporter(supervisor);
 for (const listener of listeners) UseInterceptors(reporter)(listener);
-const url = await startService(
+const url = await bootstrap(
   service,
   (environment) => module.register(environment),
   (app) => {

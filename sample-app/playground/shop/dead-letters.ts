@@ -4,7 +4,7 @@ import { BadGatewayException } from '@nestjs/common';
 import type { DeadLetter } from 'nestjs-stan';
 import { services } from '../../service/service-environment.js';
 import type { ServiceName } from '../../service/service-environment.js';
-import { readBroker } from '../../service/variables.js';
+import { readDriver } from '../../service/variables.js';
 import type { Instances } from './instances.js';
 import { projectFolder } from './project-folder.js';
 import type { BusPart } from './shop.js';
@@ -63,7 +63,7 @@ export class DeadLetters {
   private run(service: ServiceName, ...args: string[]): Promise<string> {
     const program = join(projectFolder(), 'bin', 'nestjs-stan.js');
     const { url, clusterId } = this.bus;
-    const env = { ...process.env, NATS_URL: url, NATS_CLUSTER_ID: clusterId, NATS_DRIVER: readBroker(process.env) };
+    const env = { ...process.env, NATS_URL: url, NATS_CLUSTER_ID: clusterId, NATS_DRIVER: readDriver(process.env) };
     const command = [program, 'dead-letters', ...args, '--subject', `${service}:dead-letters`];
     return new Promise((resolve, reject) => {
       execFile(process.execPath, command, { env, timeout: 60_000, maxBuffer: 64e6 }, (error, stdout, stderr) => {

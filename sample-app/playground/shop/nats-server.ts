@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { delimiter, join } from 'node:path';
 import { projectFolder } from './project-folder.js';
 
 /** A nats-server that runs for the shop. */
@@ -15,14 +15,20 @@ export interface NatsServer {
 
 const startTimeoutMs = 10_000;
 
+/** The nats-server that `npm run server:install` has built, or the first one on the PATH. */
+export function findNatsServer(): string | undefined {
+  const folders = [join(projectFolder(), '.cache', 'bin'), ...(process.env['PATH']?.split(delimiter) ?? [])];
+  const name = process.platform === 'win32' ? 'nats-server.exe' : 'nats-server';
+  return folders.map((folder) => join(folder, name)).find((path) => existsSync(path));
+}
+
 /**
  * Starts nats-server with JetStream, which begins empty. With port 0 the server picks a free one.
  * @throws Error that says what to install, or contains the server's output
  */
 export async function startNatsServer(port: number): Promise<NatsServer> {
-  const cached = join(projectFolder(), '.cache', 'bin', 'nats-server');
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-shop-'));
-  const binary = existsSync(cached) ? cached : 'nats-server';
+  const binary = findNatsServer() ?? 'nats-server';
   const server = spawn(binary, ['-a', '127.0.0.1', '-p', String(port === 0 ? -1 : port), '-js', '-sd', folder], {
     stdio: ['ignore', 'ignore', 'pipe'],
   });

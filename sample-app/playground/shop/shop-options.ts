@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { readBroker, readPort, readVariable, toWholeNumber } from '../../service/variables.js';
+import { readDriver, readPort, readVariable, toWholeNumber } from '../../service/variables.js';
 import { projectFolder } from './project-folder.js';
 
 /** How the shop is started: from the command line and the environment. */
@@ -16,6 +16,8 @@ export interface ShopOptions {
   readonly clusterId: string;
   /** Which event bus: NATS Streaming, or JetStream. */
   readonly broker: 'stan' | 'jetstream';
+  /** Use the embedded JetStream even if a nats-server is installed. */
+  readonly embedded: boolean;
   /** A running Postgres; without it one is started. */
   readonly databaseUrl: string | undefined;
   /** Where the embedded Postgres keeps its data. */
@@ -30,11 +32,12 @@ export const usage = `Usage: npm start [-- options]
   --instances N   run N instances of each service, 1 to 9 (default 1)
   --port N        port of the page (default PORT, or 3000); 0 takes free ports for everything
   --fresh         empty the databases of the services first (always so with the embedded event bus)
+  --embedded      on JetStream, use the embedded broker even if a nats-server is installed
   --help          print this
 
 Environment: NATS_URL, NATS_CLUSTER_ID (default test-cluster), DATABASE_URL, PORT, DATA_DIR (default .data)
              NATS_MONITORING_URL, beside NATS_URL: for the events that each service has still to handle
-             BROKER=jetstream runs the services on JetStream: at NATS_URL, or a nats-server from .cache/bin or the PATH`;
+             NATS_DRIVER=jetstream (or BROKER=jetstream) runs the services on JetStream`;
 
 /**
  * Reads the command line; `undefined` if it asks for help.
@@ -50,6 +53,7 @@ export function readShopOptions(
       instances: { type: 'string' },
       port: { type: 'string' },
       fresh: { type: 'boolean' },
+      embedded: { type: 'boolean' },
       help: { type: 'boolean', short: 'h' },
     },
   });
@@ -62,7 +66,8 @@ export function readShopOptions(
     // The embedded event bus starts empty. A copy of tickets whose events are gone could never be brought up to date.
     fresh: values.fresh === true || readVariable(env, 'NATS_URL') === undefined,
     clusterId: readVariable(env, 'NATS_CLUSTER_ID') ?? 'test-cluster',
-    broker: readBroker(env),
+    broker: readDriver(env),
+    embedded: values.embedded === true,
     databaseUrl: readVariable(env, 'DATABASE_URL'),
     dataFolder: readVariable(env, 'DATA_DIR') ?? join(projectFolder(), '.data'),
   };

@@ -5,6 +5,7 @@ import { createServiceDatabases } from './service-databases.js';
 import { services } from '../../service/service-environment.js';
 import { isPortFree } from './is-port-free.js';
 import { startKeptNatsServer } from './kept-nats-server.js';
+import { findNatsServer } from './nats-server.js';
 import { Instances } from './instances.js';
 import type { ShopOptions } from './shop-options.js';
 
@@ -68,7 +69,7 @@ async function startDatabase({ databaseUrl, dataFolder, port, fresh }: ShopOptio
 async function startBus(options: ShopOptions): Promise<BusPart> {
   const { natsUrl, natsMonitoringUrl: monitoringUrl, clusterId, port, broker: kind } = options;
   if (natsUrl) return { url: natsUrl, clusterId, monitoringUrl, note: 'from NATS_URL', stop: () => Promise.resolve() };
-  if (kind === 'jetstream') {
+  if (kind === 'jetstream' && !options.embedded && findNatsServer() !== undefined) {
     const server = await startKeptNatsServer(await usualPort(4222, port));
     return {
       ...server,
@@ -79,8 +80,9 @@ async function startBus(options: ShopOptions): Promise<BusPart> {
   }
   const broker = await StanBroker.start({
     clusterId,
+    jetstream: kind === 'jetstream',
     port: await usualPort(4222, port),
-    monitoringPort: await usualPort(8222, port),
+    monitoringPort: kind === 'stan' && (await usualPort(8222, port)),
     // The tutorial's values: a dead client is noticed within about 15 s instead of minutes.
     heartbeatIntervalMs: 5_000,
     heartbeatTimeoutMs: 5_000,
@@ -90,7 +92,7 @@ async function startBus(options: ShopOptions): Promise<BusPart> {
     url: broker.url,
     clusterId,
     monitoringUrl: broker.monitoringUrl,
-    note: 'embedded, in memory',
+    note: kind === 'jetstream' ? 'embedded JetStream, in memory' : 'embedded, in memory',
     stop: () => broker.close(),
   };
 }

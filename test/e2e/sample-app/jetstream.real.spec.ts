@@ -18,10 +18,13 @@ describe.skipIf(missing)(`events that come early, or again | ${row.title}${skipp
   countingSuite(row, postgres);
 });
 
-describe.skipIf(missing)(`BROKER=jetstream npm start${skipped}`, () => {
-  it('sells a ticket over JetStream, goes on after a kill -9 of an instance, and ends in order on Ctrl-C', async () => {
-    const shop = await startShopProcess([], { BROKER: 'jetstream' });
-    expect(shop.printed()).toMatch(/event bus +nats:.*nats-server with JetStream/);
+describe.for([
+  { args: [], broker: 'nats-server with JetStream', skip: skipped },
+  { args: ['--embedded'], broker: 'embedded JetStream', skip: '' },
+])('NATS_DRIVER=jetstream npm start on $broker', ({ args, broker, skip }) => {
+  it.skipIf(skip)(`sells a ticket, resumes after a kill -9 of an instance, and stops on Ctrl-C${skip}`, async () => {
+    const shop = await startShopProcess(args, { NATS_DRIVER: 'jetstream' });
+    expect(shop.printed()).toMatch(new RegExp(`event bus +nats:.*${broker}`));
     const ticket = await ask<{ id: string }>(shop, 'POST', 'tickets', { title: 'Concert', price: 20 });
     await copyShows(shop, { id: ticket.id, version: 0, price: 20 });
 

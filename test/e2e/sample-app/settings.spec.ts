@@ -13,7 +13,7 @@ describe('the variables of the sample', () => {
       HOST: '',
       BROKER: 'STAN',
     };
-    const expected = { databaseUrl, clusterId: 'shop', port: 3_005, host: '0.0.0.0', driver: undefined };
+    const expected = { databaseUrl, clusterId: 'shop', port: 3_005, host: '0.0.0.0' };
     expect(readServiceEnvironment('orders', env)).toMatchObject(expected);
     const shop = readShopOptions([], { ...env, BROKER: ' JetStream', NATS_URL: ' ' });
     expect(shop).toMatchObject({ databaseUrl, port: 3_005, broker: 'jetstream', natsUrl: undefined, fresh: true });
@@ -22,8 +22,21 @@ describe('the variables of the sample', () => {
   it.each([
     [{ DATABASE_URL: ' ' }, /DATABASE_URL is missing/],
     [{ DATABASE_URL: databaseUrl, PORT: '0x10' }, /PORT must be/],
-    [{ DATABASE_URL: databaseUrl, BROKER: 'kafka' }, /BROKER must be stan or jetstream/],
   ])('are refused by name: %j', (env, message) => {
     expect(() => readServiceEnvironment('orders', env)).toThrow(message);
+  });
+
+  it.each([
+    [{}, 'stan'],
+    [{ NATS_DRIVER: 'jetstream' }, 'jetstream'],
+    [{ BROKER: 'jetstream' }, 'jetstream'],
+    [{ NATS_DRIVER: 'stan', BROKER: 'jetstream' }, 'jetstream'],
+    [{ NATS_DRIVER: 'jetstream', BROKER: 'stan' }, 'jetstream'],
+  ])('%j select the broker %s', (env, broker) => {
+    expect(readShopOptions([], env)).toMatchObject({ broker });
+  });
+
+  it.each(['NATS_DRIVER', 'BROKER'])('reject an unknown broker in %s', (name) => {
+    expect(() => readShopOptions([], { [name]: 'kafka' })).toThrow(`${name} must be stan or jetstream`);
   });
 });
