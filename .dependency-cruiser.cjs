@@ -90,6 +90,11 @@ module.exports = {
       eventStore,
       folder('core/(inbox|delivery|driver|options|errors|payload)'),
     ]),
+    only('cron', { path: folder('core/cron') }, [
+      clock,
+      eventStore,
+      folder('core/(cron|driver|options|errors|payload)'),
+    ]),
     only('outbox', { path: folder('core/outbox') }, [clock, eventStore, folder('core/(outbox|driver|options|errors)')]),
     only('stores-import-core', { path: '^lib/stores/([^/]+)/' }, ['^lib/stores/$1/', folder('core')]),
     {

@@ -98,6 +98,7 @@ export { versionModes, type InboxOptions, type VersionMode, type VersionOptions 
 export type {
   StanClientOptions,
   StanDeserializer,
+  StanRateLimiter,
   StanDrainOptions,
   StanLagSource,
   StanTelemetryOptions,

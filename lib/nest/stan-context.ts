@@ -58,6 +58,16 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   }
 
   /**
+   * Whether the event becomes a dead letter if this run fails, because `backoffMs` or `maxDeliveries` is used up and no
+   * `retry` follows. The handler can then compensate and return. Call it after the failure, since a retry needs time
+   * within the ack wait. False where the outage rule decides (`sparesOutages`), and it does not foresee what depends on
+   * the error: a final failure, a `RetryLaterException` or `retryOn`.
+   */
+  isLastAttempt(): boolean {
+    return this.args[0].isLastAttempt();
+  }
+
+  /**
    * The headers that the publisher set, including `id` and `key`. The `metadata` that a deserializer returns overrides
    * them. Empty if another client library published the event.
    */

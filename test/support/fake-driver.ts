@@ -257,6 +257,10 @@ export class FakeDriver implements Driver {
     return () => undefined;
   }
 
+  async readLast(): Promise<undefined> {
+    return undefined;
+  }
+
   async ensureChannel(): Promise<void> {
     return undefined;
   }

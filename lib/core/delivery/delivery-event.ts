@@ -6,6 +6,7 @@ import type { DeadLetter } from './dead-letter.js';
 import type { DeadLetterRequests } from './dead-letter-requests.js';
 import type { Delivery } from './delivery.js';
 import type { FailureClassifier } from './classify-failure.js';
+import type { Quota } from './quota.js';
 
 /**
  * What follows a failure: another run in this process (`retry`), another delivery by the server, the dead-letter
@@ -61,6 +62,10 @@ export interface HandlerErrorEvent extends DeliveryAttributes, Partial<RunTiming
   /** Runs of the handler in this delivery. */
   readonly tries: number;
   readonly next: AfterFailure;
+  /** With `backoffMs`, if the event now waits: the delay before its next delivery. Unit: milliseconds. */
+  readonly retryInMs?: number;
+  /** Set with `retryInMs`: how many deliveries `backoffMs` allows in all. */
+  readonly maxDeliveries?: number;
   /**
    * With `sparesOutages`: set after ten failures without a success, except once per ack wait. Such failures are not
    * logged.
@@ -193,6 +198,8 @@ export interface DeliveryPipelineSetup {
   readonly storeDeadLetter: (subject: string, deadLetter: DeadLetter) => Promise<void>;
   /** Events that an operator wants dead-lettered instead of handled. */
   readonly deadLetterRequests?: DeadLetterRequests | undefined;
+  /** With the option `rateLimit`. */
+  readonly quota?: Quota | undefined;
   /** Must not throw. */
   readonly emit: (event: DeliveryEvent) => void;
   /** `handled` events are created only if this returns true. */

@@ -12,6 +12,7 @@ import type { DeliveryPipelineSetup, DeliverySkippedEvent } from './delivery-eve
 import type { Delivery, Origin } from './delivery.js';
 import { Scheduler } from './scheduler.js';
 import { FailureHandler } from './failure-handler.js';
+import type { FailureContext } from './failure-handler.js';
 import { FailureMemory } from './failure-memory.js';
 import { OutageDetector } from './outage-detector.js';
 import { RedeliveryGuard } from './redelivery-guard.js';
@@ -61,6 +62,7 @@ export class DeliveryPipeline {
           ? decode
           : (message: DriverMessage) =>
               this.context.runInAsyncScope(makeDeliveryContext).runInAsyncScope(decode, undefined, message),
+      quota: setup.quota,
       run: (delivery: Delivery) => this.start(delivery),
       onExpired: (delivery: Delivery) => this.skip(delivery.message, 'expired'),
     };
@@ -240,6 +242,7 @@ export class DeliveryPipeline {
       delivery.headers = data.headers;
       data = data.data;
     }
+    delivery.predictLastAttempt = this.isLastAttempt;
     let outcome: Promise<unknown> | undefined;
     try {
       outcome = this.setup.handle(data, delivery);
@@ -299,13 +302,19 @@ export class DeliveryPipeline {
     this.setup.emit({ type: 'handled', ...attributes, deliveries: message.redeliveryCount + 1, ...timing });
   }
 
-  private async handlerFailed(delivery: Delivery, error: unknown): Promise<void> {
-    const failureContext = {
+  private readonly isLastAttempt = (delivery: Delivery): boolean =>
+    this.failureHandler.isLastAttempt(delivery, this.getFailureContext(delivery));
+
+  private getFailureContext(delivery: Delivery): FailureContext {
+    return {
       ackWaitLeftMs: this.scheduler.ackWaitLeftMs(delivery),
       // Parked events are retried from the event store, which counts each run.
       mayRetryHere: this.scheduler.isOpen() && delivery.origin?.postpone === undefined,
     };
-    const retryInMs = await this.failureHandler.handlerFailed(delivery, error, failureContext);
+  }
+
+  private async handlerFailed(delivery: Delivery, error: unknown): Promise<void> {
+    const retryInMs = await this.failureHandler.handlerFailed(delivery, error, this.getFailureContext(delivery));
     // A `handlerError` listener may have stopped the pipeline.
     if (retryInMs !== undefined && this.scheduler.isOpen()) this.scheduler.hold(delivery, retryInMs);
   }

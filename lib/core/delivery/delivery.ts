@@ -19,6 +19,8 @@ export class Delivery {
   whenRenewed: (() => void) | undefined = undefined;
   /** The link in `DeliveryQueue`, which alone sets it. */
   nextWaiting: Delivery | undefined = undefined;
+  /** Set by the pipeline before the handler runs. */
+  predictLastAttempt: ((delivery: Delivery) => boolean) | undefined = undefined;
   /** Errors thrown during the current run, oldest first. */
   private thrown: unknown[] | undefined = undefined;
   private settled = false;
@@ -50,6 +52,11 @@ export class Delivery {
   /** Whether it was acked, by the pipeline or by the handler. */
   isSettled(): boolean {
     return this.settled;
+  }
+
+  /** See `StanContext.isLastAttempt()`. */
+  isLastAttempt(): boolean {
+    return this.predictLastAttempt?.(this) === true;
   }
 
   /** False if a server that lost its state has given the same sequence to another message. */
@@ -158,6 +165,7 @@ export interface HandlerDelivery {
   readonly origin?: Origin | undefined;
   ack(): void;
   isSettled(): boolean;
+  isLastAttempt(): boolean;
   /** Sets the number of earlier runs as counted by the event store. Only for events delivered by the server. */
   setRunCount?(before: number): void;
   /**

@@ -4,7 +4,7 @@ import { describeCauses } from '../errors/cause-chain.js';
 import { describeError, isError } from '../errors/describe.js';
 import { isStoreUnavailable } from '../errors/stores-and-tools.js';
 import { isSingleSlotMember } from '../options/single-slot.js';
-import type { AfterFailure, DeliveryPipelineSetup } from './delivery-event.js';
+import type { AfterFailure, DeliveryPipelineSetup, HandlerErrorEvent } from './delivery-event.js';
 import { getMessageAttributes } from './delivery-event.js';
 import type { Delivery } from './delivery.js';
 import { redeliveryTimeoutMs } from './failure-memory.js';
@@ -50,11 +50,11 @@ export class FailureHandler {
       // During an outage, in-process retries would only delay other events.
       mayRetryHere: failureContext.mayRetryHere && this.outages?.isOutage() !== true,
       isAtFault: tally === undefined || this.outages?.isAtFault(tally) === true,
-      isReplayed: delivery.origin !== undefined && delivery.origin.postpone === undefined,
+      isReplayed: isReplayed(delivery),
     });
     const isCounted = !isStoreUnavailable(error);
     const shown = isCounted ? deliveries : delivery.message.redeliveryCount + 1;
-    this.report(delivery, error, shown, toAfterFailure(decision, delivery));
+    this.report(delivery, error, shown, toAfterFailure(decision, delivery), this.describeDelay(decision));
     if (decision.action === 'retry') return decision.afterMs;
     // An outage of the event store must not use up the deliveries of an event whose handler has not run.
     if (!isCounted) delivery.discount();
@@ -63,6 +63,18 @@ export class FailureHandler {
     if (decision.action === 'deadLetter') await this.deadLetter(delivery, error, deliveries);
     else await delivery.origin?.postpone?.(error, deliveries, this.notBeforeMs(decision));
     return undefined;
+  }
+
+  /** See `StanContext.isLastAttempt()`. */
+  isLastAttempt(delivery: Delivery, failureContext: FailureContext): boolean {
+    return this.policy.isLastAttempt({
+      deliveries: this.countDeliveries(delivery),
+      tries: delivery.tries,
+      ...failureContext,
+      // The outage rule depends on the error and on other events, so it cannot be predicted.
+      isAtFault: this.outages === undefined,
+      isReplayed: isReplayed(delivery),
+    });
   }
 
   /** Whether a decoding error means that the payload is invalid. */
@@ -184,7 +196,19 @@ export class FailureHandler {
     return renewals + (this.failures.get(message.sequence, message.timestampNs)?.renewals ?? 0);
   }
 
-  private report(delivery: Delivery, error: unknown, deliveries: number, next: AfterFailure): void {
+  private describeDelay(decision: FailureDecision): RedeliveryDelay | undefined {
+    const { backoffMs } = this.setup.options;
+    if (backoffMs === undefined || decision.action !== 'leave' || decision.notBeforeMs === undefined) return undefined;
+    return { retryInMs: decision.notBeforeMs, maxDeliveries: backoffMs.length + 1 };
+  }
+
+  private report(
+    delivery: Delivery,
+    error: unknown,
+    deliveries: number,
+    next: AfterFailure,
+    delay?: RedeliveryDelay,
+  ): void {
     const { tries, message } = delivery;
     const timing = delivery.timingAt(this.setup.clock.nowMs());
     const attributes = { ...getMessageAttributes(this.setup, message), ...timing };
@@ -196,6 +220,7 @@ export class FailureHandler {
       deliveries,
       tries,
       next,
+      ...delay,
       ...(isRepeated && { isRepeated }),
     });
   }
@@ -204,11 +229,17 @@ export class FailureHandler {
 type FailureSetup = Omit<DeliveryPipelineSetup, 'decode' | 'handle' | 'hasListeners'>;
 
 /** What the pipeline knows about the failed delivery. */
-interface FailureContext {
+export interface FailureContext {
   /** Time until the server redelivers the event. */
   readonly ackWaitLeftMs: number;
   /** False while stopping: nothing new is started. */
   readonly mayRetryHere: boolean;
+}
+
+type RedeliveryDelay = Pick<HandlerErrorEvent, 'retryInMs' | 'maxDeliveries'>;
+
+function isReplayed({ origin }: Delivery): boolean {
+  return origin !== undefined && origin.postpone === undefined;
 }
 
 /** The error and its root cause, in a few hundred characters. */

@@ -10,7 +10,7 @@ import type { FailureClassifier, Thrown } from './classify-failure.js';
 /** Decides what follows a failure: another run here, the dead-letter subject, or the server's redelivery. */
 export class FailurePolicy {
   constructor(
-    private readonly options: Pick<ResolvedSubscriptionOptions, 'retry' | 'maxDeliveries' | 'deadLetter'>,
+    private readonly options: Pick<ResolvedSubscriptionOptions, 'retry' | 'maxDeliveries' | 'backoffMs' | 'deadLetter'>,
     private readonly classifier: FailureClassifier,
     private readonly random: () => number = Math.random,
   ) {}
@@ -24,15 +24,28 @@ export class FailurePolicy {
       if (afterMs !== undefined) return { action: 'retry', afterMs };
     }
     if (failure.kind === 'storeUnavailable') return { action: 'leave' };
-    const { maxDeliveries } = this.options;
+    const { maxDeliveries, backoffMs } = this.options;
     // A replayed event's earlier deliveries do not count again.
     const deliveries = failed.isReplayed === true ? failed.tries : failed.deliveries;
     if (maxDeliveries !== undefined && deliveries >= maxDeliveries && failed.isAtFault !== false)
       return this.stopTrying();
+    if (backoffMs !== undefined && failed.isReplayed === true) return this.stopTrying();
+    if (backoffMs !== undefined) return { action: 'leave', notBeforeMs: deferMs ?? backoffMs[deliveries - 1] ?? 0 };
     if (deferMs === undefined) return failed.isReplayed === true ? this.stopTrying() : { action: 'leave' };
     if (failed.mayRetryHere && (failed.isReplayed === true || leavesTimeToRun(deferMs, failed.ackWaitLeftMs)))
       return { action: 'retry', afterMs: deferMs };
     return { action: 'leave', notBeforeMs: deferMs };
+  }
+
+  /** Whether an ordinary error in the current run would end the event's deliveries. */
+  isLastAttempt(run: Omit<FailedDelivery, keyof Thrown>): boolean {
+    const { retry, maxDeliveries = Infinity } = this.options;
+    if (retry !== undefined && run.mayRetryHere && run.tries < retry.attempts) {
+      // Without jitter the delay is the longest possible one, so a retry that is promised here does take place.
+      const afterMs = backoffDelayMs({ ...retry, jitter: 0 }, run.tries);
+      if (leavesTimeToRun(afterMs, run.ackWaitLeftMs)) return false;
+    }
+    return run.isReplayed === true || (run.deliveries >= maxDeliveries && run.isAtFault !== false);
   }
 
   private stopTrying(): FailureDecision {

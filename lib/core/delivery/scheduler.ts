@@ -7,7 +7,7 @@ import type { RedeliveryGuard } from './redelivery-guard.js';
 
 /**
  * Decides which deliveries of a handler may run now: none during a pause, one at a time in each lane, and never more than
- * `concurrency`.
+ * `concurrency`. With `rateLimit`, each run also needs a point of the quota.
  */
 export class Scheduler {
   private readonly waiting = new DeliveryQueue();
@@ -48,6 +48,16 @@ export class Scheduler {
   /** False while paused or stopped. */
   isOpen(): boolean {
     return this.state === 'open';
+  }
+
+  /** Whether the next delivery has a free slot, and waits only for a point of its quota. */
+  isRateLimited(): boolean {
+    return this.setup.quota?.isWaiting(this) === true;
+  }
+
+  /** See `QuotaUser`. */
+  onPoint(): void {
+    this.startWaiting();
   }
 
   runningCount(): number {
@@ -179,6 +189,7 @@ export class Scheduler {
     this.state = state;
     if (this.ackedOnArrival) return;
     this.waiting.clear();
+    this.setup.quota?.cancel(this);
     this.lanes?.clear();
     for (const delivery of this.guard.deliveries()) if (delivery.state !== 'running') this.enterClosed(delivery);
   }
@@ -191,7 +202,7 @@ export class Scheduler {
 
   private begin(delivery: Delivery, afterMs: number): void {
     if (afterMs > 0) this.hold(delivery, afterMs);
-    else if (this.waiting.isEmpty() && this.hasFreeSlot()) this.start(delivery);
+    else if (this.waiting.isEmpty() && this.hasFreeSlot() && this.takePoint()) this.start(delivery);
     else this.waiting.push(delivery);
   }
 
@@ -200,7 +211,10 @@ export class Scheduler {
     if (this.isStarting) return;
     this.isStarting = true;
     for (let next = this.nextToStart(); next !== undefined; next = this.nextToStart()) {
-      if (this.isInTime(next)) this.start(next);
+      const isInTime = this.isInTime(next);
+      if (isInTime && !this.takePoint()) break;
+      this.waiting.take();
+      if (isInTime) this.start(next);
       else this.expire(next);
     }
     this.isStarting = false;
@@ -208,7 +222,11 @@ export class Scheduler {
 
   private nextToStart(): Delivery | undefined {
     const isOver = this.state !== 'open' && !this.ackedOnArrival;
-    return isOver || this.waiting.isEmpty() || !this.hasFreeSlot() ? undefined : this.waiting.take();
+    return isOver || this.waiting.isEmpty() || !this.hasFreeSlot() ? undefined : this.waiting.peek();
+  }
+
+  private takePoint(): boolean {
+    return this.setup.quota?.tryTake(this) ?? true;
   }
 
   /** If only the burst limit is in the way, it is raised in the next turn of the event loop. */
@@ -259,7 +277,7 @@ const maxBurst = 64;
  */
 const pinnedReserveRatio = 1 / 3;
 
-interface SchedulerSetup extends Pick<DeliveryPipelineSetup, 'options' | 'clock' | 'decode'> {
+interface SchedulerSetup extends Pick<DeliveryPipelineSetup, 'options' | 'clock' | 'decode' | 'quota'> {
   /** Runs the handler. `ended()` is called when it has ended, which may be before this returns. */
   readonly run: (delivery: Delivery) => void;
   /** Called when a delivery is dropped because its ack wait has expired. */
@@ -279,6 +297,10 @@ export class DeliveryQueue {
     else this.last.nextWaiting = delivery;
     this.last = delivery;
     this.size += 1;
+  }
+
+  peek(): Delivery | undefined {
+    return this.first;
   }
 
   take(): Delivery | undefined {

@@ -111,6 +111,18 @@ export interface Driver {
   assertKept?(subject: string): Promise<void>;
 
   /**
+   * The limits of the subject's stream, which is created if there is none. Rejects like `subscribe()`. Omitted for STAN,
+   * which tells its clients no limits and does not deduplicate.
+   */
+  readLimits?(subject: string): Promise<StreamLimits>;
+
+  /**
+   * Reads the newest stored event of a subject; resolves with `undefined` if there is none. Call it while `isReady()`,
+   * and with a time limit.
+   */
+  readLast(subject: string): Promise<LastEvent | undefined>;
+
+  /**
    * Finds the stream that would capture requests to a subject and reply with its ack. Rejects if the lookup fails.
    * Omitted for STAN, which stores no core NATS messages.
    */
@@ -150,6 +162,17 @@ export interface StreamRoute {
   /** True if the stream may have subjects that the router does not know. */
   readonly isPartial: boolean;
 }
+
+export interface StreamLimits {
+  readonly stream: string;
+  /** `limits`, `interest` or `workqueue`. */
+  readonly retention: string;
+  /** Infinity without a limit. */
+  readonly maxAgeMs: number;
+  readonly duplicateWindowMs: number;
+}
+
+export type LastEvent = Pick<DriverMessage, 'timestampNs' | 'headerText'>;
 
 /** A broker's names and capabilities. */
 export interface BrokerNames {
@@ -200,6 +223,8 @@ export interface DriverSubscriptionRequest {
   readonly maxInFlight: number;
   /** Only one member of the queue group receives events at a time, in order, even across a handover. */
   readonly singleActive?: boolean;
+  /** Gives its messages `extend()`, whatever the driver's options. STAN cannot, and ignores it. */
+  readonly extendAckWait?: boolean;
   /** Called when another member becomes the active one. Events that have not started here must be released. */
   onPinLost?(): void;
   /** False: the client acks on arrival, before the handler has run. */

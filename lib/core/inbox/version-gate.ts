@@ -201,7 +201,8 @@ class StillEarly extends Error {}
 function ackedBefore(delivery: HandlerDelivery): HandlerDelivery {
   const { message, headers } = delivery;
   const failedWith = (error: unknown): void => delivery.failedWith(error);
-  return { message, headers, ack: () => undefined, isSettled: () => true, failedWith };
+  const isLastAttempt = (): boolean => delivery.isLastAttempt();
+  return { message, headers, ack: () => undefined, isSettled: () => true, isLastAttempt, failedWith };
 }
 
 /** How often an early event checks whether another process has applied its predecessor. Unit: milliseconds. */

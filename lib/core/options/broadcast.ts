@@ -4,7 +4,7 @@ import type { StanSubscriptionOptions } from './subscription.js';
 /**
  * Options for a handler that runs in every instance, as for caches and WebSockets: no queue group, no durable, and only
  * events that are published while the instance is running. It turns off a server's default `inbox`, `version` and
- * `singleActive`, which let only one instance handle an event.
+ * `singleActive`, which let only one instance handle an event, and `backoffMs`, which needs a durable.
  * @publicApi
  */
 export function broadcast(): BroadcastOptions {
@@ -15,6 +15,7 @@ export function broadcast(): BroadcastOptions {
     inbox: false,
     version: false,
     singleActive: false,
+    backoffMs: false,
   });
 }
 
@@ -29,6 +30,8 @@ export interface BroadcastOptions {
   readonly inbox: false;
   readonly version: false;
   readonly singleActive: false;
+  /** Optional, so that code which builds this type itself still compiles. */
+  readonly backoffMs?: false;
 }
 
 /**
@@ -46,6 +49,6 @@ export function withImpliedBroadcast(
     typeof defaults.durableName === 'string' && (handler.durableName ?? durableName) === undefined;
   const hasFixedId = !server.connection.clientIdIsGenerated && server.connection.clientIdSource !== 'pod';
   return queueGroup === false && inheritsDurable && !hasFixedId
-    ? { ...defaults, durableName: false, startAt }
+    ? { ...defaults, durableName: false, backoffMs: false, startAt }
     : defaults;
 }

@@ -1,5 +1,6 @@
 import { nearestName } from '../errors/nearest-name.js';
 import { InvalidOptionError } from '../errors/options.js';
+import { assertNoDeliveryLimit } from './backoff.js';
 import {
   ReconnectOptions,
   StanConnectionOptions,
@@ -55,9 +56,13 @@ export function resolveServerOptions(input: StanServerOptions, names: DriverOpti
   assertKnownOptions(serverOptionGroups, input, location);
   const given = readKnownOptions(OwnServerOptions, input, location);
   const { service, subscription = {}, deserializer, store, lag, control, publishOnly = false } = given;
+  const shared = resolveSharedParts(input, names, location);
+  const defaults = readSubscriptionOptions(subscription, { ...location, path: 'subscription' });
+  if (Array.isArray(defaults.backoffMs)) assertNoDeliveryLimit(defaults, { ...location, path: 'subscription' });
   return Object.freeze({
-    ...resolveSharedParts(input, names, location),
-    subscription: readSubscriptionOptions(subscription, { ...location, path: 'subscription' }),
+    ...shared,
+    subscription: defaults,
+    rateLimiters: given.rateLimiters === undefined ? undefined : new Map(Object.entries(given.rateLimiters)),
     deserializer,
     store,
     lag,

@@ -1,5 +1,6 @@
 import { describeValue } from '../errors/describe.js';
 import { InvalidOptionError, InvalidSubjectError } from '../errors/options.js';
+import { assertBackoffOptions, assertNoDeliveryLimit } from './backoff.js';
 import type { ResolvedConnectionOptions } from './connection.js';
 import { InboxOptions, VersionOptions } from './exactly-once.js';
 import type { ResolvedVersionOptions } from './exactly-once.js';
@@ -32,8 +33,11 @@ export function resolveSubscriptionOptions(
   const inherited = readSubscriptionOptions(serverDefaults ?? {}, { path: 'subscription' });
   const merged = { ...getDefaults<StanSubscriptionOptions, Computed>(StanSubscriptionOptions), ...inherited, ...own };
   const switches = undefinedWhereOff(merged);
+  const { backoffMs } = switches;
+  if (backoffMs !== undefined) assertNoDeliveryLimit(own, location);
   const resolved = Object.freeze({
     ...switches,
+    ...(backoffMs !== undefined && { maxDeliveries: backoffMs.length + 1, sparesOutages: undefined }),
     concurrency: resolveConcurrency(own, inherited, merged.maxInFlight, location),
     retry: resolveRetry(mergeRetry(inherited.retry, own.retry) ?? merged.retry, location),
     version: resolveVersion(merged.version),
@@ -51,7 +55,7 @@ type Computed = 'concurrency' | 'onUndecodable';
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function readSubscriptionOptions(input: unknown, location: OptionLocation): StanSubscriptionOptions {
-  const { startAt, retry, deadLetter, version, inbox, ...plain } = readOptionGroup(
+  const { startAt, retry, backoffMs, deadLetter, version, inbox, ...plain } = readOptionGroup(
     StanSubscriptionOptions,
     input,
     location,
@@ -60,6 +64,7 @@ export function readSubscriptionOptions(input: unknown, location: OptionLocation
     ...plain,
     ...(startAt === undefined ? {} : { startAt: copyStartAt(startAt) }),
     ...(retry === undefined ? {} : { retry: readRetry(retry, location) }),
+    ...(backoffMs === undefined ? {} : { backoffMs: backoffMs === false ? false : Object.freeze([...backoffMs]) }),
     ...(deadLetter === undefined ? {} : { deadLetter: readDeadLetter(deadLetter, location) }),
     ...(version === undefined ? {} : { version: readVersion(version, location) }),
     ...(inbox === undefined ? {} : { inbox: readInbox(inbox, location) }),
@@ -129,7 +134,12 @@ export function assertConsistent(options: ResolvedSubscriptionOptions, { owner }
     const expected = `${durableQueueNameExpected}, when there is a queueGroup`;
     throw new InvalidOptionError('durableName', expected, durableName, { owner });
   }
+  assertBackoffOptions(options, owner);
   if (ackMode === 'onDelivery') assertNoFailureOptions(options, owner);
+  if (ackMode === 'onDelivery' && options.rateLimit !== undefined) {
+    const expected = 'false with ackMode "onDelivery", where nothing limits how many events wait in memory';
+    throw new InvalidOptionError('rateLimit', expected, options.rateLimit, { owner });
+  }
   assertExactlyOnceOptions(options, owner);
   assertSingleActiveOptions(options, owner);
   if (onUndecodable === 'deadLetter' && deadLetter === undefined) {
@@ -212,6 +222,12 @@ export function assertSubscribable(intended: IntendedSubscription): void {
   if (singleActive === true && connection.driver === undefined) {
     const expected = 'false on NATS Streaming, which sends events to all members: use version there';
     throw new InvalidOptionError('singleActive', expected, singleActive, { owner: where });
+  }
+  if (subscription.backoffMs !== undefined && connection.driver === undefined) {
+    const expected =
+      'false on NATS Streaming, which cannot delay a redelivery: use JetStream, or catch the error and add a delayed ' +
+      'event to the outbox';
+    throw new InvalidOptionError('backoffMs', expected, subscription.backoffMs, { owner: where });
   }
   if (deadLetter !== undefined && covers(subject, deadLetter.subject)) {
     const expected = `a subject other than the handler's own, ${subject}`;

@@ -76,6 +76,12 @@ export class OwnServerOptions {
   @Expect('a StanEventStore, or a function that returns one', isStoreOrFunction)
   readonly store?: StanEventStore | (() => StanEventStore);
   /**
+   * The limiters that handlers name in `rateLimit`, such as those of `rate-limiter-flexible`. The name is also the key
+   * in the limiter's store, so all handlers and instances that use it share one quota.
+   */
+  @Expect('an object of limiters by name, each with a method consume()', isLimiters)
+  readonly rateLimiters?: Readonly<Record<string, StanRateLimiter>>;
+  /**
    * STAN only: a `StanLag`, used to detect events that retention limits dropped unread. They are logged and emitted as
    * `eventsLost`. `forRoot()` creates one from `NATS_MONITORING_URL`, and `StanMetrics` passes on its own.
    */
@@ -94,6 +100,15 @@ export class OwnServerOptions {
    */
   @Expect('true or false', (value) => typeof value === 'boolean')
   readonly publishOnly?: boolean = false;
+}
+
+/**
+ * Counts the points of a quota. The limiters of `rate-limiter-flexible` have this interface.
+ * @publicApi
+ */
+export interface StanRateLimiter {
+  /** Takes one point. Rejects with `{ msBeforeNext }` if the quota is used up; any other rejection is an outage. */
+  consume(key: string): Promise<unknown>;
 }
 
 /**
@@ -160,6 +175,7 @@ export interface ResolvedServerOptions {
   readonly drainTimeoutMs: number;
   readonly deserializer: StanDeserializer | undefined;
   readonly store: StanEventStore | (() => StanEventStore) | undefined;
+  readonly rateLimiters: ReadonlyMap<string, StanRateLimiter> | undefined;
   readonly control: string | undefined;
   readonly publishOnly: boolean;
   readonly telemetry: StanTelemetry | undefined;
@@ -177,10 +193,19 @@ export interface ResolvedClientOptions {
   readonly logFields: boolean | undefined;
 }
 
-type Methods = StanLagSource & StanSerializer & StanDeserializer & StanTelemetry & StanPublishContract;
+type Methods = StanLagSource &
+  StanRateLimiter &
+  StanSerializer &
+  StanDeserializer &
+  StanTelemetry &
+  StanPublishContract;
 
 function hasMethod(value: unknown, name: keyof Methods): boolean {
   return isObject(value) && typeof (value as Record<string, unknown>)[name] === 'function';
+}
+
+function isLimiters(value: unknown): boolean {
+  return isObject(value) && !(value instanceof Map) && Object.values(value).every((one) => hasMethod(one, 'consume'));
 }
 
 function isStoreOrFunction(value: unknown): boolean {

@@ -116,6 +116,10 @@ export const startAtExpected =
   'exactly one of "new", "lastReceived", "first", { sequence } from 1, { time } not in the future, ' +
   `{ agoMs } from 0 to ${maxAgoMs}`;
 
+const maxBackoffSteps = 100;
+const maxBackoffMs = 30 * 24 * 3_600_000;
+const backoffExpected = `1 to ${maxBackoffSteps} delays in whole milliseconds from 1000 to ${maxBackoffMs}, or false`;
+
 /**
  * A handler's options. Set defaults for all handlers in `subscription`; a handler overrides them one by one, and turns
  * one off with `false`.
@@ -214,6 +218,22 @@ export class StanSubscriptionOptions {
   @Expect('true or false', (value) => typeof value === 'boolean')
   readonly sparesOutages?: boolean = false;
   /**
+   * The delays between deliveries: after its n-th failed delivery an event waits on the server for the n-th delay. When
+   * the list is used up, the next failure makes it a dead letter, whatever the error. It replaces `maxDeliveries` and
+   * `sparesOutages`. Needs JetStream and a durable queue group, and excludes `lane`, `singleActive` and `maxInFlight: 1`.
+   * Unit: milliseconds, 1 to 100 delays of one second to 30 days each.
+   * @defaultValue false
+   */
+  @Expect(backoffExpected, isBackoffOrFalse)
+  readonly backoffMs?: readonly number[] | false = false;
+  /**
+   * The name of a limiter in the server's `rateLimiters`. Each run first takes one point of it, and the event waits for
+   * that point before any transaction starts. Excludes `ackMode: 'onDelivery'`.
+   * @defaultValue false
+   */
+  @Expect('the name of a limiter in rateLimiters, or false', (value) => value === false || isName(value))
+  readonly rateLimit?: string | false = false;
+  /**
    * Where an event goes after `maxDeliveries`, a `NonRetriableException`, a failed validation or undecodable bytes.
    * Without it, the server redelivers the event forever.
    * With `forRoot()`: `{ subject: '<service>:dead' }`.
@@ -285,6 +305,13 @@ function isName(value: unknown): value is string {
 
 function isFunctionOrFalse(value: unknown): boolean {
   return value === false || typeof value === 'function';
+}
+
+function isBackoffOrFalse(value: unknown): boolean {
+  if (!Array.isArray(value)) return value === false;
+  const isDelay = (ms: unknown): boolean => Number.isInteger(ms) && Number(ms) >= 1_000 && Number(ms) <= maxBackoffMs;
+  // `every()` alone would skip the holes of a sparse array.
+  return value.length >= 1 && value.length <= maxBackoffSteps && Array.from(value).every(isDelay);
 }
 
 function isCountOrFalse(value: unknown): boolean {

@@ -9,8 +9,10 @@ import type {
   DriverMessage,
   DriverSubscription,
   DriverSubscriptionRequest,
+  LastEvent,
   PublishAttemptDone,
   PublishSchedule,
+  StreamLimits,
   StreamRouter,
 } from '../../core/driver/driver.js';
 import { errorText } from '../../core/errors/describe.js';
@@ -41,6 +43,7 @@ import { DelayedEvents } from './delayed/delayed-events.js';
 import type { ResolvedJetStreamOptions } from './jetstream-options.js';
 import { JetStreamPublisher } from './publishing/jetstream-publisher.js';
 import { JetStreamStreams } from './jetstream-streams.js';
+import { readLast, readLimits } from './read-stream.js';
 import { JetStreamSubscription } from './reading/jetstream-subscription.js';
 import type { ConsumerAdvisory } from './reading/jetstream-subscription.js';
 import { advisories, transientProblemMs, ServerErrors } from './server-errors.js';
@@ -242,20 +245,28 @@ export class JetStreamDriver implements Driver {
     };
   }
 
-  ensureChannel(subject: string): Promise<void> {
-    return this.requestWithRetry(subject, () => this.streams.ensure(subject));
+  async ensureChannel(subject: string): Promise<void> {
+    await this.requestWithRetry(subject, () => this.streams.ensure(subject));
   }
 
-  private async requestWithRetry(subject: string, request: () => Promise<unknown>): Promise<void> {
-    const requestOnce = async (): Promise<void> => {
+  readLimits(subject: string): Promise<StreamLimits> {
+    return this.requestWithRetry(subject, () => readLimits(this.api, this.streams, subject));
+  }
+
+  readLast(subject: string): Promise<LastEvent | undefined> {
+    return readLast(this.api, this.streams, subject);
+  }
+
+  private async requestWithRetry<Result>(subject: string, request: () => Promise<Result>): Promise<Result> {
+    const requestOnce = async (): Promise<Result> => {
       await this.reconnector.untilUp('subscribe');
       try {
-        await this.subscriptions.limit(request);
+        return await this.subscriptions.limit(request);
       } catch (error) {
         throw toSubscribeError(subject, this.options.connectTimeoutMs, error);
       }
     };
-    await this.reconnector.repeat(requestOnce, {
+    return this.reconnector.repeat(requestOnce, {
       action: 'subscribe',
       limitMs: this.options.reconnect.firstConnectTimeoutMs,
       isFinal: (error) => !error.retryable,

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 
-import { isDoneWithin, queueMicrotask } from '../../core/clock.js';
+import { isDoneWithin, queueMicrotask, realTimeOf } from '../../core/clock.js';
 import type {
   BrokerNames,
   BrokerDescription,
@@ -9,6 +9,7 @@ import type {
   DriverMessage,
   DriverSubscription,
   DriverSubscriptionRequest,
+  LastEvent,
   PublishAttemptDone,
 } from '../../core/driver/driver.js';
 import type { StanError } from '../../core/errors/base.js';
@@ -57,6 +58,11 @@ const clientIdReleaseMs = 700;
 
 /** A permission problem is considered fixed once the server has not reported it for this long. */
 const permissionProblemMs = 120_000;
+
+/** A channel counts as empty if its last event has not arrived by then. */
+const emptyAfterMs = 1_000;
+/** The broker of a test harness runs in this process. */
+const embeddedEmptyAfterMs = 50;
 
 /** The driver for node-nats-streaming. It has one client id and one session at a time, and replaces a lost session. */
 export class StanDriver implements Driver {
@@ -146,18 +152,25 @@ export class StanDriver implements Driver {
 
   /** STAN has no request to create a channel, but creates one for its first subscriber. */
   async ensureChannel(subject: string): Promise<void> {
-    const request: DriverSubscriptionRequest = {
-      subject,
-      queueGroup: undefined,
-      durableName: undefined,
-      startAt: 'new',
-      ackWaitMs: 30_000,
-      maxInFlight: 1,
-      manualAck: true,
-      resumeAt: () => 'new',
-    };
-    const subscription = await this.subscribe(request, () => undefined);
+    const subscription = await this.subscribe(createProbeRequest(subject, 'new'), () => undefined);
     await subscription.close();
+  }
+
+  /** STAN does not report that a channel is empty, so only silence shows it. */
+  async readLast(subject: string): Promise<LastEvent | undefined> {
+    const { clock } = this.reconnector;
+    let receive: (event: LastEvent) => void;
+    const last = new Promise<LastEvent>((resolve) => (receive = resolve));
+    const request = createProbeRequest(subject, 'lastReceived');
+    const subscription = await this.subscribe(request, ({ timestampNs, headerText }) =>
+      receive({ timestampNs, headerText }),
+    );
+    const limitMs = clock.realTime === undefined ? emptyAfterMs : embeddedEmptyAfterMs;
+    const hasEvent = await isDoneWithin(limitMs, last, realTimeOf(clock));
+    await subscription.close();
+    if (hasEvent) return last;
+    if (!this.isReady()) throw this.reconnector.whyNotUp('subscribe');
+    return undefined;
   }
 
   close(withinMs = Infinity): Promise<void> {
@@ -368,4 +381,18 @@ export class StanDriver implements Driver {
     if (this.reconnector.isConnected) return;
     if (session?.isReady() && this.subscriptions.areAttachedTo(session)) this.reconnector.setStatus('connected');
   }
+}
+
+/** A short-lived subscription that receives at most one event, and acks none. */
+function createProbeRequest(subject: string, startAt: 'new' | 'lastReceived'): DriverSubscriptionRequest {
+  return {
+    subject,
+    queueGroup: undefined,
+    durableName: undefined,
+    startAt,
+    ackWaitMs: 30_000,
+    maxInFlight: 1,
+    manualAck: true,
+    resumeAt: () => startAt,
+  };
 }

@@ -54,7 +54,8 @@ export const stanOptionNames: DriverOptionNames = {
     maxInFlight: ['setMaxInFlight', 'prefetchCount'],
     maxDeliveries: ['maxDeliver', 'maxRedeliveries', 'maxRetries'],
     attempts: ['retryAttempts', 'maxAttempts'],
-    delayMs: ['retryDelay', 'backoffMs'],
+    delayMs: ['retryDelay'],
+    backoffMs: ['backoff', 'backOff'],
     deadLetter: ['deadLetterSubject', 'deadLetterQueue', 'dlq'],
   },
 };

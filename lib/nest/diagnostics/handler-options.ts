@@ -10,9 +10,10 @@ export function checkHandlerOptions(
       `${name} replays the whole history of its subject at every start: it has no durable, and a service starts at ` +
         "'first'; use broadcast(), or set startAt",
     );
+  const limit = options.backoffMs === undefined ? `maxDeliveries ${String(options.maxDeliveries)}` : 'backoffMs';
   if (options.maxDeliveries !== undefined && options.deadLetter === undefined)
     warn(
-      `${name}: maxDeliveries ${options.maxDeliveries} without deadLetter: an event that reaches the limit stays ` +
+      `${name}: ${limit} without deadLetter: an event that reaches the limit stays ` +
         'pending on the server and keeps its slot in maxInFlight; set deadLetter: { subject }',
     );
 }

@@ -167,14 +167,24 @@ const afterText: Readonly<Record<HandlerErrorEvent['next'], string>> = {
   lost: 'already acked, so it is not delivered again',
 };
 
-function failureText({ deliveries, tries, next }: HandlerErrorEvent): string {
+function failureText({ deliveries, tries, next, retryInMs, maxDeliveries = 0 }: HandlerErrorEvent): string {
+  if (retryInMs !== undefined)
+    return `failed (delivery ${deliveries} of ${maxDeliveries}; next in ${formatDelay(retryInMs)})`;
   return `failed (delivery ${deliveries}, try ${tries}; ${afterText[next]})`;
 }
 
-function shouldLogFailure({ deliveries, tries, next, isRepeated }: HandlerErrorEvent): boolean {
+/** `90_000` -> `1m30s`, as NATS writes durations. */
+function formatDelay(ms: number): string {
+  const parts = { h: Math.floor(ms / 3_600_000), m: Math.floor(ms / 60_000) % 60, s: (ms % 60_000) / 1_000 };
+  return (
+    Object.entries(parts).reduce((text, [unit, count]) => (count > 0 ? text + String(count) + unit : text), '') || '0s'
+  );
+}
+
+function shouldLogFailure({ deliveries, tries, next, isRepeated, retryInMs }: HandlerErrorEvent): boolean {
   if (isRepeated === true) return false;
   if (next === 'retry') return tries === 1 && isPowerOfTwo(deliveries);
-  return next !== 'redelivery' || isPowerOfTwo(deliveries);
+  return next !== 'redelivery' || retryInMs !== undefined || isPowerOfTwo(deliveries);
 }
 
 function deliveriesText(count: number): string {

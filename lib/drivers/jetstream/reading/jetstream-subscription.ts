@@ -122,7 +122,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
       onPinLost: () => this.pinned?.standBy(),
       onLeaderChange: () => this.pinned?.onLeaderChange(),
     });
-    this.Message = host.extendAckWait ? ExtendableMessage : JetStreamMessage;
+    this.Message = host.extendAckWait || request.extendAckWait === true ? ExtendableMessage : JetStreamMessage;
     if (request.singleActive === true) {
       this.Message = PinnedMessage;
       this.pinned = this.createPinnedClient();

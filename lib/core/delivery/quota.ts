@@ -1,0 +1,132 @@
+import { isDoneWithin } from '../clock.js';
+import type { Clock, ClockTimer } from '../clock.js';
+import { errorText } from '../errors/describe.js';
+import type { StanRateLimiter } from '../options/server-and-client.js';
+import type { ProblemRegistry } from '../problems.js';
+
+/**
+ * Hands out the points of one rate limiter to the handlers of a server, in turn. At most one request to the limiter is
+ * open, so a backlog causes no burst of queries, and no handler starves another.
+ */
+export class Quota {
+  /** The handlers that have an event waiting for a point, in the order in which they are served. */
+  private readonly waiting = new Set<QuotaUser>();
+  /** The handler that may use the point just granted. */
+  private holder: QuotaUser | undefined;
+  private isBusy = false;
+  private timer: ClockTimer | undefined;
+
+  constructor(private readonly setup: QuotaSetup) {}
+
+  /** Takes a point if one was just granted to the user. Otherwise requests one, and calls `onPoint()` later. */
+  tryTake(user: QuotaUser): boolean {
+    if (this.holder === user) {
+      this.holder = undefined;
+      return true;
+    }
+    this.waiting.add(user);
+    this.requestNext();
+    return false;
+  }
+
+  isWaiting(user: QuotaUser): boolean {
+    return this.waiting.has(user);
+  }
+
+  /** Withdraws a request, so that a pause or a shutdown does not wait for the limiter. */
+  cancel(user: QuotaUser): void {
+    this.waiting.delete(user);
+    if (this.waiting.size > 0) return;
+    this.timer?.cancel();
+    this.timer = undefined;
+    this.setup.problems.clear(this);
+  }
+
+  private requestNext(): void {
+    if (this.isBusy || this.timer !== undefined || this.waiting.size === 0) return;
+    this.isBusy = true;
+    void this.consume().then((waitMs) => {
+      if (waitMs === undefined) this.grant();
+      else if (this.waiting.size > 0) this.wait(waitMs);
+      this.isBusy = false;
+      this.requestNext();
+    });
+  }
+
+  /** A point that is not used at once is dropped: saved points would exceed the rate later. */
+  private grant(): void {
+    const [user] = this.waiting;
+    if (user === undefined) return;
+    this.waiting.delete(user);
+    this.holder = user;
+    user.onPoint();
+    this.holder = undefined;
+  }
+
+  private wait(ms: number): void {
+    this.timer = this.setup.clock.startTimer(ms, () => {
+      this.timer = undefined;
+      this.requestNext();
+    });
+  }
+
+  /** Resolves with `undefined` if a point was taken, else with the time to wait. Never rejects. */
+  private async consume(): Promise<number | undefined> {
+    const { name, limiter, clock, problems, warn, log } = this.setup;
+    const request = requestPoint(limiter, name);
+    try {
+      if (!(await isDoneWithin(responseTimeoutMs, request, clock)))
+        throw new Error(`no response within ${responseTimeoutMs} ms`);
+      const waitMs = await request;
+      if (problems.clear(this)) log(`the rate limiter "${name}" works again`);
+      return waitMs;
+    } catch (error) {
+      if (this.waiting.size === 0) return retryMs;
+      const isKnown = problems.get(this) !== undefined;
+      const text = `events wait because the rate limiter "${name}" fails: ${errorText(error, 300)}; check its store`;
+      problems.report(this, text);
+      if (!isKnown) warn(text);
+      return retryMs;
+    }
+  }
+}
+
+/** A handler's scheduler. */
+export interface QuotaUser {
+  /** Until this returns, one call of `tryTake()` succeeds. Must not throw. */
+  onPoint(): void;
+}
+
+interface QuotaSetup {
+  /** The key in `rateLimiters`, and in the limiter's store. */
+  readonly name: string;
+  readonly limiter: StanRateLimiter;
+  readonly clock: Clock;
+  readonly problems: ProblemRegistry;
+  readonly warn: (text: string) => void;
+  readonly log: (text: string) => void;
+}
+
+const responseTimeoutMs = 5_000;
+const retryMs = 1_000;
+const minWaitMs = 5;
+
+/** A long window is polled at this interval, since an operator may reset the quota. */
+const maxWaitMs = 60_000;
+
+/** Without jitter, the instance nearest to the limiter's store would get every point. */
+const jitter = 0.05;
+
+/** Asks the limiter for a point. Rejects if it fails for another reason than its quota. */
+async function requestPoint(limiter: StanRateLimiter, name: string): Promise<number | undefined> {
+  try {
+    await limiter.consume(name);
+    return undefined;
+  } catch (rejection) {
+    const { msBeforeNext } = (rejection ?? {}) as { readonly msBeforeNext?: unknown };
+    if (typeof msBeforeNext !== 'number' || Number.isNaN(msBeforeNext)) throw rejection;
+    // rate-limiter-flexible reports -1 for a window that never ends.
+    const ms = msBeforeNext < 0 ? maxWaitMs : Math.min(Math.max(msBeforeNext, minWaitMs), maxWaitMs);
+    return Math.ceil(ms * (1 + jitter * Math.random()));
+  }
+}
