@@ -21,10 +21,9 @@ export type {
   HealthSubscription,
   LagHealth,
 } from './nest/health/lag-health.js';
-export type { HandlerLoad } from './nest/subscriptions/handler-subscription.js';
+export type { HandlerLoad, SubscriptionState } from './nest/subscriptions/handler-subscription.js';
 export type { SubscriptionInfo } from './nest/subscriptions/subscriptions.js';
 export type { PauseOptions } from './nest/subscriptions/pauses.js';
-export type { SubscriptionState } from './nest/subscriptions/pausable-subscription.js';
 export type { StanPause } from './core/delivery/pauses.js';
 
 // StanModule.forRoot()

@@ -22,6 +22,14 @@ export interface FailingEvent {
   readonly canDeadLetter: boolean;
   /** The start of the last error. */
   readonly error: string;
+  /** `Class.method`. Older releases send neither this nor the following fields. */
+  readonly handler?: string;
+  /** `hanging`: its handler has been running for three ack waits. */
+  readonly state?: 'failing' | 'hanging';
+  /** The time since its first failure in that instance, or since its handler started. */
+  readonly forMs?: number;
+  /** Whether the instance's health reports a stall because of it. */
+  readonly isStalled?: boolean;
 }
 
 /** Selects events of one subject by sequence. A query without it selects all events past their `maxDeliveries`. */

@@ -6,11 +6,15 @@ import type { Clock, ClockTimer } from './clock.js';
  */
 export class PeriodicTask {
   private timer: ClockTimer | undefined;
-  private isStarted = false;
+  private started = false;
   private current: { readonly sinceMs: number; readonly done: Promise<void> } | undefined;
 
   constructor(private readonly options: PeriodicTaskOptions) {
     options.signal?.addEventListener('abort', () => this.stop(), { once: true });
+  }
+
+  get isStarted(): boolean {
+    return this.started;
   }
 
   /** How long the current asynchronous run has taken, to detect one that hangs; 0 between runs. */
@@ -21,13 +25,13 @@ export class PeriodicTask {
   /** The first run follows after one interval. Does nothing if the task is already started. */
   start(): void {
     if (this.isStarted || this.options.signal?.aborted === true) return;
-    this.isStarted = true;
+    this.started = true;
     this.schedule();
   }
 
   /** Starts no further run until `start()`. A run may call it. */
   stop(): void {
-    this.isStarted = false;
+    this.started = false;
     this.cancelTimer();
   }
 

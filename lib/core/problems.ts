@@ -29,7 +29,7 @@ export class ProblemRegistry {
   get(key: ProblemKey): string | undefined {
     const problem = this.reported.get(key);
     if (problem === undefined) return undefined;
-    if (problem.untilMs >= this.clock.nowMs()) return problem.text;
+    if (problem.untilMs > this.clock.nowMs()) return problem.text;
     this.reported.delete(key);
     return undefined;
   }

@@ -8,10 +8,11 @@ import type { Clock } from '../core/clock.js';
 import type { Driver, StanStatus } from '../core/driver/driver.js';
 import { NotConnectedError, StanClosedError } from '../core/errors/connection.js';
 import type { ParkedStream } from '../core/event-store.js';
+import { getServerAddress } from '../core/observe/telemetry.js';
 import type { ResolvedConnectionOptions, StanDriverChoice } from '../core/options/connection.js';
 import { resolveServerOptions } from '../core/options/resolve-server.js';
 import type { ResolvedServerOptions, StanLagSource, StanServerOptions } from '../core/options/server-and-client.js';
-import { driverFor } from '../drivers/choose-driver.js';
+import { brokerNamesOf, driverFor } from '../drivers/choose-driver.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
 import { Diagnostics } from './diagnostics/diagnostics.js';
 import { receiveSameEvents } from './diagnostics/duplicate-server.js';
@@ -20,6 +21,7 @@ import type { StanServerEvents } from './events/event-hub.js';
 import { ServerEvents } from './events/server-events.js';
 import { HandlerRegistry } from './handlers/handler-registry.js';
 import { checkHandlers, countHandlers } from './handlers/handlers.js';
+import { HandlerRunner } from './handlers/run-handler.js';
 import type { ProcessingHooks } from './handlers/run-handler.js';
 import { SafeLogger } from './log/log.js';
 import { patchNest, serverHooksKey } from './patches/registration.js';
@@ -28,9 +30,8 @@ import { AppShutdown } from './shutdown/app-shutdown.js';
 import { STAN_TRANSPORT } from './stan-event-pattern.js';
 import type { HandlerLoad } from './subscriptions/handler-subscription.js';
 import type { PauseOptions } from './subscriptions/pauses.js';
-import { createSubscriptionsSetup } from './subscriptions/subscriptions-setup.js';
 import { Subscriptions } from './subscriptions/subscriptions.js';
-import type { SubscriptionInfo, SubscriptionsSetup } from './subscriptions/subscriptions.js';
+import type { SubscriptionInfo } from './subscriptions/subscriptions.js';
 
 /**
  * The Nest transport that receives events: one subscription per `@EventPattern` handler, and each event is acked when
@@ -55,7 +56,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   private readonly registry = new HandlerRegistry();
   private readonly serverEvents: ServerEvents;
   private readonly diagnostics: Diagnostics;
-  private readonly setup: Omit<SubscriptionsSetup, 'clock'>;
+  private readonly runner: HandlerRunner;
   private readonly nestStartHook = this.onProcessingStartHook;
   private clock = systemClock;
   private opened: Subscriptions | undefined;
@@ -71,7 +72,16 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     const findStalls = (): readonly string[] => this.opened?.findStalls() ?? [];
     this.serverEvents = new ServerEvents(this.options, () => this.logger, findStalls);
     this.diagnostics = new Diagnostics(this.options, (text) => this.serverEvents.log.warn(text));
-    this.setup = createSubscriptionsSetup(this.options, this.serverEvents, () => this.getProcessingHooks());
+    const { connection } = this.options;
+    this.runner = new HandlerRunner({
+      connection: {
+        clientId: connection.clientId,
+        ...brokerNamesOf(connection),
+        ...getServerAddress(connection.servers),
+      },
+      hooks: () => this.getProcessingHooks(),
+      onHookFailure: (what, error) => this.serverEvents.log.failed(what, error),
+    });
     patchNest();
   }
 
@@ -131,9 +141,9 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     this.diagnostics.beforeConnect(checked, this.transportId);
     await this.reopen();
 
-    const { clock } = this;
-    const driver = this.makeDriver(this.options.connection, clock);
-    const subscriptions = new Subscriptions(driver, { ...this.setup, clock });
+    const { clock, options, serverEvents: events } = this;
+    const driver = this.makeDriver(options.connection, clock);
+    const subscriptions = new Subscriptions({ driver, clock, options, events }, this.runner);
     this.opened = subscriptions;
     // Added after the listeners of the subscriptions, so that the app's listeners see their updated state.
     driver.on((event) => {
@@ -235,18 +245,18 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     if (this.publishOnly) return [];
     return [
       ...this.diagnostics.findProblems(this.transportId, this.registry.handlers.length > 0),
-      ...(this.opened?.problems() ?? []),
+      ...(this.opened?.problems.list() ?? []),
     ];
   }
 
   /** How many entities are missing a version, so that their later events are parked; 0 without an event store. */
   openGapCount(): number {
-    return this.opened?.openGapCount() ?? 0;
+    return this.opened?.gates?.openGapCount ?? 0;
   }
 
   /** The parked events of this server's services, by stream; empty without an event store. Rejects if the store does. */
   async parkedByStream(): Promise<readonly ParkedStream[]> {
-    return (await this.opened?.parkedByStream()) ?? [];
+    return (await this.opened?.gates?.parkedByStream()) ?? [];
   }
 
   /**

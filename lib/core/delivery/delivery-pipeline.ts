@@ -5,6 +5,7 @@ import { ignoreRejection } from '../errors/describe.js';
 import type { FailingEvent } from '../failing-events.js';
 import type { StartAt } from '../options/subscription.js';
 import { DecodedEvent } from '../payload/codec.js';
+import { PeriodicTask } from '../periodic-task.js';
 import { ArrivalTime } from './arrival-time.js';
 import type { DeadLetterRequest } from './dead-letter-requests.js';
 import { getMessageAttributes } from './delivery-event.js';
@@ -34,7 +35,7 @@ export class DeliveryPipeline {
   private readonly arrival: ArrivalTime;
   /** The last delivery of the current socket read whose handler finished synchronously. */
   private lastSyncDelivery: Delivery | undefined = undefined;
-  private isExtending = false;
+  private readonly extensions: PeriodicTask;
   private readonly setup: DeliveryPipelineSetup;
   /**
    * The subscription's async context. Each delivery runs in its own child, so `enterWith()` cannot leak between
@@ -70,6 +71,8 @@ export class DeliveryPipeline {
     this.outages = options.sparesOutages === true ? new OutageDetector(options, () => clock.nowMs()) : undefined;
     this.failureHandler = new FailureHandler(setup, this.failures, this.outages);
     this.ackedOnArrival = options.ackMode === 'onDelivery';
+    const intervalMs = options.ackWaitMs / extensionsPerAckWait;
+    this.extensions = new PeriodicTask({ clock, intervalMs, run: () => this.extendAll() });
   }
 
   runningCount(): number {
@@ -138,7 +141,7 @@ export class DeliveryPipeline {
     else if (this.scheduler.isOpen()) {
       const delivery = this.guard.admit(message);
       this.scheduler.enter(delivery, verdict.action === 'start' ? 0 : verdict.forMs);
-      if (message.extend !== undefined && !this.isExtending && !delivery.isSettled()) this.scheduleExtension();
+      if (message.extend !== undefined && !delivery.isSettled()) this.extensions.start();
     }
   }
 
@@ -180,19 +183,13 @@ export class DeliveryPipeline {
   }
 
   /**
-   * Periodically extends the ack wait of running and waiting events, if enabled. Waiting events are included because
+   * Extends the ack wait of running and waiting events. Waiting events are included because
    * the server could otherwise redeliver them to another process before they start.
    */
-  private scheduleExtension(): void {
-    const { clock, options } = this.setup;
-    this.isExtending = true;
-    const timer = clock.startTimer(options.ackWaitMs / extensionsPerAckWait, () => {
-      this.isExtending = false;
-      const open = this.guard.deliveries().filter((delivery) => !delivery.isSettled());
-      for (const delivery of open) void this.extend(delivery);
-      if (open.length > 0) this.scheduleExtension();
-    });
-    timer.unref();
+  private extendAll(): void {
+    const open = this.guard.deliveries().filter((delivery) => !delivery.isSettled());
+    for (const delivery of open) void this.extend(delivery);
+    if (open.length === 0) this.extensions.stop();
   }
 
   /** Once its ack wait is over, another member may have the event. */

@@ -1,4 +1,5 @@
 import { setImmediate } from '../clock.js';
+import { IdleSignal } from '../synchronization.js';
 import type { DeliveryPipelineSetup } from './delivery-event.js';
 import type { Delivery } from './delivery.js';
 import type { FailureMemory } from './failure-memory.js';
@@ -20,7 +21,7 @@ export class Scheduler {
   private isNextBurstScheduled = false;
   private isStarting = false;
   private state: 'open' | 'paused' | 'stopped' = 'open';
-  private idleWaiters: (() => void)[] = [];
+  private readonly idle = new IdleSignal(() => !this.isBusy());
 
   constructor(
     private readonly setup: SchedulerSetup,
@@ -109,10 +110,7 @@ export class Scheduler {
     this.burstLimit = Math.min(this.burstLimit, this.running + maxBurst);
     if (delivery.state === 'running') this.leave(delivery);
     this.startWaiting();
-    if (this.idleWaiters.length === 0 || this.isBusy()) return;
-    const waiters = this.idleWaiters;
-    this.idleWaiters = [];
-    for (const wake of waiters) wake();
+    this.idle.check();
   }
 
   /** A delivery was acked. */
@@ -178,7 +176,7 @@ export class Scheduler {
 
   /** Resolves when no handler runs. */
   async whenIdle(): Promise<void> {
-    while (this.isBusy()) await new Promise<void>((resolve) => this.idleWaiters.push(resolve));
+    while (this.isBusy()) await this.idle.wait();
   }
 
   private isBusy(): boolean {

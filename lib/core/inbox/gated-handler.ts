@@ -13,6 +13,7 @@ import type { EntityVersion, StanEventStore, VersionedEntity } from '../event-st
 import type { InboxOptions, ResolvedVersionOptions } from '../options/exactly-once.js';
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
 import { mergeHeaders } from '../payload/codec.js';
+import type { ProblemRegistry } from '../problems.js';
 
 /** A handler with the option `version` or `inbox`, whose events take effect exactly once. */
 export interface GatedHandler {
@@ -38,6 +39,7 @@ export interface GateSetup {
   readonly store: StanEventStore;
   readonly clientId: string;
   readonly clock: Clock;
+  readonly problems: ProblemRegistry;
   readonly classifier: FailureClassifier;
   readonly emit: (event: DeliveryEvent | CountingEvent) => void;
   readonly storeDeadLetter: (subject: string, deadLetter: DeadLetter) => Promise<void>;

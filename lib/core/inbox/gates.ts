@@ -17,8 +17,6 @@ export class Gates {
   private readonly gates = new Map<GatedHandler, VersionGate>();
   /** When each delivered event began to wait for its handler, in arrival order. */
   private readonly waiting = new Map<HandlerDelivery, number>();
-  private outage: { readonly reason: string; readonly overAtMs: number } | undefined;
-  private isStarted = false;
 
   constructor(
     private readonly setup: GateSetup,
@@ -28,6 +26,7 @@ export class Gates {
     this.early = new EarlyEvents(setup.clock);
     this.parked = new ParkedEvents(setup, handlers, onStoreFailure);
     this.sweeper = new ParkedSweeper(setup, this.parked, collectGapWarnMs(handlers), onStoreFailure);
+    setup.problems.watch(() => this.findProblem());
     for (const handler of handlers) {
       const { version } = handler.options;
       if (version === undefined) continue;
@@ -40,13 +39,11 @@ export class Gates {
     return this.sweeper.openGapCount;
   }
 
-  /** The health problem to report while the store is failing. */
-  get problem(): string | undefined {
-    const { outage } = this;
-    const isOver = outage === undefined || this.setup.clock.nowMs() >= outage.overAtMs;
-    const reason = isOver ? this.sweeper.problem : outage.reason;
-    if (reason === undefined) return this.lockedOut();
-    return `events are redelivered until the event store works: ${reason}`;
+  /** An outage that an event ran into is reported by `recordOutage()`, and takes precedence. */
+  private findProblem(): string | undefined {
+    if (this.setup.problems.get(this) !== undefined) return undefined;
+    const reason = this.sweeper.problem;
+    return reason === undefined ? this.lockedOut() : describeOutage(reason);
   }
 
   /** A hung instance keeps its transactions open, which locks the events that it was handling. */
@@ -106,8 +103,7 @@ export class Gates {
 
   /** Idempotent. */
   start(): void {
-    if (!this.isStarted) this.sweeper.start();
-    this.isStarted = true;
+    this.sweeper.start();
   }
 
   /** Starts nothing new: early events are parked at once, and no further parked event runs. */
@@ -119,14 +115,13 @@ export class Gates {
   }
 
   recordWrite(): void {
-    this.outage = undefined;
+    this.setup.problems.clear(this);
     this.sweeper.hasWritten();
   }
 
   recordOutage(reason: string, { options }: Pick<GatedHandler, 'options'>): void {
     // Expire the problem: another member may get the redelivery, and this one would never see the store recover.
-    const overAtMs = this.setup.clock.nowMs() + options.ackWaitMs * 2;
-    this.outage = { reason, overAtMs };
+    this.setup.problems.report(this, describeOutage(reason), options.ackWaitMs * 2);
   }
 
   private withWaitTracking(handler: GatedHandler): GatedHandler {
@@ -149,6 +144,10 @@ export class Gates {
 
 /** How long an event may wait for its handler to start before health reports it. Unit: milliseconds. */
 const lockedOutAfterMs = 120_000;
+
+function describeOutage(reason: string): string {
+  return `events are redelivered until the event store works: ${reason}`;
+}
 
 function collectGapWarnMs(handlers: readonly GatedHandler[]): Map<string, number> {
   const found = new Map<string, number>();

@@ -1,12 +1,12 @@
 import { describeError } from '../errors/describe.js';
 import type { ParkedGap } from '../event-store.js';
+import { PeriodicTask } from '../periodic-task.js';
 import type { GateSetup } from './gated-handler.js';
 import type { ParkedEvents } from './parked-events.js';
 
 /** Every `store.sweepMs`, dispatches parked events that are due, reports gaps that stay open, and prunes old ids. */
 export class ParkedSweeper {
-  private cancel: (() => void) | undefined;
-  private sweeping: Promise<void> | undefined;
+  private readonly sweeps: PeriodicTask;
   private stopped = false;
   private failing = false;
   /** Whether the current sweep has exceeded its timeout. */
@@ -32,6 +32,7 @@ export class ParkedSweeper {
     private readonly onFailure: (error: unknown) => void,
   ) {
     this.pauseMs = setup.store.sweepMs;
+    this.sweeps = new PeriodicTask({ clock: setup.clock, intervalMs: () => this.pauseMs, run: () => this.sweep() });
   }
 
   /** Gaps that were open for longer than their `gapWarnMs` at the last sweep. */
@@ -50,18 +51,15 @@ export class ParkedSweeper {
   }
 
   start(): void {
-    if (this.stopped) return;
-    this.cancel = this.setup.clock.after(this.pauseMs, () => {
-      this.sweeping = this.sweep().finally(() => this.start());
-    });
+    if (!this.stopped) this.sweeps.start();
   }
 
   /** Resolves when the current sweep has ended, or at once if the store is unresponsive. */
   async stop(): Promise<void> {
     this.stopped = true;
-    this.cancel?.();
+    this.sweeps.stop();
     if (this.isUnresponsive) return;
-    await this.sweeping;
+    await this.sweeps.whenIdle();
     await this.pruning;
   }
 

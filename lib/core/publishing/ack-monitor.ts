@@ -1,4 +1,5 @@
-import type { Clock, ClockTimer } from '../clock.js';
+import type { Clock } from '../clock.js';
+import { PeriodicTask } from '../periodic-task.js';
 import type { PublishEntry, PublishQueue } from './publish-queue.js';
 
 /** Silence is measured in ticks of a timer, so that publishes and acks need not read the clock. */
@@ -31,7 +32,7 @@ export interface AckMonitorSetup {
  * off.
  */
 export class AckMonitor {
-  private timer: ClockTimer | undefined;
+  private readonly ticks: PeriodicTask;
   private probing = false;
   /** The number of the first probe; all other attempts in flight are older. */
   private firstProbe = Infinity;
@@ -41,7 +42,10 @@ export class AckMonitor {
   /** The server rejected the last attempt, so it is reachable, and probes need no backoff. */
   private wasProbeRejected = false;
 
-  constructor(private readonly setup: AckMonitorSetup) {}
+  constructor(private readonly setup: AckMonitorSetup) {
+    const intervalMs = Math.max(1, Math.ceil(setup.ackTimeoutMs / ticksPerTimeout));
+    this.ticks = new PeriodicTask({ clock: setup.clock, intervalMs, run: () => this.onTick() });
+  }
 
   /** True while only probes may be sent. */
   get isProbing(): boolean {
@@ -55,7 +59,7 @@ export class AckMonitor {
 
   /** Call it after an attempt. */
   watch(): void {
-    if (this.timer === undefined) this.startTimer();
+    this.ticks.start();
   }
 
   /** Call it after a transient rejection: probes after one tick, then once per timeout. */
@@ -99,24 +103,15 @@ export class AckMonitor {
   }
 
   stop(): void {
-    this.timer?.cancel();
-    this.timer = undefined;
-  }
-
-  private startTimer(): void {
-    const tickMs = Math.max(1, Math.ceil(this.setup.ackTimeoutMs / ticksPerTimeout));
-    this.timer = this.setup.clock.startTimer(tickMs, () => this.onTick());
-    // PublishDeadlines keeps the process alive while anything is pending.
-    this.timer.unref();
+    this.ticks.stop();
   }
 
   private onTick(): void {
-    this.timer = undefined;
     if (this.setup.queue.sentCount === 0) {
+      this.ticks.stop();
       this.reset();
       return;
     }
-    this.startTimer();
     this.countQuiet();
     if (this.quietTicks < this.allowedTicks) return;
     if (this.quietTicks >= this.allowedTicks * silentServerFactor || this.setup.isSuspicious()) this.probe();

@@ -133,7 +133,7 @@ export class JetStreamDriver implements Driver {
       connection: () => this.connection,
       onLookup: (subject, problem) => {
         const key = `events for ${subject}`;
-        if (problem === undefined) this.reconnector.clearProblem(key);
+        if (problem === undefined) this.reconnector.problems.clear(key);
         else this.reconnector.report(key, problem, transientProblemMs);
       },
     });
@@ -163,7 +163,7 @@ export class JetStreamDriver implements Driver {
   }
 
   problems(): readonly string[] {
-    return this.reconnector.problems();
+    return this.reconnector.problems.list();
   }
 
   on(listener: DriverEventListener): () => void {
@@ -209,7 +209,7 @@ export class JetStreamDriver implements Driver {
       streams: this.streams,
       consumersByStream: this.consumersByStream,
       formerSubjects: this.formerSubjects,
-      problems: this.reconnector,
+      reconnector: this.reconnector,
       clientId: this.options.clientId,
       inboxPrefix: this.inboxPrefix,
       extendAckWait: this.jetstream.extendAckWait,
@@ -383,7 +383,7 @@ export class JetStreamDriver implements Driver {
     this.cancelGiveUp();
     this.isUp = true;
     this.reconnectDelay.connectionRestored();
-    this.reconnector.clearProblem('login');
+    this.reconnector.problems.clear('login');
     this.wire?.transportRestored();
     this.streams.forgetAll();
     this.later.onConnected();

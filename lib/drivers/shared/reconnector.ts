@@ -9,6 +9,7 @@ import { NotConnectedError } from '../../core/errors/connection.js';
 import { StanClosedError } from '../../core/errors/connection.js';
 import type { StanError } from '../../core/errors/base.js';
 import type { ResolvedReconnectOptions } from '../../core/options/connection.js';
+import { ProblemRegistry } from '../../core/problems.js';
 
 export interface ReconnectorHost {
   /** Whether requests can be sent now. */
@@ -21,11 +22,6 @@ export interface ReconnectorHost {
 export interface DriverDependencies {
   readonly random?: (() => number) | undefined;
   readonly clock?: Clock | undefined;
-}
-
-interface Problem {
-  readonly text: string;
-  readonly untilMs: number;
 }
 
 export interface FailedAttempt {
@@ -52,6 +48,8 @@ export interface Attempts {
  */
 export class Reconnector {
   readonly clock: Clock;
+  /** See `Driver.problems`. */
+  readonly problems: ProblemRegistry;
   private readonly random: () => number;
   private readonly events = new DriverEvents();
   private readonly stopping = new AbortController();
@@ -59,7 +57,6 @@ export class Reconnector {
   private connecting: Promise<void> | undefined;
   private closing: Promise<void> | undefined;
   private givenUpWith: StanError | undefined;
-  private readonly known = new Map<string | object, Problem>();
   /** Called once requests can be sent, or never will be. */
   private waiters: (() => void)[] = [];
 
@@ -70,6 +67,7 @@ export class Reconnector {
   ) {
     this.random = random;
     this.clock = clock;
+    this.problems = new ProblemRegistry(clock);
     // Hundreds of subscriptions may back off at once, each with a listener on this signal.
     setMaxListeners(0, this.stopping.signal);
   }
@@ -97,31 +95,9 @@ export class Reconnector {
     this.events.emit({ type: 'status', status });
   }
 
-  /**
-   * Records a problem that keeps events from being handled or stored, and emits a warning the first time. `problems()`
-   * lists it until it is cleared, or has not been reported again for `lastsMs`. `key` identifies the problem: a name,
-   * or the affected object.
-   */
+  /** Like `ProblemRegistry.report()`, and emits a warning if the problem is new. */
   report(key: string | object, error: StanError, lastsMs = Infinity): void {
-    if (this.recordProblem(key, error, lastsMs)) this.emit({ type: 'warning', error });
-  }
-
-  /** Records a problem without a warning. Returns false if it was already known. */
-  recordProblem(key: string | object, { message: text }: Pick<StanError, 'message'>, lastsMs = Infinity): boolean {
-    const nowMs = this.clock.nowMs();
-    const before = this.known.get(key);
-    this.known.set(key, { text, untilMs: nowMs + lastsMs });
-    return before?.text !== text || before.untilMs < nowMs;
-  }
-
-  clearProblem(key: string | object): void {
-    this.known.delete(key);
-  }
-
-  /** See `Driver.problems`. */
-  problems(): readonly string[] {
-    const nowMs = this.clock.nowMs();
-    return [...this.known.values()].filter(({ untilMs }) => untilMs >= nowMs).map(({ text }) => text);
+    if (this.problems.report(key, error.message, lastsMs)) this.emit({ type: 'warning', error });
   }
 
   /**
@@ -135,13 +111,13 @@ export class Reconnector {
     tries: Pick<Attempts, 'isFinal' | 'limitMs'>,
   ): Promise<void> {
     const onFailed: Attempts['onFailed'] = (failed) => {
-      this.recordProblem(subscription, failed.error);
+      this.problems.report(subscription, failed.error.message);
       this.emit({ type: 'subscribeAttemptFailed', subject, ...failed });
     };
     try {
       await this.repeat(attachOnce, { action: 'subscribe', ...tries, onFailed });
     } finally {
-      this.clearProblem(subscription);
+      this.problems.clear(subscription);
     }
   }
 

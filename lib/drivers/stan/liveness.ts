@@ -1,7 +1,8 @@
 import { systemClock } from '../../core/clock.js';
-import type { Clock, ClockTimer } from '../../core/clock.js';
+import type { Clock } from '../../core/clock.js';
 import { SessionLostError } from '../../core/errors/connection.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
+import { PeriodicTask } from '../../core/periodic-task.js';
 import type { NatsConnection } from './vendor-internals.js';
 
 export interface TransportMonitorListener {
@@ -114,7 +115,7 @@ const pingTimeoutMs = 1_000;
  * immediately after a timeout.
  */
 export class PingMonitor {
-  private timer: ClockTimer | undefined;
+  private readonly pings: PeriodicTask;
   /** Replies from an earlier epoch are ignored. */
   private epoch = 0;
   private isPingInFlight = false;
@@ -126,17 +127,18 @@ export class PingMonitor {
     private readonly intervalMs: number,
     private readonly listener: PingMonitorListener,
     private readonly clock: Clock = systemClock,
-  ) {}
+  ) {
+    this.pings = new PeriodicTask({ clock, intervalMs, run: () => this.ping() });
+  }
 
   /** Starts or restarts, and resets the count of missed pings. */
   start(): void {
     this.stop();
-    this.scheduleNextPing();
+    this.pings.start();
   }
 
   stop(): void {
-    this.timer?.cancel();
-    this.timer = undefined;
+    this.pings.stop();
     this.epoch += 1;
     this.isPingInFlight = false;
     this.missCount = 0;
@@ -145,7 +147,7 @@ export class PingMonitor {
   /** Pings now, unless it is stopped or a ping is in flight. */
   ping(): void {
     // A request on a closed connection would throw, possibly in a timer.
-    if (this.timer === undefined || this.isPingInFlight || this.target.nats.closed) return;
+    if (!this.pings.isStarted || this.isPingInFlight || this.target.nats.closed) return;
     this.isPingInFlight = true;
     const { nats, subject, body } = this.target;
     const { epoch } = this;
@@ -156,14 +158,6 @@ export class PingMonitor {
       if (reply instanceof Error) this.handleTimeout(sentAt);
       else this.handleReply(reply);
     });
-  }
-
-  private scheduleNextPing(): void {
-    this.timer = this.clock.startTimer(this.intervalMs, () => {
-      this.scheduleNextPing();
-      this.ping();
-    });
-    this.timer.unref();
   }
 
   private handleTimeout(sentAt: number): void {

@@ -110,7 +110,7 @@ export class StanDriver implements Driver {
   }
 
   problems(): readonly string[] {
-    return this.reconnector.problems();
+    return this.reconnector.problems.list();
   }
 
   on(listener: DriverEventListener): () => void {
@@ -274,7 +274,7 @@ export class StanDriver implements Driver {
 
   private transportRestored(session: StanSession, isOtherServer: boolean): void {
     if (session !== this.session) return;
-    this.reconnector.clearProblem('login');
+    this.reconnector.problems.clear('login');
     this.reconnector.emit({ type: 'transportRestored' });
     this.reconnector.wakeWaiters();
     if (isOtherServer) void this.renewSubscriptions(session);
@@ -320,7 +320,7 @@ export class StanDriver implements Driver {
         ({ attempt }) => (attempts = attempt + 1),
       );
       const downMs = Math.round(this.reconnector.clock.nowMs() - startedAt);
-      this.reconnector.clearProblem('login');
+      this.reconnector.problems.clear('login');
       this.reconnector.emit({ type: 'sessionRestored', downMs, attempts, serverChanged });
       await this.subscriptions.attachAll(session);
       this.reportIfConnected();

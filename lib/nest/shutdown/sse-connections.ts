@@ -1,6 +1,7 @@
 import type { Server, ServerResponse } from 'node:http';
 
 import { systemClock } from '../../core/clock.js';
+import { PeriodicTask } from '../../core/periodic-task.js';
 
 /**
  * Ends the Server-Sent Events connections of an HTTP server at shutdown. Nest waits for every open response, and these
@@ -8,7 +9,12 @@ import { systemClock } from '../../core/clock.js';
  */
 export class SseConnections {
   private readonly responses = new Set<ServerResponse>();
-  private isClosing = false;
+  private readonly sweeps = new PeriodicTask({
+    clock: systemClock,
+    intervalMs: sweepIntervalMs,
+    run: () => this.sweep(),
+  });
+  private sweepCount = 0;
 
   constructor(
     private readonly http: Server,
@@ -22,22 +28,18 @@ export class SseConnections {
 
   /** Polls until the HTTP server has closed, since a request may start its stream only now. */
   close(): void {
-    if (this.isClosing) return;
-    this.isClosing = true;
-    this.sweepLater(1);
+    this.sweeps.start();
   }
 
-  private sweepLater(count: number): void {
-    const timer = systemClock.startTimer(sweepIntervalMs, () => {
-      for (const response of this.responses) if (isEventStream(response)) response.destroy();
-      if (count === sweepsUntilWarning && this.responses.size > 0)
-        this.warn(
-          `stopping: waiting for ${this.responses.size} open HTTP requests; to end them at shutdown, create the app with ` +
-            'forceCloseConnections: true',
-        );
-      if (this.http.listening || this.responses.size > 0) this.sweepLater(count + 1);
-    });
-    timer.unref();
+  private sweep(): void {
+    for (const response of this.responses) if (isEventStream(response)) response.destroy();
+    this.sweepCount += 1;
+    if (this.sweepCount === sweepsUntilWarning && this.responses.size > 0)
+      this.warn(
+        `stopping: waiting for ${this.responses.size} open HTTP requests; to end them at shutdown, create the app with ` +
+          'forceCloseConnections: true',
+      );
+    if (!this.http.listening && this.responses.size === 0) this.sweeps.stop();
   }
 }
 

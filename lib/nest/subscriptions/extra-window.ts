@@ -1,5 +1,7 @@
-import type { Clock, ClockTimer } from '../../core/clock.js';
+import type { Clock } from '../../core/clock.js';
 import type { Driver, DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
+import { PeriodicTask } from '../../core/periodic-task.js';
+import { Mutex } from '../../core/synchronization.js';
 
 /** The largest window, as a multiple of `maxInFlight`. */
 const maxFactor = 16;
@@ -12,16 +14,21 @@ export class ExtraWindow {
   private readonly extra: DriverSubscription[] = [];
   private factor = 1;
   private widenedAtMs = -Infinity;
-  private change: Promise<void> = Promise.resolve();
-  private timer: ClockTimer | undefined;
+  private readonly changes = new Mutex();
+  private readonly recoveryCheck: PeriodicTask;
 
   constructor(
     private readonly host: { readonly driver: Pick<Driver, 'subscribe'>; readonly clock: Clock },
     private readonly request: DriverSubscriptionRequest,
     private readonly accept: (message: DriverMessage) => void,
     /** Whether failed events are still waiting for redelivery. */
-    private readonly hasFailures: () => boolean,
-  ) {}
+    hasFailures: () => boolean,
+  ) {
+    const run = (): void => {
+      if (!hasFailures()) void this.close();
+    };
+    this.recoveryCheck = new PeriodicTask({ clock: host.clock, intervalMs: request.ackWaitMs, run });
+  }
 
   /** How many unacked events the server currently allows. */
   get size(): number {
@@ -38,34 +45,23 @@ export class ExtraWindow {
     this.widenedAtMs = this.host.clock.nowMs();
     const maxInFlight = this.size;
     this.factor *= 2;
-    this.change = this.change.then(async () => {
+    void this.changes.run(async () => {
       try {
         this.extra.push(await this.host.driver.subscribe({ ...this.request, maxInFlight }, this.accept));
       } catch {
         // The server rejected another member, so the window stays as it is.
       }
     });
-    this.closeWhenNothingFails();
+    this.recoveryCheck.start();
   }
 
   /** Returns to `maxInFlight`. The server redelivers the unacked events of the extra members. */
   close(): Promise<void> {
-    this.timer?.cancel();
-    this.timer = undefined;
+    this.recoveryCheck.stop();
     this.factor = 1;
     this.widenedAtMs = -Infinity;
-    this.change = this.change.then(async () => {
-      await Promise.all(this.extra.splice(0).map((one) => one.close()));
+    return this.changes.run(async () => {
+      await Promise.all(this.extra.splice(0).map((member) => member.close()));
     });
-    return this.change;
-  }
-
-  private closeWhenNothingFails(): void {
-    this.timer?.cancel();
-    this.timer = this.host.clock.startTimer(this.request.ackWaitMs, () => {
-      if (this.hasFailures()) this.closeWhenNothingFails();
-      else void this.close();
-    });
-    this.timer.unref();
   }
 }

@@ -1,28 +1,63 @@
 import { systemClock } from '../../core/clock.js';
 import type { Clock } from '../../core/clock.js';
-import type { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
-import type { LossInfo } from '../../core/delivery/lost-events.js';
-import type { Driver, DriverMessage, DriverSubscriptionRequest } from '../../core/driver/driver.js';
+import type { DeliveryPipelineSetup } from '../../core/delivery/delivery-event.js';
+import { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
+import type { Driver, DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
-import type { Subscribed } from '../handlers/handler-pipelines.js';
+import type { ResolvedSubscriptionOptions } from '../../core/options/subscription.js';
+import { Mutex } from '../../core/synchronization.js';
 import { findOldEvents } from '../diagnostics/old-events.js';
-import { PausableSubscription } from './pausable-subscription.js';
+import type { ServerEvents } from '../events/server-events.js';
+import { ExtraWindow } from './extra-window.js';
 
-/** The subscription of a handler or a replay inbox, and its load. */
-export class HandlerSubscription extends PausableSubscription {
+/**
+ * The pipeline of a handler or a replay inbox, and the subscription that feeds it. A pause lets running handlers finish
+ * and ack, then closes the subscription; it later resumes where it stopped. The server keeps the position of a durable,
+ * and the pipeline any other.
+ */
+export class HandlerSubscription {
   readonly subject: string;
+  readonly pipeline: DeliveryPipeline;
+  private readonly request: DriverSubscriptionRequest;
+  private readonly extraWindow: ExtraWindow;
+  private readonly changes = new Mutex();
+  private lastChange: Promise<void> = Promise.resolve();
+  private open: DriverSubscription | undefined;
+  private hasBeenOpen = false;
+  /** The target state; undefined before the first call of `setPaused()`. */
+  private isPaused: boolean | undefined;
+  private isEnding = false;
+  private failure: unknown;
+  /** When it was created, until the first event arrives. Unit: milliseconds since 1970. */
+  private idleSince: number | undefined = Date.now();
 
   constructor(
     private readonly subscribed: Subscribed,
-    pipeline: DeliveryPipeline,
-    private readonly host: SubscriptionHost,
+    setup: DeliveryPipelineSetup,
+    private readonly context: ServerContext,
   ) {
-    super(host, createRequest(subscribed, pipeline, host), pipeline, createOldEventsCheck(subscribed, host));
+    const pipeline = new DeliveryPipeline(setup);
     this.subject = subscribed.subject;
+    this.pipeline = pipeline;
+    this.request = this.createRequest();
+    this.extraWindow = new ExtraWindow(context, this.request, this.accept, () => pipeline.isStalled(1));
     const { sparesOutages, queueGroup, singleActive, maxInFlight } = subscribed.options;
     // Only a queue group can take extra members, and a wider window would break the order of `maxInFlight: 1`.
     if (sparesOutages === true && queueGroup !== undefined && singleActive !== true && maxInFlight > 1)
       pipeline.onFailures(() => this.widen());
+  }
+
+  get state(): SubscriptionState {
+    const { open, pipeline } = this;
+    if (this.isPaused === true || this.failure !== undefined) return open === undefined ? 'paused' : 'pausing';
+    if (open?.isPausedOnServer !== true) return 'running';
+    // Events that arrived before the pause are still handled.
+    return pipeline.runningCount() + pipeline.waitingCount() > 0 ? 'pausing' : 'paused';
+  }
+
+  /** The error with which resubscribing after a pause failed, if it did. */
+  get resumeError(): unknown {
+    return this.failure;
   }
 
   load(): HandlerLoad {
@@ -34,13 +69,32 @@ export class HandlerSubscription extends PausableSubscription {
       handler: name,
       queueGroup,
       durableName,
-      clientId: getClientId(this.subscribed, this.host),
+      clientId: this.getClientId(),
       concurrency,
       // Replayed events are counted in the load of their handlers.
       running: isReplay ? 0 : pipeline.runningCount(),
       waiting: pipeline.waitingCount(),
       lanes: pipeline.laneCount(),
     };
+  }
+
+  /**
+   * Subscribes or pauses. Resolves once the state is reached; changes are applied in order. Rejects if the server rejects
+   * the subscription, and the next call retries.
+   */
+  setPaused(isPaused: boolean): Promise<void> {
+    if (isPaused !== this.isPaused || this.failure !== undefined) {
+      this.isPaused = isPaused;
+      this.lastChange = this.changes.run(() => (isPaused ? this.unsubscribe() : this.subscribe()));
+    }
+    return this.lastChange;
+  }
+
+  /** Permanently stops starting handlers. Resolves once none is running. */
+  stop(): Promise<void> {
+    this.isEnding = true;
+    this.pipeline.stop();
+    return this.pipeline.whenIdle();
   }
 
   /** Describes why failed events keep it from receiving new ones; `undefined` if they do not. */
@@ -51,22 +105,107 @@ export class HandlerSubscription extends PausableSubscription {
         `every event of "${subject}" fails in ${name}: they stay on the server until one succeeds; check the dependencies of the ` +
         'handler, such as its database'
       );
-    if (!this.isStalled()) return undefined;
+    if (!this.pipeline.isStalled(this.extraWindow.size)) return undefined;
     return (
       `"${subject}" gets no new events in ${name}: ${options.maxInFlight} failed events await redelivery, as many as ` +
       'maxInFlight allows; fix the handler, or set deadLetter, and maxDeliveries for transient errors'
     );
   }
+
+  private readonly accept = (message: DriverMessage): void => {
+    if (this.idleSince !== undefined) this.warnOfOldEvents(message, this.idleSince);
+    this.pipeline.accept(message);
+  };
+
+  private async subscribe(): Promise<void> {
+    if (this.isPaused === true || this.isEnding || this.open !== undefined) return;
+    this.failure = undefined;
+    const startAt = this.hasBeenOpen ? this.pipeline.resumeAt(false) : this.request.startAt;
+    this.pipeline.resume();
+    try {
+      this.open = await this.context.driver.subscribe({ ...this.request, startAt }, this.accept);
+    } catch (error) {
+      this.failure = error;
+      throw error;
+    }
+    this.hasBeenOpen = true;
+  }
+
+  private async unsubscribe(): Promise<void> {
+    this.failure = undefined;
+    this.pipeline.pause();
+    await this.pipeline.whenIdle();
+    await this.extraWindow.close();
+    await this.open?.close();
+    this.open = undefined;
+  }
+
+  /** Makes the server send untried events although the window is full of failed ones. */
+  private widen(): void {
+    if (this.open === undefined || this.isPaused === true || this.isEnding) return;
+    if (this.extraWindow.mayWiden() && this.pipeline.isStalled(this.extraWindow.size)) this.extraWindow.widen();
+  }
+
+  private createRequest(): DriverSubscriptionRequest {
+    const { pipeline, subject } = this;
+    const { queueGroup, durableName, startAt, ackWaitMs, maxInFlight, ackMode, singleActive } = this.subscribed.options;
+    return {
+      subject,
+      queueGroup,
+      durableName,
+      startAt,
+      ackWaitMs,
+      maxInFlight,
+      manualAck: ackMode !== 'onDelivery',
+      ...(singleActive === true && { singleActive, onPinLost: () => pipeline.releaseWaiting() }),
+      resumeAt: (serverChanged) => pipeline.resumeAt(serverChanged),
+      onLost: (loss) =>
+        this.context.events.onLoss({ subject, queueGroup, durableName, clientId: this.getClientId(), ...loss }),
+    };
+  }
+
+  private getClientId(): string | undefined {
+    return this.subscribed.options.queueGroup === undefined ? this.context.options.connection.clientId : undefined;
+  }
+
+  /**
+   * With `StanModule.forRoot()` a new durable starts at the first event, which surprises a team that has only renamed its
+   * service.
+   */
+  private warnOfOldEvents(first: DriverMessage, since: number): void {
+    this.idleSince = undefined;
+    const { driver, clock, options, events } = this.context;
+    const { service } = options;
+    const { startAt, durableName } = this.subscribed.options;
+    if (service === undefined || startAt !== 'first' || durableName === undefined) return;
+    // A test's clock may be stopped, which makes its events seem older than they are.
+    if (clock !== systemClock) return;
+    findOldEvents(driver, { subject: this.subject, service, since }, first).then(
+      (text) => text !== undefined && events.log.warn(text),
+      // The connection is down or closing, and the warning is optional.
+      () => undefined,
+    );
+  }
 }
 
-/** The dependencies of a subscription. */
-export interface SubscriptionHost {
+/** A handler or a replay inbox. */
+export interface Subscribed {
+  readonly subject: string;
+  /** The name in events and dead letters. */
+  readonly name: string;
+  readonly service: string;
+  readonly options: ResolvedSubscriptionOptions;
+  /** True for a replay inbox, which only forwards dead letters to handlers. */
+  readonly isReplay?: boolean;
+}
+
+/** What the subscriptions of a server share. */
+export interface ServerContext {
   readonly driver: Driver;
+  /** For ack waits and retries. */
   readonly clock: Clock;
   readonly options: ResolvedServerOptions;
-  /** The broker reported events that the subscription has missed. */
-  readonly onLost: (loss: LossInfo) => void;
-  readonly warn: (text: string) => void;
+  readonly events: ServerEvents;
 }
 
 /**
@@ -91,49 +230,8 @@ export interface HandlerLoad {
   readonly lanes: number;
 }
 
-function createRequest(
-  subscribed: Subscribed,
-  pipeline: DeliveryPipeline,
-  host: SubscriptionHost,
-): DriverSubscriptionRequest {
-  const { subject, options } = subscribed;
-  const { queueGroup, durableName, startAt, ackWaitMs, maxInFlight, ackMode } = options;
-  return {
-    subject,
-    queueGroup,
-    durableName,
-    startAt,
-    ackWaitMs,
-    maxInFlight,
-    manualAck: ackMode !== 'onDelivery',
-    ...(options.singleActive === true && { singleActive: true, onPinLost: () => pipeline.releaseWaiting() }),
-    resumeAt: (serverChanged) => pipeline.resumeAt(serverChanged),
-    onLost: (loss) =>
-      host.onLost({ subject, queueGroup, durableName, clientId: getClientId(subscribed, host), ...loss }),
-  };
-}
-
-function getClientId({ options }: Subscribed, host: SubscriptionHost): string | undefined {
-  return options.queueGroup === undefined ? host.options.connection.clientId : undefined;
-}
-
 /**
- * With `StanModule.forRoot()` a new durable starts at the first event, which surprises a team that has only renamed its
- * service.
+ * `pausing`: handlers that had started are still running.
+ * @publicApi
  */
-function createOldEventsCheck(
-  { subject, options: { startAt, durableName } }: Subscribed,
-  { driver, clock, options: { service }, warn }: SubscriptionHost,
-): ((message: DriverMessage) => void) | undefined {
-  if (service === undefined || startAt !== 'first' || durableName === undefined) return undefined;
-  // A test's clock may be stopped, which makes its events seem older than they are.
-  if (clock !== systemClock) return undefined;
-  const since = Date.now();
-  return (message) => {
-    findOldEvents(driver, { subject, service, since }, message).then(
-      (text) => text !== undefined && warn(text),
-      // The connection is down or closing, and the warning is optional.
-      () => undefined,
-    );
-  };
-}
+export type SubscriptionState = 'running' | 'pausing' | 'paused';

@@ -1,9 +1,12 @@
+import { setMaxListeners } from 'node:events';
+
 import { systemClock } from '../../core/clock.js';
-import type { ClockTimer } from '../../core/clock.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { SubscribeFailedError } from '../../core/errors/connection.js';
 import { PublishRefusedError } from '../../core/errors/publish.js';
 import { isError } from '../../core/errors/describe.js';
+import { PeriodicTask } from '../../core/periodic-task.js';
+import type { ProblemRegistry } from '../../core/problems.js';
 
 const retryIntervalMs = 60_000;
 
@@ -12,13 +15,14 @@ const retryIntervalMs = 60_000;
  * for example at its channel limit, the service runs without it, health reports what is missing, and it is retried.
  */
 export class OptionalChannels {
-  private readonly rejected = new Map<string, string>();
-  private readonly timers = new Map<string, ClockTimer>();
-  private isClosed = false;
+  private readonly closed = new AbortController();
 
-  /** One sentence for each missing channel. */
-  get problems(): readonly string[] {
-    return [...this.rejected.values()];
+  constructor(
+    private readonly problems: ProblemRegistry,
+    private readonly warn: (text: string) => void,
+  ) {
+    // There is a channel, and so a listener, for each service and dead-letter subject.
+    setMaxListeners(0, this.closed.signal);
   }
 
   /** Creates the channels of the handlers first, so that optional channels do not use up the server's limit. */
@@ -38,30 +42,31 @@ export class OptionalChannels {
    * Resolves even if the server rejects the channel; rejects for any other error.
    * @param without - what does not work without the channel
    */
-  async open(subject: string, without: string, open: () => Promise<void>): Promise<void> {
-    try {
-      await open();
-      this.rejected.delete(subject);
-    } catch (error) {
-      if (!isRejection(error)) throw error;
-      this.rejected.set(subject, `${without}: ${error.message}`);
-      this.openLater(subject, without, open);
-    }
+  async open(without: string, open: () => Promise<void>): Promise<void> {
+    const retry = new PeriodicTask({
+      clock: systemClock,
+      intervalMs: retryIntervalMs,
+      signal: this.closed.signal,
+      // Any other error means that the connection is down, so that is retried too.
+      run: () => attempt(),
+    });
+    const attempt = async (): Promise<void> => {
+      try {
+        await open();
+        this.problems.clear(retry);
+        retry.stop();
+      } catch (error) {
+        if (!isRejection(error)) throw error;
+        const problem = `${without}: ${error.message}`;
+        if (this.problems.report(retry, problem)) this.warn(problem);
+        retry.start();
+      }
+    };
+    await attempt();
   }
 
   close(): void {
-    this.isClosed = true;
-    for (const timer of this.timers.values()) timer.cancel();
-  }
-
-  private openLater(subject: string, without: string, open: () => Promise<void>): void {
-    if (this.isClosed) return;
-    const timer = systemClock.startTimer(retryIntervalMs, () => {
-      // Any other error means that the connection is down, so that is retried too.
-      this.open(subject, without, open).catch(() => this.openLater(subject, without, open));
-    });
-    timer.unref();
-    this.timers.set(subject, timer);
+    this.closed.abort();
   }
 }
 

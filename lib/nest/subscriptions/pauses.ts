@@ -26,11 +26,6 @@ export class Pauses {
     await this.control?.open((paused) => this.updateInBackground(paused));
   }
 
-  /** Why this instance ignores the stored pauses; `undefined` if it applies them. */
-  get problem(): string | undefined {
-    return this.control?.problem;
-  }
-
   get active(): readonly StanPause[] {
     return activePauses(this.list);
   }

@@ -1,54 +1,82 @@
-import { isDoneWithin, systemClock } from '../../core/clock.js';
-import { DeadLetterPublisher } from '../../core/delivery/dead-letter.js';
-import { DeadLetterRequests } from '../../core/delivery/dead-letter-requests.js';
 import { getServiceName } from '../../core/channel-info.js';
+import { isDoneWithin, systemClock } from '../../core/clock.js';
+import { DeadLetterPublisher, unwrapFailedReplay } from '../../core/delivery/dead-letter.js';
+import type { DeadLetter } from '../../core/delivery/dead-letter.js';
+import { DeadLetterRequests } from '../../core/delivery/dead-letter-requests.js';
+import type { DeliveryEvent, DeliveryPipelineSetup } from '../../core/delivery/delivery-event.js';
 import type { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
-import type { LossInfo } from '../../core/delivery/lost-events.js';
 import type { StanPause } from '../../core/delivery/pauses.js';
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 import { DrainTimeoutError, StanClosedError } from '../../core/errors/connection.js';
 import { describeError } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { resumeCommand } from '../../core/errors/shell-command.js';
-import type { ParkedStream } from '../../core/event-store.js';
+import type { StanEventStore } from '../../core/event-store.js';
 import { serveFailingEvents } from '../../core/failing-events.js';
-import { getControlSubject } from '../../core/options/service.js';
+import { BatchInbox } from '../../core/inbox/batch-inbox.js';
+import type { CountingEvent, Gate, GatedHandler } from '../../core/inbox/gated-handler.js';
+import { Gates } from '../../core/inbox/gates.js';
+import { HandleObserver } from '../../core/observe/handle-observer.js';
+import { GuardedTelemetry, isDeliveryObserved, parseTraceId } from '../../core/observe/telemetry.js';
+import { getControlSubject, getDeadLetterSubject } from '../../core/options/service.js';
+import { covers, isPattern } from '../../core/options/subject-patterns.js';
+import { createDecoder } from '../../core/payload/codec.js';
+import { ProblemRegistry } from '../../core/problems.js';
+import { BatchScopes } from '../handlers/batch-scopes.js';
+import { exceptionClassifier } from '../handlers/exceptions.js';
+import { countHandlers, createDecode, requireStore } from '../handlers/handlers.js';
+import type { CheckedHandlers, SubscribableHandler } from '../handlers/handlers.js';
+import { ReplayInbox, toReplayGroups } from '../handlers/replay-inbox.js';
+import type { HandlerRunner, ObservedHandler } from '../handlers/run-handler.js';
+import { forcedCloseTimeoutMs, recordServerStop } from '../shutdown/drain-budget.js';
 import { ControlChannel } from './control-channel.js';
-import { DeadLetterSubjects } from './dead-letter-subjects.js';
-import { HandlerPipelines } from '../handlers/handler-pipelines.js';
-import type { PipelinesSetup, Subscribed } from '../handlers/handler-pipelines.js';
-import { countHandlers } from '../handlers/handlers.js';
-import type { CheckedHandlers } from '../handlers/handlers.js';
 import { HandlerSubscription } from './handler-subscription.js';
-import type { HandlerLoad } from './handler-subscription.js';
+import type { HandlerLoad, ServerContext, Subscribed, SubscriptionState } from './handler-subscription.js';
 import { OptionalChannels } from './optional-channels.js';
-import type { SubscriptionState } from './pausable-subscription.js';
 import { Pauses } from './pauses.js';
 import type { PauseOptions } from './pauses.js';
-import { forcedCloseTimeoutMs, recordServerStop } from '../shutdown/drain-budget.js';
 
-/** The subscriptions of a server's handlers over one connection, from `listen()` to `close()`. */
+/**
+ * Connects a server's handlers to one driver, from `listen()` to `close()`: it creates a subscription for each handler and
+ * each replay inbox, pauses them, and drains them.
+ */
 export class Subscriptions {
-  private readonly publisher: DeadLetterPublisher;
-  private readonly deadLetters: DeadLetterSubjects;
-  private readonly deadLetterRequests = new DeadLetterRequests();
+  readonly driver: Driver;
+  readonly problems: ProblemRegistry;
+  /** Set once a handler or one of its batches needs the event store. */
+  gates: Gates | undefined;
+  private readonly handlers = new Map<SubscribableHandler, HandlerSubscription>();
+  /** Includes the replay inboxes, but no subscription that the server rejected at the start. */
   private readonly open: HandlerSubscription[] = [];
+  private wildcardHandlers: readonly SubscribableHandler[] = [];
+  private readonly telemetry: GuardedTelemetry | undefined;
+  private readonly publisher: DeadLetterPublisher;
+  private readonly deadLetterRequests = new DeadLetterRequests();
   private readonly pauses: Pauses;
-  private readonly optional = new OptionalChannels();
-  private pipelines: HandlerPipelines | undefined;
+  private readonly optional: OptionalChannels;
   private draining: Promise<void> | undefined;
   /** Set when the drain has ended; `idle` resolves once no handler runs, which is later if the drain timed out. */
-  private drained: { readonly tookMs: number; readonly hasTimedOut: boolean; readonly idle: Promise<void> } | undefined;
+  private drained:
+    { readonly tookMs: number; readonly hasTimedOut: boolean; readonly idle: Promise<unknown> } | undefined;
   private isClosed = false;
   private ackWarnedAtMs = -Infinity;
 
   constructor(
-    readonly driver: Driver,
-    private readonly setup: SubscriptionsSetup,
+    private readonly context: ServerContext,
+    private readonly runner: HandlerRunner,
   ) {
-    const { control, service, publish } = setup.options;
+    const { driver, clock, options, events } = context;
+    const { control, publish, telemetry } = options;
+    this.driver = driver;
+    this.problems = new ProblemRegistry(clock);
+    this.problems.watch(() => driver.problems?.());
+    this.problems.watch(() => this.describePauses());
+    this.problems.watch(() => this.findStalls());
+    this.optional = new OptionalChannels(this.problems, (text) => events.log.warn(text));
     this.publisher = new DeadLetterPublisher(driver, publish);
-    this.deadLetters = new DeadLetterSubjects(driver, this.publisher, this.optional, service);
+    if (telemetry !== undefined)
+      this.telemetry = new GuardedTelemetry(telemetry, (error) => events.log.failed('the telemetry', error));
+    const onResumeFailure = (error: unknown): void => events.log.failed('resuming after a pause', error);
     const channel =
       control === undefined
         ? undefined
@@ -56,10 +84,11 @@ export class Subscriptions {
             driver,
             control,
             (subject, data, headerText) => this.publisher.storeBytes(subject, data, headerText),
-            setup.onResumeFailure,
+            onResumeFailure,
             this.deadLetterRequests,
           );
-    this.pauses = new Pauses(channel, (paused) => this.applyPauses(paused), setup.onResumeFailure);
+    this.problems.watch(() => channel?.problem);
+    this.pauses = new Pauses(channel, (paused) => this.applyPauses(paused), onResumeFailure);
   }
 
   /** Subscribes each handler, and a replay inbox for each service and dead-letter subject. */
@@ -67,67 +96,49 @@ export class Subscriptions {
     const { handlers } = checked;
     await this.openPauses(new Set(handlers.map(({ subject }) => subject)));
     const deadLetters = new Set(handlers.flatMap(({ options }) => options.deadLetter?.subject ?? []));
-    await Promise.all([...deadLetters].map((subject) => this.deadLetters.check(subject)));
-    this.assertNotDraining();
-    const pipelines = new HandlerPipelines(checked, {
-      ...this.setup,
-      onAckDropped: (subscribed, message) => this.warnOfDroppedAck(subscribed, message),
-      deadLetterRequests: this.deadLetterRequests,
-      storeDeadLetter: (subject, deadLetter) => this.deadLetters.store(subject, deadLetter),
-    });
-    this.pipelines = pipelines;
-    await Promise.all([
-      ...pipelines.listHandlers().map(([handler, pipeline]) => this.subscribe(handler, pipeline)),
-      ...pipelines
-        .listReplays()
-        .map(([inbox, pipeline]) =>
-          this.optional.open(inbox.subject, 'dead letters cannot be replayed to their handlers', () =>
-            this.subscribe(inbox, pipeline),
-          ),
-        ),
-    ]);
-    for (const problem of this.optional.problems) this.setup.warn(problem);
-    const { clusterId, driver: choice } = this.setup.options.connection;
-    serveFailingEvents(this.driver, choice === undefined ? clusterId : '', () =>
-      pipelines.listHandlers().map(([, pipeline]) => pipeline.failingEvents()),
+    await Promise.all([...deadLetters].map((subject) => this.checkDeadLetterSubject(subject)));
+    // The app may begin to shut down while it is still starting.
+    if (this.isDraining()) throw new StanClosedError('listen');
+
+    this.createHandlerSubscriptions(checked);
+    const replays = toReplayGroups(handlers).map((group) =>
+      this.createReplaySubscription(new ReplayInbox(group, this.context.clock)),
     );
-    if (this.draining === undefined) pipelines.transactions?.start();
-  }
-
-  /** The app may begin to shut down while it is still starting. */
-  private assertNotDraining(): void {
-    if (this.draining !== undefined) throw new StanClosedError('listen');
-  }
-
-  /** The pauses must be known before any handler receives an event. */
-  private async openPauses(subjects: ReadonlySet<string>): Promise<void> {
-    const openPauses = (): Promise<void> => this.pauses.open();
-    const { service, control } = this.setup.options;
-    if (service === undefined || control !== getControlSubject(service)) {
-      await openPauses();
-      return;
-    }
-    await this.optional.createRequiredChannels(this.driver, subjects);
-    await this.optional.open(control, 'pauses from other instances are not received', openPauses);
+    await Promise.all([
+      ...[...this.handlers.values()].map((subscription) => this.subscribe(subscription)),
+      ...replays.map((subscription) =>
+        this.optional.open('dead letters cannot be replayed to their handlers', () => this.subscribe(subscription)),
+      ),
+    ]);
+    const { clusterId, driver: choice } = this.context.options.connection;
+    serveFailingEvents(this.driver, choice === undefined ? clusterId : '', () =>
+      [...this.handlers.values()].map(({ pipeline }) => pipeline.failingEvents()),
+    );
+    if (!this.isDraining()) this.gates?.start();
   }
 
   /** See `ServerStan.load()`. */
   load(): HandlerLoad[] {
-    return this.open.map((one) => one.load());
+    return this.open.map((subscription) => subscription.load());
   }
 
   /** See `ServerStan.subscriptions()`. */
   states(): SubscriptionInfo[] {
     const paused = new Map(this.pauses.active.map((pause) => [pause.subject, pause]));
-    return this.open.map((one) => ({ ...one.load(), state: one.state, pause: paused.get(one.subject) }));
+    return this.open.map((each) => ({ ...each.load(), state: each.state, pause: paused.get(each.subject) }));
+  }
+
+  /** Describes each handler that receives nothing new because of failed events. */
+  findStalls(): string[] {
+    return this.open.flatMap((subscription) => subscription.describeStall() ?? []);
   }
 
   /** See `ServerStan.pause()`. */
-  async pause({ subject, forMs, by = this.setup.options.connection.clientId }: PauseOptions): Promise<void> {
+  async pause({ subject, forMs, by = this.context.options.connection.clientId }: PauseOptions): Promise<void> {
     this.assertPausable(subject);
     if (this.draining !== undefined) {
       // No handler starts any more, and a stored pause would stop the other instances and the next release.
-      const idle = this.open.filter((one) => one.subject === subject).map((one) => one.whenIdle());
+      const idle = this.open.filter((each) => each.subject === subject).map(({ pipeline }) => pipeline.whenIdle());
       await Promise.race([this.draining, Promise.all(idle)]);
       return;
     }
@@ -139,64 +150,6 @@ export class Subscriptions {
   /** See `ServerStan.resume()`. */
   async resume(subject: string): Promise<void> {
     await this.pauses.resume(subject);
-  }
-
-  /** Pausing one subject would have no effect on a handler that receives it through a wildcard pattern. */
-  private assertPausable(subject: string): void {
-    if (this.open.some((one) => one.subject === subject)) return;
-    const found = this.pipelines?.findWildcardHandler(subject);
-    if (found === undefined) return;
-    const expected = `"${found.subject}", the pattern of ${found.name}, which can only be paused as a whole`;
-    throw new InvalidOptionError('subject', expected, subject, { owner: 'ServerStan.pause()' });
-  }
-
-  /** See `ServerStan.problems()`. */
-  problems(): string[] {
-    return [
-      ...(this.driver.problems?.() ?? []),
-      ...this.pauseProblems(),
-      this.pauses.problem,
-      ...this.findStalls(),
-      ...this.optional.problems,
-      ...this.deadLetters.problems,
-      this.pipelines?.transactions?.problem,
-    ].filter((problem) => problem !== undefined);
-  }
-
-  /** Describes each handler that receives nothing new because of failed events. */
-  findStalls(): string[] {
-    return this.open.flatMap((one) => one.describeStall() ?? []);
-  }
-
-  /** One sentence for each paused handler, and for each handler that could not resume. */
-  private pauseProblems(): string[] {
-    const paused = this.pauses.active.flatMap(({ subject, by, until }) => {
-      const one = this.open.find((other) => other.subject === subject);
-      if (one === undefined) return [];
-      const ends = until === undefined ? '' : ` until ${until}`;
-      return [`"${subject}" is paused by ${by}${ends}; ${this.resumeRemedy(one)} ends it`];
-    });
-    const notResumed = this.open.flatMap((one) => {
-      if (one.resumeError === undefined) return [];
-      const reason = describeError(one.resumeError).message;
-      return [`"${one.subject}" is not handled after a pause: ${reason}; ${this.resumeRemedy(one)} tries again`];
-    });
-    return [...paused, ...notResumed];
-  }
-
-  private resumeRemedy(one: HandlerSubscription): string {
-    if (this.setup.options.control === undefined) return 'resume() of the server';
-    return resumeCommand(one.subject, getServiceName(one.load()));
-  }
-
-  /** See `ServerStan.openGapCount()`. */
-  openGapCount(): number {
-    return this.pipelines?.transactions?.openGapCount ?? 0;
-  }
-
-  /** See `ServerStan.parkedByStream()`. */
-  async parkedByStream(): Promise<readonly ParkedStream[]> {
-    return (await this.pipelines?.transactions?.parkedByStream()) ?? [];
   }
 
   /**
@@ -220,24 +173,245 @@ export class Subscriptions {
     recordServerStop((this.drained?.tookMs ?? 0) + systemClock.nowMs() - startedAtMs);
   }
 
+  private createHandlerSubscriptions({ handlers, transactional, store }: CheckedHandlers): void {
+    this.wildcardHandlers = handlers.filter(({ subject }) => isPattern(subject));
+    const decoder = createDecoder(this.context.options.deserializer);
+    const batchScopes = new BatchScopes(handlers, (handler) => this.openBatchInbox(handler, store));
+    const observe = (handler: SubscribableHandler): ObservedHandler => ({
+      handler,
+      observer: new HandleObserver(this.telemetry),
+      batchScope: batchScopes.create(handler),
+    });
+    const gated = new Map(transactional.map((handler) => [handler, this.toGatedHandler(observe(handler))]));
+    if (store !== undefined) this.gates = this.createGates(store, [...gated.values()]);
+    for (const handler of handlers) {
+      const observed = observe(handler);
+      const gatedHandler = gated.get(handler);
+      const gate: Gate | undefined = gatedHandler === undefined ? undefined : this.gates?.createGate(gatedHandler);
+      const setup: DeliveryPipelineSetup = {
+        ...this.createPipelineSetup(handler, observed.observer),
+        deadLetterRequests: this.deadLetterRequests,
+        decode: createDecode(handler, decoder),
+        handle: gate ?? ((data, delivery) => this.runner.run(observed, delivery.message.sequence, data, delivery)),
+      };
+      this.handlers.set(handler, new HandlerSubscription(handler, setup, this.context));
+    }
+  }
+
+  /** Its pipeline only forwards dead letters to the pipelines of their handlers. */
+  private createReplaySubscription(inbox: ReplayInbox): HandlerSubscription {
+    const common = this.createPipelineSetup(inbox, new HandleObserver(this.telemetry));
+    const setup: DeliveryPipelineSetup = {
+      ...common,
+      decode: ({ data }) => inbox.decode(data),
+      // The pipeline passes on the result of `decode`.
+      handle: (deadLetter, delivery) =>
+        inbox.replay(deadLetter as DeadLetter, delivery, (handler, message, origin) =>
+          this.getPipeline(handler).take(message, origin),
+        ),
+      // A dead letter also waits while its handler has no free slot, which does not mean that the handler is slow.
+      emit: (event) => {
+        if (event.type !== 'ackWaitNear') common.emit(event);
+      },
+      // Successes are reported by the handler's own pipeline.
+      hasListeners: () => false,
+      storeDeadLetter: (target, deadLetter) => this.storeDeadLetter(target, unwrapFailedReplay(deadLetter)),
+    };
+    return new HandlerSubscription(inbox, setup, this.context);
+  }
+
+  private createPipelineSetup(
+    subscribed: Subscribed,
+    observer: HandleObserver,
+  ): Omit<DeliveryPipelineSetup, 'decode' | 'handle'> {
+    const { name, service, subject, options } = subscribed;
+    const { options: server, clock, events } = this.context;
+    return {
+      options,
+      service,
+      handlerName: name,
+      clientId: server.connection.clientId,
+      classifier: exceptionClassifier,
+      pattern: isPattern(subject) ? subject : undefined,
+      emit: (event) => {
+        observer.onDeliveryEvent(event);
+        events.onDeliveryEvent(event);
+      },
+      hasListeners: () => observer.wantsOutcomes || events.hub.has('handled') || isDeliveryObserved(),
+      getTraceId: ({ sequence, headerText }) => observer.getTraceId(sequence) ?? parseTraceId(headerText),
+      onAckDropped: (message) => this.warnOfDroppedAck(subscribed, message),
+      storeDeadLetter: (target, deadLetter) => this.storeDeadLetter(target, deadLetter),
+      clock,
+    };
+  }
+
+  private getPipeline(handler: SubscribableHandler): DeliveryPipeline {
+    const subscription = this.handlers.get(handler);
+    if (subscription === undefined) throw new Error(`${handler.name} is not subscribed`);
+    return subscription.pipeline;
+  }
+
+  private async subscribe(subscription: HandlerSubscription): Promise<void> {
+    const isPaused = this.pauses.active.some(({ subject }) => subject === subscription.subject);
+    // A parked or replayed event may arrive before the subscription is paused.
+    if (isPaused) subscription.pipeline.pause();
+    this.open.push(subscription);
+    try {
+      await subscription.setPaused(isPaused);
+    } catch (error) {
+      this.open.splice(this.open.indexOf(subscription), 1);
+      throw error;
+    }
+  }
+
+  private createGates(store: StanEventStore, handlers: readonly GatedHandler[]): Gates {
+    const { options, clock, events } = this.context;
+    const setup = {
+      store,
+      clientId: options.connection.clientId,
+      clock,
+      problems: this.problems,
+      classifier: exceptionClassifier,
+      emit: (event: DeliveryEvent | CountingEvent) => events.onDeliveryEvent(this.withPattern(event)),
+      storeDeadLetter: (subject: string, deadLetter: DeadLetter) => this.storeDeadLetter(subject, deadLetter),
+    };
+    return new Gates(setup, handlers, (error) =>
+      events.log.error('polling the event store failed; it is retried', error),
+    );
+  }
+
+  private openBatchInbox(handler: SubscribableHandler, known: StanEventStore | undefined): BatchInbox {
+    const store = known ?? requireStore(this.context.options, `the option inbox of the StanBatch in ${handler.name}`);
+    const gates = (this.gates ??= this.createGates(store, []));
+    return new BatchInbox(store, gates, () => {
+      if (!this.isDraining()) gates.start();
+    });
+  }
+
+  private toGatedHandler(observed: ObservedHandler): GatedHandler {
+    const { handler, observer } = observed;
+    const { name, service, subject, options } = handler;
+    return {
+      name,
+      service,
+      subject,
+      options,
+      take: (message, origin) => this.getPipeline(handler).take(message, origin),
+      run: async (data, delivery, transaction) => {
+        const { sequence } = delivery.message;
+        try {
+          await this.runner.run(observed, sequence, data, delivery, transaction);
+          observer.end(sequence, 'acked');
+        } catch (error) {
+          observer.end(sequence, 'redelivery');
+          throw error;
+        }
+      },
+    };
+  }
+
+  /** Adds the handler's wildcard pattern to an event from a gate. */
+  private withPattern(event: DeliveryEvent | CountingEvent): DeliveryEvent | CountingEvent {
+    if (!('handler' in event)) return event;
+    const found = this.wildcardHandlers.find(
+      ({ name, subject }) => name === event.handler && covers(subject, event.subject),
+    );
+    return found === undefined ? event : { ...event, pattern: found.subject };
+  }
+
+  /** Rejects if the broker may delete dead letters on this subject before they are read. */
+  private async checkDeadLetterSubject(subject: string): Promise<void> {
+    const { service } = this.context.options;
+    const check = async (): Promise<void> => this.driver.assertKept?.(subject);
+    // A service may start even if its default dead-letter subject cannot be created.
+    if (service === undefined || subject !== getDeadLetterSubject(service)) await check();
+    else await this.optional.open('dead letters cannot be stored', check);
+  }
+
+  private async storeDeadLetter(subject: string, deadLetter: DeadLetter): Promise<void> {
+    const key = `dead letters on ${subject}`;
+    try {
+      await this.publisher.store(subject, deadLetter);
+      this.problems.clear(key);
+    } catch (error) {
+      const reason = describeError(error).message;
+      this.problems.report(
+        key,
+        `dead letters cannot be stored on "${subject}", so their events stay pending: ${reason}`,
+      );
+      throw error;
+    }
+  }
+
+  /** The pauses must be known before any handler receives an event. */
+  private async openPauses(subjects: ReadonlySet<string>): Promise<void> {
+    const openPauses = (): Promise<void> => this.pauses.open();
+    const { service, control } = this.context.options;
+    if (service === undefined || control !== getControlSubject(service)) {
+      await openPauses();
+      return;
+    }
+    await this.optional.createRequiredChannels(this.driver, subjects);
+    await this.optional.open('pauses from other instances are not received', openPauses);
+  }
+
+  private async applyPauses(paused: readonly StanPause[]): Promise<void> {
+    const subjects = new Set(paused.map(({ subject }) => subject));
+    await Promise.all(this.open.map((subscription) => subscription.setPaused(subjects.has(subscription.subject))));
+  }
+
+  /** Pausing one subject would have no effect on a handler that receives it through a wildcard pattern. */
+  private assertPausable(subject: string): void {
+    if (this.open.some((subscription) => subscription.subject === subject)) return;
+    const found = this.wildcardHandlers.find((handler) => covers(handler.subject, subject));
+    if (found === undefined) return;
+    const expected = `"${found.subject}", the pattern of ${found.name}, which can only be paused as a whole`;
+    throw new InvalidOptionError('subject', expected, subject, { owner: 'ServerStan.pause()' });
+  }
+
+  /** One sentence for each paused handler, and for each handler that could not resume. */
+  private describePauses(): string[] {
+    const getRemedy = (subscription: HandlerSubscription): string =>
+      this.context.options.control === undefined
+        ? 'resume() of the server'
+        : resumeCommand(subscription.subject, getServiceName(subscription.load()));
+    const paused = this.pauses.active.flatMap(({ subject, by, until }) => {
+      const subscription = this.open.find((each) => each.subject === subject);
+      if (subscription === undefined) return [];
+      const ends = until === undefined ? '' : ` until ${until}`;
+      return [`"${subject}" is paused by ${by}${ends}; ${getRemedy(subscription)} ends it`];
+    });
+    const notResumed = this.open.flatMap((subscription) => {
+      const { subject, resumeError } = subscription;
+      if (resumeError === undefined) return [];
+      const reason = describeError(resumeError).message;
+      return [`"${subject}" is not handled after a pause: ${reason}; ${getRemedy(subscription)} tries again`];
+    });
+    return [...paused, ...notResumed];
+  }
+
+  private isDraining(): boolean {
+    return this.draining !== undefined;
+  }
+
   private async stopHandlers(): Promise<void> {
-    const { options, log, warn } = this.setup;
+    const { options, events } = this.context;
     const { drainTimeoutMs } = options;
     const startedAtMs = systemClock.nowMs();
-    const running = (): number => this.pipelines?.runningCount() ?? 0;
+    const running = (): number => this.load().reduce((sum, load) => sum + load.running, 0);
     if (running() > 0 || this.publisher.pendingCount() > 0)
-      log(
+      events.log.log(
         `stopping: waiting up to ${drainTimeoutMs} ms for ${countHandlers(running(), 'running ')} ` +
           `and ${this.publisher.pendingCount()} dead letters in flight`,
       );
     this.pauses.close();
     this.optional.close();
-    for (const one of this.open) one.end();
-    const idle = this.pipelines?.stop() ?? Promise.resolve();
+    const subscriptions = new Set([...this.handlers.values(), ...this.open]);
+    const idle = Promise.all([...[...subscriptions].map((subscription) => subscription.stop()), this.gates?.stop()]);
     const hasTimedOut = !(await isDoneWithin(drainTimeoutMs, idle));
     this.drained = { tookMs: systemClock.nowMs() - startedAtMs, hasTimedOut, idle };
     if (!hasTimedOut) return;
-    warn(new DrainTimeoutError(drainTimeoutMs, running(), this.publisher.pendingCount()).message);
+    events.log.warn(new DrainTimeoutError(drainTimeoutMs, running(), this.publisher.pendingCount()).message);
     // The providers are destroyed next. A handler that fails for that reason must not make a dead letter of its event.
     this.publisher.close();
   }
@@ -250,28 +424,9 @@ export class Subscriptions {
     const reason = this.isClosed
       ? 'the session has closed; at shutdown, ack in onModuleDestroy() or beforeApplicationShutdown()'
       : 'its session was lost or its subscription was paused';
-    this.setup.warn(
+    this.context.events.log.warn(
       `${name}: the ack of event ${sequence} of "${subject}" was not sent, so the server delivers it again: ${reason}`,
     );
-  }
-
-  private async subscribe(one: Subscribed, pipeline: DeliveryPipeline): Promise<void> {
-    const isPaused = (): boolean => this.pauses.active.some(({ subject }) => subject === one.subject);
-    // A parked or replayed event may arrive before the subscription is paused.
-    if (isPaused()) pipeline.pause();
-    const subscription = new HandlerSubscription(one, pipeline, { driver: this.driver, ...this.setup });
-    this.open.push(subscription);
-    try {
-      await subscription.setPaused(isPaused());
-    } catch (error) {
-      this.open.splice(this.open.indexOf(subscription), 1);
-      throw error;
-    }
-  }
-
-  private async applyPauses(paused: readonly StanPause[]): Promise<void> {
-    const subjects = new Set(paused.map(({ subject }) => subject));
-    await Promise.all(this.open.map((one) => one.setPaused(subjects.has(one.subject))));
   }
 }
 
@@ -289,14 +444,4 @@ export interface SubscriptionInfo extends HandlerLoad {
   readonly state: SubscriptionState;
   /** Who paused it, and until when. `undefined` for a pause on the server, which `problems()` describes. */
   readonly pause: StanPause | undefined;
-}
-
-/** The options and dependencies of a server's subscriptions. */
-export interface SubscriptionsSetup extends Omit<PipelinesSetup, 'storeDeadLetter' | 'onAckDropped'> {
-  /** The broker reported events that a subscription has missed. */
-  readonly onLost: (loss: LossInfo) => void;
-  readonly log: (text: string) => void;
-  readonly warn: (text: string) => void;
-  /** A pause has ended, but the server rejected the subscription. */
-  readonly onResumeFailure: (error: unknown) => void;
 }

@@ -16,9 +16,9 @@ describe('ProblemRegistry', () => {
     const clock = new FakeClock();
     const problems = new ProblemRegistry(clock);
     problems.report('permission', 'denied', 100);
-    clock.advanceSync(100);
+    clock.advanceSync(99);
     expect(problems.report('permission', 'denied', 100)).toBe(false);
-    clock.advanceSync(101);
+    clock.advanceSync(100);
     expect(problems.list()).toEqual([]);
     expect(problems.report('permission', 'denied', 100)).toBe(true);
   });

@@ -1,6 +1,6 @@
-import type { ClockTimer } from '../../../core/clock.js';
 import { SubscribeFailedError } from '../../../core/errors/connection.js';
 import { errorText } from '../../../core/errors/describe.js';
+import { PeriodicTask } from '../../../core/periodic-task.js';
 import type { Reconnector } from '../../shared/reconnector.js';
 import { isForbidden, JetStreamApiError } from '../jetstream-api.js';
 import type { JetStreamApi, StreamInfo } from '../jetstream-api.js';
@@ -11,7 +11,7 @@ import { findScheduleStream } from './schedule-stream.js';
 export const auditIntervalMs = 30_000;
 
 export interface DeliveryAuditHost {
-  readonly reconnector: Pick<Reconnector, 'clock' | 'stopped' | 'isConnected' | 'report' | 'clearProblem'>;
+  readonly reconnector: Pick<Reconnector, 'clock' | 'stopped' | 'isConnected' | 'report' | 'problems'>;
   version(): string;
   /** The subjects and patterns that this connection subscribes to, or emits delayed events to. */
   subjects(): Iterable<string>;
@@ -22,7 +22,7 @@ export interface DeliveryAuditHost {
 
 /** Checks every 30 s that the delayed events of this connection's subjects arrive, and reports a problem if they do not. */
 export class DeliveryAudit {
-  private timer: ClockTimer | undefined;
+  private readonly task: PeriodicTask;
   /** Subjects that had delayed events at their last check. */
   private readonly inUse = new Set<string>();
   /** Subjects whose last check failed. */
@@ -33,20 +33,14 @@ export class DeliveryAudit {
     private readonly api: JetStreamApi,
     private readonly host: DeliveryAuditHost,
   ) {
-    host.reconnector.stopped.addEventListener('abort', () => this.timer?.cancel(), { once: true });
+    const { clock, stopped: signal } = host.reconnector;
+    this.task = new PeriodicTask({ clock, signal, intervalMs: auditIntervalMs, run: () => this.run() });
   }
 
   /** Call it for each new connection, whose permissions may differ. */
   start(): void {
     this.isForbidden = false;
-    if (this.timer === undefined) this.scheduleNext();
-  }
-
-  private scheduleNext(): void {
-    const { clock, stopped } = this.host.reconnector;
-    if (stopped.aborted) return;
-    this.timer = clock.startTimer(auditIntervalMs, () => void this.run().finally(() => this.scheduleNext()));
-    this.timer.unref();
+    this.task.start();
   }
 
   /** Never rejects. */
@@ -60,7 +54,7 @@ export class DeliveryAudit {
         const later = await (finding ??= findScheduleStream(this.api));
         if (later === undefined || !(await this.check(later, subject))) this.inUse.delete(subject);
         this.failing.delete(subject);
-        reconnector.clearProblem(describeDelayed(subject));
+        reconnector.problems.clear(describeDelayed(subject));
       } catch (error) {
         this.onFailure(subject, error);
       }

@@ -89,7 +89,7 @@ export class AckConfirmations {
   }
 
   private clearProblem(): void {
-    if (this.isReported) this.host.problems.clearProblem(this);
+    if (this.isReported) this.host.reconnector.problems.clear(this);
     this.isReported = false;
   }
 
@@ -136,6 +136,6 @@ export class AckConfirmations {
     const reason = 'its acks do not reach the stream, so handled events are redelivered';
     const advice =
       'allow this user to publish to "$JS.ACK.>"; if JetStream is in another account, export and import that subject as a service';
-    this.host.problems.report(this, subscriptionProblem(this.subject, reason, advice));
+    this.host.reconnector.report(this, subscriptionProblem(this.subject, reason, advice));
   }
 }

@@ -13,7 +13,7 @@ import { subscriptionProblem } from '../connection/jetstream-connection.js';
 interface ConsumerNoticesHost {
   readonly clientId: string;
   readonly clock: Clock;
-  readonly problems: Pick<Reconnector, 'recordProblem' | 'clearProblem'>;
+  readonly reconnector: Pick<Reconnector, 'report' | 'problems'>;
   onWarning(error: StanError): void;
 }
 
@@ -70,12 +70,12 @@ export class ConsumerNotices {
     const service = queueGroup ?? durableName ?? this.host.clientId;
     const ends = leftMs > endlessMs ? '' : ` until ${until}`;
     const message = `"${subject}" is paused on the server${ends}; ${resumeCommand(subject, service)} ends it`;
-    this.host.problems.recordProblem(this, { message }, leftMs);
+    this.host.reconnector.problems.report(this, message, leftMs);
   }
 
   clearPause(): void {
     this.pausedUntilMs = -Infinity;
-    this.host.problems.clearProblem(this);
+    this.host.reconnector.problems.clear(this);
   }
 
   /** A stream's `consumer_limits` also apply to durable consumers. */

@@ -25,7 +25,7 @@ interface FollowedStreamHost {
   /** The streams that still store events of subjects they have stopped listening to. */
   readonly formerSubjects: StreamIndex;
   readonly clock: Clock;
-  readonly problems: Pick<Reconnector, 'report' | 'clearProblem'>;
+  readonly reconnector: Pick<Reconnector, 'report' | 'problems'>;
   /** External consumers are never deleted. */
   readonly hasExternalConsumers: boolean;
   onWarning(error: StanError): void;
@@ -189,7 +189,7 @@ export class FollowedStream {
   }
 
   clearProblem(): void {
-    this.host.problems.clearProblem(this);
+    this.host.reconnector.problems.clear(this);
   }
 
   private async findTarget(): Promise<ReadTarget> {
@@ -436,7 +436,7 @@ export class FollowedStream {
   private reportNoStream(name: string): void {
     const reason = `the stream "${name}" has lost its subject, and no other stream has it, so no events arrive`;
     const error = subscriptionProblem(this.request.subject, reason, 'add the subject to a stream');
-    this.host.problems.report(this, error);
+    this.host.reconnector.report(this, error);
   }
 }
 

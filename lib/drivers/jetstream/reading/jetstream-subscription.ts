@@ -1,8 +1,8 @@
-import type { ClockTimer } from '../../../core/clock.js';
 import { isDoneWithin } from '../../../core/clock.js';
 import type { DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import { CloseTimeoutError } from '../../../core/errors/connection.js';
 import type { StanError } from '../../../core/errors/base.js';
+import { PeriodicTask } from '../../../core/periodic-task.js';
 import { AckConfirmations } from './ack-confirmations.js';
 import type { AbsoluteStart } from './copied-times.js';
 import { PinnedClient, pinnedClientPolicy } from './pinned-client.js';
@@ -99,7 +99,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   private extending: Promise<boolean> | undefined;
   private isDraining = false;
   private closing: Promise<void> | undefined;
-  private watch: ClockTimer | undefined;
+  private readonly watch: PeriodicTask;
 
   constructor(
     readonly request: DriverSubscriptionRequest,
@@ -127,7 +127,9 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
       this.Message = PinnedMessage;
       this.pinned = this.createPinnedClient();
     }
-    this.startWatch();
+    const run = (): void => this.checkLiveness();
+    this.watch = new PeriodicTask({ clock: host.clock, intervalMs: heartbeatMs, keepsProcessAlive: true, run });
+    this.watch.start();
   }
 
   get subject(): string {
@@ -254,12 +256,12 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   /** Checks that the stream and consumer can still deliver, and switches to another stream if the subject has moved. */
   private checkConsumer(): void {
     if (this.checking !== undefined || !this.isReading() || this.isClosed()) return;
-    const { problems } = this.host;
+    const { reconnector } = this.host;
     const before = this.stream?.name;
     const checking = async (): Promise<void> => {
       try {
         await this.findConsumer();
-        problems.clearProblem(this.filter);
+        reconnector.problems.clear(this.filter);
         if (this.stream?.name === before || !this.isReading()) return;
         this.requests.close();
         this.read();
@@ -267,7 +269,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
         // The next check or reconnect reports a lasting problem.
         if (!(error instanceof JetStreamApiError) || error.isTransient) return;
         const { message, classification } = error;
-        problems.report(this.filter, subscriptionProblem(this.subject, message, classification.advice));
+        reconnector.report(this.filter, subscriptionProblem(this.subject, message, classification.advice));
       }
     };
     this.checking = checking().finally(() => (this.checking = undefined));
@@ -392,13 +394,10 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     this.checkConsumer();
   }
 
-  private startWatch(): void {
-    this.watch = this.host.clock.startTimer(heartbeatMs, () => {
-      this.startWatch();
-      if (this.isReading()) this.followed.heartbeat(this.request.ackWaitMs / heartbeatMs);
-      this.requests.checkHeartbeats();
-      this.checkIfIdle();
-    });
+  private checkLiveness(): void {
+    if (this.isReading()) this.followed.heartbeat(this.request.ackWaitMs / heartbeatMs);
+    this.requests.checkHeartbeats();
+    this.checkIfIdle();
   }
 
   private checkIfIdle(): void {
@@ -418,7 +417,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   }
 
   private async end(): Promise<void> {
-    this.watch?.cancel();
+    this.watch.stop();
     this.pinned?.end();
     this.requests.stopPulling();
     const { inbox } = this;
@@ -428,7 +427,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     this.confirmations.close();
     this.requests.forgetProblem();
     this.followed.clearProblem();
-    this.host.problems.clearProblem(this.filter);
+    this.host.reconnector.problems.clear(this.filter);
     this.notices.clearPause();
     const unacked = this.requests.takeUnacked();
     for (const { reply } of unacked) this.send(reply, nakText);

@@ -18,7 +18,7 @@ export interface RequestHost {
   readonly api: JetStreamApi;
   readonly clock: Clock;
   /** Collects the problems that keep events from being handled. */
-  readonly problems: Pick<Reconnector, 'report' | 'recordProblem' | 'clearProblem'>;
+  readonly reconnector: Pick<Reconnector, 'report' | 'problems'>;
   connection(): NatsConnection | undefined;
   wire(): JetStreamWire | undefined;
   isReady(): boolean;
@@ -147,7 +147,7 @@ export class PullRequests {
   }
 
   forgetProblem(): void {
-    this.host.problems.clearProblem(this.problemName);
+    this.host.reconnector.problems.clear(this.problemName);
   }
 
   applyLimits({ max_batch: maxBatch = 0, max_expires: maxExpires = 0, max_bytes: maxBytes = 0 }: ConsumerConfig): void {
@@ -233,7 +233,7 @@ export class PullRequests {
   }
 
   private reportUnread(reason: string, advice: string | undefined): void {
-    this.host.problems.report(this.problemName, subscriptionProblem(this.request.subject, reason, advice));
+    this.host.reconnector.report(this.problemName, subscriptionProblem(this.request.subject, reason, advice));
   }
 
   private get problemName(): string {

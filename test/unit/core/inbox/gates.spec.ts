@@ -8,6 +8,7 @@ import { DeliveryPipeline } from '../../../../lib/core/delivery/delivery-pipelin
 import type { HandlerDelivery } from '../../../../lib/core/delivery/delivery.js';
 import type { GatedHandler } from '../../../../lib/core/inbox/gated-handler.js';
 import { Gates } from '../../../../lib/core/inbox/gates.js';
+import { ProblemRegistry } from '../../../../lib/core/problems.js';
 import { MemoryEventStore } from '../../../../lib/testing/memory-event-store.js';
 import { FakeClock, settled } from '../../../support/fake-clock.js';
 import { eventually, latch, quietFor } from '../../../support/wait.js';
@@ -37,6 +38,7 @@ class Store extends MemoryEventStore {
 /** The gates of a service "orders" with one handler, over a store in memory and a clock that stands still. */
 class Orders {
   readonly clock = new FakeClock();
+  readonly problems = new ProblemRegistry(this.clock);
   readonly ran: string[] = [];
   readonly events: Record<string, unknown>[] = [];
   readonly letters: unknown[] = [];
@@ -76,7 +78,7 @@ class Orders {
       },
     };
     const setup = {
-      ...{ store: this.store, clientId: 'orders-1', clock: this.clock },
+      ...{ store: this.store, clientId: 'orders-1', clock: this.clock, problems: this.problems },
       classifier: { isFinal: (error: unknown) => error instanceof FinalFailure, retryLaterMs: () => undefined },
       emit: (event: object) => void this.events.push({ ...event }),
       storeDeadLetter: (subject: string, letter: object) => {
@@ -274,18 +276,18 @@ describe('a store that is away', () => {
     const fail = async () => {
       orders.store.away = new Error('connect ECONNREFUSED');
       await expect(orders.handle('a', 0)).rejects.toThrow('connect ECONNREFUSED');
-      expect(orders.counting.problem).toMatch(
+      expect(orders.problems.list()[0]).toMatch(
         /until the event store works: .*connect ECONNREFUSED; check the database$/,
       );
       orders.store.away = undefined;
     };
-    expect(orders.counting.problem).toBeUndefined();
+    expect(orders.problems.list()[0]).toBeUndefined();
     await fail();
     await orders.clock.advance(2_000);
-    expect(orders.counting.problem).toBeUndefined();
+    expect(orders.problems.list()[0]).toBeUndefined();
     await fail();
     await orders.handle('a', 0);
-    expect(orders.counting.problem).toBeUndefined();
+    expect(orders.problems.list()[0]).toBeUndefined();
   });
 });
 
@@ -296,10 +298,10 @@ describe('a store whose database takes no writes', () => {
     orders.store.assertWritable = () => (isReadOnly ? Promise.reject(new StoreReadOnlyError()) : Promise.resolve());
     orders.counting.start();
     await orders.clock.advance(100);
-    expect(orders.counting.problem).toMatch(/the event store works: the database of the event store is read-only/);
+    expect(orders.problems.list()[0]).toMatch(/the event store works: the database of the event store is read-only/);
     isReadOnly = false;
     await orders.clock.advance(100);
-    expect(orders.counting.problem).toBeUndefined();
+    expect(orders.problems.list()[0]).toBeUndefined();
   });
 });
 
@@ -308,9 +310,9 @@ it('a store that does not answer is a problem, and keeps no service from its end
   orders.store.assertWritable = () => new Promise(() => undefined);
   orders.counting.start();
   await orders.clock.advance(9_000);
-  expect(orders.counting.problem).toBeUndefined();
+  expect(orders.problems.list()[0]).toBeUndefined();
   await orders.clock.advance(2_000);
-  expect(orders.counting.problem).toMatch(/does not respond, or handlers hold all connections/);
+  expect(orders.problems.list()[0]).toMatch(/does not respond, or handlers hold all connections/);
   await orders.counting.stop();
 });
 
@@ -325,14 +327,14 @@ it('a transaction that another instance leaves open is a problem while events wa
   const waiting = orders.handle('locked', 0);
   await settled();
   await orders.clock.advance(100_000);
-  expect(orders.counting.problem).toBeUndefined();
+  expect(orders.problems.list()[0]).toBeUndefined();
   await orders.clock.advance(30_000);
-  expect(orders.counting.problem).toMatch(/wait for a transaction that another/);
+  expect(orders.problems.list()[0]).toMatch(/wait for a transaction that another/);
   const isReady = latch();
   orders.isReady = isReady.promise;
   lock.open();
   await settled();
-  expect(orders.counting.problem).toBeUndefined();
+  expect(orders.problems.list()[0]).toBeUndefined();
   isReady.open();
   await waiting;
 });
@@ -342,9 +344,9 @@ it('a store that takes long to find gaps is no problem', async () => {
   orders.store.gaps = () => new Promise(() => undefined);
   orders.counting.start();
   await orders.clock.advance(30_000);
-  expect(orders.counting.problem).toBeUndefined();
+  expect(orders.problems.list()[0]).toBeUndefined();
   await orders.clock.advance(40_000);
-  expect(orders.counting.problem).toMatch(/does not respond/);
+  expect(orders.problems.list()[0]).toMatch(/does not respond/);
   await orders.counting.stop();
 });
 
