@@ -1,0 +1,37 @@
+/* Programs and stored data of earlier releases, run against the build in dist/ and real servers. */
+import { execFile } from 'node:child_process';
+import { join } from 'node:path';
+import { describe, it } from 'vitest';
+import { findMongod } from '../support/mongodb/use-mongodb.js';
+import { findRealServer } from '../support/real-server.js';
+
+const project = join(import.meta.dirname, '..', '..');
+const hasServers = [findRealServer('stan'), findRealServer('jetstream'), findMongod()].every(Boolean);
+if (!hasServers && process.env['CI'] === 'true') throw new Error('a server is missing: run `npm run server:install`');
+
+const programs = [
+  ...['postgres-store', 'mongodb-store', 'jetstream-store', 'service-by-name', 'forget'].map((name) => ({
+    release: 'a533dde',
+    name,
+  })),
+  ...[
+    ...['postgres-outbox', 'mongodb-outbox', 'delayed-events', 'batch'],
+    ...['instances', 'dead-letters-add', 'outbox-envelope'],
+  ].map((name) => ({ release: '459d449', name })),
+];
+
+describe.skipIf(!hasServers)('programs of earlier releases (needs npm run server:install)', () => {
+  it.concurrent.for(programs)('$name of $release passes', { timeout: 240_000 }, async ({ release, name }, { expect }) => {
+    const { code, output } = await run(join(import.meta.dirname, release, 'programs', `${name}.mjs`));
+    expect(code, output).toBe(0);
+    expect(output).toMatch(/^ok /m);
+  });
+});
+
+function run(program: string): Promise<{ code: unknown; output: string }> {
+  return new Promise((resolve) => {
+    execFile(process.execPath, [program], { cwd: project, timeout: 230_000 }, (error, stdout, stderr) =>
+      resolve({ code: error === null ? 0 : (error.code ?? error.signal), output: stdout + stderr }),
+    );
+  });
+}
