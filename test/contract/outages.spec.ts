@@ -47,14 +47,26 @@ contract(
       expect(deadLetters.toSorted((one, other) => one - other)).toEqual(upTo(30));
     });
 
+    it('spares a lone event whose error isOutage recognizes', async () => {
+      const { subject, deadLetters, start } = scene({ maxDeliveries: 1, isOutage: ({ code }) => code === 'ERP_DOWN' });
+      let runs = 0;
+      await start(() => {
+        if ((runs += 1) === 1) throw Object.assign(new Error('failed'), { code: 'ERP_DOWN' });
+      });
+      await emitAll(await t.client(), subject, [1]);
+      await t.eventually(() => runs === 2 || deadLetters.length > 0);
+      expect(deadLetters).toEqual([]);
+    });
+
     /** A handler with 8 places and an ack wait of a second, and the events that it has given up. */
-    function scene() {
+    function scene(overrides: StanSubscriptionOptions = {}) {
       const subject = fresh('tickets');
       const dead = fresh('dead');
       const deadLetters: number[] = [];
       const options: StanSubscriptionOptions = {
         ...durableQueue(fresh('orders')),
         ...{ ackWaitMs: 1_000, maxInFlight: 8, maxDeliveries: 3, sparesOutages: true, deadLetter: { subject: dead } },
+        ...overrides,
       };
       const start = (handle: (id: number) => void) =>
         t.app({

@@ -26,7 +26,7 @@ export class OutageDetector {
   private readonly recoveryThreshold: number;
 
   constructor(
-    private readonly options: Pick<ResolvedSubscriptionOptions, 'maxDeliveries' | 'ackWaitMs'>,
+    private readonly options: Pick<ResolvedSubscriptionOptions, 'maxDeliveries' | 'ackWaitMs' | 'isOutage'>,
     private readonly now: () => number,
   ) {
     const { maxDeliveries = Infinity } = options;
@@ -53,8 +53,8 @@ export class OutageDetector {
     if (failedSequences.size < outageEvents) failedSequences.add(sequence);
     const previous = tally?.recoveries === recoveries ? tally : undefined;
     const hasOtherSucceeded = previous !== undefined && successes > previous.successes;
-    this.wasLastFailureOutage =
-      !hasOtherSucceeded && (failedSequences.size >= outageEvents || errors.some(isOutageError));
+    const isOutage = (error: unknown): boolean => isOutageError(error, this.options.isOutage);
+    this.wasLastFailureOutage = !hasOtherSucceeded && (failedSequences.size >= outageEvents || errors.some(isOutage));
     const isOwn = !isExempt && !this.wasLastFailureOutage;
     return { successes, recoveries, ownFailures: (previous?.ownFailures ?? 0) + (isOwn ? 1 : 0) };
   }

@@ -1,32 +1,40 @@
 import { getCauseChain } from '../errors/cause-chain.js';
+import { ignoreRejection } from '../errors/describe.js';
 import { tryInspect } from './classify-failure.js';
+import { errorCodes } from './error-codes.js';
+import type { ErrorCode, ErrorFields } from './error-codes.js';
 
-/** Whether an error or one of its causes is a connection error, a timeout, or HTTP 429, 502, 503 or 504. Never throws. */
-export function isOutageError(error: unknown): boolean {
-  return getCauseChain(error).some((link) => tryInspect(() => matches(link)) === true);
+/**
+ * Whether an error shows that a dependency is down. A known code anywhere in the `cause` chain decides, that of an outage
+ * first. Messages count only without one, since they may quote the payload. Never throws.
+ * @param isOutage - the option of that name, which is asked first
+ */
+export function isOutageError(error: unknown, isOutage?: (error: unknown) => unknown): boolean {
+  const verdict = tryInspect(() => isOutage?.(error));
+  if (typeof verdict === 'boolean') return verdict;
+  // An async function answers too late, and its rejection must not crash the process.
+  ignoreRejection(verdict);
+  const chain = getCauseChain(error);
+  const anyLink = (test: (link: ErrorFields) => boolean): boolean =>
+    chain.some((link) => tryInspect(() => test(typeof link === 'string' ? { message: link } : (link as ErrorFields))));
+  if (anyLink((link) => hasCode(link, 'outage') || isNamedLikeOutage(link))) return true;
+  if (anyLink((link) => hasCode(link, 'rejected'))) return false;
+  return anyLink(({ message }) => typeof message === 'string' && isOutageMessage(message));
 }
 
-function matches(error: unknown): boolean {
-  if (typeof error === 'string') return isOutageMessage(error);
-  const { name, code, message, status, statusCode, response, $metadata } = error as ErrorFields;
-  const statuses = [status, statusCode, code, response?.status, response?.statusCode, $metadata?.httpStatusCode];
-  return (
-    statuses.some((value) => outageStatuses.includes(value)) ||
-    (typeof code === 'string' && (outageCode.test(code) || outagePhrase.test(toWords(code)))) ||
-    (typeof name === 'string' && outagePhrase.test(toWords(name))) ||
-    (typeof message === 'string' && isOutageMessage(message))
+function hasCode(error: ErrorFields, kind: 'outage' | 'rejected'): boolean {
+  return Object.values(errorCodes).some((library) =>
+    library.read(error).some((value) => library[kind]?.some((code) => matches(code, value))),
   );
 }
 
-/** Where Node, Nest, axios, got, the AWS SDK and database drivers put the reason. */
-interface ErrorFields {
-  readonly name?: unknown;
-  readonly code?: unknown;
-  readonly message?: unknown;
-  readonly status?: unknown;
-  readonly statusCode?: unknown;
-  readonly response?: Pick<ErrorFields, 'status' | 'statusCode'> | null;
-  readonly $metadata?: { readonly httpStatusCode?: unknown } | null;
+function matches(code: ErrorCode, value: unknown): boolean {
+  return code instanceof RegExp ? typeof value === 'string' && code.test(value) : code === value;
+}
+
+/** For libraries that are not in the table. */
+function isNamedLikeOutage({ name, code }: ErrorFields): boolean {
+  return [name, code].some((identifier) => typeof identifier === 'string' && outagePhrase.test(toWords(identifier)));
 }
 
 function isOutageMessage(message: string): boolean {
@@ -42,18 +50,11 @@ function toWords(identifier: string): string {
   return identifier.replace(/([a-z])([A-Z])/g, '$1 $2').replaceAll('_', ' ');
 }
 
-const outageStatuses: readonly unknown[] = [429, 502, 503, 504];
-
 /** A bare number could be anything, such as the id in "order 503 not found". */
-const statusInText = /\b(?:HTTP(?:\/[\d.]+)?|status(?: ?code)?|response code|responded with)\W{1,3}(?:429|50[234])\b/i;
+const statusInText = /\b(?:HTTP(?:\/[\d.]+)?|status(?: ?code)?|response code|responded with)\W{1,3}(?:408|429|50[234])\b/i;
 
 const systemCode =
-  /\b(?:ECONN(?:REFUSED|RESET|ABORTED)|E(?:SOCKET)?TIMEDOUT|EPIPE|ENOTFOUND|EAI_AGAIN|E(?:HOST|NET)(?:UNREACH|DOWN)|UNAVAILABLE|DEADLINE_EXCEEDED)\b/;
-
-/** Node's and gRPC's codes, undici's, the connection SQLSTATEs of Postgres, and Prisma's. */
-const outageCode = new RegExp(
-  `${systemCode.source}|^(?:UND_ERR_SOCKET|0800[01346]|57P0[123]|53300|P100[128]|P1017|P2024)$`,
-);
+  /\b(?:ECONN(?:REFUSED|RESET|ABORTED)|E(?:SOCKET)?TIMEDOUT|EPIPE|ENOTFOUND|EAI_AGAIN|E(?:HOST|NET)(?:UNREACH|DOWN)|UNAVAILABLE|DEADLINE_EXCEEDED|RESOURCE_EXHAUSTED)\b/;
 
 const outagePhrase = new RegExp(
   `\\b(?:${[
@@ -63,6 +64,7 @@ const outagePhrase = new RegExp(
     "(?:cannot|can't|could not|failed to|unable to) (?:connect|reach)|not connected",
     'network error|socket hang up|fetch failed|server selection|pool cleared|max retries per request',
     'database system is (?:starting up|shutting down|in recovery)',
+    'read-only transaction|no responders|no subscribers listening',
     'too many requests|rate limit(?:ed)?|bad gateway|service unavailable',
   ].join('|')})\\b`,
   'i',

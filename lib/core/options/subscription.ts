@@ -209,7 +209,7 @@ export class StanSubscriptionOptions {
   /**
    * Keeps an outage from producing dead letters: an event past `maxDeliveries` is given up only once three of its failures
    * were its own. A failure is not its own if it is a `RetryLaterException`, or if no other event has succeeded since its
-   * previous failure and it looks like an outage: a connection error, a timeout, HTTP 429, 502, 503 or 504, or three
+   * previous failure and it looks like an outage: an error such as a lost connection or a timeout, or three
    * different events failing since the last success. While failed events fill `maxInFlight`, a queue group's window grows
    * up to 16 times, unless `maxInFlight` is 1.
    * With `forRoot()`: `true`.
@@ -217,6 +217,14 @@ export class StanSubscriptionOptions {
    */
   @Expect('true or false', (value) => typeof value === 'boolean')
   readonly sparesOutages?: boolean = false;
+  /**
+   * With `sparesOutages`, says whether a handler's error looks like an outage. It is asked first; if it returns `undefined`
+   * or throws, the built-in list decides.
+   * @defaultValue false
+   */
+  @Expect('a function (error) => boolean | undefined, or false', isFunctionOrFalse)
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any -- a handler can throw anything, and the app knows what
+  readonly isOutage?: ((error: any) => boolean | undefined) | false = false;
   /**
    * The delays between deliveries: after its n-th failed delivery an event waits on the server for the n-th delay. When
    * the list is used up, the next failure makes it a dead letter, whatever the error. It replaces `maxDeliveries` and

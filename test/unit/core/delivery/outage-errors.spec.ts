@@ -26,6 +26,24 @@ it.each<[string, unknown]>([
   ['a status in a message', new Error('Request failed with status code 504')],
   ['a thrown string', 'HTTP 503'],
   ['a thrown object', { statusCode: 429 }],
+  ['a read-only Postgres', errorWith({ code: '25006', routine: 'PreventCommandIfReadOnly' })],
+  ['a statement timeout', errorWith({ code: '57014' })],
+  ['PgBouncer', errorWith({ code: '08P01', message: 'query_wait_timeout' })],
+  ["Prisma's transaction API", errorWith({ code: 'P2028' })],
+  ['a raw query of Prisma', errorWith({ code: 'P2010', meta: { code: '25006' } })],
+  ['a MongoDB time limit', errorWith({ name: 'MongoServerError', code: 50 })],
+  ['a MongoDB failover', errorWith({ name: 'MongoServerError', code: 10107 })],
+  ['a Redis failover', new Error("READONLY You can't write against a read only replica.")],
+  ['a Redis restart', new Error('LOADING Redis is loading the dataset in memory')],
+  ['an aborted fetch()', new DOMException('This operation was aborted', 'AbortError')],
+  ['an aborted axios request', errorWith({ code: 'ERR_CANCELED' })],
+  ['HTTP 408', errorWith({ response: { status: 408 } })],
+  ['AWS throttling', errorWith({ name: 'ThrottlingException', $metadata: { httpStatusCode: 400 } })],
+  ['gRPC status 8', errorWith({ code: 8, details: 'quota' })],
+  ['no responders', errorWith({ name: 'RequestError', cause: errorWith({ name: 'NoResponders' }) })],
+  ['a full publish buffer', errorWith({ code: 'STAN_PUBLISH_BUFFER_FULL' })],
+  ['a cause behind status 400', new HttpException('failed', 400, { cause: errorWith({ code: 'ECONNRESET' }) })],
+  ['the message of a status 500', new HttpException('upstream connection refused', 500)],
 ])('recognizes an outage from %s', (_source, error) => {
   expect(isOutageError(error)).toBe(true);
 });
@@ -40,6 +58,23 @@ it.each<[string, unknown]>([
   ['a constraint violation', errorWith({ code: '23505' })],
   ['HTTP 500', new HttpException('failed', 500)],
   ['null', null],
+  ['a payload that Drizzle quotes', new Error('params: gateway timeout', { cause: errorWith({ code: '23502' }) })],
+  ['a key that MongoDB quotes', errorWith({ name: 'MongoServerError', code: 11000, message: 'dup key: timed out' })],
+  ['a value that Prisma quotes', errorWith({ code: 'P2002', message: 'reason: rate limited' })],
+  ['a validation message', new HttpException('timeout must be a number', 400)],
+  ['a malformed statement', errorWith({ code: '08P01', routine: 'exec_bind_message' })],
+  ["another library's code 8 or 50", new AggregateError([errorWith({ code: 8 }), errorWith({ code: 50 })])],
 ])('does not take %s for an outage', (_what, error) => {
   expect(isOutageError(error)).toBe(false);
+});
+
+it.each<[string, () => unknown, boolean[]]>([
+  ['true', () => true, [true, true]],
+  ['false', () => false, [false, false]],
+  ['undefined', () => undefined, [true, false]],
+  ['a rejected promise', () => Promise.reject(new Error('late')), [true, false]],
+  ['an exception', () => JSON.parse(''), [true, false]],
+])('asks isOutage first, and falls back to the table unless it gets a boolean: %s', (_answer, isOutage, expected) => {
+  const errors = [errorWith({ code: 'ECONNREFUSED' }), errorWith({ code: '23505' })];
+  expect(errors.map((error) => isOutageError(error, isOutage))).toEqual(expected);
 });
