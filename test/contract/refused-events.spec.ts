@@ -3,8 +3,9 @@ import { NotFoundException, UnprocessableEntityException, UseFilters } from '@ne
 import type { ExceptionFilter, PipeTransform } from '@nestjs/common';
 import { Controller } from '@nestjs/common';
 import { Payload, RpcException } from '@nestjs/microservices';
-import { IsInt } from 'class-validator';
-import { NonRetriableException, RetryLaterException, StanEventPattern } from 'nestjs-stan';
+import { Transform } from 'class-transformer';
+import { IsInt, registerDecorator } from 'class-validator';
+import { defineEvents, NonRetriableException, RetryLaterException, StanEventPattern } from 'nestjs-stan';
 import { throwError } from 'rxjs';
 import { expect, it } from 'vitest';
 
@@ -24,6 +25,30 @@ const pipeThat = (error: () => unknown): PipeTransform => ({
     return value;
   },
 });
+
+/** Converts every error, and has a private field, which only the real instance can read. */
+class ConvertingPipe extends ValidationPipe {
+  // eslint-disable-next-line no-restricted-syntax -- what is under test
+  readonly #text = 'invalid';
+
+  override async transform(...args: Parameters<ValidationPipe['transform']>) {
+    const text = this.#text;
+    return super.transform(...args).catch(() => Promise.reject(new RpcException(text)));
+  }
+}
+
+function classWith(decorator: PropertyDecorator) {
+  class Checked {}
+  decorator(Checked.prototype, 'id');
+  return Checked;
+}
+
+const validatedBy = (validate: () => Promise<boolean> | boolean) =>
+  classWith(({ constructor: target }) =>
+    registerDecorator({ target, propertyName: 'id', async: true, validator: { validate } }),
+  );
+
+const overflow = (): boolean => !overflow();
 
 contract('an event that is refused', (t) => {
   /** What became of an event after its first failure. */
@@ -55,10 +80,50 @@ contract('an event that is refused', (t) => {
     ['one with another status', new ValidationPipe({ errorHttpStatusCode: HttpStatus.CONFLICT })],
     ['one that makes plain errors', new ValidationPipe({ exceptionFactory: () => new Error('bad') })],
     ['one that makes errors later', new ValidationPipe({ exceptionFactory: async () => new RpcException('bad') })],
+    ['one that makes strings', new ValidationPipe({ exceptionFactory: () => 'timeout must be a number' })],
+    ['a subclass that converts the result', new ConvertingPipe()],
+    ['one that overflows the stack', new ValidationPipe({ expectedType: validatedBy(overflow) })],
     ['another pipe of Nest', new ParseIntPipe()],
     ['a pipe of the app, with status 400', pipeThat(() => new BadRequestException('bad'))],
   ])('by %s is given up at once', async (_who, pipe) => {
     expect(await after((subject) => listener(subject, pipe))).toBe('givenUp');
+  });
+
+  it.each<[string, unknown]>([
+    ['an error', new Error('Request failed with status code 500')],
+    ['an RpcException', new RpcException('Internal server error')],
+    ['a string', 'Internal server error'],
+  ])('is retried if a validator in a ValidationPipe throws %s', async (_what, thrown) => {
+    const fail = (): never => {
+      throw thrown;
+    };
+    for (const Pipe of [ValidationPipe, ConvertingPipe])
+      for (const expectedType of [validatedBy(async () => fail()), classWith(Transform(fail))])
+        expect(await after((subject) => listener(subject, new Pipe({ expectedType })))).toBe('redelivery');
+  });
+
+  it.each<[string, () => Promise<boolean> | boolean, string]>([
+    ['rejects', () => Promise.reject(new Error('status code 500')), 'redelivery'],
+    ['throws NonRetriableException', () => Promise.reject(new NonRetriableException('banned')), 'givenUp'],
+    ['finds it invalid', () => false, 'undecodable'],
+    ['overflows the stack', overflow, 'undecodable'],
+  ])('if the validator of a contract %s', async (_what, validate, expected) => {
+    const subject = fresh('orders');
+    const events = defineEvents({ [subject]: validatedBy(validate) });
+    @Controller()
+    class Orders {
+      @events.EventPattern(subject, { startAt: 'first' })
+      placed(@Payload() order: object): unknown {
+        return order;
+      }
+    }
+    const { server } = await t.app({ controllers: [Orders] });
+    const outcomes: string[] = [];
+    server.on('handlerError', ({ next }) => outcomes.push(next));
+    server.on('undecodable', ({ type }) => outcomes.push(type));
+    await (await t.client()).emitAsync(subject, { id: 1 });
+    await eventually(() => outcomes.length > 0);
+    expect(outcomes).toEqual([expected]);
   });
 
   it('by a pipe that does not find what the event is about is tried again', async () => {

@@ -1,6 +1,7 @@
 import { NewerEventVersionError, UnusableKeyError } from '../errors/delivery.js';
 import { ignoreRejection, isError } from '../errors/describe.js';
 import { isTransactionError, isStoreUnavailable } from '../errors/stores-and-tools.js';
+import { isValidatorError } from '../errors/validator-errors.js';
 
 /**
  * The kind of a failure, for delivered, parked and replayed events alike.
@@ -51,11 +52,11 @@ export interface FailureClassifier {
 
 /**
  * Whether a decoding error means that the payload is invalid. It is valid if a newer release could read it, if only its
- * key is unusable, or if the deserializer asked for a delay.
+ * key is unusable, or if the deserializer asked for a delay. A validator that throws has not judged it.
  */
 function isUndecodable(error: unknown, classifier: FailureClassifier): boolean {
   if (isError(error) && (error instanceof NewerEventVersionError || error instanceof UnusableKeyError)) return false;
-  return tryInspect(() => classifier.retryLaterMs(error)) === undefined;
+  return !isValidatorError(error) && tryInspect(() => classifier.retryLaterMs(error)) === undefined;
 }
 
 function classifyError(error: unknown, classifier: FailureClassifier): ClassifiedFailure | undefined {

@@ -3,6 +3,7 @@ import { InvalidOptionError } from '../errors/options.js';
 import type { PayloadIssue } from '../errors/publish.js';
 import { InvalidPayloadError, SubjectNotInContractError } from '../errors/publish.js';
 import { NewerEventVersionError } from '../errors/delivery.js';
+import { isStackOverflow, toValidatorError } from '../errors/validator-errors.js';
 import { covers } from '../options/subject-patterns.js';
 import { subjectProblem } from '../options/subscription.js';
 import type { CheckResult, PayloadChecker, PayloadSchema, PayloadVersion } from './schemas.js';
@@ -65,7 +66,7 @@ export class ContractRules {
     this.assertVersionable(subject, version, data);
     return after(run(checkers, version, data), (result) => {
       if (result.issues !== undefined)
-        throw new InvalidPayloadError({ subject, direction: 'publish', version, issues: result.issues });
+        throw new InvalidPayloadError({ subject, direction: 'publish', version, ...result });
       return version === 1 ? data : { ...(data as object), [this.versionField]: version };
     });
   }
@@ -74,6 +75,7 @@ export class ContractRules {
    * Validates incoming data against the schema of its version, then upcasts it to the newest, validating each step.
    * @throws InvalidPayloadError, NewerEventVersionError; rejects with them if a schema is asynchronous
    * @throws SubjectNotInContractError if a wildcard handler receives a subject that the contract lacks
+   * @throws the error of a validator, if the event was delivered and can be retried
    */
   read({ subject, sequence }: Received, data: unknown): unknown {
     const rules = this.getRules(subject, { isReceived: true });
@@ -85,7 +87,11 @@ export class ContractRules {
 
   private advance(received: Received, rules: EventRules, version: number, data: unknown): unknown {
     return after(run(rules.checkers, version, data), (result) => {
-      if (result.issues !== undefined) throw createInvalidPayloadError(received, version, result.issues);
+      if ('cause' in result && received.sequence !== undefined && !isStackOverflow(result.cause))
+        // eslint-disable-next-line @typescript-eslint/only-throw-error -- the app's own error, unchanged
+        throw toValidatorError(result.cause);
+      if (result.issues !== undefined)
+        throw new InvalidPayloadError({ ...received, direction: 'receive', version, ...result });
       const { upcast } = rules.versions[version] ?? {};
       if (upcast === undefined) return result.value;
       const upcasted = runUpcast(received, version + 1, () => upcast(result.value as never));
@@ -98,7 +104,7 @@ export class ContractRules {
     const version = data[this.versionField];
     if (!Number.isSafeInteger(version) || (version as number) < 1) {
       const message = 'expected the number of a version, a whole number from 1 on';
-      throw createInvalidPayloadError(received, undefined, [{ path: this.versionField, message }]);
+      throw new InvalidPayloadError({ ...received, direction: 'receive', issues: [{ path: this.versionField, message }] });
     }
     if ((version as number) > checkers.length)
       throw new NewerEventVersionError(received.subject, received.sequence, version as number, checkers.length);
@@ -148,6 +154,7 @@ export interface ContractOptions {
 /** Where a payload comes from, for errors. */
 interface Received {
   readonly subject: string;
+  /** Undefined if the app called `read()` of the contract itself. */
   readonly sequence?: number | undefined;
 }
 
@@ -172,8 +179,10 @@ function toRules(subject: string, definition: PayloadSchema | VersionedPayload):
   return { versions, checkers };
 }
 
-/** A schema that throws counts as a failed validation. */
-function run(checkers: readonly PayloadChecker[], version: number, data: unknown): CheckResult | Promise<CheckResult> {
+/** `cause` is set if the schema threw. */
+type RunResult = CheckResult | { readonly issues: readonly PayloadIssue[]; readonly cause: unknown };
+
+function run(checkers: readonly PayloadChecker[], version: number, data: unknown): RunResult | Promise<RunResult> {
   const checker = checkers[version - 1];
   if (checker === undefined) return { issues: [{ path: '', message: `there is no version ${version}` }] };
   try {
@@ -184,8 +193,8 @@ function run(checkers: readonly PayloadChecker[], version: number, data: unknown
   }
 }
 
-function schemaFailed(error: unknown): CheckResult {
-  return { issues: [{ path: '', message: `the schema itself failed: ${describeValue(error)}` }] };
+function schemaFailed(cause: unknown): RunResult {
+  return { issues: [{ path: '', message: `the schema itself failed: ${describeValue(cause)}` }], cause };
 }
 
 function runUpcast({ subject, sequence }: Received, version: number, upcast: () => unknown): unknown {
@@ -195,14 +204,6 @@ function runUpcast({ subject, sequence }: Received, version: number, upcast: () 
     const issues = [{ path: '', message: `the upcast to version ${version} failed` }];
     throw new InvalidPayloadError({ subject, direction: 'receive', sequence, version, issues, cause });
   }
-}
-
-function createInvalidPayloadError(
-  { subject, sequence }: Received,
-  version: number | undefined,
-  issues: readonly PayloadIssue[],
-): InvalidPayloadError {
-  return new InvalidPayloadError({ subject, direction: 'receive', sequence, version, issues });
 }
 
 /** Continues synchronously unless the value is a promise. */

@@ -1,9 +1,13 @@
-import { isOutageError } from '../../core/delivery/outage-errors.js';
+import { AsyncLocalStorage } from 'node:async_hooks';
+
+import { setImmediate } from '../../core/clock.js';
+import { isStackOverflow } from '../../core/errors/validator-errors.js';
+import { isPromise } from '../../core/payload/codec.js';
 import { patchMethod } from './patch-method.js';
 
 /**
- * Records which errors were thrown by pipes, so that an invalid event is not retried. The pipes themselves are not
- * changed, since HTTP routes may share them.
+ * Records which errors were thrown by pipes, so that an invalid event is not retried. What a pipe returns or throws is
+ * not changed, since HTTP routes may share it.
  * @param consumer - the PipesConsumer of a microservice that runs on this transport
  */
 export function patchPipes(consumer: object | undefined): boolean {
@@ -12,14 +16,14 @@ export function patchPipes(consumer: object | undefined): boolean {
     'apply',
     (apply) =>
       function (value, metadata, pipes, ...rest) {
-        return apply.call(this, value, metadata, pipes.map(recordErrors), ...rest);
+        return apply.call(this, value, metadata, pipes.map(getRecordingPipe), ...rest);
       },
   );
 }
 
 /**
- * Where an error came from; undefined if no pipe threw it. `validation` is anything from Nest's ValidationPipe or a
- * subclass, except an outage in a custom validator.
+ * Where an error came from; undefined if no pipe threw it. `validation` means that Nest's ValidationPipe or a subclass
+ * found the payload invalid, or too deep to process. The error of a validator or a `@Transform` is `other`.
  */
 export function getThrowingPipe(error: unknown): PipeKind | undefined {
   return isObject(error) ? thrownBy.get(error) : undefined;
@@ -32,28 +36,77 @@ interface Pipe {
 }
 
 const thrownBy = new WeakMap<object, PipeKind>();
+const recordingPipes = new WeakMap<Pipe, Pipe>();
 
-function recordErrors(pipe: Pipe): Pipe {
-  return {
+/** The results of `exceptionFactory` in this turn of the event loop. Not a WeakSet, since they may be strings. */
+const validationResults = new Set<unknown>();
+
+/**
+ * A subclass that overrides `transform()` may replace the validation result with its own error, so its calls are
+ * followed by async context. That makes all promises slower before Node 24, and other pipes do not need it.
+ */
+const overriddenCalls = new AsyncLocalStorage<{ isInvalid: boolean }>();
+
+function getRecordingPipe(pipe: Pipe): Pipe {
+  const known = recordingPipes.get(pipe);
+  if (known !== undefined) return known;
+  // Not `instanceof`: the app may run on another copy of Nest.
+  const isValidationPipe = 'toValidate' in pipe && 'exceptionFactory' in pipe;
+  if (isValidationPipe && Object.isExtensible(pipe)) recordValidationResults(pipe);
+  const isOverridden = isValidationPipe && overridesTransform(pipe);
+  const recording: Pipe = {
     async transform(...args) {
+      const call = { isInvalid: false };
       try {
-        return await pipe.transform(...args);
+        return await (isOverridden
+          ? overriddenCalls.run(call, () => pipe.transform(...args))
+          : pipe.transform(...args));
       } catch (thrown) {
-        // Not `instanceof`: the app may run on another copy of Nest.
-        const isValidationPipe = 'toValidate' in pipe && 'exceptionFactory' in pipe;
-        const kind = isValidationPipe && !isValidatorOutage(thrown) ? 'validation' : 'other';
-        // An `exceptionFactory` may return a string, which cannot be a key of the map.
-        const error = kind === 'validation' && !isObject(thrown) ? new Error(String(thrown)) : thrown;
-        if (isObject(error)) thrownBy.set(error, kind);
+        const isInvalid =
+          isValidationPipe && (call.isInvalid || validationResults.has(thrown) || isStackOverflow(thrown));
+        // A string cannot be a key of the map.
+        const error = isInvalid && !isObject(thrown) ? new Error(String(thrown)) : thrown;
+        if (isObject(error)) thrownBy.set(error, isInvalid ? 'validation' : 'other');
         throw error;
       }
     },
   };
+  recordingPipes.set(pipe, recording);
+  return recording;
 }
 
-/** A string or an RpcException comes from `exceptionFactory`, even if it says "timeout must be a number". */
-function isValidatorOutage(thrown: unknown): boolean {
-  return isObject(thrown) && !('getError' in thrown) && isOutageError(thrown);
+/** The pipe calls `exceptionFactory` exactly when it has found the value invalid. */
+function recordValidationResults(pipe: Pipe): void {
+  patchMethod<(this: unknown, ...args: unknown[]) => unknown>(
+    pipe,
+    'exceptionFactory',
+    (factory) =>
+      function (...args) {
+        const call = overriddenCalls.getStore();
+        if (call !== undefined) call.isInvalid = true;
+        try {
+          const result = factory.apply(this, args);
+          if (isPromise(result)) result.then(addValidationResult, addValidationResult);
+          addValidationResult(result);
+          return result;
+        } catch (thrown) {
+          addValidationResult(thrown);
+          throw thrown;
+        }
+      },
+  );
+}
+
+function addValidationResult(result: unknown): void {
+  if (validationResults.size === 0) setImmediate(() => validationResults.clear());
+  validationResults.add(result);
+}
+
+function overridesTransform(pipe: Pipe): boolean {
+  let definitions = 0;
+  for (let owner: object | null = pipe; owner !== null; owner = Reflect.getPrototypeOf(owner))
+    if (Object.hasOwn(owner, 'transform')) definitions += 1;
+  return definitions > 1;
 }
 
 function isObject(value: unknown): value is object {

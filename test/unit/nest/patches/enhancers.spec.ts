@@ -81,14 +81,13 @@ describe('pipes', () => {
     ['a string about a timeout', { exceptionFactory: () => 'timeout is missing' }, '{"id":"x"}'],
     ['an RpcException about a timeout', { exceptionFactory: () => new RpcException('no timeout') }, '{"id":"x"}'],
     ['a 400 about a timeout', { exceptionFactory: () => new BadRequestException('no timeout') }, '{"id":"x"}'],
-    ['the error of a custom validator', {}, '{"id":1,"customer":"invalid input syntax for type uuid"}'],
     ['a stack overflow', {}, `{"id":1,"details":${'{"a":'.repeat(20_000)}1${'}'.repeat(20_000)}}`],
   ])('make a failure final if ValidationPipe throws %s', async (_, options, data) => {
     expect(await outcomeWith([UsePipes(new ValidationPipe(options))], () => undefined, data)).toBe('deadLetter');
   });
 
-  it('do not make a failure final if the database of a custom validator is down', async () => {
-    const data = '{"id":1,"customer":"Connection terminated unexpectedly"}';
+  it('do not make a failure final if a custom validator throws', async () => {
+    const data = '{"id":1,"customer":"Request failed with status code 500"}';
     expect(await outcomeWith([UsePipes(new ValidationPipe())], () => undefined, data)).toBe('redelivery');
   });
 
@@ -104,11 +103,10 @@ describe('pipes', () => {
     expect(await outcomeWith([UsePipes({ transform: () => fail(error) })], () => undefined)).toBe(next);
   });
 
-  it('are not blamed for a 400 of the method, and are not modified', async () => {
-    const pipe = new ValidationPipe();
-    const before = { ...pipe };
+  it('are not blamed for a 400 of the method, and still throw the same for other callers', async () => {
+    const pipe = new ValidationPipe({ exceptionFactory: () => 'invalid' });
     expect(await outcomeWith([UsePipes(pipe)], () => fail(new BadRequestException('too early')))).toBe('redelivery');
-    expect({ ...pipe }).toEqual(before);
+    await expect(pipe.transform({ id: 'x' }, { type: 'body', metatype: Order })).rejects.toBe('invalid');
   });
 });
 
