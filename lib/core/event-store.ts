@@ -48,8 +48,8 @@ export abstract class StanEventStore<Tx = unknown> {
 
   /**
    * Like `recordInbox()`, for the runs of a handler that has `maxDeliveries`: `runId` is a string of any length, and `prune()`
-   * removes it too. Without this method the broker's delivery count is used, which includes deliveries that another process
-   * received while the store was down.
+   * removes it too. Without this method `recordInbox()` is called. If that rejects the id, the broker's delivery count is used,
+   * which includes deliveries that another process received while the store was down.
    */
   recordRun?(tx: Tx, consumer: string, runId: string, now: number): Promise<boolean>;
 

@@ -70,8 +70,7 @@ export class Gates {
     const gate = this.makeGate(handler);
     const { waiting } = this;
     const { maxDeliveries } = handler.options;
-    const countsRuns = maxDeliveries !== undefined && this.setup.store.recordRun !== undefined;
-    const runs = countsRuns ? new RunCount(this.setup, handler, maxDeliveries) : undefined;
+    const runs = maxDeliveries === undefined ? undefined : new RunCount(this.setup, handler, maxDeliveries);
     return async (data, delivery) => {
       const { message, origin } = delivery;
       const isFirst = message.redeliveryCount === 0;

@@ -19,28 +19,35 @@ export class RunCount {
     this.consumer = `${service}/${subject}${runsSuffix}`;
   }
 
-  /** Records the start of a run for a redelivered event. Resolves with the number of earlier runs. */
-  begin(message: Sent): Promise<number> {
+  /**
+   * Records the start of a run for a redelivered event. Resolves with the number of earlier runs, or with Infinity if the
+   * store cannot count them.
+   */
+  async begin(message: Sent): Promise<number> {
     const { store } = this.setup;
-    return inTransaction(store, 'count a run', async (tx) => {
-      // A store only records ids, so each run gets its own. Runs beyond the limit need no record.
-      for (let runs = 0; runs < this.maxDeliveries; runs += 1)
-        if (await store.recordRun?.(tx, this.consumer, getRunId(message, runs + 1), Date.now())) return runs;
-      return this.maxDeliveries;
-    });
+    try {
+      return await inTransaction(store, 'count a run', async (tx) => {
+        // A store only records ids, so each run gets its own. Runs beyond the limit need no record.
+        for (let runs = 0; runs < this.maxDeliveries; runs += 1) if (await this.record(tx, message, runs + 1)) return runs;
+        return this.maxDeliveries;
+      });
+    } catch (error) {
+      if (store.recordRun !== undefined) throw error;
+      // A custom inbox may accept only the app's own ids. If it is down instead, the handler's transaction fails next.
+      return Infinity;
+    }
   }
 
   /** Records the first run of an event. Never rejects: if the store is down, the run is not counted. */
   async firstFailed(message: Sent): Promise<void> {
+    await inTransaction(this.setup.store, 'count a run', (tx) => this.record(tx, message, 1)).catch(() => undefined);
+  }
+
+  private record(tx: unknown, message: Sent, run: number): Promise<boolean> {
     const { store } = this.setup;
-    const record = async (tx: unknown): Promise<unknown> =>
-      store.recordRun?.(tx, this.consumer, getRunId(message, 1), Date.now());
-    await inTransaction(store, 'count a run', record).catch(() => undefined);
+    const args = [tx, this.consumer, `${getDeliveryId(message)}#${run}`, Date.now()] as const;
+    return store.recordRun === undefined ? store.recordInbox(...args) : store.recordRun(...args);
   }
 }
 
 type Sent = Omit<DriverMessage, 'ack'>;
-
-function getRunId(message: Sent, run: number): string {
-  return `${getDeliveryId(message)}#${run}`;
-}

@@ -36,6 +36,18 @@ describe('the runs of an event that was sent again', () => {
     expect(await runs.begin(sent(1))).toBe(1);
   });
 
+  it('are counted with recordInbox() in a store without recordRun()', async () => {
+    const runs = new RunCount({ store: Object.assign(new MemoryEventStore(), { recordRun: undefined }) }, handler, 5);
+    expect(await runs.begin(sent(4))).toBe(0);
+    expect(await runs.begin(sent(5))).toBe(1);
+  });
+
+  it("are left to the broker's count if such a store rejects their ids", async () => {
+    const recordInbox = () => Promise.reject(new Error('not a UUID'));
+    const store = Object.assign(new MemoryEventStore(), { recordRun: undefined, recordInbox });
+    expect(await new RunCount({ store }, handler, 5).begin(sent(4))).toBe(Infinity);
+  });
+
   it('are counted no further than the limit', async () => {
     const runs = new RunCount({ store: new MemoryEventStore() }, handler, 2);
     for (const count of [1, 2, 3, 4, 5]) await runs.begin(sent(count));
