@@ -1,3 +1,5 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
+
 import { isDoneWithin } from '../../core/clock.js';
 import type { HandlerDelivery } from '../../core/delivery/delivery.js';
 import { hasBrand } from '../../core/errors/base.js';
@@ -18,13 +20,26 @@ export function patchInterceptors(creator: InterceptingCreator | undefined): boo
         const [, context] = args;
         const canEndEarly =
           isNonEmpty(interceptors) || isNonEmpty(creator?.applicationConfig?.getGlobalPreRequestHooks?.());
-        const tracked =
-          canEndEarly && isRunContext(context)
-            ? () => (context[callsKey] ??= new MethodCalls()).run(next, context)
-            : next;
+        let tracked = next;
+        if (canEndEarly && isRunContext(context)) {
+          trackPromises();
+          tracked = () => (context[callsKey] ??= new MethodCalls()).run(next, context);
+        }
         return intercept.call(this, interceptors, args, instance, callback, tracked, ...rest);
       },
   );
+}
+
+let promiseTracker: AsyncLocalStorage<true> | undefined;
+
+/**
+ * Before version 24, Node gives promises an async context only once an AsyncLocalStorage has been used. Until then, all code
+ * after an `await` shares one context, so what an interceptor enters there with `enterWith()` would reach other events.
+ */
+function trackPromises(): void {
+  if (promiseTracker !== undefined) return;
+  promiseTracker = new AsyncLocalStorage();
+  promiseTracker.run(true, () => undefined);
 }
 
 /**
