@@ -1,3 +1,5 @@
+import { syncBuiltinESMExports } from 'node:module';
+import os from 'node:os';
 import type { StanServiceOptions, StanSubscriptionOptions } from 'nestjs-stan';
 import { broadcast } from 'nestjs-stan';
 import { expect, it, vi } from 'vitest';
@@ -18,7 +20,13 @@ contract('instances of a forRoot() service', (t) => {
     return { service, subject, seen, start };
   }
 
-  function runInPod(): void {
+  function runInPod(name: string): void {
+    const hostname = vi.spyOn(os, 'hostname').mockReturnValue(name);
+    syncBuiltinESMExports();
+    cleanUpAfterTest(() => {
+      hostname.mockRestore();
+      syncBuiltinESMExports();
+    });
     // Only its presence counts; nothing connects to it.
     vi.stubEnv('KUBERNETES_SERVICE_HOST', '127.0.0.1');
     cleanUpAfterTest(() => void vi.unstubAllEnvs());
@@ -50,14 +58,32 @@ contract('instances of a forRoot() service', (t) => {
     await eventually(() => expect(seen).toEqual(['new']));
   });
 
-  it('leave no durable under the name of a pod with queueGroup: false, but keep that of a fixed client id', async () => {
-    runInPod();
-    const { service, start } = setUp({ queueGroup: false });
-    const durables = async (options: Partial<StanServiceOptions>) =>
-      (await start(options)).server.load().flatMap(({ durableName }) => durableName ?? []);
-    expect(await durables({})).toEqual([]);
-    expect(await durables({ clientId: fresh('shop') })).toContain(service);
+  it('keep the durable of a handler with queueGroup: false in a pod with a stable name, and warn', async () => {
+    runInPod('shop-0');
+    const { service, subject, seen, start } = setUp({ queueGroup: false });
+    const client = await t.client();
+    await client.emitAsync(subject, 'before the first start');
+    const first = await start();
+    expect(JSON.stringify(first.log)).toContain(`set durableName: '${service}' to confirm that, or use broadcast()`);
+    await client.emitAsync(subject, 'while it runs');
+    await eventually(() => seen.length > 0);
+    await first.app.close();
+    await client.emitAsync(subject, 'during the restart');
+    await start();
+    await eventually(() => expect(seen).toEqual(['while it runs', 'during the restart']));
   });
+
+  it.each(['shop-7d4b9c8f6d-x2k9p', `${'a'.repeat(58)}x2k9p`])(
+    'leave no durable under the generated pod name %s, but keep that of a fixed client id',
+    async (podName) => {
+      runInPod(podName);
+      const { service, start } = setUp({ queueGroup: false });
+      const durables = async (options: Partial<StanServiceOptions>) =>
+        (await start(options)).server.load().flatMap(({ durableName }) => durableName ?? []);
+      expect(await durables({})).toEqual([]);
+      expect(await durables({ clientId: fresh('shop') })).toContain(service);
+    },
+  );
 
   it('warn that a handler without a durable replays the history, unless it sets startAt', async () => {
     const warnings = async (handler: StanSubscriptionOptions) => JSON.stringify((await setUp(handler).start()).log);
@@ -76,7 +102,7 @@ contract('instances of a forRoot() service', (t) => {
   });
 
   it('can all publish from one pod', async () => {
-    runInPod();
+    runInPod('shop-0');
     const { subject, seen, start } = setUp({});
     const service = await start();
     await service.client.emitAsync(subject, 'service');

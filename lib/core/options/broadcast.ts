@@ -35,20 +35,28 @@ export interface BroadcastOptions {
 }
 
 /**
- * Makes `queueGroup: false` alone mean `broadcast()`. An inherited durable without a group would belong to the client
- * id, so it is kept only if the user has fixed that id.
+ * Resolves `queueGroup: false` alone. An inherited durable without a group belongs to the client id, so it is kept only if
+ * that id outlives a deploy. Otherwise the handler is a broadcast.
  * @param defaults - the service's defaults with the option `subscription` applied
  */
-export function withImpliedBroadcast(
+export function resolveUngroupedDefaults(
   defaults: StanSubscriptionOptions,
   handler: StanSubscriptionOptions,
   server: { readonly subscription: StanSubscriptionOptions; readonly connection: ResolvedConnectionOptions },
-): StanSubscriptionOptions {
+): { readonly defaults: StanSubscriptionOptions; readonly hasImpliedPodDurable: boolean } {
   const { queueGroup, durableName, startAt = 'new' } = handler.queueGroup === undefined ? server.subscription : handler;
+  const { clientId, clientIdIsGenerated, clientIdSource } = server.connection;
   const inheritsDurable =
     typeof defaults.durableName === 'string' && (handler.durableName ?? durableName) === undefined;
-  const hasFixedId = !server.connection.clientIdIsGenerated && server.connection.clientIdSource !== 'pod';
-  return queueGroup === false && inheritsDurable && !hasFixedId
-    ? { ...defaults, durableName: false, backoffMs: false, startAt }
-    : defaults;
+  const hasFixedId = !clientIdIsGenerated && clientIdSource !== 'pod';
+  if (queueGroup !== false || !inheritsDurable || hasFixedId) return { defaults, hasImpliedPodDurable: false };
+  return clientIdIsGenerated || generatedPodName.test(clientId)
+    ? { defaults: { ...defaults, durableName: false, backoffMs: false, startAt }, hasImpliedPodDurable: false }
+    : { defaults: { ...defaults, backoffMs: false, startAt }, hasImpliedPodDurable: true };
 }
+
+/**
+ * The pods of a Deployment, DaemonSet or Job get five random characters, after a dash unless the name was cut to 58.
+ * Source: kubernetes/apiserver, pkg/storage/names/generate.go; kubernetes/apimachinery, pkg/util/rand/rand.go.
+ */
+const generatedPodName = /(?:-|.{58})[bcdfghjklmnpqrstvwxz2456789]{5}$/;

@@ -2,13 +2,18 @@ import type { SubscribableHandler } from '../handlers/handlers.js';
 
 /** Warns about subscription options that are valid but probably a mistake. */
 export function checkHandlerOptions(
-  { name, options, hasOwnStartAt }: SubscribableHandler,
+  { name, options, hasOwnStartAt, hasImpliedPodDurable }: SubscribableHandler,
   warn: (text: string) => void,
 ): void {
   if (options.durableName === undefined && options.startAt === 'first' && !hasOwnStartAt)
     warn(
       `${name} replays the whole history of its subject at every start: it has no durable, and a service starts at ` +
         "'first'; use broadcast(), or set startAt",
+    );
+  if (hasImpliedPodDurable)
+    warn(
+      `${name} has queueGroup: false alone, so it keeps a durable under the name of this pod; set durableName: ` +
+        `'${options.durableName ?? ''}' to confirm that, or use broadcast() if it needs no events from while the pod was down`,
     );
   const limit = options.backoffMs === undefined ? `maxDeliveries ${String(options.maxDeliveries)}` : 'backoffMs';
   if (options.maxDeliveries !== undefined && options.deadLetter === undefined)

@@ -5,7 +5,7 @@ import type { DriverMessage } from '../../core/driver/driver.js';
 import { HandlerConflictError, InvalidOptionError, MessagePatternUnsupportedError } from '../../core/errors/options.js';
 import type { StanEventStore } from '../../core/event-store.js';
 import { getInboxConsumer } from '../../core/inbox/inbox-gate.js';
-import { withImpliedBroadcast } from '../../core/options/broadcast.js';
+import { resolveUngroupedDefaults } from '../../core/options/broadcast.js';
 import { assertSubscribable, resolveSubscriptionOptions } from '../../core/options/resolve-subscription.js';
 import { covers, overlaps } from '../../core/options/subject-patterns.js';
 import { isEventStore } from '../../core/options/server-and-client.js';
@@ -65,6 +65,8 @@ export interface SubscribableHandler {
   readonly hasDurableReplays: boolean;
   /** False if `startAt` is a default. */
   readonly hasOwnStartAt: boolean;
+  /** True if `queueGroup: false` alone has left it the service's durable, under the name of its pod. */
+  readonly hasImpliedPodDurable: boolean;
   readonly subject: string;
   readonly callback: MessageHandler;
   readonly options: ResolvedSubscriptionOptions;
@@ -78,10 +80,11 @@ function toSubscribable(handler: RegisteredHandler, index: number, server: Resol
   const name = handler.name ?? positionalName;
   const subject = assertPattern(pattern, name);
   if (!handler.isEventHandler) throw new MessagePatternUnsupportedError('@MessagePattern', subject);
-  const defaults = { ...serviceDefaults(server, subject, handler.options), ...server.subscription };
+  const inherited = { ...serviceDefaults(server, subject, handler.options), ...server.subscription };
+  const { defaults, hasImpliedPodDurable } = resolveUngroupedDefaults(inherited, handler.options, server);
   const options = resolveSubscriptionOptions(
     handler.options,
-    withImpliedBroadcast(defaults, handler.options, server),
+    defaults,
     createOptionLocation('handler', name, stanOptionNames),
   );
   const { hasPatterns } = server.connection.driver ?? {};
@@ -102,6 +105,7 @@ function toSubscribable(handler: RegisteredHandler, index: number, server: Resol
     hasStableService,
     hasDurableReplays: hasStableService && !isBroadcastInPod,
     hasOwnStartAt,
+    hasImpliedPodDurable,
     subject,
     callback,
     options,
