@@ -62,6 +62,13 @@ const maxAckPending = 20;
 const healthyNs = 2_000 * nsPerMs;
 /** How far back the durable consumer starts when it takes over from a healthy plain source. */
 const overlapMs = 5_000;
+/** After a start, a single server connects its sources within 200 ms. */
+const maxConnectWaitMs = 3_000;
+/**
+ * After an election, a source may need a request that times out in 30 s, and a backoff of up to 2 min.
+ * Source: nats-server 2.15.2 server/stream.go (srcConsumerWaitTime, retryMaximum).
+ */
+const electionRecoveryMs = 150_000;
 
 /**
  * Has target streams source their due events through a durable consumer on the schedule stream. Where the server, the options
@@ -77,12 +84,17 @@ export class DueSources {
   async ensure(later: StreamInfo, firstTarget: StreamInfo, subject: string): Promise<DueSource> {
     const { clock, timeoutMs } = this.options;
     const deadline = clock.nowMs() + timeoutMs;
+    const connectDeadline = clock.nowMs() + Math.min(maxConnectWaitMs, timeoutMs / 2);
     const { name } = firstTarget.config;
     let wasMissing = false;
     // Stream updates have no compare-and-set, so every change is read back: a concurrent update may have undone it.
     for (let target = firstTarget, attempt = 0; ; target = await this.api.streamInfo(name), attempt += 1) {
       const link = describeLink(later, target, subject);
-      const state = link.existing?.consumer === undefined ? await this.checkPlain(link) : await this.checkDurable(link);
+      const mayBeConnecting = clock.nowMs() < connectDeadline || hasRecentElection(later) || hasRecentElection(target);
+      const state =
+        link.existing?.consumer === undefined
+          ? await this.checkPlain(link, mayBeConnecting)
+          : await this.checkDurable(link);
       if (state === 'created') wasMissing = true;
       if (typeof state === 'object') {
         const lengths = link.transforms.map(({ src, dest }) => Buffer.byteLength(src + dest) + 2);
@@ -124,11 +136,11 @@ export class DueSources {
   }
 
   /** The target has a plain source, or none. */
-  private async checkPlain(link: Link): Promise<LinkState> {
+  private async checkPlain(link: Link, mayBeConnecting: boolean): Promise<LinkState> {
     const { later, target, existing, subject } = link;
     const { mayUpdateStreams } = this.options;
     if (existing === undefined && !mayUpdateStreams) throw this.toMissingSourceError(link);
-    const advice = await this.tryDurable(link);
+    const advice = await this.tryDurable(link, mayBeConnecting);
     if (advice === undefined) return existing === undefined ? 'created' : 'pending';
     if (existing === undefined) {
       await this.replaceSource(link, createPlainSource(link));
@@ -141,7 +153,7 @@ export class DueSources {
   }
 
   /** Resolves with the remedy if the target cannot get a durable source. */
-  private async tryDurable(link: Link): Promise<string | undefined> {
+  private async tryDurable(link: Link, mayBeConnecting: boolean): Promise<string | undefined> {
     const { mayCreateConsumers, mayUpdateStreams } = this.options;
     const version = this.options.version();
     if (getDelaySupport(version) !== 'durable') return `upgrade nats-server ${version} to 2.14 or later`;
@@ -150,7 +162,9 @@ export class DueSources {
       return `${consumer}, then replace the source with ${JSON.stringify(link.durable)}`;
     }
     try {
-      await this.addDurable(link, link.existing === undefined ? {} : await this.findTakeoverStart(link));
+      const start = link.existing === undefined ? {} : await this.findTakeoverStart(link);
+      // Only a broken source justifies starting at the oldest due event, which repeats up to a day of them.
+      if (start !== undefined || !mayBeConnecting) await this.addDurable(link, start ?? {});
       return undefined;
     } catch (error) {
       if (!(error instanceof JetStreamApiError) || error.isTransient) throw error;
@@ -177,13 +191,13 @@ export class DueSources {
     await this.api.updateStream({ ...config, sources: [...others, source] });
   }
 
-  /** Where a plain source has got to. If that is unknown, the consumer starts at the oldest due event. */
-  private async findTakeoverStart(link: Link): Promise<object> {
+  /** Where a plain source has got to; undefined if that is unknown, because it is disconnected or behind. */
+  private async findTakeoverStart(link: Link): Promise<object | undefined> {
     const { later, target, subject } = link;
     const copied = await this.findLastCopied(link);
     if (copied !== undefined) return { deliver_policy: 'by_start_sequence', opt_start_seq: copied + 1 };
     const { active = -1, lag = 0 } = findSource(target.sources, later.config.name, subject) ?? {};
-    if (active < 0 || active > healthyNs || lag > 0 || target.ts === undefined) return {};
+    if (active < 0 || active > healthyNs || lag > 0 || target.ts === undefined) return undefined;
     const startTime = new Date(Date.parse(target.ts) - overlapMs).toISOString();
     return { deliver_policy: 'by_start_time', opt_start_time: startTime };
   }
@@ -237,6 +251,10 @@ function describeLink(later: StreamInfo, target: StreamInfo, subject: string): L
     consumer: { name: consumer, deliver_subject: `_feed.${consumer}` },
   };
   return { later, target, subject, pattern, existing, transforms, durable };
+}
+
+function hasRecentElection({ cluster, ts }: StreamInfo): boolean {
+  return Date.parse(ts ?? '') - Date.parse(cluster?.leader_since ?? '') < electionRecoveryMs;
 }
 
 function findSource<Source extends Pick<StreamSource, 'name' | 'subject_transforms'>>(
