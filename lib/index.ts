@@ -203,6 +203,7 @@ export {
   type ConnectTimeoutDetails,
 } from './core/errors/connection.js';
 export {
+  BatchRerunError,
   DeadLetterFailedError,
   NewerEventVersionError,
   MalformedMessageError,

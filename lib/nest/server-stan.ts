@@ -19,6 +19,7 @@ import { receiveSameEvents } from './diagnostics/duplicate-server.js';
 import { checkListener, serverEventNames } from './events/event-hub.js';
 import type { StanServerEvents } from './events/event-hub.js';
 import { ServerEvents } from './events/server-events.js';
+import { prepareBatchStore } from './handlers/batch-store.js';
 import { HandlerRegistry } from './handlers/handler-registry.js';
 import { checkHandlers, countHandlers } from './handlers/handlers.js';
 import { HandlerRunner } from './handlers/run-handler.js';
@@ -151,6 +152,8 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
       this.serverEvents.onConnectionEvent(event, driver);
     });
     await checked.store?.prepare();
+    if (checked.store === undefined)
+      subscriptions.batchStore = await prepareBatchStore(this.diagnostics.app?.modules, options);
     await driver.connect();
 
     const { clientId } = this.options.connection;

@@ -3,10 +3,16 @@ import { isObservable, lastValueFrom } from 'rxjs';
 import type { Observable } from 'rxjs';
 
 import { setImmediate } from '../core/clock.js';
-import type { HandlerDelivery } from '../core/delivery/delivery.js';
+import { tryInspect } from '../core/delivery/classify-failure.js';
+import { BatchRerunError } from '../core/errors/delivery.js';
+import { ignoreRejection } from '../core/errors/describe.js';
 import { InvalidOptionError } from '../core/errors/options.js';
+import { EventStoreError } from '../core/errors/stores-and-tools.js';
 import type { BatchFailure, InboxRecord } from '../core/inbox/batch-inbox.js';
+import type { BatchRun } from '../core/inbox/batch-run.js';
+import { BatchSlots } from '../core/inbox/batch-slots.js';
 import { getMessageId } from '../core/inbox/gated-handler.js';
+import { isPlainData } from '../core/inbox/plain-data.js';
 import { checkForRoundedKey } from '../core/inbox/rounded-keys.js';
 import { resolveBatchOptions } from '../core/options/batch.js';
 import type { ResolvedBatchOptions, StanBatchOptions } from '../core/options/batch.js';
@@ -21,8 +27,10 @@ import type { StanContext } from './stan-context.js';
  */
 export class StanBatch<Item, Tx = unknown> {
   private readonly options: ResolvedBatchOptions;
+  private readonly slots: BatchSlots;
   private readonly queue: Entry<Item>[] = [];
-  private runningCount = 0;
+  /** The parts of failed writes, which go before `queue`. */
+  private readonly retries: Entry<Item>[] = [];
   private isScheduled = false;
 
   constructor(
@@ -32,76 +40,111 @@ export class StanBatch<Item, Tx = unknown> {
     if (typeof write !== 'function')
       throw new InvalidOptionError('write', 'a function (items, tx) => Promise', write, { owner: 'StanBatch' });
     this.options = resolveBatchOptions(options);
+    this.slots = new BatchSlots(this.options.concurrency, () => this.schedule());
+  }
+
+  /** @internal */
+  get hasInbox(): boolean {
+    return this.options.inbox !== undefined;
   }
 
   /**
    * Resolves once the write that contains the item has finished and, with `inbox`, is committed. A failed write is split
-   * in halves and repeated, so this rejects only with the error of a write of this item alone, or if the event store is down.
+   * in halves and repeated, so this rejects with the error of a write of this item alone, or if the event store is down.
    * @param context - the handler's `@Ctx()`
    * @throws InvalidOptionError (STAN_INVALID_OPTION): rejects with it if the handler has `inbox` or `version` itself, if
    * `inbox` is set and the server has no `store`, or if one run of the handler adds the same inbox id twice
+   * @throws BatchRerunError (STAN_BATCH_RERUN): rejects with it if the item is not plain data and would have to be written
+   * again. The handler then runs again, which counts as no failure
    */
   add(item: Item, context: StanContext): Promise<void> {
-    return new Promise((resolve, reject) => {
-      this.queue.push({ item, record: this.createRecord(item, context), resolve, reject });
+    const added = new Promise<void>((resolve, reject) => {
+      // Without an inbox, a unit test may pass a stub for the context.
+      const run = isStanContext(context) ? context.getBatchRun() : undefined;
+      if (run?.staleItems.has(item) === true) throw run.requestRerun(this, 1) ?? run.staleItems.get(item);
+      const record = this.createRecord(item, run, context);
+      const maxSize = run?.getMaxSize(this) ?? Infinity;
+      const fail = (error: unknown): void => {
+        // The handler may have ended without awaiting this.
+        if (error instanceof BatchRerunError) ignoreRejection(added);
+        // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- what the write threw, unchanged
+        reject(error);
+      };
+      const entry = { item, run, record, maxSize, wasWritten: false, resolve, reject: fail };
+      (maxSize === Infinity ? this.queue : this.retries).push(entry);
       this.schedule();
     });
+    return added;
   }
 
-  private createRecord(item: Item, context: StanContext): InboxRecord | undefined {
+  private createRecord(item: Item, run: BatchRun | undefined, context: unknown): InboxRecord | undefined {
     const { inbox } = this.options;
-    const target = isStanContext(context) ? context.batchScope?.resolveTarget(inbox) : undefined;
-    // Without an inbox, a unit test may pass a stub for the context.
+    const target = run?.scope.resolveTarget(inbox);
     if (inbox === undefined) return undefined;
-    if (target === undefined)
+    if (run === undefined || target === undefined)
       throw new InvalidOptionError('context', "the handler's @Ctx() argument", context, { owner: 'StanBatch.add()' });
-    const delivery = context.getArgByIndex(0) as HandlerDelivery;
-    const id = getMessageId(inbox, item, delivery);
-    const record: InboxRecord = { target, id, message: delivery.message, isDuplicate: false, hasFailed: false };
-    context.batchRecords ??= [];
-    assertNotAdded(record, context.batchRecords);
-    context.batchRecords.push(record);
+    const id = getMessageId(inbox, item, run.delivery);
+    const record: InboxRecord = { target, id, message: run.delivery.message, isDuplicate: false, hasFailed: false };
+    assertNotAdded(record, run.records);
+    run.records.push(record);
     return record;
   }
 
   private schedule(): void {
-    if (this.isScheduled || this.queue.length === 0 || this.runningCount >= this.options.concurrency) return;
+    if (this.isScheduled || this.queue.length + this.retries.length === 0 || !this.slots.hasFree()) return;
     this.isScheduled = true;
     rootContext.runInAsyncScope(() => setImmediate(() => void this.runNext()));
   }
 
+  /** Never rejects. */
   private async runNext(): Promise<void> {
     const entries = this.dequeue();
     this.isScheduled = false;
-    this.runningCount += 1;
+    const release = entries.length === 0 ? undefined : this.slots.take(entries.flatMap(({ run }) => run ?? []));
     this.schedule();
-    await this.writeOrBisect(entries);
-    this.runningCount -= 1;
+    if (release === undefined) return;
+    const failure = await this.tryWrite(entries);
+    if (failure !== undefined && !failure.isOutage && (entries.length > 1 || failure.isConflict === true))
+      this.split(entries, failure);
+    else for (const entry of entries) this.settle(entry, failure);
+    release();
     this.schedule();
   }
 
   /** The oldest entries. Handlers of servers with different stores cannot share a transaction. */
   private dequeue(): Entry<Item>[] {
-    const { queue } = this;
-    const inbox = queue[0]?.record?.target.inbox;
-    const limit = Math.min(this.options.size, queue.length);
-    let count = 1;
-    while (count < limit && queue[count]?.record?.target.inbox === inbox) count += 1;
-    return queue.splice(0, count);
-  }
-
-  /** Never rejects. */
-  private async writeOrBisect(entries: readonly Entry<Item>[]): Promise<void> {
-    const failure = await this.tryWrite(entries);
-    if (failure !== undefined && !failure.isOutage && entries.length > 1) {
-      const middle = Math.ceil(entries.length / 2);
-      await Promise.all([this.writeOrBisect(entries.slice(0, middle)), this.writeOrBisect(entries.slice(middle))]);
-      return;
+    const source = this.retries.length > 0 ? this.retries : this.queue;
+    const inbox = source[0]?.record?.target.inbox;
+    const entries: Entry<Item>[] = [];
+    let maxSize = this.options.size;
+    let count = 0;
+    for (const entry of source) {
+      maxSize = Math.min(maxSize, entry.maxSize);
+      if (entries.length >= maxSize || entry.record?.target.inbox !== inbox) break;
+      count += 1;
+      if (entry.run?.isSuperseded() !== true) entries.push(entry);
+      else this.settle(entry, { error: entry.run.createRerunError(), isOutage: false });
     }
-    for (const entry of entries) this.settle(entry, failure);
+    source.splice(0, count);
+    return entries;
   }
 
-  private settle({ item, record, resolve, reject }: Entry<Item>, failure: BatchFailure | undefined): void {
+  /** The halves of a failed write wait for a slot like any other, so a failure never adds to the load. */
+  private split(entries: readonly Entry<Item>[], failure: BatchFailure): void {
+    const middle = Math.ceil(entries.length / 2);
+    const reusable: Entry<Item>[] = [];
+    for (const [index, entry] of entries.entries()) {
+      entry.maxSize = index < middle ? middle : entries.length - middle;
+      if (!isStale(entry)) reusable.push(entry);
+      else if (entry.run?.isSuperseded() === true)
+        this.settle(entry, { ...failure, error: entry.run.createRerunError() });
+      else this.settle(entry, { ...failure, error: entry.run?.requestRerun(this, entry.maxSize) ?? failure.error });
+    }
+    this.retries.unshift(...reusable);
+  }
+
+  private settle(entry: Entry<Item>, failure: BatchFailure | undefined): void {
+    const { item, run, record, resolve, reject } = entry;
     const derive = this.options.inbox?.id;
     if (failure === undefined && record?.isDuplicate === true && typeof derive === 'function') {
       try {
@@ -112,31 +155,49 @@ export class StanBatch<Item, Tx = unknown> {
       }
     }
     if (record !== undefined) record.hasFailed = failure !== undefined;
+    if (failure !== undefined && isStale(entry)) run?.staleItems.set(item, failure.error);
     if (failure === undefined) resolve();
     else reject(failure.error);
   }
 
-  private async tryWrite(entries: readonly Entry<Item>[]): Promise<BatchFailure | undefined> {
+  private async tryWrite(entries: readonly Entry<Item>[]): Promise<WriteFailure | undefined> {
+    let lastError: unknown;
+    let needsFreshItems = false as boolean;
     const write = async (selected: readonly Entry<Item>[], tx?: unknown): Promise<void> => {
-      const items = selected.map(({ item }) => item);
-      const result = await this.write(items, tx as Tx);
-      // An observable does nothing until it is subscribed to.
-      if (isObservable(result)) await lastValueFrom(result, { defaultValue: undefined });
+      // The store repeats a transaction after a conflict.
+      const stale = selected.find(isStale);
+      if (stale?.run !== undefined) {
+        needsFreshItems = true;
+        throw stale.run.createRerunError();
+      }
+      for (const entry of selected) entry.wasWritten = true;
+      try {
+        const items = selected.map(({ item }) => item);
+        const result = await this.write(items, tx as Tx);
+        // An observable does nothing until it is subscribed to.
+        if (isObservable(result)) await lastValueFrom(result, { defaultValue: undefined });
+      } catch (error) {
+        lastError = error;
+        throw error;
+      }
     };
     const inbox = entries[0]?.record?.target.inbox;
-    if (inbox !== undefined) return inbox.write(entries as readonly (Entry<Item> & { record: InboxRecord })[], write);
-    try {
-      await write(entries);
-      return undefined;
-    } catch (error) {
-      return { error, isOutage: false };
-    }
+    if (inbox === undefined)
+      return write(entries).then(
+        () => undefined,
+        (error: unknown) => ({ error, isOutage: false }),
+      );
+    const failure = await inbox.write(entries as readonly (Entry<Item> & { record: InboxRecord })[], write);
+    if (failure === undefined || !needsFreshItems) return failure;
+    const conflict =
+      lastError ?? new EventStoreError('commit a batch, which conflicts with another transaction', {}, true);
+    return { error: conflict, isOutage: false, isConflict: true };
   }
 }
 
 /**
  * Writes the items of a `StanBatch`. It is called again with fewer items after a failure, so without `inbox` it must be
- * atomic or idempotent. It does not run in the async context of any handler.
+ * atomic or idempotent, and it must not change items that are plain data. It does not run in the async context of any handler.
  * @param items - at least one, oldest first; with `inbox`, only those whose id is new
  * @param tx - the transaction of the event store; undefined without `inbox`
  * @publicApi
@@ -149,10 +210,26 @@ export type StanBatchWrite<Item, Tx = unknown> = (
 
 interface Entry<Item> {
   readonly item: Item;
+  /** Undefined if the context is a stub. */
+  readonly run: BatchRun | undefined;
   /** Undefined without `inbox`. */
   readonly record: InboxRecord | undefined;
+  /** The size of the largest write that may contain it. Halved by each failure. */
+  maxSize: number;
+  /** Whether the item has been passed to a write. */
+  wasWritten: boolean;
   readonly resolve: () => void;
   readonly reject: (error: unknown) => void;
+}
+
+interface WriteFailure extends BatchFailure {
+  /** The store wanted to repeat the transaction, so even a single item gets another write. */
+  readonly isConflict?: true;
+}
+
+/** After a rollback, a mongoose document or a MikroORM entity believes that it is saved, and a second write skips it. */
+function isStale({ item, run, wasWritten }: Entry<unknown>): boolean {
+  return wasWritten && run !== undefined && tryInspect(() => isPlainData(item)) !== true;
 }
 
 /** Captured at import: the tenant, trace or transaction of the first event must not apply to the rest of its batch. */

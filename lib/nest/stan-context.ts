@@ -8,7 +8,8 @@ import { retainShape } from '../core/kept-shapes.js';
 import type { HandlerDelivery } from '../core/delivery/delivery.js';
 import { hasBrand, setBrand } from '../core/errors/base.js';
 import { NoTransactionError } from '../core/errors/delivery.js';
-import type { BatchScope, InboxRecord } from '../core/inbox/batch-inbox.js';
+import type { BatchScope } from '../core/inbox/batch-inbox.js';
+import { BatchRun } from '../core/inbox/batch-run.js';
 import { mergeHeaders } from '../core/payload/codec.js';
 
 /**
@@ -21,10 +22,11 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   }
 
   private headers: ReadonlyMap<string, string> | undefined = undefined;
-  /** @internal */
-  readonly batchScope: BatchScope | undefined;
-  /** The inbox ids that this run has added to batches. @internal */
-  batchRecords: InboxRecord[] | undefined = undefined;
+  private readonly batchScope: BatchScope | undefined;
+  /** Set once this run has added to a batch, or if it is a rerun. @internal */
+  batchRun: BatchRun | undefined = undefined;
+  /** Whether the transport is waiting for the handler's promise. @internal */
+  isAwaited = false;
 
   /** @internal */
   constructor(delivery: HandlerDelivery, transaction?: unknown, batchScope?: BatchScope) {
@@ -150,6 +152,12 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
       redeliveryCount: this.getRedeliveryCount(),
       headers: this.getMetadata(),
     };
+  }
+
+  /** @internal */
+  getBatchRun(): BatchRun | undefined {
+    if (this.batchScope === undefined) return undefined;
+    return (this.batchRun ??= new BatchRun(this.batchScope, this.args[0], this));
   }
 
   /** @internal */

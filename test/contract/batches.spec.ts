@@ -1,6 +1,9 @@
-import { StanBatch, durableQueue } from 'nestjs-stan';
+import { UseInterceptors } from '@nestjs/common';
+import type { CallHandler } from '@nestjs/common';
+import { StanBatch, StoreSchemaError, durableQueue } from 'nestjs-stan';
 import type { StanContext, StanEventStore, StanServerOptions, StanSubscriptionOptions } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';
+import { timeout } from 'rxjs';
 import { expect, it } from 'vitest';
 import type { Handle } from '../support/contract.js';
 import { contract, emitAll, listenerFor, upTo } from '../support/contract.js';
@@ -9,6 +12,27 @@ import { eventually, latch } from '../support/wait.js';
 
 const byValue = { id: (item: number) => String(item) };
 const sorted = (items: readonly number[]) => [...items].sort((a, b) => a - b);
+
+/** Like a mongoose document, it is skipped once it has been saved, even if the transaction was rolled back. */
+class Entity {
+  isSaved = false;
+
+  constructor(readonly value: number) {}
+}
+
+/** An atomic write of entities. `check` may throw to roll it back. */
+function saveTo(stored: number[], check: (values: number[]) => void) {
+  return (entities: Entity[]) => {
+    const values = entities.filter(({ isSaved }) => !isSaved).map(({ value }) => value);
+    for (const entity of entities) entity.isSaved = true;
+    check(values);
+    stored.push(...values);
+  };
+}
+
+function rejectSeven(values: number[]): void {
+  if (values.includes(7)) throw new Error('seven');
+}
 
 contract('StanBatch', (t) => {
   /** Starts a service with one handler, and collects what its server reports. */
@@ -67,6 +91,103 @@ contract('StanBatch', (t) => {
     expect(service.deadLettered).toEqual([8]);
     expect(service.errors).toEqual([new Error('seven')]);
     expect(sorted(written)).toEqual(upTo(50).filter((item) => item !== 7));
+  });
+
+  type AddEntity = (batch: StanBatch<Entity>, entity: Entity, context: StanContext) => Promise<void>;
+
+  it.each<[string, AddEntity, object]>([
+    ['without an inbox', (batch, entity, context) => batch.add(entity, context), {}],
+    ['with an inbox', (batch, entity, context) => batch.add(entity, context), { inbox: { id: 'delivery' } }],
+    [
+      'if the handler adds the same entity again',
+      (batch, entity, context) => batch.add(entity, context).catch(() => batch.add(entity, context)),
+      { inbox: { id: 'delivery' } },
+    ],
+    [
+      'if the handler swallows the errors of good events',
+      (batch, entity, context) => batch.add(entity, context).catch(() => rejectSeven([entity.value])),
+      {},
+    ],
+  ])('stores every acked entity although one is bad, and uses up no delivery: %s', async (_name, add, batchOptions) => {
+    const subject = await publish(upTo(20));
+    const stored: number[] = [];
+    const batch = new StanBatch(saveTo(stored, rejectSeven), batchOptions);
+    const all = latch();
+    const handle: Handle = async (value: number, context) => {
+      if (value === 19) all.open();
+      await all.promise;
+      await add(batch, new Entity(value), context);
+    };
+    const options = { maxDeliveries: 1, deadLetter: { subject: fresh('dead') } };
+    const service = await start(subject, handle, options, { store: new MemoryEventStore() });
+    await eventually(() => service.handled.length + service.deadLettered.length === 20);
+    expect(sorted(stored)).toEqual(upTo(20).filter((value) => value !== 7));
+    expect(service.deadLettered).toEqual([8]);
+    expect(service.errors).toEqual([new Error('seven')]);
+  });
+
+  it('runs a handler again that acks manually and has returned before its entity was written', async () => {
+    const subject = await publish(upTo(10));
+    const stored: number[] = [];
+    const batch = new StanBatch(saveTo(stored, rejectSeven));
+    const all = latch();
+    const handle: Handle = (value: number, context) => {
+      if (value === 9) all.open();
+      const added = all.promise.then(() => batch.add(new Entity(value), context));
+      added.then(() => context.ack()).catch(() => undefined);
+    };
+    await start(subject, handle, { ackMode: 'manual' });
+    await eventually(() => expect(sorted(stored)).toEqual([0, 1, 2, 3, 4, 5, 6, 8, 9]));
+    await eventually(async () => expect(await t.broker.facts.pendingCount(subject)).toBe(1));
+  });
+
+  it.each([
+    [2, [1], []],
+    [Infinity, [], [new Error('conflict')]],
+  ])('writes a fresh entity after each of %d transaction conflicts, up to a limit', async (count, values, errors) => {
+    const subject = await publish([1]);
+    const stored: number[] = [];
+    let writes = 0;
+    const write = saveTo(stored, () => {
+      if ((writes += 1) <= count) throw new Error('conflict');
+    });
+    const batch = new StanBatch(write, { inbox: { id: 'delivery' } });
+    const store = Object.assign(new MemoryEventStore(), { isConflict: ({ message }) => message === 'conflict' });
+    const handle: Handle = (value: number, context) => batch.add(new Entity(value), context);
+    const service = await start(subject, handle, {}, { store });
+    await eventually(() => service.handled.length + service.errors.length > 0);
+    expect([stored, service.errors]).toEqual([values, errors]);
+  });
+
+  it('reports writes that hang as a stall, frees their slots, and writes each item once afterwards', async () => {
+    const subject = await publish([1, 2]);
+    const written: number[] = [];
+    let hangs = true;
+    const write = (items: number[]) => (hangs ? new Promise(() => undefined) : void written.push(...items));
+    const batch = new StanBatch(write, { size: 1, concurrency: 1 });
+    const giveUp = UseInterceptors({ intercept: (_: unknown, next: CallHandler) => next.handle().pipe(timeout(10)) });
+    const options = { ...durableQueue('views'), ackWaitMs: 1_000 };
+    const { server } = await t.app({ controllers: [listenerFor(subject, options, addTo(batch), [giveUp])] });
+    const stall = `the StanBatch of "${subject}" in Listener.handle has been stalled`;
+    const patiently = { timeoutMs: 20_000 };
+    await t.eventually(() => expect(server.problems().join()).toContain(stall), patiently);
+    hangs = false;
+    await t.eventually(async () => expect(await t.broker.facts.pendingCount(subject)).toBe(0), patiently);
+    expect(sorted(written)).toEqual([1, 2]);
+    expect(server.problems()).toEqual([]);
+  });
+
+  it('fails the start if the store of a batch lacks its tables, but not if it is down', async () => {
+    const startWith = (error: Error) => {
+      const Listener = listenerFor(fresh('views'), durableQueue('views'), () => undefined);
+      class Views extends Listener {
+        readonly batch = new StanBatch(() => undefined, { inbox: byValue });
+      }
+      const store = Object.assign(new MemoryEventStore(), { prepare: () => Promise.reject(error) });
+      return t.app({ controllers: [Views], server: { store } });
+    };
+    await expect(startWith(new StoreSchemaError('stats', 1, 0))).rejects.toMatchObject({ code: 'STAN_STORE_SCHEMA' });
+    expect((await startWith(new Error('connection refused'))).server.load()).toHaveLength(1);
   });
 
   it('acks after the write, and a shutdown waits for running and queued writes', async () => {

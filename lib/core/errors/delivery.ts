@@ -160,6 +160,27 @@ export class UnfinishedHandlerError extends StanError {
   }
 }
 
+/**
+ * `StanBatch.add()` did not write the item, and the handler runs again to add a fresh one. This is not a failure of the
+ * event: let it propagate.
+ * @publicApi
+ */
+export class BatchRerunError extends StanError {
+  readonly code = 'STAN_BATCH_RERUN';
+  override readonly retryable = true;
+
+  constructor(
+    readonly subject: string,
+    readonly sequence: number,
+    options?: ErrorOptions,
+  ) {
+    super(
+      `the batch needs a fresh item for event ${sequence} of "${subject}", so its handler runs again; let this error propagate`,
+      options,
+    );
+  }
+}
+
 /** Whether the handler is still running, so that its transaction's connection must not be reused. */
 export function isUnfinished(error: unknown): error is UnfinishedHandlerError {
   return isError(error) && error instanceof UnfinishedHandlerError;

@@ -5,8 +5,8 @@ import type { InboxOptions } from '../../core/options/exactly-once.js';
 import type { SubscribableHandler } from './handlers.js';
 
 /**
- * Connects the batches of a server's handlers to its event store. A `StanBatch` is a plain object that the server cannot
- * discover, so the checks that `inbox` on a handler gets at start run at the first `add()`.
+ * Connects the batches of a server's handlers to its event store. The server does not know which handler uses which
+ * batch, so the checks that `inbox` on a handler gets at start run at the first `add()`.
  */
 export class BatchScopes {
   private inbox: BatchInbox | undefined;
@@ -16,6 +16,7 @@ export class BatchScopes {
   /** @param openInbox - throws if the server has no `store` */
   constructor(
     handlers: readonly SubscribableHandler[],
+    private readonly server: Pick<BatchScope, 'clock' | 'problems'>,
     private readonly openInbox: (handler: SubscribableHandler) => BatchInbox,
   ) {
     for (const handler of handlers) {
@@ -24,9 +25,13 @@ export class BatchScopes {
     }
   }
 
-  create(handler: SubscribableHandler): BatchScope {
+  create(handler: SubscribableHandler, rerun: BatchScope['rerun']): BatchScope {
     let last: { readonly options: InboxOptions; readonly target: InboxTarget } | undefined;
     return {
+      ...this.server,
+      name: handler.name,
+      options: handler.options,
+      rerun,
       resolveTarget: (options) => {
         assertNoTransaction(handler);
         if (options === undefined) return undefined;

@@ -1,10 +1,11 @@
 import type { HandlerDelivery } from '../../core/delivery/delivery.js';
 import { ignoreRejection } from '../../core/errors/describe.js';
 import type { BatchScope } from '../../core/inbox/batch-inbox.js';
+import { BatchRun } from '../../core/inbox/batch-run.js';
 import type { HandleObserver } from '../../core/observe/handle-observer.js';
 import { isPattern } from '../../core/options/subject-patterns.js';
 import type { HandleAbout } from '../../core/options/server-and-client.js';
-import { isPromise } from '../../core/payload/codec.js';
+import { DecodedEvent, isPromise } from '../../core/payload/codec.js';
 import type { SubscribableHandler } from './handlers.js';
 import { getDirectCall, isThenable } from '../patches/direct-call.js';
 import { failOnceMethodEnds, untilMethodEnds } from '../patches/method-tracking.js';
@@ -30,9 +31,37 @@ export class HandlerRunner {
   ): Promise<void> | undefined {
     const context = new StanContext(delivery, transaction, batchScope);
     // Fast path: neither telemetry nor a diagnostics channel observes the run.
-    if (!observer.isOn()) return this.runWithHooks(handler, data, context);
-    const run = (): Promise<void> => this.runWithHooks(handler, data, context) ?? Promise.resolve();
+    if (!observer.isOn()) return this.runToEnd(handler, data, context);
+    const run = (): Promise<void> => this.runToEnd(handler, data, context) ?? Promise.resolve();
     return observer.observe(sequence, this.toAttributes(handler, delivery, context), run);
+  }
+
+  /** Runs a handler again for a `StanBatch` that needs fresh items; see `BatchRun`. */
+  async rerun(handler: SubscribableHandler, decoding: unknown, previous: BatchRun): Promise<void> {
+    const decoded = await decoding;
+    const { scope, delivery } = previous;
+    const context = new StanContext(delivery, undefined, scope);
+    context.batchRun = new BatchRun(scope, delivery, context, previous);
+    await this.runToEnd(handler, decoded instanceof DecodedEvent ? decoded.data : decoded, context);
+  }
+
+  /** Includes any reruns that the handler's batches ask for. */
+  private runToEnd(handler: SubscribableHandler, data: unknown, context: StanContext): Promise<void> | undefined {
+    const outcome = this.runWithHooks(handler, data, context);
+    if (outcome === undefined) return undefined;
+    context.isAwaited = true;
+    return outcome.then(
+      () => {
+        context.isAwaited = false;
+        return context.batchRun?.ended(false);
+      },
+      (error: unknown) => {
+        context.isAwaited = false;
+        const rerun = context.batchRun?.ended(true);
+        if (rerun === undefined) throw error;
+        return rerun;
+      },
+    );
   }
 
   private toAttributes(

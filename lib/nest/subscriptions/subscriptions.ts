@@ -45,6 +45,8 @@ export class Subscriptions {
   readonly problems: ProblemRegistry;
   /** Set once a handler or one of its batches needs the event store. */
   gates: Gates | undefined;
+  /** The event store, if the start has prepared it only for a batch. */
+  batchStore: StanEventStore | undefined;
   private readonly handlers = new Map<SubscribableHandler, HandlerSubscription>();
   /** Includes the replay inboxes, but no subscription that the server rejected at the start. */
   private readonly open: HandlerSubscription[] = [];
@@ -176,11 +178,15 @@ export class Subscriptions {
   private createHandlerSubscriptions({ handlers, transactional, store }: CheckedHandlers): void {
     this.wildcardHandlers = handlers.filter(({ subject }) => isPattern(subject));
     const decoder = createDecoder(this.context.options.deserializer);
-    const batchScopes = new BatchScopes(handlers, (handler) => this.openBatchInbox(handler, store));
+    const batchScopes = new BatchScopes(handlers, { clock: this.context.clock, problems: this.problems }, (handler) =>
+      this.openBatchInbox(handler, store ?? this.batchStore),
+    );
     const observe = (handler: SubscribableHandler): ObservedHandler => ({
       handler,
       observer: new HandleObserver(this.telemetry),
-      batchScope: batchScopes.create(handler),
+      batchScope: batchScopes.create(handler, async (previous) =>
+        this.runner.rerun(handler, createDecode(handler, decoder)(previous.delivery.message), previous),
+      ),
     });
     const gated = new Map(transactional.map((handler) => [handler, this.toGatedHandler(observe(handler))]));
     if (store !== undefined) this.gates = this.createGates(store, [...gated.values()]);

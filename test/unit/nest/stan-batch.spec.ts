@@ -4,7 +4,7 @@ import type { StanContext } from 'nestjs-stan';
 import { defer } from 'rxjs';
 import { describe, expect, it } from 'vitest';
 import { upTo } from '../../support/contract.js';
-import { eventually, latch, nextTurn } from '../../support/wait.js';
+import { eventually, nextTurn } from '../../support/wait.js';
 
 const context = {} as StanContext;
 
@@ -60,20 +60,19 @@ describe('StanBatch', () => {
     }
   });
 
-  it('runs the halves of a failed write in parallel, and keeps its slot until both are done', async () => {
+  it('writes the halves of a failed write before newer items, within `concurrency`', async () => {
     const writes: number[][] = [];
-    const halves = latch();
+    const running = { now: 0, max: 0 };
     const write = async (items: number[]) => {
       writes.push(items);
-      if (items.length === 4) throw new Error('too many');
-      await halves.promise;
+      running.max = Math.max(running.max, (running.now += 1));
+      await nextTurn();
+      running.now -= 1;
+      if (items.length > 1 && items.includes(0)) throw new Error('deadlock');
     };
-    const added = addAll(new StanBatch(write, { size: 4, concurrency: 1 }), upTo(5));
-    for (let turn = 0; turn < 5; turn += 1) await nextTurn();
-    expect(writes).toEqual([upTo(4), [0, 1], [2, 3]]);
-    halves.open();
-    await added;
-    expect(writes.at(-1)).toEqual([4]);
+    await addAll(new StanBatch(write, { size: 4, concurrency: 1 }), upTo(5));
+    expect(writes).toEqual([upTo(4), [0, 1], [0], [1], [2, 3], [4]]);
+    expect(running.max).toBe(1);
   });
 
   it('is not affected by a write that empties its array and rejects with undefined', async () => {

@@ -72,6 +72,11 @@ const table: Record<base.StanErrorCode, Row> = {
     retryable: true,
     says: ['"ticket:updated" is still running event 7, 30000 ms after', 'the cause', 'own calls a timeout'],
   },
+  STAN_BATCH_RERUN: {
+    error: new errors.BatchRerunError('ticket:updated', 7, { cause }),
+    retryable: true,
+    says: ['event 7 of "ticket:updated"', 'let this error propagate'],
+  },
   STAN_UNUSED_STREAM_OPTIONS: {
     error: new errors.UnusedStreamOptionsError('SHOP', { maxAgeMs: 60_000 }, { cause }),
     retryable: false,

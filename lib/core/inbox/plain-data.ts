@@ -1,0 +1,29 @@
+import { types } from 'node:util';
+
+/**
+ * Whether a value consists only of primitives, arrays, object literals, dates, bytes, maps and sets. Anything else may hold
+ * hidden state, as an ORM entity that believes it is saved.
+ */
+export function isPlainData(root: unknown): boolean {
+  // A set visits what is added during the loop, and each value once, so cycles and depth are no problem.
+  const values = new Set([root]);
+  for (const value of values) {
+    if (typeof value === 'function') return false;
+    if (typeof value !== 'object' || value === null || types.isDate(value) || ArrayBuffer.isView(value)) continue;
+    if (types.isProxy(value) || !hasPlainPrototype(value)) return false;
+    if (types.isMap(value) || types.isSet(value)) values.add([...value]);
+    for (const key of Reflect.ownKeys(value)) {
+      const descriptor = Object.getOwnPropertyDescriptor(value, key) ?? {};
+      if (!('value' in descriptor)) return false;
+      values.add(descriptor.value);
+    }
+  }
+  return true;
+}
+
+/** By the length of the prototype chain, since Jest runs tests in a realm with its own `Object` and `Array`. */
+function hasPlainPrototype(value: object): boolean {
+  let depth = 0;
+  for (let link = Reflect.getPrototypeOf(value); link !== null; link = Reflect.getPrototypeOf(link)) depth += 1;
+  return depth <= (Array.isArray(value) || types.isMap(value) || types.isSet(value) ? 2 : 1);
+}
