@@ -232,6 +232,7 @@ export interface StanSerializer {
  * @publicApi
  */
 export interface StanDeserializer {
+  /** `options` has the subject as `channel`, and `headers` as a `Map` if the event has any. */
   deserialize(bytes: Buffer, options?: Record<string, unknown>): unknown;
 }
 

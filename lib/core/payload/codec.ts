@@ -32,7 +32,7 @@ export interface Decoder {
    * Returns the data, a {@link DecodedEvent} if it also has headers, or a promise of either. May throw or reject with
    * any error, which the caller wraps in an UndecodablePayloadError. Does not modify the bytes.
    */
-  decode(subject: string, bytes: Buffer): unknown;
+  decode(subject: string, bytes: Buffer, headerText?: string): unknown;
 }
 
 export interface Codec extends Encoder, Decoder {}
@@ -44,35 +44,36 @@ export const jsonCodec: Codec = Object.freeze({
 });
 
 /**
- * Creates the client's encoder: the custom serializer, or JSON. `warn` is called once per subject and property whose
- * contents JSON reduces to `{}`.
+ * Creates the client's encoder: the custom serializer, or JSON. `warn` is called once per subject for each property whose
+ * contents JSON reduces to `{}`, for binary data and for records of other transports.
  */
 export function createEncoder(serializer: StanSerializer | undefined, warn?: (text: string) => void): Encoder {
-  const onLoss = warn === undefined ? undefined : oncePerProperty(warn);
-  if (serializer !== undefined) return new CustomEncoder(serializer, onLoss);
-  if (onLoss === undefined) return jsonCodec;
-  return { encode: (subject, data) => encodeJson(data, onLoss, subject) };
+  const warnOnce = warn === undefined ? undefined : oncePerTopic(warn);
+  if (serializer !== undefined) return new CustomEncoder(serializer, warnOnce);
+  if (warnOnce === undefined) return jsonCodec;
+  return { encode: (subject, data) => encodeJson(data, warnOnce, subject) };
 }
 
-/** Called when JSON has reduced a property to `{}`. */
-type OnLoss = (subject: string, property: string, reason: string) => void;
+/** Logs a warning once for each subject and topic. */
+type WarnOnce = (subject: string, topic: string, text: string) => void;
 
-/** Bounds memory when property names are dynamic. */
-const maxWarnedProperties = 200;
+/** Bounds memory when subjects or property names are dynamic. */
+const maxWarnings = 200;
 
-function oncePerProperty(warn: (text: string) => void): OnLoss {
+function oncePerTopic(warn: (text: string) => void): WarnOnce {
   const warned = new Set<string>();
-  return (subject, property, reason) => {
-    const key = JSON.stringify([subject, property]);
-    if (warned.has(key) || warned.size >= maxWarnedProperties) return;
+  return (subject, topic, text) => {
+    const key = JSON.stringify([subject, topic]);
+    if (warned.has(key) || warned.size >= maxWarnings) return;
     warned.add(key);
-    warn(`${describeValue(property)} in events for "${subject}" is stored without its contents: ${reason}`);
+    warn(text);
   };
 }
 
 /** Creates the server's decoder: the custom deserializer, or JSON. */
-export function createDecoder(deserializer: StanDeserializer | undefined): Decoder {
-  return deserializer === undefined ? jsonCodec : new CustomDecoder(deserializer);
+export function createDecoder(deserializer: StanDeserializer | undefined, warn?: (text: string) => void): Decoder {
+  if (deserializer === undefined) return jsonCodec;
+  return new CustomDecoder(deserializer, warn === undefined ? undefined : oncePerTopic(warn));
 }
 
 /** Whether a value is a thenable. Parsed JSON never is, since JSON has no functions. */
@@ -83,7 +84,7 @@ export function isPromise(value: unknown): value is Promise<unknown> {
 class CustomEncoder implements Encoder {
   constructor(
     private readonly serializer: StanSerializer,
-    private readonly onLoss: OnLoss | undefined,
+    private readonly warnOnce: WarnOnce | undefined,
   ) {}
 
   encode(subject: string, data: unknown, metadata?: unknown): EncodedData | Promise<EncodedData> {
@@ -94,47 +95,73 @@ class CustomEncoder implements Encoder {
     } catch (error) {
       throw serializerFailed(error);
     }
-    return isPromise(output) ? this.awaitOutput(subject, output) : this.toBytes(subject, output);
+    return isPromise(output) ? this.awaitOutput(subject, data, output) : this.toBytes(subject, data, output);
   }
 
-  private async awaitOutput(subject: string, output: PromiseLike<unknown>): Promise<EncodedData> {
+  private async awaitOutput(subject: string, data: unknown, output: PromiseLike<unknown>): Promise<EncodedData> {
     let settled: unknown;
     try {
       settled = await output;
     } catch (error) {
       throw serializerFailed(error);
     }
-    return this.toBytes(subject, settled);
+    return this.toBytes(subject, data, settled);
   }
 
   /** Bytes and strings are the payload itself; a packet, as Nest's serializers return it, holds the data to encode. */
-  private toBytes(subject: string, output: unknown): EncodedData {
+  private toBytes(subject: string, data: unknown, output: unknown): EncodedData {
     if (output instanceof Uint8Array) return output;
     if (typeof output === 'string') return encodeText(output);
-    return encodeJson(isPacket(output) ? output.data : output, this.onLoss, subject);
+    const isWrapped =
+      hasPatternAndData(output) && (output.data === data || (output !== data && isPacket(subject, output)));
+    return encodeJson(isWrapped ? output.data : output, this.warnOnce, subject);
   }
 }
 
 class CustomDecoder implements Decoder {
-  constructor(private readonly deserializer: StanDeserializer) {}
+  constructor(
+    private readonly deserializer: StanDeserializer,
+    private readonly warnOnce: WarnOnce | undefined,
+  ) {}
 
-  decode(subject: string, bytes: Buffer): unknown {
-    const output = this.deserializer.deserialize(bytes, { channel: subject });
-    return isPromise(output) ? Promise.resolve(output).then(unwrapPacket) : unwrapPacket(output);
+  decode(subject: string, bytes: Buffer, headerText = ''): unknown {
+    const headers = decodeHeaders(headerText);
+    const options = headers.size === 0 ? { channel: subject } : { channel: subject, headers };
+    const output = this.deserializer.deserialize(bytes, options);
+    if (!isPromise(output)) return this.unwrap(subject, output);
+    return Promise.resolve(output).then((settled) => this.unwrap(subject, settled));
+  }
+
+  /** Nest's deserializers return a packet; any other value, bytes included, is the data itself. */
+  private unwrap(subject: string, output: unknown): unknown {
+    if (!hasPatternAndData(output)) return output;
+    if (!isPacket(subject, output)) {
+      const text =
+        `the deserializer returned "pattern" and "data" among other fields for "${subject}", so the handler gets ` +
+        'the whole object; to say what the data is, return { pattern: options.channel, data }';
+      this.warnOnce?.(subject, 'packet', text);
+      return output;
+    }
+    const headers = headersInMetadata(output.metadata);
+    return headers === undefined ? output.data : new DecodedEvent(output.data, headers);
   }
 }
 
-/** Nest's deserializers return a packet; any other value, bytes included, is the data itself. */
-function unwrapPacket(output: unknown): unknown {
-  if (!isPacket(output)) return output;
-  const headers = headersInMetadata(output.metadata);
-  return headers === undefined ? output.data : new DecodedEvent(output.data, headers);
+interface Packet {
+  readonly pattern: unknown;
+  readonly data: unknown;
+  readonly metadata?: unknown;
 }
 
-function isPacket(
-  value: unknown,
-): value is { readonly pattern: unknown; readonly data: unknown; readonly metadata?: unknown } {
+const packetFields: ReadonlySet<string> = new Set(['pattern', 'data', 'id', 'metadata', 'headers']);
+
+function hasPatternAndData(value: unknown): value is Packet {
   return typeof value === 'object' && value !== null && 'pattern' in value && 'data' in value;
+}
+
+/** Tells a packet from a message that happens to have its fields: a packet names the subject, or has nothing else. */
+function isPacket(subject: string, value: Packet): boolean {
+  return value.pattern === subject || Object.keys(value).every((field) => packetFields.has(field));
 }
 
 function serializerFailed(error: unknown): SerializationFailedError {
@@ -160,9 +187,9 @@ const toJson: (data: unknown) => string | undefined = JSON.stringify;
  * Encodes data as plain JSON, so that a client in any language can read it.
  * @throws SerializationFailedError (STAN_SERIALIZATION_FAILED) for `undefined`, a function, a symbol, a BigInt, a
  * circular reference, and for data that is itself a Map, a Set, an Error or a promise. Nested inside the data, those
- * four become `{}` and are reported to `onLoss`.
+ * four become `{}` and are reported to `warnOnce`.
  */
-export function encodeJson(data: unknown, onLoss?: OnLoss, subject = ''): EncodedData {
+export function encodeJson(data: unknown, warnOnce?: WarnOnce, subject = ''): EncodedData {
   let text: string | undefined;
   let losses: readonly Loss[] = noLosses;
   try {
@@ -175,14 +202,41 @@ export function encodeJson(data: unknown, onLoss?: OnLoss, subject = ''): Encode
   if (text === undefined)
     throw new SerializationFailedError(`it is ${data === undefined ? 'undefined' : `a ${typeof data}`}`);
   lastLength = text.length;
+  if (warnOnce !== undefined && typeof data === 'object' && data !== null && data.constructor !== Object)
+    checkWrapper(subject, data, warnOnce);
   if (losses.length === 0) return encodeText(text);
   const bytes = Buffer.from(text);
   recordLosses(bytes, losses);
-  for (const { name, reason } of losses) onLoss?.(subject, name, reason);
+  for (const { name, reason } of losses)
+    warnOnce?.(
+      subject,
+      name,
+      `${describeValue(name)} in events for "${subject}" is stored without its contents: ${reason}`,
+    );
   return bytes;
 }
 
 const noLosses: readonly Loss[] = [];
+
+/** The records of Nest's other transports. They are recognized by name, since core does not import Nest. */
+const foreignRecords: ReadonlySet<unknown> = new Set(['NatsRecord', 'RmqRecord', 'MqttRecord']);
+
+/** Warns about data whose JSON is not the value that it wraps. */
+function checkWrapper(subject: string, data: object, warnOnce: WarnOnce): void {
+  const name = (data.constructor as { readonly name?: string } | undefined)?.name;
+  const start = `the data for "${subject}" is`;
+  if (ArrayBuffer.isView(data)) {
+    const advice = 'to publish the bytes themselves, set a serializer that returns them, and a deserializer';
+    warnOnce(subject, 'bytes', `${start} binary, and is stored as JSON with a number for each element; ${advice}`);
+  } else if (foreignRecords.has(name)) {
+    const advice = 'use StanRecordBuilder, or the options of emitAsync()';
+    warnOnce(
+      subject,
+      'record',
+      `${start} another transport's ${String(name)}, so handlers get the record itself; ${advice}`,
+    );
+  }
+}
 
 function toSerializationError(data: unknown, error: unknown): SerializationFailedError {
   if (isSerializationError(error)) return error;

@@ -231,9 +231,11 @@ function getDeduplicationScope(handler: SubscribableHandler): string | readonly 
 export function createDecode(
   { contract }: SubscribableHandler,
   decoder: Decoder,
-): (message: Pick<DriverMessage, 'subject' | 'sequence' | 'data' | 'text'>) => unknown {
-  const decode: (message: Pick<DriverMessage, 'subject' | 'data' | 'text'>) => unknown =
-    decoder === jsonCodec ? decodeJsonMessage : ({ subject, data }) => decoder.decode(subject, data);
+): (message: Pick<DriverMessage, 'subject' | 'sequence' | 'data' | 'text' | 'headerText'>) => unknown {
+  const decode: (message: Pick<DriverMessage, 'subject' | 'data' | 'text' | 'headerText'>) => unknown =
+    decoder === jsonCodec
+      ? decodeJsonMessage
+      : ({ subject, data, headerText }) => decoder.decode(subject, data, headerText);
   if (contract === undefined) return decode;
   return (message) => {
     const { subject, sequence } = message;

@@ -177,7 +177,7 @@ export class Subscriptions {
 
   private createHandlerSubscriptions({ handlers, transactional, store }: CheckedHandlers): void {
     this.wildcardHandlers = handlers.filter(({ subject }) => isPattern(subject));
-    const decoder = createDecoder(this.context.options.deserializer);
+    const decoder = createDecoder(this.context.options.deserializer, (text) => this.context.events.log.warn(text));
     const batchScopes = new BatchScopes(handlers, { clock: this.context.clock, problems: this.problems }, (handler) =>
       this.openBatchInbox(handler, store ?? this.batchStore),
     );

@@ -1,0 +1,60 @@
+import { MqttRecordBuilder, NatsRecordBuilder, RmqRecordBuilder } from '@nestjs/microservices';
+import { describe, expect, it } from 'vitest';
+import { createDecoder, createEncoder } from '../../../../lib/core/payload/codec.js';
+
+const fabric = { sku: 'F1', pattern: 'stripes', data: { width: 140 } };
+
+describe('a deserializer whose result has the fields pattern and data', () => {
+  function decodeTwice(result: unknown) {
+    const warnings: string[] = [];
+    const decoder = createDecoder({ deserialize: () => result }, (text) => warnings.push(text));
+    decoder.decode('fabrics', Buffer.alloc(0));
+    return { data: decoder.decode('fabrics', Buffer.alloc(0)), warnings };
+  }
+
+  it('passes a message with other fields on whole, and warns once', () => {
+    expect(decodeTwice(fabric)).toEqual({ data: fabric, warnings: [expect.stringContaining('the whole object')] });
+  });
+
+  it.each([
+    ['names the subject', { pattern: 'fabrics', data: 1, source: 'shop' }],
+    ["has only a packet's fields", { pattern: 'com.shop.added', data: 1, id: 'e1', metadata: undefined }],
+  ])('unwraps a packet that %s', (_, packet) => {
+    expect(decodeTwice(packet)).toEqual({ data: 1, warnings: [] });
+  });
+});
+
+describe('a serializer', () => {
+  it.each([fabric, { pattern: 'stripes', data: 1 }])('that returns the data stores all of %j', (message) => {
+    const encoder = createEncoder({ serialize: ({ data }) => data });
+    expect(encoder.encode('fabrics', message)).toBe(JSON.stringify(message));
+  });
+
+  it('that returns a packet with another pattern stores its data', () => {
+    const encoder = createEncoder({ serialize: ({ data }) => ({ pattern: 'other', data, source: 'shop' }) });
+    expect(encoder.encode('fabrics', fabric)).toBe(JSON.stringify(fabric));
+  });
+});
+
+describe('the default encoder', () => {
+  function encodeTwice(data: unknown) {
+    const warnings: string[] = [];
+    const encoder = createEncoder(undefined, (text) => warnings.push(text));
+    expect([encoder.encode('orders', data), encoder.encode('orders', data)]).toContain(JSON.stringify(data));
+    return warnings;
+  }
+
+  it.each([
+    ['NatsRecord', new NatsRecordBuilder({ id: 1 }).build()],
+    ['RmqRecord', new RmqRecordBuilder({ id: 1 }).build()],
+    ['MqttRecord', new MqttRecordBuilder({ id: 1 }).build()],
+    ['binary', Buffer.from('abc')],
+    ['binary', new Uint8Array(2)],
+  ])('warns once about data that is %s', (kind, data) => {
+    expect(encodeTwice(data)).toEqual([expect.stringContaining(kind)]);
+  });
+
+  it.each([[[1]], [Object.create(null)], [new Date(0)], [{ constructor: null }]])('does not warn about %j', (data) => {
+    expect(encodeTwice(data)).toEqual([]);
+  });
+});
