@@ -7,6 +7,7 @@ import { systemClock } from '../core/clock.js';
 import type { Clock } from '../core/clock.js';
 import type { Driver, StanStatus } from '../core/driver/driver.js';
 import { NotConnectedError, StanClosedError } from '../core/errors/connection.js';
+import { InvalidOptionError } from '../core/errors/options.js';
 import type { ParkedStream } from '../core/event-store.js';
 import { getServerAddress } from '../core/observe/telemetry.js';
 import type { ResolvedConnectionOptions, StanDriverChoice } from '../core/options/connection.js';
@@ -63,6 +64,8 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   private opened: Subscriptions | undefined;
   private closing: Promise<void> | undefined;
   private hasListened = false;
+  private isListening = false;
+  private hasHandlerWithExtras = false;
 
   constructor(
     options: StanServerOptions,
@@ -87,8 +90,10 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   }
 
   /**
-   * Nest calls this for each handler. Nest's own servers run all handlers of a pattern together; here each has its own
-   * subscription and its own ack.
+   * Adds a handler with its own subscription. Nest calls this for each decorated method. Call it yourself before the
+   * start for a subject that is known only at run time, with `isEventHandler: true` and the subscription's options as
+   * `extras`.
+   * @throws InvalidOptionError (STAN_INVALID_OPTION) if the server has already started
    */
   override addHandler(
     pattern: unknown,
@@ -96,10 +101,13 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     isEventHandler = false,
     extras?: Record<string, unknown>,
   ): void {
+    if (this.isListening && !this.publishOnly && !this.registry.isInController) {
+      const expected = 'a call before startService() or listen(), as in onModuleInit(); the server has already started';
+      throw new InvalidOptionError('pattern', expected, pattern, { owner: 'addHandler()' });
+    }
     callback.isEventHandler = isEventHandler;
     callback.extras = extras ?? {};
-    // Nest always passes extras; an app that calls this method itself need not.
-    if (extras !== undefined && !this.isAttached()) this.diagnostics.isNestUnpatched = true;
+    this.hasHandlerWithExtras ||= extras !== undefined;
     this.registry.add({ pattern, callback, isEventHandler, extras: callback.extras }, this.transportId);
     // Only for Nest's list of patterns: no event goes through this map.
     if (typeof pattern === 'string' && !this.messageHandlers.has(pattern)) this.messageHandlers.set(pattern, callback);
@@ -113,7 +121,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     // `connectMicroservice()` has already registered the handlers, and chose them by the old id.
     const { app } = this.diagnostics;
     if (app === undefined) return;
-    this.registry.clear();
+    this.registry.clear({ keepsOwn: !app.missingPatches.includes('controllers') });
     app.registerAgain();
   }
 
@@ -122,6 +130,9 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
    * handler. If that fails, it closes everything and calls back with a `StanError`.
    */
   async listen(callback: (error?: unknown) => void): Promise<void> {
+    this.isListening = true;
+    // Nest always passes extras, and a patched Nest has attached the server by now.
+    this.diagnostics.isNestUnpatched = this.hasHandlerWithExtras && !this.isAttached();
     try {
       if (this.isUsed()) await this.start();
       else if (this.publishOnly) this.serverEvents.log.log('publishOnly is set: this instance subscribes no handlers');
@@ -183,6 +194,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
    */
   close(): Promise<void> {
     if (this.appShutdown.takeDeferredClose() && this.opened !== undefined) return this.opened.drain();
+    this.isListening = false;
     this.closing ??= this.closeSession();
     return this.closing;
   }

@@ -2,9 +2,14 @@ import type { SubscribableHandler } from '../handlers/handlers.js';
 
 /** Warns about subscription options that are valid but probably a mistake. */
 export function checkHandlerOptions(
-  { name, options, hasOwnStartAt, hasImpliedPodDurable }: SubscribableHandler,
+  { name, subject, options, hasOwnStartAt, hasImpliedPodDurable }: SubscribableHandler,
   warn: (text: string) => void,
 ): void {
+  if (subject.startsWith('undefined'))
+    warn(
+      `${name} subscribes to "${subject}", so a variable was probably not set yet: decorators run before ConfigModule ` +
+        'has read .env; use addHandler() for a subject from the configuration',
+    );
   if (options.durableName === undefined && options.startAt === 'first' && !hasOwnStartAt)
     warn(
       `${name} replays the whole history of its subject at every start: it has no durable, and a service starts at ` +

@@ -20,6 +20,11 @@ export class HandlerRegistry {
     return this.registered;
   }
 
+  /** Whether Nest is registering the handlers of a controller. */
+  get isInController(): boolean {
+    return this.controller !== undefined;
+  }
+
   /**
    * Sets the controller that the next handlers belong to.
    * @throws InvalidSubjectError (STAN_INVALID_SUBJECT) if a pattern is a symbol, for which Nest would throw a bare TypeError
@@ -55,15 +60,24 @@ export class HandlerRegistry {
     for (const declared of taken) this.push(call, declared.pattern, declared.options);
   }
 
-  clear(): void {
-    this.registered = [];
+  /** Removes the handlers of controllers, and unless `keepsOwn` is set, those that the app has added itself. */
+  clear({ keepsOwn }: { readonly keepsOwn: boolean }): void {
+    this.registered = this.registered.filter(({ isFromController }) => keepsOwn && !isFromController);
     this.registrations.clear();
   }
 
   private push({ callback, isEventHandler, extras }: AddHandlerCall, pattern: unknown, options: object): void {
     const declaredName = getDeclarations(extras)?.handlerName;
     const name = this.names.get(extras) ?? declaredName;
-    this.registered.push({ pattern, callback, isEventHandler, options: { ...options }, name, declaredName });
+    this.registered.push({
+      pattern,
+      callback,
+      isEventHandler,
+      options: { ...options },
+      name,
+      declaredName,
+      isFromController: this.isInController,
+    });
   }
 
   /** Undefined for a method without `@StanEventPattern`. */
@@ -90,6 +104,8 @@ export interface RegisteredHandler {
   readonly name: string | undefined;
   /** `Class.method` of the class with the decorator, if it is known. */
   readonly declaredName: string | undefined;
+  /** False if the app has called `addHandler()` itself. */
+  readonly isFromController?: boolean;
 }
 
 type Extras = Readonly<Record<PropertyKey, unknown>>;
