@@ -1,4 +1,4 @@
-import { headersName } from '../drivers/jetstream/publishing/jetstream-publisher.js';
+import { headersName } from '../drivers/jetstream/nats-headers.js';
 import type { Driver, DriverMessage } from '../core/driver/driver.js';
 import { readEvents, ReadError } from '../drivers/shared/read-events.js';
 import type { ChannelState } from './endpoints/channel-state.js';

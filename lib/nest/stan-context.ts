@@ -71,7 +71,7 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
 
   /**
    * The headers that the publisher set, including `id` and `key`. The `metadata` that a deserializer returns overrides
-   * them. Empty if another client library published the event.
+   * them. On JetStream, the NATS headers of other clients are included, with lowercased names.
    */
   getHeaders(): ReadonlyMap<string, string> {
     const [{ message, headers }] = this.args;

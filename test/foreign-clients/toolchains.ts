@@ -53,6 +53,20 @@ export const goReader = {
     facts(goReaderBinary, [url, stream, consumer, String(count)]),
 };
 
+const goHeadersBinary = join(cache, onWindows ? 'go-headers.exe' : 'go-headers');
+
+/** A service in Go, with nats.go, that publishes an event with headers and reads the headers of another. */
+export const goHeaders = {
+  isAvailable: goClient.isAvailable,
+  prepare: async (): Promise<void> => {
+    await mkdir(cache, { recursive: true });
+    const cwd = join(import.meta.dirname, 'go-jetstream');
+    await run('go', ['build', '-o', goHeadersBinary, './headers'], { cwd, timeout: 240_000 });
+  },
+  exchange: (url: string, requests: string, replies: string): Promise<ForeignFacts> =>
+    facts(goHeadersBinary, [url, requests, replies]),
+};
+
 const pythonFolder = join(import.meta.dirname, 'python');
 const virtualenv = join(cache, 'python');
 const virtualPython = join(virtualenv, onWindows ? 'Scripts' : 'bin', onWindows ? 'python.exe' : 'python');

@@ -114,6 +114,9 @@ export class ScriptedNats {
   }
 
   private take(publish: ScriptedPublish): void {
+    // No script maps subjects.
+    const traceInbox = /Nats-Trace-Dest: (\S+)/.exec(publish.headers)?.[1];
+    if (traceInbox !== undefined) { this.send(traceInbox, { data: '{"events":[{"type":"in","kind":0}]}' }); return; }
     this.publishes.push(publish);
     const answer = this.script(publish);
     if (answer === undefined || answer === 'lost' || publish.reply === '') return;

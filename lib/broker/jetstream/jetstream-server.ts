@@ -19,7 +19,7 @@ export interface JetStreamDependencies {
   readonly events: EventFeed;
 }
 
-/** The header in which nestjs-stan sends the headers of an event (`lib/drivers/jetstream/publishing/jetstream-publisher.ts`). */
+/** The header in which nestjs-stan sends the headers of an event (`lib/drivers/jetstream/nats-headers.ts`). */
 const eventHeaders = 'Stan-Headers';
 /** The consumer metadata that nestjs-stan writes (`lib/drivers/jetstream/reading/service-consumer.ts`). */
 const metadataKeys = {

@@ -139,9 +139,19 @@ export class NatsConnection implements ParserHandler, BusClient {
     this.traffic.inBytes += payload.length;
     if (this.options.pedantic && !isValidLiteralSubject(subject)) this.error(errorTexts.invalidPublishSubject);
     this.ok();
+    if (headerBytes > 0 && reply === undefined && this.traceOnly(payload.toString('latin1', 0, headerBytes))) return;
     const message: BusMessage = { subject, reply, payload, headerBytes, sender: this };
     const delivered = this.context.bus.publish(message, this.options.echo ? undefined : this);
     if (delivered === 0 && reply !== undefined && this.options.noResponders) this.reportNoResponders(reply);
+  }
+
+  /** A trace-only message is not delivered. This server maps no subjects, so its trace has only the ingress event. */
+  private traceOnly(headers: string): boolean {
+    if (!headers.includes('\r\nNats-Trace-Only: true\r\n')) return false;
+    const subject = /\r\nNats-Trace-Dest: (\S+)/.exec(headers)?.[1];
+    const payload = Buffer.from(JSON.stringify({ events: [{ type: 'in', kind: 0 }] }));
+    if (subject !== undefined) this.context.bus.publish({ subject, reply: undefined, payload, headerBytes: 0 });
+    return true;
   }
 
   private reportNoResponders(reply: string): void {

@@ -42,6 +42,7 @@ import {
 import { DelayedEvents } from './delayed/delayed-events.js';
 import type { ResolvedJetStreamOptions } from './jetstream-options.js';
 import { JetStreamPublisher } from './publishing/jetstream-publisher.js';
+import { SubjectMappings } from './publishing/subject-mappings.js';
 import { JetStreamStreams } from './jetstream-streams.js';
 import { readLast, readLimits } from './read-stream.js';
 import { JetStreamSubscription } from './reading/jetstream-subscription.js';
@@ -107,9 +108,10 @@ export class JetStreamDriver implements Driver {
       dependencies.random ?? Math.random,
     );
     this.api = new JetStreamApi(() => this.flushedConnection(), options.connectTimeoutMs, jetstream.domain);
-    this.streams = new JetStreamStreams(this.api, jetstream, (error) =>
-      this.reconnector.emit({ type: 'warning', error }),
-    );
+    this.inboxPrefix = getInboxPrefix(options);
+    const onWarning = (error: StanError): void => this.reconnector.emit({ type: 'warning', error });
+    const mappings = new SubjectMappings(() => this.flushedConnection(), `${this.inboxPrefix}.${this.id}.trace.`);
+    this.streams = new JetStreamStreams(this.api, jetstream, mappings, onWarning);
     this.later = new DelayedEvents(this.api, this.streams, jetstream, {
       reconnector: this.reconnector,
       timeoutMs: options.connectTimeoutMs,
@@ -119,7 +121,6 @@ export class JetStreamDriver implements Driver {
     this.consumersByStream = new StreamIndex(this.api, this.reconnector.clock, (name) => this.api.consumerNames(name));
     this.formerSubjects = new StreamIndex(this.api, this.reconnector.clock, (name) => this.api.formerSubjects(name));
     this.channels = new JetStreamChannels(this.api, options.servers);
-    this.inboxPrefix = getInboxPrefix(options);
     this.subscriptions = new AttachedSubscriptions(this.reconnector, options, {
       isUp: () => this.isUp,
       onAttached: () => this.subscribeToAdvisories(),
@@ -131,6 +132,7 @@ export class JetStreamDriver implements Driver {
       inbox: `${this.inboxPrefix}.${this.id}.acks.`,
       idPrefix: this.id,
       connection: () => this.connection,
+      onWarning,
       onLookup: (subject, problem) => {
         const key = `events for ${subject}`;
         if (problem === undefined) this.reconnector.problems.clear(key);

@@ -1,6 +1,7 @@
 import type { StanError } from '../../core/errors/base.js';
 import { errorText } from '../../core/errors/describe.js';
 import { isPattern } from '../../core/options/subject-patterns.js';
+import { hasForeignSources } from './delayed/schedule.js';
 import { escapeName } from './escape-name.js';
 import { findDifferences, toWarning } from './existing-stream.js';
 import {
@@ -16,7 +17,9 @@ import {
 import type { JetStreamApi, StreamConfig } from './jetstream-api.js';
 import type { ResolvedJetStreamOptions } from './jetstream-options.js';
 import { AckSource } from './publishing/ack-source.js';
-import { StreamCache } from './stream-cache.js';
+import type { PubAck } from './publishing/ack-source.js';
+import type { SubjectMappings } from './publishing/subject-mappings.js';
+import { maxCachedSubjects, StreamCache } from './stream-cache.js';
 import type { KnownStream } from './stream-cache.js';
 import { createSingleSubjectConfig, createStreamConfig, findDeclared } from './stream-config.js';
 
@@ -34,9 +37,10 @@ export const stageKey = 'nestjs-stan.stage';
 export const copiedChannelKey = 'nestjs-stan.channel';
 
 /** The result of a lookup; a `StreamConfig` is one. */
-interface FoundStream extends Partial<Pick<KnownStream, 'subjects' | 'isPartial' | 'isClosed' | 'isMirror'>> {
+interface FoundStream extends Partial<Pick<KnownStream, 'subjects' | 'isPartial' | 'isClosed' | 'isCopy'>> {
   readonly name: string;
   readonly allow_msg_ttl?: boolean | undefined;
+  readonly max_msg_size?: number | undefined;
 }
 
 /**
@@ -54,32 +58,35 @@ export class JetStreamStreams {
   private domain: { readonly name: string | undefined } | undefined;
   /** The streams whose settings were compared with the options. */
   private readonly compared = new Set<string>();
+  /** Whether this JetStream has a stream, for the names in unexpected acks. */
+  private readonly localNames = new Map<string, Promise<boolean>>();
 
   constructor(
     private readonly api: JetStreamApi,
     private readonly options: ResolvedJetStreamOptions,
+    readonly mappings: SubjectMappings,
     private readonly onWarning: (error: StanError) => void,
   ) {}
 
   /** The cached stream of a subject, even if it is stale. */
   lastKnown(subject: string): KnownStream | undefined {
-    return this.cache.get(subject);
+    return this.cache.get(this.mappings.get(subject) ?? subject);
   }
 
   /** The cached stream of a subject; on `undefined`, call {@link find}. */
   known(subject: string): KnownStream | undefined {
-    const stream = this.cache.get(subject);
+    const stream = this.lastKnown(subject);
     return stream?.isStale === false ? stream : undefined;
   }
 
-  /** The subject's stream. `settings` apply if it has to be created. */
+  /** The stream that stores publishes to the subject. `settings` apply if it has to be created. */
   async find(subject: string, settings?: Partial<StreamConfig>): Promise<KnownStream> {
     return this.known(subject) ?? this.lookUpOnce(subject, settings);
   }
 
   /** The name of the subject's stream, bypassing the cache: unlike a publish, a new consumer would not notice a stale entry. */
   async ensure(subject: string): Promise<string> {
-    return (await this.lookUp(subject)).name;
+    return this.remember(subject, (await this.findOwner(subject)) ?? (await this.create(subject))).name;
   }
 
   /** The subject's stream, with per-message TTLs enabled. A stream without them would ignore the TTL. */
@@ -96,10 +103,12 @@ export class JetStreamStreams {
   forgetAll(): void {
     this.cache.markAllStale();
     this.domain = undefined;
+    this.localNames.clear();
+    this.mappings.onReconnect();
   }
 
   forget(subject: string): void {
-    const stream = this.cache.get(subject);
+    const stream = this.lastKnown(subject);
     if (stream !== undefined) stream.isStale = true;
   }
 
@@ -128,6 +137,25 @@ export class JetStreamStreams {
       this.rechecks.set(stream, result);
     }
     return result;
+  }
+
+  /**
+   * Whether a reply comes from a stream of this JetStream. Since its streams cannot overlap, an unexpected one has got the
+   * event through a subject mapping. Queries the server once per stream. Never rejects.
+   */
+  async isLocal({ stream: name, domain = '', error }: PubAck): Promise<boolean> {
+    if (typeof name !== 'string') return false;
+    try {
+      if (error === undefined && domain !== (this.domain?.name ?? this.api.likelyDomain)) return false;
+      if (this.localNames.size >= maxCachedSubjects) this.localNames.clear();
+      const result = this.localNames.get(name) ?? this.api.allStreamNames().then((names) => names.includes(name));
+      this.localNames.set(name, result);
+      return await result;
+    } catch {
+      // The publish is resent, and its next ack asks again.
+      this.localNames.delete(name);
+      return false;
+    }
   }
 
   /** Whether a stream in another domain may have the subject too. Error replies do not name their domain. */
@@ -167,11 +195,13 @@ export class JetStreamStreams {
 
   /** Creates a `KnownStream` without caching it. */
   describe(found: FoundStream): KnownStream {
-    const { name, subjects, isPartial = false, isClosed = false, isMirror = false } = found;
+    const { name, subjects, isPartial = false, isClosed = false, isCopy = false } = found;
     const domain = this.domain === undefined ? this.api.likelyDomain : this.domain.name;
     const acks = new AckSource(name, domain);
     const allowsTtl = found.allow_msg_ttl === true;
-    return { name, subjects, domain, acks, isPartial, isClosed, isMirror, allowsTtl, isStale: false };
+    const { max_msg_size: maxSize = -1 } = found;
+    const maxMessageBytes = maxSize > 0 ? maxSize : Infinity;
+    return { name, subjects, domain, acks, isPartial, isClosed, isCopy, maxMessageBytes, allowsTtl, isStale: false };
   }
 
   private remember(subject: string, found: FoundStream): KnownStream {
@@ -200,11 +230,20 @@ export class JetStreamStreams {
   }
 
   private async lookUp(subject: string, settings?: Partial<StreamConfig>): Promise<KnownStream> {
-    const found = await this.findOwner(subject);
-    return this.remember(
-      subject,
-      found ?? (await this.create(subject, { ...createStreamConfig(this.options, subject), ...settings })),
-    );
+    let found = await this.findOwner(subject);
+    // A stream for a subject that the server maps to another would never get an event.
+    const stored = found === undefined ? await this.mappings.resolve(subject) : subject;
+    if (stored !== subject) {
+      const cached = this.cache.get(stored);
+      if (cached?.isStale === false) {
+        this.mappings.set(subject, stored);
+        return cached;
+      }
+      found = await this.findOwner(stored);
+    }
+    found ??= await this.create(stored, { ...createStreamConfig(this.options, stored), ...settings });
+    this.mappings.set(subject, stored);
+    return this.remember(stored, found);
   }
 
   private async findIfMoved(before: KnownStream, subject: string): Promise<KnownStream | undefined> {
@@ -254,7 +293,7 @@ export class JetStreamStreams {
     return updated;
   }
 
-  private async create(subject: string, config: StreamConfig): Promise<FoundStream> {
+  private async create(subject: string, config = createStreamConfig(this.options, subject)): Promise<FoundStream> {
     const { name } = config;
     if (isPattern(subject)) {
       const overlapping = await this.api.streamNames(subject);
@@ -293,9 +332,10 @@ export class JetStreamStreams {
     if (holds(config, subject)) return config;
     // During a migration the stream has the name, but not the subject yet.
     if (config.metadata?.[stageKey] !== undefined) return { name, isClosed: true };
-    if (config.mirror !== undefined) return { name, isClosed: true, isMirror: true };
+    if (config.mirror !== undefined) return { name, isClosed: true, isCopy: true };
     const updated = await this.reconcile(subject, config);
     if (holds(updated, subject)) return updated;
+    if (hasForeignSources(updated)) return { name, isClosed: true, isCopy: true };
     const other =
       name === this.options.streamName(subject) ? 'name another stream by streamName' : 'declare another one';
     throw new JetStreamApiError(`the stream "${name}" does not have the subject "${subject}"`, noStreamStatus, 0, {

@@ -1,9 +1,9 @@
 import { nsPerMs } from '../../core/clock.js';
 import type { LastEvent, StreamLimits } from '../../core/driver/driver.js';
-import { decodeHeaders, unlessMissing } from './jetstream-api.js';
+import { unlessMissing } from './jetstream-api.js';
 import type { JetStreamApi, StoredEvent } from './jetstream-api.js';
 import type { JetStreamStreams } from './jetstream-streams.js';
-import { headersName } from './publishing/jetstream-publisher.js';
+import { toHeaderText } from './nats-headers.js';
 
 /** See `Driver.readLimits()`. */
 export async function readLimits(api: JetStreamApi, streams: JetStreamStreams, subject: string): Promise<StreamLimits> {
@@ -25,7 +25,6 @@ export async function readLast(
   const request = api.request<StoredEvent>(`STREAM.MSG.GET.${stream.name}`, { last_by_subj: subject });
   const event = await unlessMissing(request);
   if (event === undefined) return undefined;
-  const lines = decodeHeaders(event).split('\r\n');
-  const headerText = lines.find((line) => line.startsWith(`${headersName}:`))?.slice(headersName.length + 1) ?? '';
-  return { timestampNs: Date.parse(event.message.time) * nsPerMs, headerText: headerText.trim() };
+  const headerText = toHeaderText(Buffer.from(event.message.hdrs ?? '', 'base64').toString('latin1'));
+  return { timestampNs: Date.parse(event.message.time) * nsPerMs, headerText };
 }

@@ -14,7 +14,10 @@ export interface KnownStream extends StreamRoute {
   readonly acks: AckSource;
   /** A migration is copying the channel from STAN, so other programs cannot publish to the stream yet. */
   readonly isClosed: boolean;
-  readonly isMirror: boolean;
+  /** It gets the subject only from other streams, as a mirror or through sources. */
+  readonly isCopy: boolean;
+  /** `max_msg_size`; infinite if it is not set or not known. */
+  readonly maxMessageBytes: number;
   /** `allow_msg_ttl` is known to be set. */
   allowsTtl: boolean;
   /** It has to be looked up again before the next publish. */

@@ -1,5 +1,5 @@
 import type { DriverMessage } from '../../core/driver/driver.js';
-import { headersName } from '../../drivers/jetstream/publishing/jetstream-publisher.js';
+import { headersName } from '../../drivers/jetstream/nats-headers.js';
 import { timestampName } from '../endpoints/first-event.js';
 import { toBytes } from './stream-writer.js';
 

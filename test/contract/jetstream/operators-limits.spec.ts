@@ -1,7 +1,4 @@
 // Servers, streams and permissions as operators set them up: what works there works, and for the rest the user gets the reason.
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import type { AckPolicy, ConsumerInfo } from '@nats-io/jetstream';
 import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
@@ -11,24 +8,13 @@ import { expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract, emitAll, listenerFor, upTo } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
-import { natsServerMinor, startRealServer } from '../../support/real-server.js';
+import { natsWith } from '../../support/nats-config.js';
+import { natsServerMinor } from '../../support/real-server.js';
 import { runCommand } from '../../support/run-command.js';
 import { startStanApp, startStanClient } from '../../support/stan-app.js';
 import { eventually } from '../../support/wait.js';
 
 const minuteNs = 60_000_000_000;
-
-async function natsWith(config: string) {
-  const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-nats-'));
-  cleanUpAfterTest(() => rmSync(folder, { recursive: true, force: true }));
-  writeFileSync(join(folder, 'nats.conf'), config);
-  const { url, pid } = await startRealServer({ kind: 'jetstream', args: ['-c', join(folder, 'nats.conf')] });
-  const reload = (changed: string) => {
-    writeFileSync(join(folder, 'nats.conf'), changed);
-    process.kill(pid!, 'SIGHUP');
-  };
-  return { url, clusterId: 'none', driver: jetstream(), reload };
-}
 
 /** The user "shop" may publish and subscribe to these subjects alone. */
 const shopMay = (publish: readonly string[], subscribe = ['_INBOX.>']) =>

@@ -96,8 +96,18 @@ export class DelayedEvents {
   /** Sets up the delivery of the subject's delayed events, and returns their stream. Rejects with a `JetStreamApiError`. */
   async find(subject: string): Promise<KnownStream> {
     assertDeliversDelayed(this.host.version());
-    const { name, isClosed, isMirror } = await this.streams.find(subject);
-    if (isMirror) throw configurationError(`the stream "${name}" is a mirror`, 'publish to its origin stream');
+    const { name, isClosed, isCopy } = await this.streams.find(subject);
+    const mapped = this.streams.mappings.get(subject);
+    if (mapped !== undefined) {
+      throw configurationError(
+        `the server maps it to "${mapped}", and does not apply mappings to delayed events`,
+        'publish to the mapped subject, or delay the event in the outbox',
+      );
+    }
+    if (isCopy) {
+      const reason = `the stream "${name}" is a mirror, or only sources this subject`;
+      throw configurationError(reason, 'publish to its origin stream');
+    }
     if (isClosed) throw new JetStreamApiError(`the stream "${name}" is still being copied from STAN`, 503);
     return this.serialize(name, async () => this.known(subject) ?? (await this.renewRoute(name, subject)));
   }

@@ -16,16 +16,19 @@ import { toLateReplacementError } from '../delayed/pending-schedules.js';
 import { createScheduleHeaders, formatTtl, toScheduleSubject } from '../delayed/schedule.js';
 import { parseJsonObject } from '../jetstream-api.js';
 import type { JetStreamStreams } from '../jetstream-streams.js';
+import { headersName, messageIdName, toHeaderLines } from '../nats-headers.js';
 import type { KnownStream } from '../stream-cache.js';
 import type { PubAck } from './ack-source.js';
 import { extractEncodedId, toMessageId } from './message-id.js';
 import type { Publish, SendOptions } from './publish.js';
-import { toLookupError, toNoRespondersError, toPublishError } from './publish-errors.js';
+import { toLookupError, toNoRespondersError, toPlainHeadersWarning, toPublishError } from './publish-errors.js';
 import { WaitingPublishes } from './waiting-publishes.js';
 
 /** The size of an `HPUB`'s headers with the longest generated id, but without `Stan-Headers`. */
 const headerOverheadBytes = 80;
-const ownHeaderBytes = 'Stan-Headers: \r\n'.length;
+const ownHeaderBytes = `${headersName}: \r\n`.length;
+/** Room for the headers that replace a schedule, and for those that the server adds when it delivers one. */
+const scheduleReserveBytes = 512;
 const noData = new Uint8Array(0);
 const noResponders = 503;
 const zero = 0x30;
@@ -36,9 +39,6 @@ const otherDomainWaitMs = 250;
 
 /** Attempts without any reply are discarded after one to two such periods. */
 const abandonAfterMs = 300_000;
-
-/** The header that holds an event's headers in their text form. */
-export const headersName = 'Stan-Headers';
 
 interface PublisherHost {
   readonly streams: JetStreamStreams;
@@ -51,6 +51,7 @@ interface PublisherHost {
   connection(): NatsConnection | undefined;
   /** Called after the lookup of a subject, with the reason if its stream does not accept publishes. */
   onLookup(subject: string, problem: StanError | undefined): void;
+  onWarning(error: StanError): void;
 }
 
 /** Publishes over the core connection, with one reply inbox for all acks and no timer or promise per event. */
@@ -62,6 +63,7 @@ export class JetStreamPublisher implements StreamRouter {
   /** The start of the last command, up to the number in its reply subject, as a byte string. */
   private command = '';
   private commandSubject = '';
+  private hasWarnedOfSize = false;
   /** The attempts that were open at an earlier time, and when they are discarded. */
   private abandon = { upTo: 0, atMs: 0 };
 
@@ -161,14 +163,11 @@ export class JetStreamPublisher implements StreamRouter {
     if (ack === undefined || (ack.stream === undefined && ack.error?.code === undefined)) return;
     if (!stream.acks.hasSent(ack)) {
       if (isDelayed) later.forget(subject);
-      else void this.settleIfMoved(key, publish, stream, ack);
+      else void this.settleIfRedirected(key, publish, stream, ack);
       return;
     }
     if (ack.error !== undefined && streams.mayExistInOtherDomain(stream)) {
-      // The error may come from a stream of the same name in another domain.
-      systemClock.after(otherDomainWaitMs, () => {
-        if (this.open.at(key) === publish) this.settle(key, publish, ack);
-      });
+      this.settleUnlessAcked(key, publish, ack);
       return;
     }
     stream.acks.learnFrom(message.data);
@@ -177,6 +176,7 @@ export class JetStreamPublisher implements StreamRouter {
 
   /** Fails the oldest publish to a subject after a permissions violation; the server processes publishes in order. */
   rejectForbidden(subject: string, reason: string): void {
+    this.host.streams.mappings.onForbidden(subject);
     const key = this.open.numbers().find((open) => getAddress(this.open.at(open)) === subject);
     const attempt = key === undefined ? undefined : this.open.take(key);
     const advice = "add the subject to the user's permissions to publish";
@@ -207,8 +207,9 @@ export class JetStreamPublisher implements StreamRouter {
 
   private send(publish: Publish, stream: KnownStream): void {
     const { subject, data, headerText, options } = publish;
-    if (options?.isDelayed === true && !this.admit(publish, options)) return;
     const messageId = publish.eventId === '' ? publish.messageId : this.applyEventId(publish, stream);
+    const plain = headerText === '' ? '' : this.getPlainHeaders(publish, stream, messageId);
+    if (options?.isDelayed === true && !this.admit(publish, options, plain.length)) return;
     publish.stream = stream;
     // The attempt may stay open long after the ledger has released the event.
     publish.data = noData;
@@ -216,7 +217,8 @@ export class JetStreamPublisher implements StreamRouter {
     const key = this.open.add(publish);
     const own = headerText === '' ? '' : `${headersName}: ${headerText}\r\n`;
     const extra = options === undefined ? '' : toByteString(options.headers + (options.replacement?.headers ?? ''));
-    const headers = `NATS/1.0\r\nNats-Msg-Id: ${messageId}\r\n${own}${extra}\r\n`;
+    // The server's headers come first, because older servers stop at the first occurrence of a name, even in a value.
+    const headers = `NATS/1.0\r\n${messageIdName}: ${messageId}\r\n${extra}${own}${plain}\r\n`;
     const address = options?.address ?? subject;
     if (address !== this.commandSubject) {
       this.commandSubject = address;
@@ -235,10 +237,27 @@ export class JetStreamPublisher implements StreamRouter {
     }
   }
 
+  /**
+   * The event's headers as NATS header lines. They repeat `Stan-Headers`, so an event that fits only without them is
+   * sent without them.
+   */
+  private getPlainHeaders({ subject, data, headerText, options }: Publish, stream: KnownStream, id: string): string {
+    const lines = toHeaderLines(headerText);
+    if (lines === '') return '';
+    const scheduleBytes = options === undefined ? 0 : Buffer.byteLength(options.headers) + scheduleReserveBytes;
+    const limitBytes = Math.min(this.host.connection()?.info?.max_payload ?? Infinity, stream.maxMessageBytes);
+    const headerBytes = headerText.length + lines.length + id.length + scheduleBytes;
+    if (data.length <= JetStreamPublisher.maxDataBytes(limitBytes, headerBytes)) return lines;
+    if (!this.hasWarnedOfSize) this.host.onWarning(toPlainHeadersWarning(subject, limitBytes));
+    this.hasWarnedOfSize = true;
+    return '';
+  }
+
   /** Fails a delayed event that could be stored, but not delivered. */
-  private admit({ subject, data, headerText, done, messageId }: Publish, { address }: SendOptions): boolean {
+  private admit(publish: Publish, { address }: SendOptions, plainBytes: number): boolean {
+    const { subject, data, headerText, done, messageId } = publish;
     try {
-      this.host.later.assertAdmitted(subject, address, data.length + headerText.length);
+      this.host.later.assertAdmitted(subject, address, data.length + headerText.length + plainBytes);
       return true;
     } catch (error) {
       queueMicrotask(() => done({ outcome: 'not-sent', cause: toLookupError(subject, error) }, messageId));
@@ -265,10 +284,21 @@ export class JetStreamPublisher implements StreamRouter {
     this.host.onLookup(subject, stream.isClosed ? toNoRespondersError(subject, stream) : undefined);
   }
 
-  /** The ack of an unexpected stream counts if the subject was moved there. */
-  private async settleIfMoved(key: number, publish: Publish, from: KnownStream, ack: PubAck): Promise<void> {
-    const stream = await this.host.streams.recheck(from, publish.subject);
-    if (stream?.acks.hasSent(ack) === true && this.open.at(key) === publish) this.settle(key, publish, ack);
+  /** The reply of an unexpected stream counts if the subject was moved there, or if the server maps it there. */
+  private async settleIfRedirected(key: number, publish: Publish, from: KnownStream, ack: PubAck): Promise<void> {
+    const { streams } = this.host;
+    const isMoved = (await streams.recheck(from, publish.subject))?.acks.hasSent(ack) === true;
+    const isMapped = !isMoved && (await streams.isLocal(ack));
+    if (this.open.at(key) !== publish) return;
+    if (isMapped && ack.error !== undefined) this.settleUnlessAcked(key, publish, ack);
+    else if (isMoved || isMapped) this.settle(key, publish, ack);
+  }
+
+  /** An error reply does not name its domain, so it may come from a stream of the same name in another one. */
+  private settleUnlessAcked(key: number, publish: Publish, error: PubAck): void {
+    systemClock.after(otherDomainWaitMs, () => {
+      if (this.open.at(key) === publish) this.settle(key, publish, error);
+    });
   }
 
   private settle(key: number, { subject, messageId, done, options }: Publish, ack: PubAck): void {

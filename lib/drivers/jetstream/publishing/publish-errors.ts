@@ -1,6 +1,6 @@
 import type { PublishAttemptError } from '../../../core/driver/driver.js';
 import { errorText } from '../../../core/errors/describe.js';
-import { PublishRefusedError } from '../../../core/errors/publish.js';
+import { InvalidHeadersError, PublishRefusedError } from '../../../core/errors/publish.js';
 import { classifyApiError } from '../connection/api-errors.js';
 import { JetStreamApiError } from '../jetstream-api.js';
 import type { KnownStream } from '../stream-cache.js';
@@ -35,10 +35,19 @@ export function toLookupError(subject: string, error: unknown): PublishRefusedEr
 }
 
 /** The failure of a publish to a subject without any subscriber. */
-export function toNoRespondersError(subject: string, { name, isClosed, isMirror }: KnownStream): PublishRefusedError {
+export function toNoRespondersError(subject: string, { name, isClosed, isCopy }: KnownStream): PublishRefusedError {
   let reason = 'no stream accepts it at the moment';
-  if (isMirror) reason = `the stream "${name}" is a mirror: publish to the stream that it mirrors`;
+  if (isCopy) reason = `the stream "${name}" is a mirror, or only sources this subject: publish to its origin stream`;
   else if (isClosed)
     reason = 'it is still being copied from STAN, and publishers can write to it after "nestjs-stan migrate open"';
-  return new PublishRefusedError(subject, reason, { retryable: !isMirror });
+  return new PublishRefusedError(subject, reason, { retryable: !isCopy });
+}
+
+/** The warning for an event that was sent without plain NATS headers. */
+export function toPlainHeadersWarning(subject: string, limitBytes: number): InvalidHeadersError {
+  return new InvalidHeadersError(
+    subject,
+    `as plain NATS headers they do not fit into ${limitBytes} bytes next to the payload, so the event was sent with ` +
+      'Stan-Headers alone, which other clients do not read; send less, or raise max_payload and max_msg_size',
+  );
 }

@@ -2,8 +2,8 @@ import { nsPerMs } from '../../../core/clock.js';
 import type { DriverMessage } from '../../../core/driver/driver.js';
 import { readText } from '../../shared/read-text.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
-import { headersName } from '../publishing/jetstream-publisher.js';
 import type { NatsMessage } from '../connection/vendor-internals.js';
+import { toHeaderText } from '../nats-headers.js';
 
 export interface MessageOrigin {
   readonly subject: string;
@@ -25,8 +25,6 @@ export interface MessageOrigin {
 
 export const ackText = Buffer.from('+ACK');
 export const nakText = Buffer.from('-NAK');
-
-const headerStart = `\r\n${headersName}: `;
 
 /** One delivery of a message. Its parts stay in the network buffer and are read on demand. */
 export class JetStreamMessage implements DriverMessage {
@@ -91,11 +89,7 @@ export class JetStreamMessage implements DriverMessage {
 
   get headerText(): string {
     if (this.headersFrom === this.dataFrom) return '';
-    const text = this.bytes.toString('latin1', this.headersFrom, this.dataFrom);
-    const from = text.indexOf(headerStart);
-    if (from < 0) return '';
-    const valueFrom = from + headerStart.length;
-    return text.slice(valueFrom, text.indexOf('\r\n', valueFrom)).trim();
+    return toHeaderText(this.bytes.toString('latin1', this.headersFrom, this.dataFrom));
   }
 
   ack(): boolean {
