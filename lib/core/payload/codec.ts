@@ -232,7 +232,7 @@ function checkWrapper(subject: string, data: object, warnOnce: WarnOnce): void {
     const advice = 'use StanRecordBuilder, or the options of emitAsync()';
     warnOnce(
       subject,
-      'record',
+      String(name),
       `${start} another transport's ${String(name)}, so handlers get the record itself; ${advice}`,
     );
   }

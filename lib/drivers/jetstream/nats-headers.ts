@@ -63,7 +63,8 @@ export function toHeaderText(block: string): string {
       const lowerName = name.toLowerCase();
       if (reservedName.test(lowerName)) isOwn ||= lowerName.startsWith('stan-');
       // A header that happens to be called "id" need not identify the event, and the inbox would drop events for it.
-      else if (lowerName !== 'id' && isHeaderName(lowerName)) addValue((plain ??= new Map()), lowerName, value);
+      else if (lowerName !== 'id' && isHeaderName(lowerName))
+        addValue((plain ??= new Map<string, string[]>()), lowerName, value);
     }
   }
   const id = isOwn || ownText !== '' || generatedId.test(messageId) ? '' : messageId;

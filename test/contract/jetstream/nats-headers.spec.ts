@@ -37,7 +37,7 @@ contract(
     /** Records the NATS headers of each delivery, as any client would read them. */
     async function recordNatsHeaders(subject: string) {
       const seen: object[] = [];
-      const handle = (_: unknown, context: StanContext) => seen.push(plainHeaders(context.getMessage() as Msg));
+      const handle = (_: unknown, context: StanContext) => seen.push(plainHeaders(context.getMessage<Msg>()));
       await t.app({ controllers: [listenerFor(subject, {}, handle)] });
       return seen;
     }
@@ -139,7 +139,7 @@ contract(
       const subject = fresh('large');
       const seen: unknown[] = [];
       const handle = (_: unknown, context: StanContext) =>
-        seen.push(context.getHeader('note')?.length, plainHeaders(context.getMessage() as Msg));
+        seen.push(context.getHeader('note')?.length, plainHeaders(context.getMessage<Msg>()));
       await t.app({ controllers: [listenerFor(subject, {}, handle)] });
       const maxPayload = (await connectOtherClient()).connection.info!.max_payload;
 
