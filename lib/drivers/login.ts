@@ -54,10 +54,11 @@ export async function toClientOptions(
     // The client reads this file at each login. Reading it here only reports a bad path early.
     readGiven('creds'),
   ]);
+  // The drivers read the files again at each connect, and fall back on these contents.
   const tls = {
-    ...(ca !== undefined && { ca }),
-    ...(cert !== undefined && { cert }),
-    ...(key !== undefined && { key }),
+    ...(ca !== undefined && { ca, caFile: files.ca }),
+    ...(cert !== undefined && { cert, certFile: files.cert }),
+    ...(key !== undefined && { key, keyFile: files.key }),
   };
   return {
     ...(user && { user, pass: password }),

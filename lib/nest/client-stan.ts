@@ -4,7 +4,9 @@ import type { ReadPacket, WritePacket } from '@nestjs/microservices';
 import { throwError } from 'rxjs';
 import type { Observable } from 'rxjs';
 
-import { isDoneWithin } from '../core/clock.js';
+import { backoffDelayMs } from '../core/backoff.js';
+import { isDoneWithin, systemClock } from '../core/clock.js';
+import type { ClockTimer } from '../core/clock.js';
 import type { Driver, StanStatus } from '../core/driver/driver.js';
 import { DrainTimeoutError, NotConnectedError, StanClosedError } from '../core/errors/connection.js';
 import { MessagePatternUnsupportedError } from '../core/errors/options.js';
@@ -36,7 +38,7 @@ import { forcedCloseTimeoutMs, getRemainingDrainMs } from './shutdown/drain-budg
  * The Nest client that publishes events. A publish succeeds only when the server has acknowledged that it is stored.
  *
  * It connects on the first event, on `connect()`, or when the application has started, whichever comes first; an
- * unreachable broker does not block the start. It closes in `onApplicationShutdown`, after the handlers of `ServerStan`
+ * unreachable broker does not block the start, and is retried until the client is closed. It closes in `onApplicationShutdown`, after the handlers of `ServerStan`
  * have drained, so they can publish until they finish. Server and client are separate sessions: give each its own
  * `clientId`.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) from the constructor, naming the option
@@ -53,6 +55,8 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   private readonly clientEvents: ClientEvents;
   private connection: ClientConnection | undefined;
   private closing: Promise<void> | undefined;
+  /** Set from a failed first connection until one succeeds. */
+  private missed: MissedConnection | undefined;
 
   constructor(
     options: StanClientOptions<TEvents>,
@@ -74,8 +78,9 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   }
 
   /**
-   * Resolves once a session is open, retrying until `reconnect.firstConnectTimeoutMs`. Idempotent; a lost session is
-   * restored without another call. Reopens a client that was closed or has stopped reconnecting.
+   * Resolves once a session is open, retrying until `reconnect.firstConnectTimeoutMs`. After a rejection the client keeps
+   * trying in the background. Idempotent; a lost session is restored without another call.
+   * Reopens a client that was closed or has stopped reconnecting.
    */
   async connect(): Promise<void> {
     await this.resetIfClosed();
@@ -178,6 +183,15 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   }
 
   /**
+   * Reasons why events cannot be published, one sentence each, such as the error of the last attempt to connect.
+   * `StanHealthIndicator.check()` lists them.
+   */
+  problems(): readonly string[] {
+    if (this.connection !== undefined) return this.connection.driver.problems?.() ?? [];
+    return this.missed?.problems ?? [];
+  }
+
+  /**
    * The node-nats-streaming client of the current session; with `jetstream()` the `NatsConnection`.
    * @throws NotConnectedError (STAN_NOT_CONNECTED) while there is none
    */
@@ -273,15 +287,42 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     const { connection } = this;
     if (connection !== undefined) return connection;
     unregisterIdleClient(this.options.connection);
+    this.missed?.retry?.cancel();
+    const sinceMs = this.missed?.sinceMs ?? systemClock.nowMs();
     const driver = this.makeDriver(this.options.connection);
     const opened = new ClientConnection(driver, this.options, (event) => {
       if (event.type === 'status') this._status$.next(event.status);
-      this.clientEvents.onConnectionEvent(event, driver);
+      const isFirstConnect = event.type === 'gaveUp' && this.connection?.hasConnected === false;
+      this.clientEvents.onConnectionEvent(event, driver, isFirstConnect && this.mayRetry(sinceMs));
     });
     this.connection = opened;
-    // If close() has already taken the connection, it also closes it.
-    opened.connected.catch(() => this.connection === opened && void this.discard(opened));
+    opened.connected.then(
+      () => {
+        this.missed = undefined;
+        this.clientEvents.onConnected();
+      },
+      // If close() has already taken the connection, it also closes it.
+      () => this.connection === opened && this.retryLater(opened, sinceMs),
+    );
     return opened;
+  }
+
+  private mayRetry(sinceMs: number): boolean {
+    const { giveUpAfterMs = Infinity } = this.options.connection.reconnect;
+    return this.closing === undefined && systemClock.nowMs() - sinceMs < giveUpAfterMs;
+  }
+
+  /** An instance that is not ready gets no requests, so no publish would make it connect again. */
+  private retryLater(failed: ClientConnection, sinceMs: number): void {
+    const { maxDelayMs, jitter } = this.options.connection.reconnect;
+    const delayMs = backoffDelayMs({ delayMs: maxDelayMs, maxDelayMs, jitter }, 1);
+    const retry = this.mayRetry(sinceMs)
+      ? systemClock.startTimer(delayMs, () => this.closing === undefined && this.openConnection())
+      : undefined;
+    // A script whose `connect()` has failed exits without closing the client.
+    retry?.unref();
+    this.missed = { sinceMs, retry, problems: failed.driver.problems?.() ?? [] };
+    void this.discard(failed);
   }
 
   private async discard(connection: ClientConnection): Promise<void> {
@@ -293,6 +334,8 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     const isDrained = await isDoneWithin(drainTimeoutMs, this.drain());
     if (!isDrained) this.logger.warn(new DrainTimeoutError(drainTimeoutMs, 0, this.pending().count).message);
     this.publisher.abort();
+    this.missed?.retry?.cancel();
+    this.missed = undefined;
     const { connection } = this;
     this.connection = undefined;
     if (connection === undefined) this._status$.next('closed');
@@ -304,4 +347,12 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     await this.publisher.drain();
     await this.connection?.ledger.drain();
   }
+}
+
+interface MissedConnection {
+  /** When the first attempt began. */
+  readonly sinceMs: number;
+  readonly problems: readonly string[];
+  /** `undefined` after `reconnect.giveUpAfterMs`. */
+  readonly retry: ClockTimer | undefined;
 }

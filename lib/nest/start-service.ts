@@ -4,6 +4,7 @@ import type { Server } from 'node:http';
 import { Server as NetServer } from 'node:net';
 
 import { ConnectFailedError, ConnectTimeoutError } from '../core/errors/connection.js';
+import { errorText } from '../core/errors/describe.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { Expect, isObject, readOptionGroup } from '../core/options/rules.js';
 import { ServiceDiagnostics } from './diagnostics/service-diagnostics.js';
@@ -19,6 +20,7 @@ export function startService(app: INestApplication, options: StartServiceOptions
  * from the start, then the event handlers. On SIGTERM running handlers finish, and Server-Sent Events connections are
  * ended. Set global pipes, guards and filters before calling it. Rejects with a `StanError` if the server is unreachable
  * for `reconnect.firstConnectTimeoutMs`; HTTP keeps running until the caller closes the app, and another call retries.
+ * A service that only publishes does not wait for the server. If a signal shuts the app down first, it resolves.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) for an app without `StanModule.forRoot()`
  * @publicApi
  */
@@ -32,7 +34,7 @@ export async function startService(
     ? readOptionGroup(StartServiceOptions, portOrOptions, { owner: 'startService()' })
     : { port: portOrOptions, hostname };
   const service = findService(app);
-  await service.startOnce(() => start(app, service, options));
+  await service.startOnce(() => startUnlessSignaled(app, service, options));
 }
 
 /**
@@ -54,10 +56,39 @@ export class StartServiceOptions {
   readonly enableShutdownHooks?: boolean | undefined;
 }
 
+/** The signals that ask a process to stop, among those that Nest's shutdown hooks listen to. */
+const stopSignals = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT', 'SIGUSR2'] as const;
+
+/**
+ * A shutdown makes the start fail. After a signal that is no error, and `void main()` would turn a rejection into a crash
+ * in the middle of the shutdown hooks.
+ */
+async function startUnlessSignaled(
+  app: INestApplication,
+  service: ServiceDiagnostics,
+  options: StartServiceOptions,
+): Promise<void> {
+  if (options.enableShutdownHooks !== false) app.enableShutdownHooks();
+  let received: NodeJS.Signals | undefined;
+  const onSignal = (signal: NodeJS.Signals): void => {
+    received = signal;
+  };
+  // A listener for any other signal would keep it from ending the process.
+  const handled = stopSignals.filter((signal) => process.listenerCount(signal) > 0);
+  for (const signal of handled) process.prependOnceListener(signal, onSignal);
+  try {
+    await start(app, service, options);
+  } catch (error) {
+    if (received === undefined || !service.server.appShutdown.hasBegun) throw error;
+    service.log.log(`${received} has interrupted the start: ${errorText(error)}`);
+  } finally {
+    for (const signal of handled) process.off(signal, onSignal);
+  }
+}
+
 async function start(app: INestApplication, service: ServiceDiagnostics, options: StartServiceOptions): Promise<void> {
   const { server, missing, log } = service;
-  const { port, hostname, enableShutdownHooks = true } = options;
-  if (enableShutdownHooks) app.enableShutdownHooks();
+  const { port, hostname } = options;
   closeSseAtShutdown(app, service);
   // It is already attached if an earlier start has failed.
   if (!server.isAttached()) app.connectMicroservice({ strategy: server }, { inheritAppConfig: true });

@@ -77,7 +77,7 @@ contract(
           );
         } else {
           // The warning says that its stream was deleted, and with it what had still to be sent again.
-          await eventually(() => expect(watch.types).toEqual(['transportLost', 'transportRestored', 'warning']));
+          await eventually(() => expect(watch.changes).toEqual(['transportLost', 'transportRestored', 'warning']));
         }
         expect(publisherWatch.statuses.slice(-2)).toEqual(['reconnecting', 'connected']);
         await eventually(async () => expect(await t.broker.facts.clientIds()).toContain(app.clientId));

@@ -53,8 +53,8 @@ contract(
         await eventually(async () => expect(await t.broker.facts.pendingCount(subject)).toBe(0), { timeoutMs: 40_000 });
         expect(load.rejected).toEqual([]);
         expect(watch.statuses).toEqual(['connected', 'reconnecting', 'connected']);
-        expect(watch.types).toEqual(['transportLost', 'transportRestored']);
-        expect(publisherWatch.types).toEqual(['transportLost', 'transportRestored']);
+        expect(watch.changes).toEqual(['transportLost', 'transportRestored']);
+        expect(publisherWatch.changes).toEqual(['transportLost', 'transportRestored']);
         // A second arrival of what was handled is acked again and starts no handler; only a publish sent twice is two events.
         const twice = handled.filter((id, index) => handled.indexOf(id) !== index);
         expect(twice.filter((id) => t.broker.features.dedup || !load.sentAgain.has(id))).toEqual([]);

@@ -7,6 +7,8 @@ export interface ConnectionWatch {
   readonly events: readonly StanConnectionEvent[];
   /** The events' types, in order. */
   readonly types: readonly StanConnectionEvent['type'][];
+  /** The same without failed attempts to connect, whose number depends on timing. */
+  readonly changes: readonly StanConnectionEvent['type'][];
   /** How often an event of this type has come. */
   count(type: StanConnectionEvent['type']): number;
 }
@@ -40,6 +42,9 @@ export function watchConnection(connection: ServerStan | ClientStan): Connection
     events,
     get types() {
       return events.map(({ type }) => type);
+    },
+    get changes() {
+      return events.map(({ type }) => type).filter((type) => type !== 'connectAttemptFailed');
     },
     count: (type) => events.filter((event) => event.type === type).length,
   };

@@ -129,8 +129,8 @@ export interface Driver {
   findRespondingStream?(subject: string): Promise<string | undefined>;
 
   /**
-   * Current problems that block handling or publishing although the connection works, each with its fix. Each was also
-   * emitted once as an event.
+   * Current problems that block handling or publishing, each with its fix, including the error of the last attempt to
+   * connect. Each was also emitted as an event.
    */
   problems?(): readonly string[];
 

@@ -32,8 +32,8 @@ const clientIdOrFunctionExpected = `${clientIdExpected}, or a function that retu
  */
 export class ReconnectOptions {
   /**
-   * The delay before the second attempt, which doubles with each further one. When JetStream reconnects, it grows to an
-   * eighth of the outage so far. A very short delay floods a starting server.
+   * The delay before the second attempt, which doubles with each further one. While a lost connection is restored, it
+   * grows to an eighth of the outage so far. A very short delay floods a starting server.
    * Unit: milliseconds, from 1.
    * @defaultValue 250
    */
@@ -139,8 +139,8 @@ export class StanConnectionOptions {
   readonly reconnect?: ReconnectOptions;
   /**
    * Options for the underlying NATS client: `tls`, `user`, `pass`, `token`, `nkey`, `userJWT`, `name` and so on.
-   * `userCreds` is the path of a credentials file, which is read at each login. Options that this package sets, such as
-   * `servers`, are rejected.
+   * `userCreds`, `tls.caFile`, `tls.certFile` and `tls.keyFile` are paths of files, which are read at every connect.
+   * Options that this package sets, such as `servers`, are rejected.
    * Source: node-nats-streaming 0.3.2 index.d.ts (StanOptions).
    */
   @ExpectObject()

@@ -28,6 +28,7 @@ import { IncompatibleDependencyError } from '../../core/errors/options.js';
 import { CancelFailedError } from '../../core/errors/publish.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import type { EncodedData } from '../../core/encoded-data.js';
+import { ReconnectDelay } from '../shared/reconnect-delay.js';
 import { Reconnector } from '../shared/reconnector.js';
 import type { DriverDependencies } from '../shared/reconnector.js';
 import { AttachedSubscriptions } from './reading/attached-subscriptions.js';
@@ -50,7 +51,6 @@ import type { ConsumerAdvisory } from './reading/jetstream-subscription.js';
 import { advisories, transientProblemMs, ServerErrors } from './server-errors.js';
 import { StreamIndex } from './reading/stream-index.js';
 import { JetStreamWire } from './connection/outbound-commands.js';
-import { ReconnectDelay } from './connection/reconnect-delay.js';
 import type { NatsConnection, NatsMessage, NatsSubscription, VendorConnect } from './connection/vendor-internals.js';
 import { getProtocol } from './connection/vendor-internals.js';
 
@@ -298,7 +298,7 @@ export class JetStreamDriver implements Driver {
       action: 'connect',
       limitMs: this.options.reconnect.firstConnectTimeoutMs,
       isFinal: (error) => !error.retryable,
-      onFailed: (failed) => this.reconnector.emit({ type: 'connectAttemptFailed', ...failed }),
+      onFailed: (failed) => this.reconnector.connectFailed(failed),
     });
   }
 
@@ -306,6 +306,7 @@ export class JetStreamDriver implements Driver {
     const connection = await openConnection(this.options, {
       domain: this.jetstream.domain,
       reconnectDelayMs: () => this.reconnectDelay.currentMs(),
+      onReconnectFailed: (error) => this.reconnector.reconnectFailed(error, this.reconnectDelay.currentMs()),
       vendorConnect: this.vendorConnect,
     });
     if (this.reconnector.stopped.aborted) {
@@ -318,7 +319,7 @@ export class JetStreamDriver implements Driver {
     this.isUp = true;
     this.later.onConnected();
     void this.watch(connection);
-    this.reconnector.wakeWaiters();
+    this.reconnector.markUp();
   }
 
   private openAckInbox(connection: NatsConnection): void {
@@ -393,7 +394,7 @@ export class JetStreamDriver implements Driver {
     for (const [subject, advisory] of this.advisorySubscriptions)
       if (advisory.isClosed()) this.advisorySubscriptions.delete(subject);
     this.reconnector.emit({ type: 'transportRestored' });
-    this.reconnector.wakeWaiters();
+    this.reconnector.markUp();
     this.subscriptions.attachAll();
   }
 

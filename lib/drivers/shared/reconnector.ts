@@ -42,6 +42,8 @@ export interface Attempts {
   readonly onFailed: (failed: FailedAttempt) => void;
 }
 
+const connectionProblem = 'connection';
+
 /**
  * The connection lifecycle that both drivers share: first connect, status, waiting callers, retry backoff, giving up
  * and closing. The driver itself opens the connections.
@@ -57,6 +59,8 @@ export class Reconnector {
   private connecting: Promise<void> | undefined;
   private closing: Promise<void> | undefined;
   private givenUpWith: StanError | undefined;
+  /** The last failed attempt of the client's own reconnect loop in this outage. */
+  private lastReconnect: FailedAttempt | undefined;
   /** Called once requests can be sent, or never will be. */
   private waiters: (() => void)[] = [];
 
@@ -121,6 +125,21 @@ export class Reconnector {
     }
   }
 
+  /** Reports a failed attempt to connect. Its error is listed as a problem until requests can be sent again. */
+  connectFailed(failed: FailedAttempt): void {
+    this.problems.report(connectionProblem, failed.error.message);
+    this.emit({ type: 'connectAttemptFailed', ...failed });
+  }
+
+  /** Like `connectFailed()`, for an attempt that the NATS client has made by itself. */
+  reconnectFailed(error: StanError, retryInMs: number): void {
+    if (this.stopped.aborted) return;
+    const last = this.lastReconnect;
+    const isRepeated = error.message === last?.error.message;
+    this.lastReconnect = { attempt: (last?.attempt ?? 0) + 1, retryInMs, error, isRepeated };
+    this.connectFailed(this.lastReconnect);
+  }
+
   /** See `Driver.connect`. `open` opens the first connection, and is called once. */
   connect(open: () => Promise<void>): Promise<void> {
     this.connecting ??= this.connectFirst(open);
@@ -148,7 +167,13 @@ export class Reconnector {
   }
 
   /** Call it when requests can be sent again. */
-  wakeWaiters(): void {
+  markUp(): void {
+    this.lastReconnect = undefined;
+    this.problems.clear(connectionProblem);
+    this.wakeWaiters();
+  }
+
+  private wakeWaiters(): void {
     for (const wake of this.waiters.splice(0)) wake();
   }
 
@@ -183,6 +208,7 @@ export class Reconnector {
   giveUp(error: StanError): void {
     if (this.stopped.aborted) return;
     this.givenUpWith = error;
+    this.problems.report(connectionProblem, error.message);
     this.stop();
     this.host.onGivenUp(error);
     this.events.emit({ type: 'gaveUp', error });

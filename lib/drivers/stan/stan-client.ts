@@ -4,8 +4,9 @@ import type { SubscriptionOptions } from 'node-nats-streaming';
 import type { DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import type { StartAt } from '../../core/options/subscription.js';
-import { createTlsOptions } from '../shared/server-identity.js';
+import { createTlsOptions } from '../shared/tls-options.js';
 import { signLogins } from './sign-login.js';
+import { limitFirstAttempts } from './transport-attempts.js';
 import { assertNewClient, findIncompatibility } from './vendor-internals.js';
 import type { NatsConnection, SelectedServer, StanClient } from './vendor-internals.js';
 
@@ -29,6 +30,7 @@ export function createStanClient(
     assertNewClient(client);
     patchServerSelection(client, options);
     signLogins(client);
+    limitFirstAttempts(client.nc);
   } catch (error) {
     client.on('error', () => undefined);
     client.close();
@@ -54,6 +56,9 @@ export function disablePingTimer(client: StanClient): void {
 /** The client drops a pending publish after this time; the publish ledger times out earlier. */
 const vendorAckTimeoutMs = 120_000;
 
+/** With any of these in `connection`, the client computes the delay between its reconnect attempts itself. */
+const vendorDelayOptions = ['reconnectTimeWait', 'reconnectJitter', 'reconnectJitterTLS'];
+
 /** The options of the vendor's client. */
 export interface VendorOptions {
   readonly url?: string | undefined;
@@ -62,11 +67,17 @@ export interface VendorOptions {
 }
 
 /** The user's `connection` options, overridden by those that the driver controls. */
-export function toClientOptions(options: ResolvedConnectionOptions, attempt: number): VendorOptions {
+export function toClientOptions(
+  options: ResolvedConnectionOptions,
+  attempt: number,
+  reconnectDelayHandler?: () => number,
+): VendorOptions {
   const tls = createTlsOptions(options.servers, options.connection['tls']);
+  const hasOwnDelay = vendorDelayOptions.some((name) => options.connection[name] !== undefined);
   return {
     maxReconnectAttempts: -1,
     reconnectTimeWait: options.reconnect.initialDelayMs,
+    ...(!hasOwnDelay && { reconnectDelayHandler }),
     ...options.connection,
     ...(tls !== undefined && { tls }),
     ...serverList(options.servers, attempt),

@@ -207,7 +207,7 @@ export class StanDriver implements Driver {
       isFinal,
       onFailed: (failed) => {
         onFailed?.(failed);
-        this.reconnector.emit({ type: 'connectAttemptFailed', ...failed });
+        this.reconnector.connectFailed(failed);
       },
     });
   }
@@ -230,6 +230,7 @@ export class StanDriver implements Driver {
       onLost: (error, isUnknownClient) => this.sessionLost(session, error, isUnknownClient),
       onWarning: (error) => this.warn(error),
       onRefused: (error) => this.reconnector.report('login', error),
+      onReconnectFailed: (error, retryInMs) => this.reconnector.reconnectFailed(error, retryInMs),
       onForbidden: (subject, action) => this.reportForbidden(subject, action),
     };
     const session: StanSession = new StanSession(this.options, listener, {
@@ -262,7 +263,7 @@ export class StanDriver implements Driver {
     const serverChanged = this.lastSession !== undefined && !session.isAtSameServerAs(this.lastSession);
     this.lastSession = session;
     this.session = session;
-    this.reconnector.wakeWaiters();
+    this.reconnector.markUp();
     return serverChanged;
   }
 
@@ -276,7 +277,7 @@ export class StanDriver implements Driver {
     if (session !== this.session) return;
     this.reconnector.problems.clear('login');
     this.reconnector.emit({ type: 'transportRestored' });
-    this.reconnector.wakeWaiters();
+    this.reconnector.markUp();
     if (isOtherServer) void this.renewSubscriptions(session);
     else this.reportIfConnected();
   }
@@ -290,7 +291,7 @@ export class StanDriver implements Driver {
   private serverResponsive(session: StanSession, silentMs: number): void {
     if (session !== this.session) return;
     this.reconnector.emit({ type: 'serverAnswered', silentMs });
-    this.reconnector.wakeWaiters();
+    this.reconnector.markUp();
     // With an external NATS server (`-ns`), STAN may have restarted.
     void this.renewSubscriptions(session);
   }

@@ -13,6 +13,7 @@ import { StanError } from '../../core/errors/base.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import type { StartAt } from '../../core/options/subscription.js';
 import type { EncodedData } from '../../core/encoded-data.js';
+import { ReconnectDelay } from '../shared/reconnect-delay.js';
 import { StanInboundMessages } from './inbound-messages.js';
 import type { MessageReceiver } from './inbound-messages.js';
 import { createOutboundCommands } from './outbound-commands.js';
@@ -24,6 +25,7 @@ import { createStanClient, disablePingTimer, toClientOptions, toSubscriptionOpti
 import type { VendorConnect } from './stan-client.js';
 import { classifyStanError } from './server-errors.js';
 import { getErrorText, toConnectError, toErrorOptions } from './stan-error-mapping.js';
+import { watchReconnects } from './transport-attempts.js';
 import { assertConnectedClient, findAckIncompatibility, findIncompatibility } from './vendor-internals.js';
 import type { StanClient, StanSubscriptionObject } from './vendor-internals.js';
 
@@ -40,6 +42,8 @@ export interface StanSessionListener {
   onWarning(error: StanError): void;
   /** The server rejects the client's reconnect. */
   onRefused(error: StanError): void;
+  /** An attempt to restore the transport has failed before the login. */
+  onReconnectFailed(error: StanError, retryInMs: number): void;
   /** The user lacks this permission. */
   onForbidden(subject: string, action: 'publish' | 'subscribe'): void;
 }
@@ -70,6 +74,7 @@ export class StanSession {
   private commands: OutboundCommands | undefined;
   private pings: PingMonitor | undefined;
   private readonly transport: TransportMonitor;
+  private readonly reconnectDelay: ReconnectDelay;
   /** Subscriptions that the server has not confirmed or rejected yet. */
   private readonly pendingSubscriptions = new Set<StanSubscriptionObject>();
 
@@ -79,8 +84,10 @@ export class StanSession {
     private readonly setup: StanSessionSetup,
   ) {
     this.ended = new Promise((resolve) => (this.endWith = resolve));
+    this.reconnectDelay = new ReconnectDelay(options.reconnect, setup.clock, Math.random);
     this.transport = new TransportMonitor(options, {
       onLost: () => {
+        this.reconnectDelay.connectionLost();
         this.pings?.stop();
         this.listener.onTransportLost();
       },
@@ -149,7 +156,7 @@ export class StanSession {
         const client = createStanClient(
           this.options.clusterId,
           this.options.clientId,
-          toClientOptions(this.options, attempt),
+          toClientOptions(this.options, attempt, () => this.reconnectDelay.currentMs()),
           this.setup.vendorConnect,
         );
         this.client = client;
@@ -300,6 +307,10 @@ export class StanSession {
     client.on('error', (error) => {
       if (this.isAlive()) this.listener.onRefused(toConnectError(error, this.options));
     });
+    watchReconnects(nats, (error) => {
+      if (this.isAlive())
+        this.listener.onReconnectFailed(toConnectError(error, this.options), this.reconnectDelay.currentMs());
+    });
     client.on('disconnect', () => this.loseTransport());
     client.on('reconnect', () => this.transport.probe(this.pingTarget()));
     client.on('connection_lost', (error) => {
@@ -417,6 +428,7 @@ export class StanSession {
     const serverId = this.client?.nc?.info?.server_id ?? this.serverIdSeen;
     const isOtherServer = serverId !== this.serverIdSeen;
     this.serverIdSeen = serverId;
+    this.reconnectDelay.connectionRestored();
     this.state = 'up';
     this.failUnackedPublishes();
     this.pings?.start();

@@ -87,7 +87,12 @@ export interface NatsConnection extends EventEmitter {
   checkNkeyMismatch: (this: NatsConnection) => boolean;
   /** Ends the connection to this server; the client then tries the next one. */
   closeStream: () => void;
+  /** Adds the client's listeners to a new socket. Only used to report why a reconnect fails. */
+  setupHandlers?: (this: NatsConnection) => void;
+  /** True from the loss of an established connection until the next one is established. */
+  readonly reconnecting?: boolean;
   readonly options: LoginOptions & {
+    readonly maxReconnectAttempts?: number;
     readonly yieldTime?: number;
     readonly user?: unknown;
     readonly pass?: unknown;

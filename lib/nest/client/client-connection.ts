@@ -13,6 +13,7 @@ export class ClientConnection {
   readonly connected: Promise<void>;
   /** True once it will open no further session. */
   isOver = false;
+  hasConnected = false;
   private readonly stopListening: () => void;
 
   constructor(
@@ -23,6 +24,7 @@ export class ClientConnection {
     // Registered before the app's listeners, since one of them may publish immediately.
     const stopTracking = driver.on((event) => {
       if (event.type === 'gaveUp') this.isOver = true;
+      if (event.type === 'status' && event.status === 'connected') this.hasConnected = true;
     });
     this.ledger = new PublishLedger({ driver, options: options.publish, clock: systemClock });
     const stopForwarding = driver.on(onEvent);

@@ -14,16 +14,37 @@ import { logConnectionEvent } from './log-events.js';
 /** Reports what happens in a client to the log, the listeners of `on()` and the diagnostics channels. */
 export class ClientEvents {
   readonly hub = new EventHub((error) => this.log.failed('a listener of on()', error));
+  /** Why the first connection has failed; set until a later one succeeds. */
+  private missedReason: string | undefined;
 
   constructor(
     private readonly connection: ResolvedConnectionOptions,
     private readonly log: SafeLogger,
   ) {}
 
-  onConnectionEvent(event: DriverEvent, driver: Driver): void {
+  /** @param willRetry - for `gaveUp`: the client opens another connection later */
+  onConnectionEvent(event: DriverEvent, driver: Driver, willRetry = false): void {
     if (event.type !== 'status') this.hub.emit(event);
     publishConnectionEvent(event, this.connection.clientId);
-    logConnectionEvent(this.log, event, this.connection.clientId, driver.describe());
+    if (event.type === 'gaveUp' && willRetry) this.logMissedConnection(event.error);
+    else if (event.type !== 'connectAttemptFailed' || event.error.message !== this.missedReason)
+      logConnectionEvent(this.log, event, this.connection.clientId, driver.describe());
+  }
+
+  onConnected(): void {
+    if (this.missedReason !== undefined) this.log.log('connected to the server');
+    this.missedReason = undefined;
+  }
+
+  /** Logs each reason once, since the retries may go on for days. */
+  private logMissedConnection({ message, code }: StanError): void {
+    if (message === this.missedReason) return;
+    this.missedReason = message;
+    logLine(this.log, {
+      level: 'error',
+      text: `not connected, retrying in the background: ${message}`,
+      fields: { clientId: this.connection.clientId, event: 'gaveUp', code },
+    });
   }
 
   /** An `emit()` has failed, and no subscriber handles the error. */

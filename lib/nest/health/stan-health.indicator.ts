@@ -66,7 +66,7 @@ export class StanHealthIndicator {
   }
 
   /**
-   * Checks the connections, the servers' problems and, with the option `lag`, the lag of the subscriptions. Use it for
+   * Checks the connections, their problems and, with the option `lag`, the lag of the subscriptions. Use it for
    * readiness only: in a liveness probe a backlog would restart every replica at once, and grow with each restart.
    * Never rejects: if the monitoring port does not respond, the result is `degraded`. `Status` exists for Terminus 11,
    * whose types allow only `up` and `down`.
@@ -86,7 +86,8 @@ export class StanHealthIndicator {
     const problems = [
       ...(isOutageTolerated ? ['the connection to the broker is lost; new events wait in the outbox'] : []),
       ...(this.outbox?.problems() ?? []),
-      ...this.servers.flatMap((server) => server.problems?.() ?? []),
+      // A server and its client report the same error while the broker is down.
+      ...new Set(Object.values(this.sources).flatMap((source) => source.problems?.() ?? [])),
     ];
     const live = lagStatus === 'up' && (openGaps > 0 || problems.length > 0) ? 'degraded' : lagStatus;
     const result = {
@@ -122,6 +123,8 @@ export interface StanHealthSource {
   readonly status: Observable<StanStatus>;
   /** Starts connecting. Nest calls it only on clients that are providers. */
   onApplicationBootstrap?(): void;
+  /** Why it cannot handle or publish events. */
+  problems?(): readonly string[];
   /** False if it does not need a connection; health then leaves it out. @internal */
   isUsed?(): boolean;
 }

@@ -12,6 +12,8 @@ import type { ShutdownHooks } from '../patches/shutdown-order.js';
  * Steps run only when the app shuts down, not when the server alone is closed. A step that fails is logged.
  */
 export class AppShutdown implements ShutdownHooks {
+  /** True once the app has begun to shut down. */
+  hasBegun = false;
   private readonly afterDrainSteps: Step[] = [];
   private readonly afterCloseSteps: Step[] = [];
   private isCloseDeferred = false;
@@ -28,6 +30,7 @@ export class AppShutdown implements ShutdownHooks {
   }
 
   async beforeLifecycleHooks(): Promise<void> {
+    this.hasBegun = true;
     await this.server.drain();
     await this.run(this.afterDrainSteps);
   }

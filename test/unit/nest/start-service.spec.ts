@@ -4,7 +4,7 @@ import type { INestApplication } from '@nestjs/common';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
-import { ClientStan, StanHealthIndicator, StanModule, startService } from 'nestjs-stan';
+import { ClientStan, ServerStan, StanHealthIndicator, StanModule, startService } from 'nestjs-stan';
 import { describe, expect, it } from 'vitest';
 import { testEnvironment } from '../../../lib/nest/module/test-environment.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
@@ -27,6 +27,32 @@ describe('startService', () => {
     expect(
       logger.lines.filter(({ text }) => text.includes('not set in the environment: NATS_CLUSTER_ID')),
     ).toHaveLength(1);
+  });
+
+  async function startWithoutBroker() {
+    const servers = `127.0.0.1:${String(await closedPort())}`;
+    const imports = [StanModule.forRoot({ service: 'orders', servers })];
+    const controllers = [listenerFor('tickets', {}, () => undefined)];
+    const app = await NestFactory.create(moduleOf({ imports, controllers }), { logger: false });
+    cleanUpAfterTest(() => app.close());
+    const waiting = new Promise((resolve) => app.get(ServerStan).on('connectAttemptFailed', resolve));
+    return { app, waiting, start: () => startService(app, { enableShutdownHooks: false }) };
+  }
+
+  it('resolves if a signal shuts the app down while it waits for the broker', async () => {
+    const { app, waiting, start } = await startWithoutBroker();
+    process.once('SIGUSR2', () => void app.close());
+    const starting = start();
+    await waiting;
+    process.emit('SIGUSR2', 'SIGUSR2');
+    await expect(starting).resolves.toBeUndefined();
+  });
+
+  it('rejects if the app is closed without a signal while it waits for the broker', async () => {
+    const { app, waiting, start } = await startWithoutBroker();
+    const starting = start();
+    await waiting;
+    await Promise.all([expect(starting).rejects.toMatchObject({ code: 'STAN_CLOSED' }), app.close()]);
   });
 
   it.each([

@@ -14,8 +14,8 @@ import type { ResolvedConnectionOptions } from '../../../core/options/connection
 import { createAuthenticator } from './authenticator.js';
 import { JetStreamApi, JetStreamApiError } from '../jetstream-api.js';
 import { classifyConnectError } from '../../shared/nats-errors.js';
-import { createTlsOptions } from '../../shared/server-identity.js';
-import { importNats } from './vendor-internals.js';
+import { createTlsOptions } from '../../shared/tls-options.js';
+import { importNats, watchReconnects } from './vendor-internals.js';
 import type { NatsConnection, NatsOptions, VendorConnect } from './vendor-internals.js';
 import { isOlder } from './server-version.js';
 
@@ -25,6 +25,8 @@ export interface OpenConnectionSetup {
   readonly domain: string | undefined;
   /** The delay between reconnect attempts. The client calls it again after waiting. */
   readonly reconnectDelayMs: () => number;
+  /** An attempt to reconnect has failed before the login. */
+  readonly onReconnectFailed?: (error: StanError) => void;
   /** Replaces the `connect()` of the installed package. */
   readonly vendorConnect: VendorConnect | undefined;
 }
@@ -32,7 +34,7 @@ export interface OpenConnectionSetup {
 /** Tries once to connect to a server with JetStream. If that fails, it closes everything and rejects with a `StanError`. */
 export async function openConnection(
   options: ResolvedConnectionOptions,
-  { domain, reconnectDelayMs, vendorConnect }: OpenConnectionSetup,
+  { domain, reconnectDelayMs, onReconnectFailed, vendorConnect }: OpenConnectionSetup,
 ): Promise<NatsConnection> {
   const connect = vendorConnect ?? (await importNats(options.servers)).connect;
   let connection: NatsConnection;
@@ -47,6 +49,7 @@ export async function openConnection(
     await closeConnection(connection);
     throw error;
   }
+  watchReconnects(connection, (error) => onReconnectFailed?.(toConnectError(error, options)));
   return connection;
 }
 

@@ -6,7 +6,7 @@ import { IncompatibleDependencyError } from '../../../core/errors/options.js';
 import { findWrongMember } from '../../shared/vendor-check.js';
 
 /**
- * The internals of the NATS client that this driver uses. They only make it faster: without them, it falls back to the
+ * The internals of the NATS client that this driver uses. They make it faster: without them, it falls back to the
  * client's public methods.
  * Source: @nats-io/nats-core 3.3.1 lib/protocol.js, lib/parser.js.
  */
@@ -78,6 +78,36 @@ export function readNative(protocol: ClientProtocol, command: Uint8Array): NatsM
   const Parser = protocol.parser.constructor as new (dispatcher: unknown) => ClientParser;
   new Parser(protocolCopy).parse(command);
   return message;
+}
+
+interface DialingProtocol {
+  /** One attempt to connect to one server, from resolving its name to the login. */
+  _doDial?: (server: unknown) => Promise<void>;
+  readonly transport?: { readonly closeError?: Error };
+}
+
+/** The server's `-ERR` messages, which the client also emits as a status. */
+const emittedErrors = ['AuthorizationError', 'UserAuthenticationExpiredError', 'ProtocolError'];
+
+/**
+ * Reports why an attempt to reconnect has failed in the network or in the TLS handshake, which the client does not.
+ * Source: @nats-io/nats-core 3.3.1 lib/protocol.js (dodialLoop).
+ */
+export function watchReconnects(connection: NatsConnection, onFailed: (error: unknown) => void): void {
+  const { protocol } = connection as { readonly protocol?: DialingProtocol };
+  const dial = protocol?._doDial;
+  if (protocol === undefined || dial === undefined) return;
+  protocol._doDial = async (server) => {
+    const before = protocol.transport;
+    try {
+      await dial.call(protocol, server);
+    } catch (error) {
+      // With TLS 1.3 the server rejects a client certificate after the handshake, and the attempt itself only times out.
+      const cause = (protocol.transport === before ? undefined : protocol.transport?.closeError) ?? error;
+      if (!(error instanceof Error && emittedErrors.includes(error.name))) onFailed(cause);
+      throw error;
+    }
+  };
 }
 
 type Members = Parameters<typeof findWrongMember>[0];

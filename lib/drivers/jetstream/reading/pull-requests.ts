@@ -46,10 +46,13 @@ const retryBackoff = { delayMs: 250, maxDelayMs: 10_000, jitter: 0 };
 const minExpiresMs = 100;
 /** Pull requests that still exceed the consumer's limits after this many corrections are reported as a problem. */
 const maxLimitRejections = 5;
+const maxImmediateLookups = 3;
 /** A shorter limit after a pull request that got exactly one reply, since the account may allow only one. */
 const silenceAfterOneMs = heartbeatMs * 1.5;
 const silenceAdvice =
   'check that the user may publish to $JS.API.CONSUMER.MSG.NEXT.> and subscribe to its inboxes, and max_waiting of the consumer';
+const noRespondersAdvice =
+  'check that the consumer has a leader; if JetStream is imported from another account, export $JS.API.> there';
 const singleReplyAdvice =
   'if JetStream is imported from another account, export $JS.API.> there with response_type: stream';
 /** The status for a pull request with an outdated pin id. */
@@ -198,7 +201,7 @@ export class PullRequests {
     this.credit.release(unsentCount);
     if (kind === 'large' && unsentCount >= this.lastBatch) this.pullOne();
     else if (kind === 'over' || kind === 'large') this.pull();
-    else if (kind === 'lost') this.listener.onLost();
+    else if (kind === 'lost') this.reportLost();
     else {
       if (kind === 'limit') this.lowerLimits(headers.description);
       if (kind === 'election') this.listener.onLeaderChange();
@@ -248,14 +251,29 @@ export class PullRequests {
     this.forgetProblem();
   }
 
+  /** The consumer may exist although its pull requests have no responders, so repeated lookups back off. */
+  private reportLost(): void {
+    if (this.failureCount >= maxImmediateLookups) {
+      this.reportUnread('pull requests have no responders', noRespondersAdvice);
+      this.backOff(() => this.listener.onLost());
+      return;
+    }
+    this.failureCount += 1;
+    this.listener.onLost();
+  }
+
   /** Backs off after a rejected pull request. */
   private pullLater(): void {
+    this.backOff(() => this.pull());
+  }
+
+  private backOff(retry: () => void): void {
     if (this.cancelPause !== undefined) return;
     const pauseMs = backoffDelayMs(retryBackoff, this.failureCount + 1);
     this.failureCount += 1;
     this.cancelPause = this.host.clock.after(pauseMs, () => {
       this.cancelPause = undefined;
-      this.pull();
+      retry();
     });
   }
 

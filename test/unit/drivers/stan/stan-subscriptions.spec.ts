@@ -55,7 +55,7 @@ class Scene {
     this.loseSession();
     const next = await SessionScene.opened({ clock: this.clock });
     this.current = next;
-    this.life.wakeWaiters();
+    this.life.markUp();
     return next;
   }
 

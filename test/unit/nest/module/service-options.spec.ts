@@ -84,7 +84,7 @@ describe('the settings of a service', () => {
     cleanUpAfterTest(() => rm(folder, { recursive: true }));
     await writeFile(join(folder, 'ca.pem'), 'a certificate');
     const { server } = await within({ NATS_CA: join(folder, 'ca.pem') });
-    expect(server.connection).toEqual({ tls: { ca: 'a certificate' } });
+    expect(server.connection).toEqual({ tls: { ca: 'a certificate', caFile: join(folder, 'ca.pem') } });
   });
 
   it.each([

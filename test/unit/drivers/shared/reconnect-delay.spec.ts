@@ -1,12 +1,12 @@
 import { ClientStan } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { describe, expect, it } from 'vitest';
-import { ReconnectDelay } from '../../../../../lib/drivers/jetstream/connection/reconnect-delay.js';
-import { cleanUpAfterTest } from '../../../../support/cleanup.js';
-import { FakeClock } from '../../../../support/fake-clock.js';
-import { ScriptedNats } from '../../../../support/scripted-nats.js';
-import { startTcpProxy } from '../../../../support/tcp-proxy.js';
-import { eventually } from '../../../../support/wait.js';
+import { ReconnectDelay } from '../../../../lib/drivers/shared/reconnect-delay.js';
+import { cleanUpAfterTest } from '../../../support/cleanup.js';
+import { FakeClock } from '../../../support/fake-clock.js';
+import { ScriptedNats } from '../../../support/scripted-nats.js';
+import { startTcpProxy } from '../../../support/tcp-proxy.js';
+import { eventually } from '../../../support/wait.js';
 
 const options = { initialDelayMs: 250, maxDelayMs: 10_000, jitter: 0.2, giveUpAfterMs: undefined };
 

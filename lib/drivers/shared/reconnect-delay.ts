@@ -1,13 +1,13 @@
-import type { Clock } from '../../../core/clock.js';
-import type { ResolvedReconnectOptions } from '../../../core/options/connection.js';
+import type { Clock } from '../../core/clock.js';
+import type { ResolvedReconnectOptions } from '../../core/options/connection.js';
 
 /** After an outage of one minute, the client reconnects within seven to nine seconds of the server's return. */
 const shareOfOutage = 1 / 8;
 
 /**
- * The NATS client's delay between reconnect attempts, based on the length of the outage. The client calls the handler
- * on every iteration of its loop, even right after waiting, so a delay that grew per call would jump to its maximum.
- * Source: @nats-io/nats-core 3.3.1 lib/protocol.js (dodialLoop).
+ * A NATS client's delay between reconnect attempts, based on the length of the outage. Both clients call the handler
+ * on every iteration of their loop, even right after waiting, so a delay that grew per call would jump to its maximum.
+ * Source: @nats-io/nats-core 3.3.1 lib/protocol.js (dodialLoop), nats 1.4.12 lib/nats.js (scheduleReconnect).
  */
 export class ReconnectDelay {
   private lostAtMs: number | undefined;
