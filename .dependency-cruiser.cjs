@@ -93,7 +93,7 @@ module.exports = {
     only('cron', { path: folder('core/cron') }, [
       clock,
       eventStore,
-      folder('core/(cron|driver|options|errors|payload)'),
+      folder('core/(cron|inbox|driver|options|errors|payload)'),
     ]),
     only('outbox', { path: folder('core/outbox') }, [clock, eventStore, folder('core/(outbox|driver|options|errors)')]),
     only('stores-import-core', { path: '^lib/stores/([^/]+)/' }, ['^lib/stores/$1/', folder('core')]),

@@ -60,6 +60,11 @@ export {
 export type { StanEmitOptions, StanHeaders } from './core/payload/headers.js';
 export type { ContractOptions } from './core/payload/contract-rules.js';
 
+// Schedules
+export { StanCron, type StanCronOptions } from './nest/stan-cron.js';
+export type { StanCronEvent } from './core/cron/cron-event.js';
+export type { CronInfo } from './core/cron/cron-schedule.js';
+
 // Contracts
 export { declareEvents, DeclaredEvents, defineEvents, EventContract } from './nest/event-contract.js';
 export type {

@@ -16,6 +16,8 @@ export interface Clock {
   startTimer(ms: number, callback: () => void): ClockTimer;
   /** Set on a clock that can jump ahead. See {@link realTimeOf}. */
   readonly realTime?: Clock;
+  /** Set on the harness's clock: only `advance()` moves this one, so that no schedule fires in real time. */
+  readonly scheduleTime?: Pick<Clock, 'epochMs' | 'after'>;
 }
 
 /** NATS measures times and durations in nanoseconds. */

@@ -162,6 +162,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
       if (event.type === 'status') this._status$.next(event.status);
       this.serverEvents.onConnectionEvent(event, driver);
     });
+    await subscriptions.cronJobs.prepare(checked);
     await checked.store?.prepare();
     if (checked.store === undefined)
       subscriptions.batchStore = await prepareBatchStore(this.diagnostics.app?.modules, options);
@@ -337,6 +338,11 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   /** Makes ack waits and retries follow the clock of a test. Call it before `listen()`. @internal */
   followClock(clock: Clock): void {
     this.clock = clock;
+  }
+
+  /** Publishes the due times that a test's clock has reached. Resolves with whether there were any. @internal */
+  async flushSchedules(): Promise<boolean> {
+    return (await this.opened?.cronJobs.flush()) ?? false;
   }
 
   /** The broker's channel statistics, for `StanLag`; undefined on STAN and while not connected. @internal */

@@ -2,6 +2,7 @@ import type { DeadLetter } from '../../lib/core/delivery/dead-letter.js';
 import type { DeliveryEvent } from '../../lib/core/delivery/delivery-event.js';
 import { DeliveryPipeline } from '../../lib/core/delivery/delivery-pipeline.js';
 import type { Delivery } from '../../lib/core/delivery/delivery.js';
+import type { Quota } from '../../lib/core/delivery/quota.js';
 import { resolveSubscriptionOptions } from '../../lib/core/options/resolve-subscription.js';
 import type { StanSubscriptionOptions } from '../../lib/core/options/subscription.js';
 import { decodeJson } from '../../lib/core/payload/codec.js';
@@ -56,7 +57,7 @@ export class PipelineHarness {
   /** What a listener does with each event. */
   onEvent: (event: DeliveryEvent) => void = () => undefined;
 
-  constructor(options: StanSubscriptionOptions = {}) {
+  constructor(options: StanSubscriptionOptions = {}, createQuota?: (clock: FakeClock) => Quota) {
     this.pipeline = new DeliveryPipeline({
       options: resolveSubscriptionOptions(options, undefined),
       handlerName: 'Tickets.created',
@@ -80,6 +81,7 @@ export class PipelineHarness {
       hasListeners: () => this.hasListeners,
       getTraceId: () => this.traceId,
       clock: this.clock,
+      quota: createQuota?.(this.clock),
     });
   }
 

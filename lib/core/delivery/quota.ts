@@ -29,10 +29,6 @@ export class Quota {
     return false;
   }
 
-  isWaiting(user: QuotaUser): boolean {
-    return this.waiting.has(user);
-  }
-
   /** Withdraws a request, so that a pause or a shutdown does not wait for the limiter. */
   cancel(user: QuotaUser): void {
     this.waiting.delete(user);
@@ -72,20 +68,20 @@ export class Quota {
 
   /** Resolves with `undefined` if a point was taken, else with the time to wait. Never rejects. */
   private async consume(): Promise<number | undefined> {
-    const { name, limiter, clock, problems, warn, log } = this.setup;
+    const { name, limiter, clock, problems, log } = this.setup;
     const request = requestPoint(limiter, name);
     try {
       if (!(await isDoneWithin(responseTimeoutMs, request, clock)))
         throw new Error(`no response within ${responseTimeoutMs} ms`);
       const waitMs = await request;
-      if (problems.clear(this)) log(`the rate limiter "${name}" works again`);
+      if (problems.clear(this)) log.log(`the rate limiter "${name}" works again`);
       return waitMs;
     } catch (error) {
       if (this.waiting.size === 0) return retryMs;
       const isKnown = problems.get(this) !== undefined;
       const text = `events wait because the rate limiter "${name}" fails: ${errorText(error, 300)}; check its store`;
       problems.report(this, text);
-      if (!isKnown) warn(text);
+      if (!isKnown) log.warn(text);
       return retryMs;
     }
   }
@@ -103,8 +99,7 @@ interface QuotaSetup {
   readonly limiter: StanRateLimiter;
   readonly clock: Clock;
   readonly problems: ProblemRegistry;
-  readonly warn: (text: string) => void;
-  readonly log: (text: string) => void;
+  readonly log: { log(text: string): void; warn(text: string): void };
 }
 
 const responseTimeoutMs = 5_000;

@@ -51,11 +51,6 @@ export class Scheduler {
     return this.state === 'open';
   }
 
-  /** Whether the next delivery has a free slot, and waits only for a point of its quota. */
-  isRateLimited(): boolean {
-    return this.setup.quota?.isWaiting(this) === true;
-  }
-
   /** See `QuotaUser`. */
   onPoint(): void {
     this.startWaiting();

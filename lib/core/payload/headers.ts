@@ -60,6 +60,9 @@ export const headersPrefix = 'stan-headers/1?';
  */
 export const dueTimeField = '_due';
 
+/** Marks an event that a schedule has published, with its expression and time zone. Like `_due`, it is no header. */
+export const cronField = '_cron';
+
 const newerPrefix = /^stan-headers\/\d+(?=\?)/;
 
 /** The maximum length of encoded headers, prefix included. They are ASCII, so characters equal bytes. */

@@ -1,11 +1,15 @@
 import type { MessageHandler } from '@nestjs/microservices';
 
+import type { CronDeclaration } from '../../core/cron/cron-schedule.js';
 import { replaySubject } from '../../core/delivery/dead-letter.js';
 import type { DriverMessage } from '../../core/driver/driver.js';
+import { listed } from '../../core/errors/describe.js';
 import { HandlerConflictError, InvalidOptionError, MessagePatternUnsupportedError } from '../../core/errors/options.js';
 import type { StanEventStore } from '../../core/event-store.js';
 import { getInboxConsumer } from '../../core/inbox/inbox-gate.js';
+import { assertBackoffWithin } from '../../core/options/backoff.js';
 import { resolveUngroupedDefaults } from '../../core/options/broadcast.js';
+import { assertSchedulable, cronDefaults } from '../../core/options/cron.js';
 import { assertSubscribable, resolveSubscriptionOptions } from '../../core/options/resolve-subscription.js';
 import { covers, overlaps } from '../../core/options/subject-patterns.js';
 import { isEventStore } from '../../core/options/server-and-client.js';
@@ -19,7 +23,7 @@ import type { Decoder } from '../../core/payload/codec.js';
 import type { ContractRules } from '../../core/payload/contract-rules.js';
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
 import { contractKey } from '../event-contract.js';
-import { assertPattern, patternText } from '../metadata/handler-metadata.js';
+import { assertPattern, cronKey, patternText } from '../metadata/handler-metadata.js';
 import type { RegisteredHandler } from './handler-registry.js';
 
 /**
@@ -33,7 +37,9 @@ export function checkHandlers(
   const handlers = registered.map((handler, index) => toSubscribable(handler, index, options));
   assertNoConflicts(handlers);
   const transactional = selectTransactionalHandlers(handlers);
-  return { handlers, transactional, store: resolveStore(options, transactional) };
+  const store = resolveStore(options, transactional) ?? resolveCronStore(options, handlers);
+  for (const handler of transactional) assertRunsAreKept(handler, store);
+  return { handlers, transactional, store };
 }
 
 /** For log lines: `1 handler`, `2 running handlers`. */
@@ -72,6 +78,10 @@ export interface SubscribableHandler {
   readonly options: ResolvedSubscriptionOptions;
   /** Validates its events, if the handler has a contract's decorator. */
   readonly contract: ContractRules | undefined;
+  /** Set by `@StanCron`. */
+  readonly cron: CronDeclaration | undefined;
+  /** Whether its events may run or wait here for longer than the ack wait without being redelivered. */
+  readonly extendsAckWait: boolean;
 }
 
 function toSubscribable(handler: RegisteredHandler, index: number, server: ResolvedServerOptions): SubscribableHandler {
@@ -80,13 +90,21 @@ function toSubscribable(handler: RegisteredHandler, index: number, server: Resol
   const name = handler.name ?? positionalName;
   const subject = assertPattern(pattern, name);
   if (!handler.isEventHandler) throw new MessagePatternUnsupportedError('@MessagePattern', subject);
-  const inherited = { ...serviceDefaults(server, subject, handler.options), ...server.subscription };
+  // Only `@StanCron` sets this key.
+  const cron = handler.options[cronKey] as CronDeclaration | undefined;
+  const inherited = {
+    ...serviceDefaults(server, subject, handler.options),
+    ...server.subscription,
+    ...(cron !== undefined && cronDefaults),
+  };
   const { defaults, hasImpliedPodDurable } = resolveUngroupedDefaults(inherited, handler.options, server);
   const options = resolveSubscriptionOptions(
     handler.options,
     defaults,
     createOptionLocation('handler', name, stanOptionNames),
   );
+  if (cron !== undefined) assertSchedulable(subject, options, name);
+  assertKnownLimiter(options, server, name);
   const { hasPatterns } = server.connection.driver ?? {};
   assertSubscribable({ subject, subscription: options, connection: server.connection, where: name, hasPatterns });
   assertNoReplayLoop(subject, options, name);
@@ -110,6 +128,8 @@ function toSubscribable(handler: RegisteredHandler, index: number, server: Resol
     callback,
     options,
     contract: getContract(handler),
+    cron,
+    extendsAckWait: cron !== undefined || options.backoffMs !== undefined || options.rateLimit !== undefined,
   };
 }
 
@@ -118,6 +138,16 @@ function assertNoReplayLoop(subject: string, { deadLetter }: ResolvedSubscriptio
   if (deadLetter === undefined || !covers(subject, replaySubject(deadLetter.subject))) return;
   const expected = `a subject whose replays, on "${replaySubject(deadLetter.subject)}", are not handled by ${subject}`;
   throw new InvalidOptionError('deadLetter.subject', expected, deadLetter.subject, { owner });
+}
+
+function assertKnownLimiter(
+  { rateLimit }: ResolvedSubscriptionOptions,
+  { rateLimiters = new Map() }: ResolvedServerOptions,
+  owner: string,
+): void {
+  if (rateLimit === undefined || rateLimiters.has(rateLimit)) return;
+  const known = rateLimiters.size === 0 ? 'it has none' : listed(rateLimiters.keys());
+  throw new InvalidOptionError('rateLimit', `a name in the server's rateLimiters (${known})`, rateLimit, { owner });
 }
 
 function getContract({ options }: RegisteredHandler): ContractRules | undefined {
@@ -163,6 +193,23 @@ export function resolveStore(
   if (needing === undefined) return undefined;
   const name = needing.options.version === undefined ? 'inbox' : 'version';
   return requireStore(options, `the option ${name} of ${needing.name}`);
+}
+
+/** STAN does not deduplicate, so the event store decides which instance publishes a due time. */
+function resolveCronStore(
+  options: ResolvedServerOptions,
+  handlers: readonly SubscribableHandler[],
+): StanEventStore | undefined {
+  const scheduled = handlers.find(({ cron }) => cron !== undefined);
+  if (scheduled === undefined || options.connection.driver !== undefined) return undefined;
+  return requireStore(options, `the @StanCron of ${scheduled.name} on NATS Streaming`);
+}
+
+/** With `inbox` or `version`, the event store counts the runs of an event. */
+function assertRunsAreKept({ name, options }: SubscribableHandler, store: StanEventStore | undefined): void {
+  if (options.backoffMs === undefined || store?.recordRun === undefined) return;
+  const limit = { name: 'retentionMs of the store', ms: store.retentionMs, effect: 'the list would start over' };
+  assertBackoffWithin(options.backoffMs, limit, name);
 }
 
 /** @throws InvalidOptionError (STAN_INVALID_OPTION) */
@@ -229,11 +276,11 @@ function getDeduplicationScope(handler: SubscribableHandler): string | readonly 
  * a contract. The result is a {@link DecodedEvent} if the deserializer also returned headers.
  */
 export function createDecode(
-  { contract }: SubscribableHandler,
+  { contract, cron }: SubscribableHandler,
   decoder: Decoder,
 ): (message: Pick<DriverMessage, 'subject' | 'sequence' | 'data' | 'text' | 'headerText'>) => unknown {
   const decode: (message: Pick<DriverMessage, 'subject' | 'data' | 'text' | 'headerText'>) => unknown =
-    decoder === jsonCodec
+    decoder === jsonCodec || cron !== undefined
       ? decodeJsonMessage
       : ({ subject, data, headerText }) => decoder.decode(subject, data, headerText);
   if (contract === undefined) return decode;

@@ -24,6 +24,7 @@ export class ReplayInbox {
   readonly name: string;
   readonly service: string;
   readonly options: ResolvedSubscriptionOptions;
+  readonly extendsAckWait: boolean;
 
   constructor(
     private readonly group: ReplayGroup,
@@ -31,6 +32,7 @@ export class ReplayInbox {
   ) {
     const { service, deadLetterSubject, handlers } = group;
     this.service = service;
+    this.extendsAckWait = handlers.some((handler) => handler.extendsAckWait);
     this.subject = replaySubject(deadLetterSubject);
     this.name = `replay on "${this.subject}"`;
     const ackWaitMs = Math.max(...handlers.map((handler) => handler.options.ackWaitMs));

@@ -107,3 +107,6 @@ export interface MethodDeclarations {
  * validated as an option, and a registered symbol is shared with other copies of this package.
  */
 export const declarationsKey: unique symbol = Symbol.for('nestjs-stan.declarations') as never;
+
+/** The key under which `@StanCron` adds its schedule to a handler's options. */
+export const cronKey: unique symbol = Symbol.for('nestjs-stan.cron') as never;

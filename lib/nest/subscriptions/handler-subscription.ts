@@ -55,6 +55,11 @@ export class HandlerSubscription {
     return pipeline.runningCount() + pipeline.waitingCount() > 0 ? 'pausing' : 'paused';
   }
 
+  /** Whether it is subscribed, and paused neither here nor on the server. */
+  get isReceiving(): boolean {
+    return this.open !== undefined && this.state === 'running';
+  }
+
   /** The error with which resubscribing after a pause failed, if it did. */
   get resumeError(): unknown {
     return this.failure;
@@ -157,6 +162,7 @@ export class HandlerSubscription {
       ackWaitMs,
       maxInFlight,
       manualAck: ackMode !== 'onDelivery',
+      ...(this.subscribed.extendsAckWait && { extendAckWait: true }),
       ...(singleActive === true && { singleActive, onPinLost: () => pipeline.releaseWaiting() }),
       resumeAt: (serverChanged) => pipeline.resumeAt(serverChanged),
       onLost: (loss) =>
@@ -195,6 +201,7 @@ export interface Subscribed {
   readonly name: string;
   readonly service: string;
   readonly options: ResolvedSubscriptionOptions;
+  readonly extendsAckWait: boolean;
   /** True for a replay inbox, which only forwards dead letters to handlers. */
   readonly isReplay?: boolean;
 }

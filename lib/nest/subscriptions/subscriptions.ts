@@ -1,11 +1,13 @@
 import { getServiceName } from '../../core/channel-info.js';
 import { isDoneWithin, systemClock } from '../../core/clock.js';
+import type { CronInfo } from '../../core/cron/cron-schedule.js';
 import { DeadLetterPublisher, unwrapFailedReplay } from '../../core/delivery/dead-letter.js';
 import type { DeadLetter } from '../../core/delivery/dead-letter.js';
 import { DeadLetterRequests } from '../../core/delivery/dead-letter-requests.js';
 import type { DeliveryEvent, DeliveryPipelineSetup } from '../../core/delivery/delivery-event.js';
 import type { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
 import type { StanPause } from '../../core/delivery/pauses.js';
+import { Quota } from '../../core/delivery/quota.js';
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 import { DrainTimeoutError, StanClosedError } from '../../core/errors/connection.js';
 import { describeError } from '../../core/errors/describe.js';
@@ -30,11 +32,13 @@ import { ReplayInbox, toReplayGroups } from '../handlers/replay-inbox.js';
 import type { HandlerRunner, ObservedHandler } from '../handlers/run-handler.js';
 import { forcedCloseTimeoutMs, recordServerStop } from '../shutdown/drain-budget.js';
 import { ControlChannel } from './control-channel.js';
+import { CronJobs } from './cron-jobs.js';
 import { HandlerSubscription } from './handler-subscription.js';
 import type { HandlerLoad, ServerContext, Subscribed, SubscriptionState } from './handler-subscription.js';
 import { OptionalChannels } from './optional-channels.js';
 import { Pauses } from './pauses.js';
 import type { PauseOptions } from './pauses.js';
+import { checkStream } from './stream-checks.js';
 
 /**
  * Connects a server's handlers to one driver, from `listen()` to `close()`: it creates a subscription for each handler and
@@ -43,6 +47,7 @@ import type { PauseOptions } from './pauses.js';
 export class Subscriptions {
   readonly driver: Driver;
   readonly problems: ProblemRegistry;
+  readonly cronJobs: CronJobs;
   /** Set once a handler or one of its batches needs the event store. */
   gates: Gates | undefined;
   /** The event store, if the start has prepared it only for a batch. */
@@ -54,6 +59,7 @@ export class Subscriptions {
   private readonly telemetry: GuardedTelemetry | undefined;
   private readonly publisher: DeadLetterPublisher;
   private readonly deadLetterRequests = new DeadLetterRequests();
+  private readonly quotas = new Map<string | undefined, Quota>();
   private readonly pauses: Pauses;
   private readonly optional: OptionalChannels;
   private draining: Promise<void> | undefined;
@@ -75,6 +81,10 @@ export class Subscriptions {
     this.problems.watch(() => this.describePauses());
     this.problems.watch(() => this.findStalls());
     this.optional = new OptionalChannels(this.problems, (text) => events.log.warn(text));
+    this.cronJobs = new CronJobs(context, this.problems, (handler) => this.handlers.get(handler)?.isReceiving === true);
+    // Limiters follow the real clock, so a test harness skips them.
+    for (const [name, limiter] of (clock.realTime === undefined ? options.rateLimiters : undefined) ?? [])
+      this.quotas.set(name, new Quota({ name, limiter, clock, problems: this.problems, log: events.log }));
     this.publisher = new DeadLetterPublisher(driver, publish);
     if (telemetry !== undefined)
       this.telemetry = new GuardedTelemetry(telemetry, (error) => events.log.failed('the telemetry', error));
@@ -99,6 +109,7 @@ export class Subscriptions {
     await this.openPauses(new Set(handlers.map(({ subject }) => subject)));
     const deadLetters = new Set(handlers.flatMap(({ options }) => options.deadLetter?.subject ?? []));
     await Promise.all([...deadLetters].map((subject) => this.checkDeadLetterSubject(subject)));
+    await Promise.all(handlers.map((handler) => checkStream(this.driver, handler)));
     // The app may begin to shut down while it is still starting.
     if (this.isDraining()) throw new StanClosedError('listen');
 
@@ -117,6 +128,7 @@ export class Subscriptions {
       [...this.handlers.values()].map(({ pipeline }) => pipeline.failingEvents()),
     );
     if (!this.isDraining()) this.gates?.start();
+    this.cronJobs.start();
   }
 
   /** See `ServerStan.load()`. */
@@ -127,7 +139,13 @@ export class Subscriptions {
   /** See `ServerStan.subscriptions()`. */
   states(): SubscriptionInfo[] {
     const paused = new Map(this.pauses.active.map((pause) => [pause.subject, pause]));
-    return this.open.map((each) => ({ ...each.load(), state: each.state, pause: paused.get(each.subject) }));
+    const timings = new Map([...this.handlers].map(([handler, each]) => [each, this.describeTiming(handler)]));
+    return this.open.map((each) => ({
+      ...each.load(),
+      ...timings.get(each),
+      state: each.state,
+      pause: paused.get(each.subject),
+    }));
   }
 
   /** Describes each handler that receives nothing new because of failed events. */
@@ -175,6 +193,16 @@ export class Subscriptions {
     recordServerStop((this.drained?.tookMs ?? 0) + systemClock.nowMs() - startedAtMs);
   }
 
+  private describeTiming(handler: SubscribableHandler): Pick<SubscriptionInfo, 'cron' | 'backoffMs' | 'rateLimit'> {
+    const { backoffMs, rateLimit } = handler.options;
+    const cron = this.cronJobs.getInfo(handler);
+    return {
+      ...(cron !== undefined && { cron }),
+      ...(backoffMs !== undefined && { backoffMs }),
+      ...(rateLimit !== undefined && { rateLimit }),
+    };
+  }
+
   private createHandlerSubscriptions({ handlers, transactional, store }: CheckedHandlers): void {
     this.wildcardHandlers = handlers.filter(({ subject }) => isPattern(subject));
     const decoder = createDecoder(this.context.options.deserializer, (text) => this.context.events.log.warn(text));
@@ -197,6 +225,7 @@ export class Subscriptions {
       const setup: DeliveryPipelineSetup = {
         ...this.createPipelineSetup(handler, observed.observer),
         deadLetterRequests: this.deadLetterRequests,
+        quota: this.quotas.get(handler.options.rateLimit),
         decode: createDecode(handler, decoder),
         handle: gate ?? ((data, delivery) => this.runner.run(observed, delivery.message.sequence, data, delivery)),
       };
@@ -410,6 +439,7 @@ export class Subscriptions {
         `stopping: waiting up to ${drainTimeoutMs} ms for ${countHandlers(running(), 'running ')} ` +
           `and ${this.publisher.pendingCount()} dead letters in flight`,
       );
+    this.cronJobs.stop();
     this.pauses.close();
     this.optional.close();
     const subscriptions = new Set([...this.handlers.values(), ...this.open]);
@@ -450,4 +480,10 @@ export interface SubscriptionInfo extends HandlerLoad {
   readonly state: SubscriptionState;
   /** Who paused it, and until when. `undefined` for a pause on the server, which `problems()` describes. */
   readonly pause: StanPause | undefined;
+  /** The schedule of a `@StanCron` handler. */
+  readonly cron?: CronInfo;
+  /** The handler's option, if it is set. */
+  readonly backoffMs?: readonly number[];
+  /** The handler's option, if it is set. */
+  readonly rateLimit?: string;
 }

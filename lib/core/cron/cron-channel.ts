@@ -1,0 +1,109 @@
+import type { Clock } from '../clock.js';
+import type { Driver } from '../driver/driver.js';
+import type { StanEventStore } from '../event-store.js';
+import { inTransaction } from '../inbox/gated-handler.js';
+import { encodeCronEvent, parseCronEvent } from './cron-event.js';
+import type { CronSchedule } from './cron-schedule.js';
+
+/**
+ * The subject of a schedule, which stores each due time once. Its last event shows what has been published, however long
+ * ago. Simultaneous copies are dropped by JetStream, by their id; on STAN a record in the event store prevents them.
+ */
+export class CronChannel {
+  /** The transactions for one due time that have not ended. */
+  private open = { dueAt: '', count: 0 };
+
+  constructor(private readonly setup: CronChannelSetup) {}
+
+  /** The time up to which this schedule has been published; `undefined` if it is new or has changed. */
+  async readPosition(): Promise<number | undefined> {
+    const last = await this.readLast();
+    return last === undefined || last.isOfOtherSchedule ? undefined : last.timeMs;
+  }
+
+  /**
+   * Publishes a due time, unless the subject already has it or a later event.
+   * @param assertCurrent - throws once the attempt is too old to rely on what it has read
+   */
+  async publishOnce(dueMs: number, assertCurrent: () => void): Promise<void> {
+    const dueAt = new Date(dueMs).toISOString();
+    const isMissing = async (): Promise<boolean> => ((await this.readLast())?.timeMs ?? -Infinity) < dueMs;
+    const { store } = this.setup;
+    if (!(await isMissing())) return;
+    assertCurrent();
+    if (store === undefined) return this.publish(dueAt);
+    await this.whileLocked(store, dueAt, async () => {
+      // The previous holder of the lock may have published, and then failed to commit.
+      if (!(await isMissing())) return;
+      assertCurrent();
+      await this.publish(dueAt);
+    });
+  }
+
+  private async readLast(): Promise<ReturnType<typeof parseCronEvent> | undefined> {
+    const { driver, subject, schedule, clock } = this.setup;
+    const event = await driver.readLast(subject);
+    if (event === undefined) return undefined;
+    const last = parseCronEvent(event, schedule);
+    if (last.timeMs <= clock.epochMs() + maxClockSkewMs) return last;
+    throw new Error(
+      `its last event is dated ${new Date(last.timeMs).toISOString()}, which is in the future; correct the clock of ` +
+        'this instance or of the publisher, and emit { dueAt } to the subject to reset the schedule',
+    );
+  }
+
+  /** Runs `work` unless another transaction has recorded the due time. */
+  private async whileLocked(store: StanEventStore, dueAt: string, work: () => Promise<void>): Promise<void> {
+    const { service, subject } = this.setup;
+    if (this.open.dueAt !== dueAt) this.open = { dueAt, count: 0 };
+    const { open } = this;
+    // Each transaction that waits for the lock takes a connection from the pool that handlers use too.
+    if (open.count >= maxOpenTransactions)
+      throw new Error('the event store does not respond, or a hung instance has a transaction open for this due time');
+    open.count += 1;
+    await inTransaction(store, 'record a due time', async (tx, run) => {
+      if (await store.recordInbox(tx, `${service}/${subject}#cron`, dueAt, Date.now())) await run(work);
+    }).finally(() => (open.count -= 1));
+  }
+
+  /** A single attempt: resending after a lost ack would store a second copy on STAN. */
+  private publish(dueAt: string): Promise<void> {
+    const { driver, subject, schedule } = this.setup;
+    const { data, headerText } = encodeCronEvent(subject, schedule, dueAt);
+    return new Promise((resolve, reject) => {
+      const timer = this.setup.realTime.startTimer(ackTimeoutMs, () => {
+        driver.checkServer?.(subject);
+        reject(new Error(`the server sent no ack within ${ackTimeoutMs} ms`));
+      });
+      timer.unref();
+      const done: Parameters<Driver['publish']>[2] = (error) => {
+        timer.cancel();
+        if (error === undefined) resolve();
+        else reject(error.cause);
+      };
+      // The event has its own id, so the driver does not use this one to deduplicate.
+      driver.publish(subject, data, done, headerText, 0);
+    });
+  }
+}
+
+export interface CronChannelSetup {
+  readonly subject: string;
+  readonly service: string;
+  readonly schedule: CronSchedule;
+  readonly driver: Pick<Driver, 'isReady' | 'readLast' | 'publish' | 'checkServer'>;
+  /** Set if the broker does not deduplicate. */
+  readonly store: StanEventStore | undefined;
+  /** The clock of the due times. */
+  readonly clock: Pick<Clock, 'epochMs' | 'after'>;
+  /** The clock of timeouts and retries. */
+  readonly realTime: Clock;
+}
+
+/** Clocks that differ by more than this are reported, since a time in the future would silence the schedule. */
+export const maxClockSkewMs = 60_000;
+
+const ackTimeoutMs = 5_000;
+
+/** A second transaction gets past a dead connection of the first. */
+const maxOpenTransactions = 2;

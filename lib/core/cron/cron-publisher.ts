@@ -1,0 +1,150 @@
+import { errorText } from '../errors/describe.js';
+import { maxTimerMs } from '../options/rules.js';
+import { PeriodicTask } from '../periodic-task.js';
+import type { ProblemRegistry } from '../problems.js';
+import { CronChannel, maxClockSkewMs } from './cron-channel.js';
+import type { CronChannelSetup } from './cron-channel.js';
+import type { CronInfo } from './cron-schedule.js';
+
+/**
+ * Publishes the due times of one schedule. Every instance runs one, and there is no leader. Of the due times that could
+ * not be published, it keeps only the latest.
+ */
+export class CronPublisher {
+  private readonly channel: CronChannel;
+  /** Retries, and notices a clock that has jumped. The timer for the next due time only adds precision. */
+  private readonly poll: PeriodicTask;
+  private cancelTimer: (() => void) | undefined;
+  private nextMs = Infinity;
+  /** The due time to publish; `unknown` until the subject has shown whether one was missed before the start. */
+  private pending: number | 'unknown' | undefined;
+  /** Attempts within their time limit. One that hangs does not block a later due time. */
+  private readonly attempts = new Map<number | 'unknown', Promise<void>>();
+  private publishedMs = -Infinity;
+  private checkedAtMs = Infinity;
+  private isStopped = false;
+
+  constructor(private readonly setup: CronPublisherSetup) {
+    this.channel = new CronChannel(setup);
+    this.poll = new PeriodicTask({ clock: setup.realTime, intervalMs: retryMs, run: () => this.check() });
+  }
+
+  get info(): CronInfo {
+    const { schedule, clock } = this.setup;
+    const nextDueAt = new Date(schedule.next(clock.epochMs())).toISOString();
+    return { expression: schedule.expression, timeZone: schedule.timeZone, nextDueAt };
+  }
+
+  start(): void {
+    const { expression, timeZone, nextDueAt } = this.info;
+    this.setup.log(`"${this.setup.subject}" is scheduled for "${expression}" (${timeZone}), next at ${nextDueAt}`);
+    this.poll.start();
+    this.check();
+  }
+
+  stop(): void {
+    this.isStopped = true;
+    this.poll.stop();
+    this.cancelTimer?.();
+    this.setup.problems.clear(this);
+  }
+
+  /** Publishes what is due now. Resolves once those attempts have ended, with whether one succeeded. Never rejects. */
+  async flush(): Promise<boolean> {
+    const beforeMs = this.publishedMs;
+    if (this.checkedAtMs !== Infinity) this.check();
+    while (this.attempts.size > 0) await Promise.all(this.attempts.values());
+    return this.publishedMs > beforeMs;
+  }
+
+  private check(): void {
+    const { schedule, clock, driver, isPaused, problems } = this.setup;
+    if (this.isStopped) return;
+    const nowMs = clock.epochMs();
+    // True at the start, and after the clock was set back.
+    const isRestart = nowMs < this.checkedAtMs - maxClockSkewMs;
+    this.checkedAtMs = nowMs;
+    if (isRestart) this.publishedMs = -Infinity;
+    if (isRestart || nowMs >= this.nextMs) {
+      this.pending = isRestart ? 'unknown' : schedule.latest(this.nextMs - 1, nowMs);
+      this.nextMs = schedule.next(nowMs);
+      this.startTimer();
+    }
+    const { pending } = this;
+    // Health already shows a pause and a lost connection.
+    if (isPaused() || !driver.isReady()) problems.clear(this);
+    else if (pending !== undefined && !this.attempts.has(pending)) this.attempts.set(pending, this.attempt(pending));
+  }
+
+  private startTimer(): void {
+    const { clock } = this.setup;
+    this.cancelTimer?.();
+    this.cancelTimer = clock.after(Math.min(Math.max(0, this.nextMs - clock.epochMs()), maxTimerMs), () => {
+      if (clock.epochMs() < this.nextMs) this.startTimer();
+      else this.check();
+    });
+  }
+
+  /** Never rejects. */
+  private async attempt(due: number | 'unknown'): Promise<void> {
+    const { subject, problems, log } = this.setup;
+    try {
+      await this.withTimeLimit((assertCurrent) =>
+        due === 'unknown' ? this.findMissed() : this.channel.publishOnce(due, assertCurrent),
+      );
+    } catch (error) {
+      this.attempts.delete(due);
+      const isOvertaken = this.pending === undefined || (due !== 'unknown' && due < this.publishedMs);
+      if (!this.isStopped && !isOvertaken) this.report(error);
+      return;
+    }
+    this.attempts.delete(due);
+    if (due !== 'unknown') this.publishedMs = Math.max(this.publishedMs, due);
+    if (this.pending === due) this.pending = undefined;
+    if (problems.clear(this)) log(`the schedule of "${subject}" is published again`);
+    this.check();
+  }
+
+  private async findMissed(): Promise<void> {
+    const positionMs = await this.channel.readPosition();
+    if (positionMs === undefined || this.pending !== 'unknown') return;
+    this.pending = this.setup.schedule.latest(positionMs, this.checkedAtMs);
+  }
+
+  private withTimeLimit(work: (assertCurrent: () => void) => Promise<void>): Promise<void> {
+    const { realTime } = this.setup;
+    const timeout = (): Error => new Error(`the server or the event store did not respond within ${attemptLimitMs} ms`);
+    const endMs = realTime.nowMs() + attemptLimitMs;
+    // Compares times, since a process that was frozen may get a reply before its timers fire.
+    const assertCurrent = (): void => {
+      if (this.isStopped || realTime.nowMs() >= endMs) throw timeout();
+    };
+    return new Promise((resolve, reject) => {
+      const timer = realTime.startTimer(attemptLimitMs, () => reject(timeout()));
+      timer.unref();
+      void work(assertCurrent)
+        .then(resolve, reject)
+        .finally(() => timer.cancel());
+    });
+  }
+
+  private report(error: unknown): void {
+    const { subject, problems, warn } = this.setup;
+    const text = `the schedule of "${subject}" is not published, and is retried every second: ${errorText(error, 500)}`;
+    if (problems.get(this) === undefined) warn(text);
+    problems.report(this, text);
+  }
+}
+
+export interface CronPublisherSetup extends CronChannelSetup {
+  /** Whether the handler is paused or not subscribed. */
+  readonly isPaused: () => boolean;
+  readonly problems: ProblemRegistry;
+  readonly log: (text: string) => void;
+  readonly warn: (text: string) => void;
+}
+
+const retryMs = 1_000;
+
+/** The longest time from reading the last event to publishing. A stream's duplicate window must cover it. */
+export const attemptLimitMs = 10_000;

@@ -1,0 +1,189 @@
+import { describe, expect, it } from 'vitest';
+import { CronPublisher } from '../../../../lib/core/cron/cron-publisher.js';
+import { CronSchedule } from '../../../../lib/core/cron/cron-schedule.js';
+import type { LastEvent, PublishAttemptDone } from '../../../../lib/core/driver/driver.js';
+import type { StanEventStore } from '../../../../lib/core/event-store.js';
+import { ProblemRegistry } from '../../../../lib/core/problems.js';
+import { MemoryEventStore } from '../../../../lib/testing/memory-event-store.js';
+import { FakeClock, settled } from '../../../support/fake-clock.js';
+
+const minuteMs = 60_000;
+const never = new Promise<never>(() => undefined);
+
+/** A subject that deduplicates nothing, and the instances that publish to it. The clock starts at 00:00:01. */
+class Service {
+  readonly clock = new FakeClock();
+  readonly events: (LastEvent & { readonly dueAt: string })[] = [];
+  isConnected = true;
+  isPaused = false;
+  beforeReadReply: () => Promise<unknown> = () => Promise.resolve();
+  losesAcks = false;
+
+  /** The minutes and seconds of the stored due times. */
+  get published(): string[] {
+    return this.events.map(({ dueAt }) => dueAt.slice(14, 19));
+  }
+
+  emitManually(): void {
+    this.events.push({ dueAt: ' '.repeat(14) + 'other', headerText: '', timestampNs: this.clock.epochMs() * 1e6 });
+  }
+
+  async start({ expression = '* * * * *', store = undefined as StanEventStore | undefined, skewMs = 0 } = {}) {
+    const { clock } = this;
+    const instance = { skewMs, problems: new ProblemRegistry(clock), warnings: [] as string[] };
+    const publisher = new CronPublisher({
+      subject: 'jobs',
+      service: 'billing',
+      schedule: await CronSchedule.parse({ expression, timeZone: undefined }, 'Jobs.run'),
+      driver: {
+        isReady: () => this.isConnected,
+        readLast: async () => {
+          const last = this.events.at(-1);
+          await this.beforeReadReply();
+          return last;
+        },
+        publish: (_subject: string, data: unknown, done: PublishAttemptDone, headerText: string) => {
+          this.events.push({ ...JSON.parse(String(data)), headerText, timestampNs: clock.epochMs() * 1e6 });
+          if (!this.losesAcks) queueMicrotask(() => done(undefined, ''));
+        },
+      },
+      store,
+      clock: { epochMs: () => clock.epochMs() + instance.skewMs, after: (ms, callback) => clock.after(ms, callback) },
+      realTime: clock,
+      isPaused: () => this.isPaused,
+      problems: instance.problems,
+      log: () => undefined,
+      warn: (text) => instance.warnings.push(text),
+    });
+    publisher.start();
+    await settled();
+    return Object.assign(instance, { stop: () => publisher.stop() });
+  }
+}
+
+describe('CronPublisher', () => {
+  it('starts a new schedule with its next time, and leaves no timer when it stops', async () => {
+    const service = new Service();
+    const instance = await service.start();
+    expect(service.published).toEqual([]);
+    await service.clock.advance(2 * minuteMs);
+    expect(service.published).toEqual(['01:00', '02:00']);
+    instance.stop();
+    expect(service.clock.pendingCount()).toBe(0);
+  });
+
+  it('with a store, publishes each due time once from three instances', async () => {
+    const service = new Service();
+    const store = new MemoryEventStore();
+    for (const skewMs of [0, 0, 20_000]) await service.start({ store, skewMs });
+    // All instances read before any of them has published.
+    service.beforeReadReply = () => new Promise<void>((resolve) => void service.clock.after(10, resolve));
+    await service.clock.advance(2.5 * minuteMs);
+    expect(service.published).toEqual(['01:00', '02:00']);
+  });
+
+  it.each([
+    ['makes up the latest missed time after a restart', '* * * * *', ['01:00', '05:00']],
+    ['makes up nothing if the schedule has changed', '*/2 * * * *', ['01:00']],
+  ])('%s', async (_title, expression, expected) => {
+    const service = new Service();
+    const first = await service.start();
+    await service.clock.advance(minuteMs);
+    first.stop();
+    await service.clock.advance(4 * minuteMs);
+    await service.start({ expression });
+    await service.start({ expression });
+    expect(service.published).toEqual(expected);
+  });
+
+  it('resumes from the time at which another publisher stored the last event', async () => {
+    const service = new Service();
+    service.emitManually();
+    await service.clock.advance(2 * minuteMs);
+    await service.start();
+    expect(service.published).toEqual(['other', '02:00']);
+  });
+
+  it.each([
+    ['a pause', { isPaused: true }],
+    ['a lost connection', { isConnected: false }],
+  ])('publishes only the latest due time after %s', async (_title, fault) => {
+    const service = new Service();
+    await service.start();
+    Object.assign(service, fault);
+    await service.clock.advance(3 * minuteMs);
+    expect(service.published).toEqual([]);
+    Object.assign(service, { isPaused: false, isConnected: true });
+    await service.clock.advance(1_000);
+    expect(service.published).toEqual(['03:00']);
+  });
+
+  it('reports a silent server with one warning, and recovers', async () => {
+    const service = new Service();
+    const { problems, warnings } = await service.start();
+    service.beforeReadReply = () => never;
+    await service.clock.advance(2.5 * minuteMs);
+    expect(problems.list()).toEqual([expect.stringMatching(/"jobs" is not published.*did not respond/)]);
+    service.beforeReadReply = () => Promise.resolve();
+    await service.clock.advance(12_000);
+    expect(service.published).toEqual(['02:00']);
+    expect(problems.list()).toEqual([]);
+    expect(warnings).toHaveLength(1);
+  });
+
+  it('does not publish on the basis of a reply that is older than the time limit', async () => {
+    const service = new Service();
+    await service.start();
+    const replies: (() => void)[] = [];
+    service.beforeReadReply = () => new Promise<void>((resolve) => replies.push(resolve));
+    await service.clock.advance(minuteMs);
+    service.beforeReadReply = () => Promise.resolve();
+    await service.clock.advance(20_000);
+    for (const reply of replies) reply();
+    await settled();
+    expect(service.published).toEqual(['01:00']);
+  });
+
+  it('does not publish again if the ack was lost and the transaction was rolled back', async () => {
+    const service = new Service();
+    const store = new MemoryEventStore();
+    const instances = [await service.start({ store }), await service.start({ store })];
+    service.beforeReadReply = () => new Promise<void>((resolve) => void service.clock.after(10, resolve));
+    service.losesAcks = true;
+    await service.clock.advance(1.5 * minuteMs);
+    expect(service.published).toEqual(['01:00']);
+    expect(instances.flatMap(({ problems }) => problems.list())).toEqual([]);
+  });
+
+  it('opens at most two transactions for a locked due time, and still publishes the next one', async () => {
+    const service = new Service();
+    const store = new MemoryEventStore();
+    let lockedCount = 0;
+    store.transaction = (work) => work({} as never);
+    store.recordInbox = async (_tx, _consumer, id) => (id.includes(':01:00') ? ((lockedCount += 1), never) : true);
+    const { problems } = await service.start({ store });
+    await service.clock.advance(1.9 * minuteMs);
+    expect(lockedCount).toBe(2);
+    expect(problems.list()).toEqual([expect.stringContaining('a hung instance has a transaction open')]);
+    await service.clock.advance(0.5 * minuteMs);
+    expect(service.published).toEqual(['02:00']);
+    expect(problems.list()).toEqual([]);
+  });
+
+  it('reports a last event from the future until an event is emitted manually', async () => {
+    const service = new Service();
+    const instance = await service.start();
+    instance.skewMs = 30 * minuteMs;
+    await service.clock.advance(1_000);
+    instance.skewMs = 0;
+    await service.clock.advance(2 * minuteMs);
+    expect(service.published).toEqual(['30:00']);
+    expect(instance.problems.list()).toEqual([
+      expect.stringContaining('2030-01-01T00:30:00.000Z, which is in the future'),
+    ]);
+    service.emitManually();
+    await service.clock.advance(minuteMs);
+    expect(service.published).toEqual(['30:00', 'other', '03:00']);
+    expect(instance.problems.list()).toEqual([]);
+  });
+});

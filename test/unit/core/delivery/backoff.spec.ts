@@ -1,0 +1,114 @@
+import { describe, expect, it } from 'vitest';
+import { durableQueue } from '../../../../lib/core/options/resolve-subscription.js';
+import type { StanSubscriptionOptions } from '../../../../lib/core/options/subscription.js';
+import { settled } from '../../../support/fake-clock.js';
+import { FinalFailure, LaterFailure, makeMessage, PipelineHarness } from '../../../support/pipeline-harness.js';
+
+const base = { ...durableQueue('orders'), deadLetter: { subject: 'orders:dead' } };
+const backoffMs = [60_000, 3_600_000];
+
+/** Delivers an event whose naks are recorded, as on JetStream. */
+function createHandler(options: StanSubscriptionOptions) {
+  const handler = new PipelineHarness({ ...base, ...options });
+  const naks: number[] = [];
+  const deliver = async (redeliveryCount: number) => {
+    const retryAfter = (ms: number) => naks.push(ms) > 0;
+    handler.pipeline.accept(Object.assign(makeMessage(1, { redeliveryCount }), { retryAfter }));
+    await settled();
+  };
+  return { handler, naks, deliver };
+}
+
+describe('a handler with backoffMs', () => {
+  it('naks with each delay in turn, then dead-letters even a connection error', async () => {
+    const { handler, naks, deliver } = createHandler({ backoffMs });
+    for (const redeliveryCount of [0, 1, 2]) {
+      await deliver(redeliveryCount);
+      await handler.lastRun().fail(Object.assign(new Error('refused'), { code: 'ECONNREFUSED' }));
+    }
+    expect(naks).toEqual(backoffMs);
+    expect(handler.eventsOf('handlerError').map(({ retryInMs }) => retryInMs)).toEqual([...backoffMs, undefined]);
+    expect(handler.deadLetters).toMatchObject([{ deliveries: 3 }]);
+  });
+
+  it('continues the list where another instance has left it', async () => {
+    const { handler, naks, deliver } = createHandler({ backoffMs });
+    await deliver(1);
+    await handler.lastRun().fail(new Error('planned failure'));
+    expect(naks).toEqual([3_600_000]);
+  });
+
+  it('lets a RetryLaterException set its own delay and use up a step', async () => {
+    const { handler, naks, deliver } = createHandler({ backoffMs });
+    for (const redeliveryCount of [0, 1, 2]) {
+      await deliver(redeliveryCount);
+      await handler.lastRun().fail(new LaterFailure(5));
+    }
+    expect(naks).toEqual([5, 5]);
+    expect(handler.deadLetters).toHaveLength(1);
+  });
+
+  it('dead-letters a final failure at once', async () => {
+    const { handler, naks, deliver } = createHandler({ backoffMs });
+    await deliver(0);
+    await handler.lastRun().fail(new FinalFailure());
+    expect([naks.length, handler.deadLetters.length]).toEqual([0, 1]);
+  });
+
+  it('gives a replayed dead letter one delivery', async () => {
+    const { handler } = createHandler({ backoffMs });
+    handler.pipeline.take(makeMessage(1), { ackWaitLeftMs: () => Infinity, left: () => undefined });
+    expect(handler.lastRun().delivery.isLastAttempt()).toBe(true);
+    await handler.lastRun().fail(new LaterFailure(5));
+    expect(handler.deadLetters).toHaveLength(1);
+  });
+
+  it('postpones a parked event by the same list', async () => {
+    const { handler } = createHandler({ backoffMs });
+    const delays: unknown[] = [];
+    handler.pipeline.take(makeMessage(1, { redeliveryCount: 1 }), {
+      ackWaitLeftMs: () => Infinity,
+      postpone: async (_error, _deliveries, deferMs) => void delays.push(deferMs),
+      left: () => undefined,
+    });
+    await handler.lastRun().fail(new Error('planned failure'));
+    expect(delays).toEqual([3_600_000]);
+  });
+});
+
+describe('isLastAttempt()', () => {
+  /** Fails every run for up to three deliveries, and returns what each run was told. */
+  async function failAll(options: StanSubscriptionOptions, runMs = 0) {
+    const { handler, deliver } = createHandler(options);
+    const told: boolean[] = [];
+    for (let redeliveryCount = 0; redeliveryCount < 3 && handler.deadLetters.length === 0; redeliveryCount += 1) {
+      await deliver(redeliveryCount);
+      while (told.length < handler.runs.length) {
+        await handler.clock.advance(runMs);
+        told.push(handler.lastRun().delivery.isLastAttempt());
+        await handler.lastRun().fail(new Error('planned failure'));
+        await handler.clock.advance(500);
+      }
+    }
+    return { told, isDeadLetter: handler.deadLetters.length === 1 };
+  }
+
+  it.each<[StanSubscriptionOptions, number]>([
+    [{ backoffMs }, 3],
+    [{ maxDeliveries: 2 }, 2],
+    [{ backoffMs, retry: { attempts: 2 } }, 6],
+    [{ maxDeliveries: 1, retry: { attempts: 3 } }, 3],
+  ])('with %j, is true only in the run before the dead letter', async (options, runCount) => {
+    const told = Array.from({ length: runCount }, (_, index) => index === runCount - 1);
+    expect(await failAll(options)).toEqual({ told, isDeadLetter: true });
+  });
+
+  it('is true when the ack wait leaves no time for the remaining retries', async () => {
+    const options = { maxDeliveries: 1, retry: { attempts: 5 }, ackWaitMs: 10_000 };
+    expect(await failAll(options, 6_000)).toEqual({ told: [false, true], isDeadLetter: true });
+  });
+
+  it.each([[{ maxDeliveries: 1, sparesOutages: true }], [{}]])('is false with %j', async (options) => {
+    expect((await failAll(options)).told).not.toContain(true);
+  });
+});
