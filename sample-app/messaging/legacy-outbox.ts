@@ -54,7 +54,8 @@ export class LegacyOutbox implements OnModuleInit, OnModuleDestroy {
         isFailing = false;
       } catch (error) {
         if (signal.aborted) return;
-        if (!isFailing) this.logger.warn(`cannot move the rows of the table "outbox", and will retry: ${String(error)}`);
+        if (!isFailing)
+          this.logger.warn(`cannot move the rows of the table "outbox", and will retry: ${String(error)}`);
         isFailing = true;
       }
     }

@@ -38,7 +38,9 @@ class ConvertingPipe extends ValidationPipe {
 }
 
 function classWith(decorator: PropertyDecorator) {
-  class Checked {}
+  class Checked {
+    id?: unknown;
+  }
   decorator(Checked.prototype, 'id');
   return Checked;
 }

@@ -21,11 +21,15 @@ const programs = [
 ];
 
 describe.skipIf(!hasServers)('programs of earlier releases (needs npm run server:install)', () => {
-  it.concurrent.for(programs)('$name of $release passes', { timeout: 240_000 }, async ({ release, name }, { expect }) => {
-    const { code, output } = await run(join(import.meta.dirname, release, 'programs', `${name}.mjs`));
-    expect(code, output).toBe(0);
-    expect(output).toMatch(/^ok /m);
-  });
+  it.concurrent.for(programs)(
+    '$name of $release passes',
+    { timeout: 240_000 },
+    async ({ release, name }, { expect }) => {
+      const { code, output } = await run(join(import.meta.dirname, release, 'programs', `${name}.mjs`));
+      expect(code, output).toBe(0);
+      expect(output).toMatch(/^ok /m);
+    },
+  );
 });
 
 function run(program: string): Promise<{ code: unknown; output: string }> {

@@ -51,7 +51,8 @@ function toWords(identifier: string): string {
 }
 
 /** A bare number could be anything, such as the id in "order 503 not found". */
-const statusInText = /\b(?:HTTP(?:\/[\d.]+)?|status(?: ?code)?|response code|responded with)\W{1,3}(?:408|429|50[234])\b/i;
+const statusInText =
+  /\b(?:HTTP(?:\/[\d.]+)?|status(?: ?code)?|response code|responded with)\W{1,3}(?:408|429|50[234])\b/i;
 
 const systemCode =
   /\b(?:ECONN(?:REFUSED|RESET|ABORTED)|E(?:SOCKET)?TIMEDOUT|EPIPE|ENOTFOUND|EAI_AGAIN|E(?:HOST|NET)(?:UNREACH|DOWN)|UNAVAILABLE|DEADLINE_EXCEEDED|RESOURCE_EXHAUSTED)\b/;

@@ -28,7 +28,8 @@ export class RunCount {
     try {
       return await inTransaction(store, 'count a run', async (tx) => {
         // A store only records ids, so each run gets its own. Runs beyond the limit need no record.
-        for (let runs = 0; runs < this.maxDeliveries; runs += 1) if (await this.record(tx, message, runs + 1)) return runs;
+        for (let runs = 0; runs < this.maxDeliveries; runs += 1)
+          if (await this.record(tx, message, runs + 1)) return runs;
         return this.maxDeliveries;
       });
     } catch (error) {

@@ -104,7 +104,11 @@ export class ContractRules {
     const version = data[this.versionField];
     if (!Number.isSafeInteger(version) || (version as number) < 1) {
       const message = 'expected the number of a version, a whole number from 1 on';
-      throw new InvalidPayloadError({ ...received, direction: 'receive', issues: [{ path: this.versionField, message }] });
+      throw new InvalidPayloadError({
+        ...received,
+        direction: 'receive',
+        issues: [{ path: this.versionField, message }],
+      });
     }
     if ((version as number) > checkers.length)
       throw new NewerEventVersionError(received.subject, received.sequence, version as number, checkers.length);

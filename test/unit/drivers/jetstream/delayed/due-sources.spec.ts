@@ -26,7 +26,13 @@ async function takeOver(connectsAtMs: number, cluster?: { leader_since: string }
     },
   };
   const clock = { nowMs: () => nowMs, after };
-  const options = { mayUpdateStreams: true, mayCreateConsumers: true, clock, timeoutMs: 10_000, version: () => '2.15.2' };
+  const options = {
+    mayUpdateStreams: true,
+    mayCreateConsumers: true,
+    clock,
+    timeoutMs: 10_000,
+    version: () => '2.15.2',
+  };
   const later = { config: { name: 'later' }, created: ts };
   await new DueSources(api as never, options as never).ensure(later as never, streamInfo() as never, 'orders');
   return consumer;
