@@ -152,6 +152,7 @@ export type {
 
 // The outbox, and its part of the store port
 export { StanOutbox } from './nest/stan-outbox.js';
+export type { StanOutboxEvent } from './nest/stan-outbox.js';
 export type {
   NewOutboxEvent,
   OutboxCallQueue,
@@ -226,6 +227,7 @@ export {
   NoReplicaSetError,
   StoreReadOnlyError,
   StoreSchemaError,
+  StoreTimeoutError,
   TransactionTimeoutError,
   type MonitoringErrorDetails,
 } from './core/errors/stores-and-tools.js';

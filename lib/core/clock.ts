@@ -91,6 +91,13 @@ export function afterAtMost(clock: Clock, ms: number, callback: () => void): () 
   return cancel;
 }
 
+/** Like `after`, for a time limit on I/O: a test's fake timers do not make it expire. */
+export function afterRealTime(clock: Clock, ms: number, callback: () => void): () => void {
+  if (realTimeOf(clock) !== systemClock) return realTimeOf(clock).after(ms, callback);
+  const timer = startRealTimer(callback, ms);
+  return () => cancelRealTimer(timer);
+}
+
 /** Resolves with whether `work` settles within `ms`. Never rejects, and clears its timer. */
 export function isDoneWithin(ms: number, work: Promise<unknown>, clock: Clock = systemClock): Promise<boolean> {
   return new Promise((resolve) => {

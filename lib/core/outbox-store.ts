@@ -8,12 +8,29 @@ export interface OutboxStore<Tx = unknown> {
   prepare(): Promise<void>;
 
   /**
+   * Called instead of `prepare()` before each write that precedes the app's start. It must use only `tx`: the pool may have no
+   * second connection. Without this method such a write waits for `prepare()`.
+   * @param subject - of the write, for an error
+   */
+  prepareInTransaction?(tx: Tx, subject: string): Promise<void>;
+
+  /**
+   * Reads the database's clock, by which events become due. Without this method each process uses its own clock.
+   * @param within - a transaction of the app to use instead of another connection, or a signal as for `round()`
+   * @returns milliseconds since 1970
+   */
+  readClock?(within: { readonly tx: Tx; readonly subject: string } | { readonly signal: AbortSignal }): Promise<number>;
+
+  /**
    * Stores an event in the transaction. Events of one key must be read in the order of their commits, then of the calls. A
    * delayed event replaces the delayed event with the same subject and id.
    * @returns a handle of the transaction for {@link OutboxRound.inspect}, or `undefined` if the store itself reports the commit
    * @throws NoTransactionError (STAN_NO_TRANSACTION) if `tx` is not an open transaction
    */
   add(tx: Tx, event: NewOutboxEvent, queue?: OutboxCallQueue): Promise<unknown>;
+
+  /** Like `add()` for one or more events, in as few round trips as possible. The fallback is `add()` for each. */
+  addMany?(tx: Tx, events: readonly NewOutboxEvent[], queue?: OutboxCallQueue): Promise<unknown>;
 
   /** Deletes a delayed event in the transaction. Resolves with false if there is none, or the relay has taken it. */
   cancel(tx: Tx, subject: string, id: string, queue?: OutboxCallQueue): Promise<boolean>;
@@ -24,11 +41,17 @@ export interface OutboxStore<Tx = unknown> {
    */
   identify?(tx: Tx): unknown;
 
-  /** Runs one round of the relay. If it rejects, the relay repeats all writes of the round. */
-  round<T>(work: (round: OutboxRound) => Promise<T>): Promise<T>;
+  /**
+   * Runs one round of the relay, without queueing behind handlers. If it rejects, the relay repeats all writes of the round.
+   * @param signal - aborted when the relay has given up waiting; the connection should not be used again
+   */
+  round<T>(work: (round: OutboxRound) => Promise<T>, signal?: AbortSignal): Promise<T>;
 
-  /** @param now - milliseconds since 1970 */
-  stats(now: number): Promise<OutboxStats>;
+  /**
+   * @param now - milliseconds since 1970
+   * @param signal - as for `round()`
+   */
+  stats(now: number, signal?: AbortSignal): Promise<OutboxStats>;
 }
 
 /**
@@ -61,6 +84,8 @@ export interface OutboxRound {
   acquireLease(owner: string, durationMs: number): Promise<boolean>;
   /** Does nothing if another owner holds the lease. */
   releaseLease(owner: string): Promise<void>;
+  /** Records that the service has a relay for the next `durationMs`, so that `doctor` can report events without one. */
+  recordHeartbeat?(durationMs: number): Promise<void>;
   /** Reads ready events in order from one snapshot, leaving out those behind a refused event of their key. */
   read(query: OutboxQuery): Promise<StoredOutboxEvent[]>;
 }
@@ -110,7 +135,10 @@ export interface NewOutboxEvent extends OutboxEvent {
  * @publicApi
  */
 export interface StoredOutboxEvent extends OutboxEvent {
-  /** Identifies it in the store. Ids do not: an app may use one id twice. */
+  /**
+   * Identifies it in the store, and must never identify another event. An id does not qualify, since an app may use it twice.
+   * Nor does a sequence number alone, which a database hands out again after a crash or a failover.
+   */
   readonly ref: string;
   /** How often the broker has refused it. */
   readonly refusals: number;
@@ -139,6 +167,8 @@ export interface OutboxQuery {
   readonly exceptRefs: readonly string[];
   /** Events of these subjects are left out, and so are all later events of their keys. */
   readonly exceptSubjects: readonly string[];
+  /** Events of these keys are left out. If a store ignores this, a key with a backlog delays other keys. */
+  readonly exceptKeys?: readonly string[];
 }
 
 /**

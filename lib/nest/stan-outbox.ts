@@ -9,11 +9,14 @@ import type { StanEventStore } from '../core/event-store.js';
 import { assertObjectIfSet, isObject } from '../core/options/rules.js';
 import { isEventStore } from '../core/options/server-and-client.js';
 import type { NewOutboxEvent, OutboxCallQueue, OutboxStats, OutboxStore } from '../core/outbox-store.js';
+import { DatabaseClock } from '../core/outbox/database-clock.js';
 import { OutboxMonitor } from '../core/outbox/outbox-monitor.js';
 import { OutboxRelay } from '../core/outbox/relay.js';
 import type { StanEmitOptions } from '../core/payload/headers.js';
 import type { StanRecord } from '../core/publishing/outgoing-event.js';
+import type { EncodedEvent } from '../core/publishing/publisher.js';
 import { assertCancelable } from '../core/publishing/publish-timing.js';
+import { withStoreTimeout } from '../core/store-timeout.js';
 import type { ClientStan } from './client-stan.js';
 import type { PayloadOf, SubjectOf } from './event-contract.js';
 import { assertPattern } from './metadata/handler-metadata.js';
@@ -34,10 +37,12 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     object,
     { readonly call: Promise<unknown>; readonly queue: OutboxCallQueue }
   >();
-  /** The first `add()` may open the outbox. In its async context, nestjs-cls would join the app's transaction. */
+  /** The first `add()` may prepare the outbox. In its async context, nestjs-cls would join the app's transaction. */
   private readonly startContext = new AsyncResource(StanOutbox.name);
-  private opening: Promise<OpenOutbox> | undefined;
+  private readonly databaseClock = new DatabaseClock();
   private opened: OpenOutbox | undefined;
+  private preparing: Promise<void> | undefined;
+  private isPrepared = false;
   private statusSubscription: Subscription | undefined;
   private stopping: Promise<void> | undefined;
   private clockOffsetMs = 0;
@@ -59,17 +64,36 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     options?: StanEmitOptions,
   ): Promise<{ readonly id: string }> {
     this.assertEnabled();
-    const encoding = this.encode(subject, data, options);
-    // It is awaited only after earlier calls, and must not count as unhandled until then.
-    encoding.catch(() => undefined);
-    return this.inCallOrder(tx, async (queue, assertSameTransaction) => {
-      const event = await encoding;
-      const { store, relay } = this.opened ?? (await this.open());
-      assertSameTransaction(event.subject);
-      const transaction = await store.add(tx, event, queue);
-      if (transaction !== undefined) relay.watch(transaction);
-      return { id: event.id };
+    const [added] = await this.store(
+      tx,
+      this.encode('StanOutbox.add()', subject, data, options).then((event) => [event] as const),
+    );
+    return { id: added.id };
+  }
+
+  /**
+   * Like `add()` for many events, in the given order: with one statement on Postgres, and at most four operations on MongoDB. If
+   * one event is invalid, none is stored.
+   * @returns the id of each event
+   * @throws the errors of `add()`
+   */
+  async addMany(tx: Tx, events: readonly StanOutboxEvent<TEvents>[]): Promise<{ readonly id: string }[]> {
+    this.assertEnabled();
+    const method = 'StanOutbox.addMany()';
+    const expected = 'an array of objects with subject, data and optionally options';
+    const given: unknown = events;
+    if (!Array.isArray(given)) throw new InvalidOptionError('events', expected, given, { owner: method });
+    const encodings = Array.from(events, async (event, index) => {
+      if (!isObject(event)) throw new InvalidOptionError(`events[${index}]`, 'an object', event, { owner: method });
+      // `key` or `delayMs` next to `data` would otherwise be lost without a word.
+      const stray = Object.keys(event).find((name) => !['subject', 'data', 'options'].includes(name));
+      if (stray !== undefined)
+        throw new InvalidOptionError('events', expected, `events[${index}].${stray}`, { owner: method });
+      return this.encode(method, event.subject, event.data, event.options);
     });
+    const [first, ...rest] = encodings;
+    if (first === undefined) return [];
+    return (await this.store(tx, Promise.all([first, ...rest]))).map(({ id }) => ({ id }));
   }
 
   /**
@@ -83,17 +107,18 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     assertCancelable(name, id, false);
     assertIndexable(name, 'id', id);
     return this.inCallOrder(tx, async (queue, assertSameTransaction) => {
-      const { store } = await this.open();
+      const { store } = this.open();
+      await this.prepareWrite(tx, name);
       assertSameTransaction(name);
       return store.cancel(tx, name, id, queue);
     });
   }
 
-  /** Counts the committed events of all instances of the service. Rejects if the database does. */
+  /** Counts the committed events of all instances of the service. Rejects if the database does, or is silent for 10 s. */
   async stats(): Promise<OutboxStats> {
     this.assertEnabled();
-    const { store } = await this.open();
-    return this.startContext.runInAsyncScope(() => store.stats(this.now()));
+    await this.prepare();
+    return this.startContext.runInAsyncScope(() => this.readStats());
   }
 
   /** Why events are held up, as of at most five seconds ago. While there are any, `StanHealthIndicator.check()` is `degraded`. */
@@ -104,7 +129,8 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   /** Nest's hook: creates or checks the tables, and starts the relay. */
   async onApplicationBootstrap(): Promise<void> {
     if (!this.isEnabled) return;
-    const { relay, monitor } = await this.open();
+    await this.prepare();
+    const { relay, monitor } = this.open();
     if (this.stopping !== undefined || this.statusSubscription !== undefined || !this.setup.hasRelay) return;
     this.statusSubscription = this.setup.client.status.subscribe((status) => relay.setStatus(status));
     this.startContext.runInAsyncScope(() => {
@@ -138,7 +164,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   }
 
   private now(): number {
-    return Math.round(Date.now() + this.clockOffsetMs);
+    return Math.round(Date.now() + this.clockOffsetMs + this.databaseClock.skewMs);
   }
 
   private assertEnabled(): void {
@@ -146,19 +172,48 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
       throw new InvalidOptionError('outbox', 'true, in order to use StanOutbox', undefined, { owner });
   }
 
-  private async encode(pattern: unknown, data: unknown, options: StanEmitOptions | undefined): Promise<NewOutboxEvent> {
-    assertObjectIfSet(options, 'StanOutbox.add()');
+  private async encode(
+    method: string,
+    pattern: unknown,
+    data: unknown,
+    options: StanEmitOptions | undefined,
+  ): Promise<EncodedEvent> {
+    assertObjectIfSet(options, method);
     const { publisher, getMaxDataBytes } = this.setup.client.outboxAccess;
-    const { subject, id, key, headerText, payload, atMs, ttlMs } = await publisher.encodeForOutbox(
-      pattern,
-      data,
-      options,
-    );
+    const event = await publisher.encodeForOutbox(pattern, data, options);
+    const { subject, id, key, headerText, payload } = event;
     assertIndexable(subject, 'id', id);
     assertIndexable(subject, 'key', key ?? '');
     const limitBytes = getMaxDataBytes(subject, headerText.length) ?? Infinity;
     if (payload.length > limitBytes) throw new PayloadTooLargeError(subject, payload.length, Math.max(0, limitBytes));
-    const dueAtMs = atMs === undefined ? undefined : Math.round(atMs + this.clockOffsetMs);
+    return event;
+  }
+
+  private store(tx: Tx, encoding: Promise<EncodedEvents>): Promise<EncodedEvents> {
+    // It is awaited only after earlier calls, and must not count as unhandled until then.
+    encoding.catch(() => undefined);
+    return this.inCallOrder(tx, async (queue, assertSameTransaction) => {
+      const encoded = await encoding;
+      const [{ subject }] = encoded;
+      const { store, relay } = this.open();
+      await this.prepareWrite(tx, subject);
+      const events = encoded.map((event) => this.toNewEvent(event));
+      const write = async (statement: () => Promise<unknown> | undefined): Promise<void> => {
+        assertSameTransaction(subject);
+        const transaction = await statement();
+        if (transaction !== undefined) relay.watch(transaction);
+      };
+      if (events.length > 1 && store.addMany !== undefined) await write(() => store.addMany?.(tx, events, queue));
+      else for (const event of events) await write(() => store.add(tx, event, queue));
+      return encoded;
+    });
+  }
+
+  private toNewEvent({ subject, id, key, headerText, payload, atMs, hasDate, ttlMs }: EncodedEvent): NewOutboxEvent {
+    const now = this.now();
+    // A delay was added to this process's clock, whereas a date is the same on every clock.
+    const shiftMs = this.clockOffsetMs + (hasDate ? 0 : this.databaseClock.skewMs);
+    const dueAtMs = atMs === undefined ? undefined : Math.round(atMs + shiftMs);
     return {
       subject,
       id,
@@ -166,9 +221,26 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
       headerText,
       payload,
       ttlMs: ttlMs === undefined ? undefined : Math.round(ttlMs),
-      addedAtMs: Math.max(dueAtMs ?? 0, this.now()),
+      addedAtMs: Math.max(dueAtMs ?? 0, now),
       dueAtMs,
     };
+  }
+
+  /** Makes up for a start that has not happened yet, without needing a second connection while the app holds one. */
+  private async prepareWrite(tx: Tx, subject: string): Promise<void> {
+    const { store } = this.open();
+    if (!this.isPrepared) await (store.prepareInTransaction?.(tx, subject) ?? this.prepare());
+    if (!this.databaseClock.isSynchronized) await this.synchronizeClock({ tx, subject });
+  }
+
+  private async synchronizeClock(within: Parameters<NonNullable<OutboxStore['readClock']>>[0]): Promise<void> {
+    const { store } = this.open();
+    const readClock = store.readClock?.bind(store, within);
+    if (readClock !== undefined && !this.setup.isInHarness) await this.databaseClock.synchronize(readClock);
+  }
+
+  private readStats(): Promise<OutboxStats> {
+    return withStoreTimeout(({ signal }) => this.open().store.stats(this.now(), signal));
   }
 
   /**
@@ -199,17 +271,27 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     return call;
   }
 
-  private open(): Promise<OpenOutbox> {
-    this.opening ??= this.startContext
-      .runInAsyncScope(() => this.openStore())
+  private prepare(): Promise<void> {
+    this.preparing ??= this.startContext
+      .runInAsyncScope(async () => {
+        const { eventStore, store } = this.open();
+        await eventStore.prepare();
+        await store.prepare();
+        this.isPrepared = true;
+      })
       .catch((error: unknown) => {
-        this.opening = undefined;
+        this.preparing = undefined;
         throw error;
       });
-    return this.opening;
+    return this.preparing;
   }
 
-  private async openStore(): Promise<OpenOutbox> {
+  private open(): OpenOutbox {
+    this.opened ??= this.startContext.runInAsyncScope(() => this.openStore());
+    return this.opened;
+  }
+
+  private openStore(): OpenOutbox {
     const { service, client, store: given } = this.setup;
     const eventStore: unknown = typeof given === 'function' ? given() : given;
     if (!isEventStore(eventStore) || eventStore.openOutbox === undefined) {
@@ -217,8 +299,6 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
       throw new InvalidOptionError('store', expected, eventStore, { owner });
     }
     const store = eventStore.openOutbox(service, () => this.opened?.relay.onCommit());
-    await eventStore.prepare();
-    await store.prepare();
     const { publisher, maxPendingBytes } = client.outboxAccess;
     const relay: OutboxRelay = new OutboxRelay({
       store,
@@ -231,15 +311,18 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
       },
       connect: () => client.connect(),
       now: () => this.now(),
+      synchronizeClock: (signal) => (this.databaseClock.isSynchronized ? undefined : this.synchronizeClock({ signal })),
       onTrouble: () => void monitor.refresh(),
     });
     const monitor = new OutboxMonitor({
-      readStats: () => store.stats(this.now()),
+      readStats: async () => {
+        await withStoreTimeout(({ signal }) => this.synchronizeClock({ signal }));
+        return this.readStats();
+      },
       getFailure: () => relay.failure,
       logger: this.logger,
     });
-    this.opened = { store, relay, monitor };
-    return this.opened;
+    return { eventStore, store, relay, monitor };
   }
 
   private async stop(): Promise<void> {
@@ -249,6 +332,21 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   }
 }
 
+/**
+ * An event for {@link StanOutbox.addMany}: the arguments of `add()`.
+ * @publicApi
+ */
+// eslint-disable-next-line @typescript-eslint/no-explicit-any -- without a contract any event is accepted
+export type StanOutboxEvent<TEvents extends Record<string, any> = any> = {
+  [Subject in SubjectOf<TEvents>]: {
+    readonly subject: Subject;
+    readonly data: PayloadOf<TEvents, Subject> | StanRecord<PayloadOf<TEvents, Subject>>;
+    readonly options?: StanEmitOptions | undefined;
+  };
+}[SubjectOf<TEvents>];
+
+type EncodedEvents = readonly [EncodedEvent, ...EncodedEvent[]];
+
 interface StanOutboxSetup {
   readonly isEnabled: boolean;
   readonly service: string;
@@ -256,9 +354,12 @@ interface StanOutboxSetup {
   readonly client: ClientStan;
   /** False if a test has replaced the client with a mock. Events then stay in the store. */
   readonly hasRelay: boolean;
+  /** In the test harness, events become due by the test's clock instead of the database's. */
+  readonly isInHarness: boolean;
 }
 
 interface OpenOutbox {
+  readonly eventStore: StanEventStore;
   readonly store: OutboxStore;
   readonly relay: OutboxRelay;
   readonly monitor: OutboxMonitor;

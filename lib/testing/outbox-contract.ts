@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
 
 import type { StanEventStore } from '../core/event-store.js';
-import type { NewOutboxEvent, OutboxQuery, OutboxStore, StoredOutboxEvent } from '../core/outbox-store.js';
+import type { NewOutboxEvent, OutboxEvent, OutboxQuery, OutboxStore, StoredOutboxEvent } from '../core/outbox-store.js';
 import type { EventStoreCase } from './event-store-contract.js';
 
 /**
@@ -72,6 +72,30 @@ const cases: Readonly<Record<string, (fixture: Fixture) => Promise<void>>> = {
       (await read()).map(({ payload }) => String(payload)),
       payloads,
     );
+  },
+  'adds many events as it would add each': async ({ store, outbox, add, read, sweep }) => {
+    const events = [
+      { id: 'c', key: 'k', payload: Buffer.from([0, 255, 34, 92]), ttlMs: 9e12 },
+      { id: 'replaced', dueAtMs: now + 1 },
+      { id: 'a', key: 'NULL', subject: '{"a",\\b}' },
+      { id: 'b', key: 'k', payload: Buffer.alloc(0) },
+      { id: 'replaced', dueAtMs: now, payload: Buffer.from('last') },
+    ].map(createEvent);
+    await add({ id: 'before', key: 'k' });
+    await store.transaction(async (tx) => {
+      if (outbox.addMany !== undefined) await outbox.addMany(tx, events);
+      else for (const event of events) await outbox.add(tx, event);
+    });
+    await add({ id: 'after', key: 'k' });
+    equal(await sweep(now + 1), 1);
+    const stored = await read();
+    const expected = [createEvent({ id: 'before', key: 'k' }), ...events, createEvent({ id: 'after', key: 'k' })];
+    const select = (all: readonly OutboxEvent[], wanted: string | undefined) =>
+      all
+        .filter(({ key }) => key === wanted)
+        .map(({ subject, headerText, payload, ttlMs }) => ({ subject, headerText, payload, ttlMs }));
+    for (const key of ['k', 'NULL']) deepEqual(select(stored, key), select(expected, key));
+    deepEqual(select(stored, undefined), select(expected, undefined).slice(1));
   },
   'orders the events of a key by commit, not by add()': async ({ store, outbox, outside, add, ids }) => {
     let other: Promise<void> | undefined;

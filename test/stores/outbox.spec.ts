@@ -1,4 +1,5 @@
-import { StanOutbox } from 'nestjs-stan';
+import { Test } from '@nestjs/testing';
+import { ClientStan, StanModule, StanOutbox } from 'nestjs-stan';
 import type { OutboxStore, StanEventStore } from 'nestjs-stan';
 import { MongoEventStore, fromMongo } from 'nestjs-stan/mongodb';
 import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
@@ -69,6 +70,7 @@ describe('the outbox on Postgres', () => {
     await store.transaction((tx) => outbox.add(tx, createEvent('delayed', { dueAtMs: Date.now() + 60_000 })));
     for (const tx of [postgres.pool, await connect(), undefined, {}, 'orders']) {
       await expect(outbox.add(tx, createEvent('1', { key: 'k' }))).rejects.toMatchObject(noTransaction);
+      await expect(outbox.addMany!(tx, [createEvent('1'), createEvent('2')])).rejects.toMatchObject(noTransaction);
       await expect(outbox.cancel(tx, 'orders', 'delayed')).rejects.toMatchObject(noTransaction);
     }
     expect(await outbox.stats(Date.now())).toMatchObject({ waiting: 0, later: 1 });
@@ -179,6 +181,71 @@ describe('the outbox on Postgres', () => {
     }
   });
 
+  it('does not mistake a new row for the lost one that had its position, even with the same id', async () => {
+    const schema = postgres.schema();
+    const store = createStore({ schema });
+    const outbox = await open(store);
+    const add = (addedAtMs: number) =>
+      store.transaction((tx) => outbox.add(tx, createEvent('1', { key: 'k', addedAtMs })));
+    await add(1);
+    const [{ ref }] = await read(outbox);
+    // As a failover to a lagging standby does.
+    await postgres.pool.query(`TRUNCATE ${schema}.outbox RESTART IDENTITY`);
+    await add(2);
+    const unread = await outbox.round(async (round) => {
+      await round.remove([ref]);
+      await round.refuse([{ ref, error: 'too large', retryAtMs: Date.UTC(2100, 0) }]);
+      return round.read({ limit: 10, maxBytes: 1e6, exceptRefs: [ref], exceptSubjects: [] });
+    });
+    expect(unread).toMatchObject([{ refusals: 0 }]);
+  });
+
+  it.each([
+    ['trigger outbox_number', 'DROP TRIGGER outbox_number ON SCHEMA.outbox'],
+    ['function outbox_add', 'DROP FUNCTION SCHEMA.outbox_add'],
+    ['function outbox_number', 'DROP FUNCTION SCHEMA.outbox_number CASCADE'],
+    ['index outbox_delayed', 'DROP INDEX SCHEMA.outbox_delayed'],
+  ])("names a missing %s at the start, or restores it with migrate: 'auto'", async (name, drop) => {
+    const schema = postgres.schema();
+    await open(createStore({ schema }));
+    await postgres.pool.query(drop.replace('SCHEMA', schema));
+    await expect(open(createStore({ schema, migrate: 'check' }))).rejects.toThrow(`lacks the ${name}`);
+    await open(createStore({ schema }));
+    await open(createStore({ schema, migrate: 'check' }));
+  });
+
+  it('fails the start if the trigger is disabled, or the role may not execute outbox_add', async () => {
+    const [schema, role] = [postgres.schema(), postgres.schema()];
+    await open(createStore({ schema }));
+    await postgres.pool.query(`CREATE ROLE ${role}; GRANT USAGE ON SCHEMA ${schema} TO ${role};
+      GRANT ALL ON ALL TABLES IN SCHEMA ${schema} TO ${role}; REVOKE ALL ON ALL FUNCTIONS IN SCHEMA ${schema} FROM PUBLIC`);
+    const pool = new pg.Pool({ connectionString: postgres.url, options: `-c role=${role}` });
+    cleanUpAfterTest(() => pool.end());
+    const store = createStore({ schema }, pool);
+    await expect(open(store)).rejects.toThrow('GRANT EXECUTE ON FUNCTION');
+    await postgres.pool.query(`GRANT EXECUTE ON FUNCTION ${schema}.outbox_add TO ${role}`);
+    const outbox = await open(store);
+    await store.transaction((tx) => outbox.add(tx, createEvent('1', { key: 'k' })));
+    await postgres.pool.query(`ALTER TABLE ${schema}.outbox DISABLE TRIGGER outbox_number`);
+    await expect(open(store)).rejects.toThrow('ENABLE TRIGGER outbox_number');
+  });
+
+  it("needs no second connection for an add() before the app's start, even in an empty database", async () => {
+    const pool = new pg.Pool({ connectionString: postgres.url, max: 1 });
+    cleanUpAfterTest(() => pool.end());
+    const store = createStore({}, pool);
+    const imports = [StanModule.forRoot({ service: 'orders', store, outbox: true })];
+    const module = await Test.createTestingModule({ imports }).overrideProvider(ClientStan).useValue({}).compile();
+    const outbox = module.get(StanOutbox);
+    const rolledBack = store.transaction((tx) =>
+      outbox.add(tx, 'orders', 1).then(() => Promise.reject(new RangeError())),
+    );
+    await expect(rolledBack).rejects.toThrow(RangeError);
+    await store.transaction((tx) => outbox.add(tx, 'orders', 2));
+    await expect(outbox.add({}, 'orders', 3)).rejects.toMatchObject(noTransaction);
+    expect(await outbox.stats()).toMatchObject({ waiting: 1 });
+  });
+
   it("leaves an app's own table named outbox alone", async () => {
     const schema = postgres.schema();
     await postgres.pool.query(`CREATE SCHEMA ${schema}; CREATE TABLE ${schema}.outbox (id bigint, event jsonb)`);
@@ -273,6 +340,23 @@ function worksEndToEnd(
     };
     return { orders, flags, run };
   }
+
+  it('leaves out the events of the given keys', async () => {
+    const { store } = create();
+    const outbox = await open(store);
+    const events = ['busy', 'other', 'busy', undefined].map((key) => createEvent(key ?? 'none', { key }));
+    await store.transaction((tx) => outbox.addMany!(tx, events));
+    const query = { limit: 10, maxBytes: 1e6, exceptRefs: [], exceptSubjects: [], exceptKeys: ['busy'] };
+    const found = await outbox.round((round) => round.read(query));
+    expect(found.map(({ key }) => key).sort()).toEqual(['other', undefined]);
+  });
+
+  it("reads the database's clock", async () => {
+    const outbox = await open(create().store);
+    const before = Date.now();
+    const now = await outbox.readClock!({ signal: new AbortController().signal });
+    expect([before <= now, now <= Date.now()]).toEqual([true, true]);
+  });
 
   describe('nestjs-stan outbox', () => {
     it('lists refused events first', async () => {

@@ -20,5 +20,9 @@ await outbox.add(tx, 'order:created', { id: 1 });
 await outbox.add({}, 'order:created', { id: '1' });
 // @ts-expect-error -- not a subject of the map
 await outbox.cancel(tx, 'order:paid', '1');
+await outbox.addMany(tx, [{ subject: 'order:created', data: { id: '1' }, options: { key: '1' } }]);
+await untyped.addMany({}, [{ subject: 'anything', data: 1 }]);
+// @ts-expect-error -- the payload does not match its subject
+await outbox.addMany(tx, [{ subject: 'order:created', data: { id: 1 } }]);
 
 new StanHealthIndicator({ client }, { outbox });

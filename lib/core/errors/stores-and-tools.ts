@@ -149,6 +149,25 @@ export class StoreReadOnlyError extends StanError {
 }
 
 /**
+ * A statement of the event store itself, such as one of the outbox relay, got no connection or no response in time.
+ * @publicApi
+ */
+export class StoreTimeoutError extends StanError {
+  readonly code = 'STAN_STORE_TIMEOUT';
+  override readonly retryable = true;
+
+  constructor(
+    readonly timeoutMs: number,
+    options?: ErrorOptions,
+  ) {
+    super(
+      `timed out after ${timeoutMs / 1_000} s: the database does not respond, or its pool has no free connection`,
+      options,
+    );
+  }
+}
+
+/**
  * Details of a failed monitoring request. `status` is the HTTP status, if there was a response.
  * @publicApi
  */

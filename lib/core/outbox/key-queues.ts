@@ -6,14 +6,14 @@ import { printable } from '../errors/printable.js';
 import { PublishBufferFullError } from '../errors/publish.js';
 import type { OutboxQuery, OutboxRefusal, StoredOutboxEvent } from '../outbox-store.js';
 
-/** The most events that a relay keeps in memory, not counting those of stalled subjects. */
+/** How many of the oldest events a relay keeps in memory, not counting those of stalled subjects. */
 export const windowSize = 500;
 
 /** A subject is stalled once a publish has had no ack for this long. */
 const stalledAfterMs = 2_000;
 
-/** How long a subject stays stalled after a transient failure. */
-export const retryStalledMs = 1_000;
+/** The pause after a transient failure of the broker or the database. */
+export const retryMs = 1_000;
 
 const refusalBackoff = { delayMs: 1_000, maxDelayMs: 60_000, jitter: 0 };
 
@@ -50,17 +50,19 @@ export class KeyQueues {
       else if (now - queue.sentAtMs >= stalledAfterMs) stalled.add(queue.head.subject);
     }
     const exceptRefs: string[] = [];
+    const keys: string[] = [];
     let [limit, maxBytes] = [windowSize, this.maxBytes];
     for (const { head, rest } of this.queues.values()) {
-      for (const { ref, payload } of [head, ...rest]) {
+      for (const { ref, key, payload } of [head, ...rest]) {
         exceptRefs.push(ref);
         if (stalled.has(head.subject)) continue;
+        if (key !== undefined) keys.push(key);
         limit -= 1;
         maxBytes -= payload.length;
       }
     }
     const query = { limit, maxBytes, exceptRefs, exceptSubjects: [...stalled] };
-    return { acked: [...this.acked], refusals: [...this.refusals], query };
+    return { acked: [...this.acked], refusals: [...this.refusals], query, keys };
   }
 
   /** Forgets the outcomes that a round has stored. */
@@ -106,7 +108,7 @@ export class KeyQueues {
     const { ref, subject, refusals } = queue.head;
     queue.isClosed = true;
     if (!isPermanent(error)) {
-      this.retryAtMs.set(subject, this.clock.nowMs() + retryStalledMs);
+      this.retryAtMs.set(subject, this.clock.nowMs() + retryMs);
       return;
     }
     const retryAtMs = this.host.now() + backoffDelayMs(refusalBackoff, refusals + 1);
@@ -126,7 +128,10 @@ interface KeyQueuesHost {
 export interface RoundPlan {
   readonly acked: readonly string[];
   readonly refusals: readonly OutboxRefusal[];
+  /** Its limits are what is left of the window, and may be negative. */
   readonly query: OutboxQuery;
+  /** The key of each event in the window. */
+  readonly keys: readonly string[];
 }
 
 interface KeyQueue {

@@ -4,14 +4,21 @@ import type { OutboxStats } from '../outbox-store.js';
 export interface OutboxAdmin {
   /** False if no service uses an outbox here. */
   exists(): Promise<boolean>;
-  /** The stats of each service that has events. */
-  stats(now: number): Promise<ReadonlyMap<string, OutboxStats>>;
+  /** The stats of each service that has events which match the filter. */
+  stats(now: number, filter?: OutboxFilter): Promise<ReadonlyMap<string, OutboxStats>>;
+  /**
+   * Whether each service's relay is running, by its heartbeat or its lease. A service is missing if it has never recorded a
+   * heartbeat, as with an earlier release, and is not publishing at the moment.
+   */
+  relays(): Promise<ReadonlyMap<string, 'running' | 'stopped'>>;
   /** Refused events first, then waiting and delayed ones, each oldest first. */
   list(filter: OutboxFilter, now: number, limit: number): Promise<OutboxEntry[]>;
   /** Makes refused events ready now, and returns their number. */
   retry(filter: OutboxFilter): Promise<number>;
   /** Deletes one event. False if it is already gone. */
   discard(entry: OutboxEntry): Promise<boolean>;
+  /** Deletes all events that match the filter, and returns their number. */
+  discardAll(filter: OutboxFilter): Promise<number>;
   readPayload(entry: OutboxEntry): Promise<Buffer | undefined>;
 }
 

@@ -1,6 +1,9 @@
 import { systemClock } from '../clock.js';
-import type { Clock, ClockTimer } from '../clock.js';
+import type { Clock } from '../clock.js';
+import { errorText } from '../errors/describe.js';
 import type { OutboxStats } from '../outbox-store.js';
+import { PeriodicTask } from '../periodic-task.js';
+import { ProblemRegistry } from '../problems.js';
 
 const intervalMs = 5_000;
 
@@ -9,44 +12,54 @@ export const maxOutboxAgeMs = 60_000;
 
 /** Keeps the problems of an outbox ready for health checks, and logs when each begins and ends. */
 export class OutboxMonitor {
-  private readonly current = new Map<keyof typeof recoveries, string>();
-  private timer: ClockTimer | undefined;
-  private isReading = false;
+  private readonly registry = new ProblemRegistry();
+  private readonly task: PeriodicTask;
+  private statsFailure: string | undefined;
   private isStopped = false;
 
   constructor(
     private readonly setup: OutboxMonitorSetup,
-    private readonly clock: Clock = systemClock,
-  ) {}
+    clock: Clock = systemClock,
+  ) {
+    this.task = new PeriodicTask({ clock, intervalMs, run: () => this.checkStats() });
+  }
 
   get problems(): readonly string[] {
-    return [...this.current.values()];
+    return this.registry.list();
   }
 
   /** Reads the stats now, and then periodically. Never rejects. */
   async refresh(): Promise<void> {
     if (this.isStopped) return;
-    const failure = this.setup.getFailure();
-    this.update('failing', failure && `the outbox cannot use its database, and keeps retrying: ${failure}`);
-    if (this.isReading) return;
-    this.isReading = true;
-    this.timer?.cancel();
-    // Rounds report a database that is down. The last stats stay in force meanwhile.
-    const stats = failure === undefined ? await this.setup.readStats().catch(() => undefined) : undefined;
-    this.isReading = false;
-    this.onStats(stats);
+    this.checkFailure();
+    this.task.start();
+    await this.task.runNow();
   }
 
   stop(): void {
     this.isStopped = true;
-    this.timer?.cancel();
+    this.task.stop();
   }
 
-  private onStats(stats: OutboxStats | undefined): void {
-    if (this.isStopped) return;
-    this.timer = this.clock.startTimer(intervalMs, () => void this.refresh());
-    this.timer.unref();
-    if (stats === undefined) return;
+  private checkFailure(): void {
+    const failure = this.setup.getFailure() ?? this.statsFailure;
+    this.update('failing', failure && `the outbox cannot use its database, and keeps retrying: ${failure}`);
+  }
+
+  private async checkStats(): Promise<void> {
+    this.statsFailure = undefined;
+    // The last stats stay in force while rounds fail.
+    if (this.setup.getFailure() === undefined) {
+      try {
+        this.onStats(await this.setup.readStats());
+      } catch (error) {
+        this.statsFailure = errorText(error, 500);
+      }
+    }
+    this.checkFailure();
+  }
+
+  private onStats(stats: OutboxStats): void {
     const { waiting, refused, oldestMs } = stats;
     const refusal =
       `the broker refuses ${countEvents(refused)} of the outbox, blocking later events of the same key: ` +
@@ -54,17 +67,20 @@ export class OutboxMonitor {
     const backlog = `the outbox is ${Math.round(oldestMs / 1_000)} s behind, with ${countEvents(waiting)} waiting: check the broker`;
     this.update('refused', refused > 0 ? refusal : undefined);
     // A refused event grows old too, and has its own message.
-    if (refused === 0 || this.current.has('late')) this.update('late', oldestMs > maxOutboxAgeMs ? backlog : undefined);
+    if (refused === 0 || this.registry.get('late') !== undefined)
+      this.update('late', oldestMs > maxOutboxAgeMs ? backlog : undefined);
   }
 
   private update(kind: keyof typeof recoveries, problem: string | undefined): void {
+    if (this.isStopped) return;
     const { logger } = this.setup;
     if (problem === undefined) {
-      if (this.current.delete(kind)) logger.log(recoveries[kind]);
+      if (this.registry.clear(kind)) logger.log(recoveries[kind]);
       return;
     }
-    if (!this.current.has(kind)) logger.warn(problem);
-    this.current.set(kind, problem);
+    // The text changes with every count, so only the beginning is logged.
+    if (this.registry.get(kind) === undefined) logger.warn(problem);
+    this.registry.report(kind, problem);
   }
 }
 

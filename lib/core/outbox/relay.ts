@@ -6,28 +6,24 @@ import type { Clock } from '../clock.js';
 import type { StanStatus } from '../driver/driver.js';
 import { errorText } from '../errors/describe.js';
 import type { OutboxRound, OutboxState, OutboxStore, StoredOutboxEvent } from '../outbox-store.js';
-import { KeyQueues, retryStalledMs, windowSize } from './key-queues.js';
+import { withStoreTimeout } from '../store-timeout.js';
+import type { StoreTimeout } from '../store-timeout.js';
+import { FairReader } from './fair-reader.js';
+import { KeyQueues, retryMs, windowSize } from './key-queues.js';
 import type { RoundPlan } from './key-queues.js';
 
 const leaseMs = 3_000;
 /** The lease is renewed when less than this is left. */
-const renewBelowMs = 2_000;
+const renewBelowMs = (leaseMs * 2) / 3;
 
-/** Rounds start at least this far apart unless there is a backlog, so that concurrent commits share a round. */
-const minGapMs = 5;
-const maxGapMs = 50;
-/** The interval of rounds while some instance holds the lease. */
-const busyIntervalMs = 20;
-const slowRoundMs = 50;
-/** A longer pause could let the lease expire. */
-const maxPauseWithLeaseMs = 250;
-const retryFailedRoundMs = 500;
+/** The interval of rounds while some instance holds the lease, or a transaction with events is open. */
+const pollMs = 25;
+const minRestMs = 5;
+/** A transaction that stays open for longer is left to the sweep interval. */
+const maxWatchMs = 60_000;
 
-/** An open transaction is polled after half its age, within these limits. After `forMs` the sweep interval applies. */
-const commitPoll = { minMs: 2, maxMs: 50, forMs: 60_000 };
-
+const heartbeatMs = 30_000;
 const flushOnStopMs = 2_000;
-const releaseOnStopMs = 1_000;
 
 /**
  * Publishes the events of an outbox. It works in rounds: each stores the outcomes of earlier publishes and reads the next
@@ -35,12 +31,16 @@ const releaseOnStopMs = 1_000;
  *
  * One instance of a service at a time holds the lease. The lease only reduces duplicates: two relays that run at once neither
  * lose nor reorder events, because each publishes a key from its oldest stored event on.
+ *
+ * A round starts every `pollMs` while there is work, every `sweepMs` otherwise, and sooner after a commit or the last ack. In any
+ * case the relay first rests after the previous round; see `getRestMs()`.
  */
 export class OutboxRelay {
   /** Why the last round failed, if it did. */
   failure: string | undefined;
   private readonly owner = randomUUID();
   private readonly queues: KeyQueues;
+  private readonly reader: FairReader;
   /** Transactions of this process that have added events and may still be open, with the time of their last `add()`. */
   private readonly transactions = new Map<unknown, number>();
   private readonly flushWaiters: (() => void)[] = [];
@@ -52,8 +52,12 @@ export class OutboxRelay {
   private leaseUntilMs = -Infinity;
   private connectAtMs = -Infinity;
   private sweepAtMs = -Infinity;
-  /** The pause after the last round, which no wake-up shortens. */
-  private pause = { fromMs: 0, ms: 0 };
+  private heartbeatAtMs = -Infinity;
+  /** Whether the last sweep stopped at its limit. */
+  private hasDueEvents = false;
+  private hasBacklog = false;
+  /** The rest after the last round, which no wake-up shortens. */
+  private rest = { fromMs: 0, ms: 0 };
   private nextRoundAtMs = Infinity;
   /** Set while the relay sleeps between two rounds. */
   private resetTimer: (() => void) | undefined;
@@ -69,6 +73,7 @@ export class OutboxRelay {
       requestRound: () => this.wake(),
     };
     this.queues = new KeyQueues(host, clock, setup.maxBytes);
+    this.reader = new FairReader(clock, setup.maxBytes);
   }
 
   /** All rounds run in the async context of this call. In the context of `add()`, nestjs-cls would join the app's transaction. */
@@ -82,7 +87,7 @@ export class OutboxRelay {
     this.isStopped = true;
     this.leaseUntilMs = -Infinity;
     this.wake();
-    await isDoneWithin(releaseOnStopMs, this.running ?? Promise.resolve(), this.clock);
+    await isDoneWithin(flushOnStopMs / 2, this.running ?? Promise.resolve(), this.clock);
   }
 
   /** Resolves once a round that began after this call has found nothing that can be published now, or has failed. */
@@ -102,7 +107,7 @@ export class OutboxRelay {
   watch(transaction: unknown): void {
     if (this.status !== 'connected' || this.isStopped) return;
     this.transactions.set(transaction, this.clock.nowMs());
-    if (this.lease !== 'other') this.wake(commitPoll.minMs);
+    if (this.lease !== 'other') this.wake(1);
   }
 
   /** Called after a commit that has added events. */
@@ -120,14 +125,13 @@ export class OutboxRelay {
 
   private async run(): Promise<void> {
     while (!this.isStopped) {
-      const startedAtMs = this.clock.nowMs();
       const flushCount = this.flushWaiters.length;
       this.nextRoundAtMs = Infinity;
       if (flushCount > 0) this.sweepAtMs = -Infinity;
       this.connectIfGivenUp();
       const result = await this.runRound();
       if (result?.hasWork !== true) for (const resolve of this.flushWaiters.splice(0, flushCount)) resolve();
-      this.scheduleRound(startedAtMs, result);
+      this.scheduleRound(result);
       await this.sleep();
     }
     if (this.lease === 'mine' || this.queues.planRound().acked.length > 0) await this.runRound();
@@ -135,15 +139,28 @@ export class OutboxRelay {
   }
 
   /** Resolves with `undefined` if the round fails. */
-  private async runRound(): Promise<RoundResult | undefined> {
-    const startedAtMs = this.clock.nowMs();
-    const plan = this.queues.planRound();
+  private async runRound(): Promise<(RoundResult & { readonly tookMs: number }) | undefined> {
+    const { clock, setup } = this;
+    // Both are taken once the round has a connection: the wait for it does not count against the lease.
+    let startedAtMs = 0;
+    let plan!: RoundPlan;
+    const run = async (timeout: StoreTimeout): Promise<RoundResult> => {
+      const synchronizing = setup.synchronizeClock?.(timeout.signal);
+      if (synchronizing !== undefined) await timeout.step(synchronizing);
+      return setup.store.round((round) => {
+        timeout.restart();
+        startedAtMs = clock.nowMs();
+        plan = this.queues.planRound();
+        return this.executeRound(round, plan, timeout);
+      }, timeout.signal);
+    };
     let result: RoundResult;
     try {
-      result = await this.setup.store.round((round) => this.executeRound(round, plan));
+      result = await withStoreTimeout(run, { clock });
     } catch (error) {
       this.failure = errorText(error, 500);
-      this.setup.onTrouble();
+      this.heartbeatAtMs = -Infinity;
+      setup.onTrouble();
       return undefined;
     }
     const hasRecovered = this.failure !== undefined;
@@ -152,63 +169,77 @@ export class OutboxRelay {
     this.leaseUntilMs = result.lease === 'mine' ? startedAtMs + renewBelowMs : -Infinity;
     this.queues.confirm(plan);
     if (!this.isStopped) this.queues.enqueue(result.events);
-    if (hasRecovered || plan.refusals.length > 0) this.setup.onTrouble();
-    return result;
+    if (hasRecovered || plan.refusals.length > 0) setup.onTrouble();
+    return { ...result, tookMs: clock.nowMs() - startedAtMs };
   }
 
-  private async executeRound(round: OutboxRound, { acked, refusals, query }: RoundPlan): Promise<RoundResult> {
+  private async executeRound(round: OutboxRound, plan: RoundPlan, { step }: StoreTimeout): Promise<RoundResult> {
     const { owner } = this;
-    const state = await round.inspect(owner, [...this.transactions.keys()]);
+    const state = await step(round.inspect(owner, [...this.transactions.keys()]));
     for (const transaction of state.ended) this.transactions.delete(transaction);
     const mayPublish = this.status === 'connected' && !this.isStopped;
     // Renewed before the writes, which may wait for a slow disk or a replica.
     const isRenewed =
       mayPublish &&
       state.lease === 'mine' &&
-      (state.leaseLeftMs >= renewBelowMs || (await round.acquireLease(owner, leaseMs)));
-    if (acked.length > 0) await round.remove(acked);
-    if (refusals.length > 0) await round.refuse(refusals);
+      (state.leaseLeftMs >= renewBelowMs || (await step(round.acquireLease(owner, leaseMs))));
+    if (plan.acked.length > 0) await step(round.remove(plan.acked));
+    if (plan.refusals.length > 0) await step(round.refuse(plan.refusals));
+    await step(this.recordHeartbeatIfDue(round));
 
     if (!mayPublish) {
-      if (state.lease === 'mine') await round.releaseLease(owner);
+      if (state.lease === 'mine') await step(round.releaseLease(owner));
       // A short-lived process may stop before its first connection is up.
       return { lease: 'free', events: [], hasWork: this.status === 'connecting' && state.hasReadyEvents };
     }
 
-    const hasReadyEvents = (await this.sweepIfDue(round)) > 0 || state.hasReadyEvents;
+    const hasReadyEvents = (await step(this.sweepIfDue(round))) > 0 || state.hasReadyEvents;
     if (state.lease !== 'mine' && !hasReadyEvents) return { ...idle, lease: state.lease };
-    const holdsLease = isRenewed || (state.lease === 'free' && (await round.acquireLease(owner, leaseMs)));
-    if (!holdsLease) return { lease: 'other', events: [], hasWork: true };
+    const holdsLease = isRenewed || (state.lease === 'free' && (await step(round.acquireLease(owner, leaseMs))));
+    if (!holdsLease) {
+      this.hasBacklog = true;
+      return { lease: 'other', events: [], hasWork: true };
+    }
 
-    const events = query.limit > 0 && query.maxBytes > 0 ? await round.read(query) : [];
-    if (events.length > 0 || query.exceptRefs.length > 0)
-      return { lease: 'mine', events, hasWork: true, isBatchFull: events.length >= query.limit };
-    await round.releaseLease(owner);
+    const { events, hasBacklog } = await this.reader.read(plan, (query) => step(round.read(query)));
+    this.hasBacklog = hasBacklog;
+    if (events.length > 0 || plan.query.exceptRefs.length > 0 || this.hasDueEvents)
+      return { lease: 'mine', events, hasWork: true };
+    await step(round.releaseLease(owner));
     return idle;
   }
 
+  private async recordHeartbeatIfDue(round: OutboxRound): Promise<void> {
+    if (this.clock.nowMs() < this.heartbeatAtMs) return;
+    this.heartbeatAtMs = this.clock.nowMs() + heartbeatMs;
+    await round.recordHeartbeat?.(Math.min(3 * Math.max(heartbeatMs, this.setup.sweepMs), 2 ** 31 - 1));
+  }
+
+  /**
+   * Sweeps one batch per interval, and further batches only while no backlog waits. Retries of refused events keep their place
+   * in the outbox, and would otherwise crowd out the events that have not been tried yet.
+   */
   private async sweepIfDue(round: OutboxRound): Promise<number> {
-    if (this.clock.nowMs() < this.sweepAtMs) return 0;
-    const count = await round.sweep(this.setup.now(), windowSize);
-    // After a full batch the next round sweeps again.
-    if (count < windowSize) this.sweepAtMs = this.clock.nowMs() + this.setup.sweepMs - minGapMs;
+    const isContinued = this.hasDueEvents && !this.hasBacklog;
+    if (this.clock.nowMs() < this.sweepAtMs && !isContinued) return 0;
+    const limit = windowSize / 2;
+    const count = await round.sweep(this.setup.now(), limit);
+    this.hasDueEvents = count >= limit;
+    // A little early, so that the next idle round does not just miss it.
+    this.sweepAtMs = this.clock.nowMs() + this.setup.sweepMs - pollMs;
     return count;
   }
 
-  private scheduleRound(startedAtMs: number, result: RoundResult | undefined): void {
+  private scheduleRound(result: (RoundResult & { readonly tookMs: number }) | undefined): void {
     const now = this.clock.nowMs();
     for (const [transaction, addedAtMs] of this.transactions) {
-      if (this.status !== 'connected' || now - addedAtMs > commitPoll.forMs) this.transactions.delete(transaction);
-      else if (this.lease === 'free') this.wake(Math.min(commitPoll.maxMs, (now - addedAtMs) / 2));
+      if (this.status !== 'connected' || now - addedAtMs > maxWatchMs) this.transactions.delete(transaction);
+      // Most transactions end right after their last add(), so the interval starts small and doubles.
+      else if (this.lease === 'free') this.wake(Math.min(pollMs, now - addedAtMs + 1));
     }
-    if (result === undefined) {
-      this.pause = { fromMs: now, ms: retryFailedRoundMs };
-      this.wake();
-      return;
-    }
-    this.pause = { fromMs: now, ms: getPauseMs(result, Math.max(0, now - startedAtMs)) };
-    this.wake(result.lease === 'free' ? this.setup.sweepMs : busyIntervalMs);
-    if (this.queues.hasRetries) this.wake(retryStalledMs);
+    this.rest = { fromMs: now, ms: result === undefined ? retryMs : getRestMs(result.events.length, result.tookMs) };
+    this.wake(result?.lease === 'free' ? this.setup.sweepMs : pollMs);
+    if (this.queues.hasRetries) this.wake(retryMs);
   }
 
   private async sleep(): Promise<void> {
@@ -218,8 +249,8 @@ export class OutboxRelay {
         cancel?.();
         const now = this.clock.nowMs();
         // The clock jumps back when a test installs fake timers.
-        const pausedMs = Math.max(0, now - this.pause.fromMs);
-        const delayMs = Math.max(this.nextRoundAtMs - now, this.pause.ms - pausedMs);
+        const restedMs = Math.max(0, now - this.rest.fromMs);
+        const delayMs = Math.max(this.nextRoundAtMs - now, this.rest.ms - restedMs);
         if (this.isStopped || delayMs < 0.5) resolve();
         else cancel = afterAtMost(this.clock, delayMs, resolve);
       };
@@ -248,6 +279,8 @@ interface OutboxRelaySetup {
   readonly connect: () => Promise<void>;
   /** Milliseconds since 1970. */
   readonly now: () => number;
+  /** Returns a promise if `now()` is not reliable before it resolves. */
+  readonly synchronizeClock?: (signal: AbortSignal) => Promise<void> | undefined;
   /** Called when a round has failed, has stored a refusal, or has succeeded after a failure. */
   readonly onTrouble: () => void;
 }
@@ -257,18 +290,15 @@ interface RoundResult {
   readonly events: readonly StoredOutboxEvent[];
   /** Whether events are being published, or are about to be. */
   readonly hasWork: boolean;
-  /** Whether the read stopped at its limit. */
-  readonly isBatchFull?: boolean;
 }
 
 const idle: RoundResult = { lease: 'free', events: [], hasWork: false };
 
-/** How long to pause after a round, even if a commit asks for the next one. */
-function getPauseMs({ events: { length: count }, lease, isBatchFull = false }: RoundResult, tookMs: number): number {
-  if (count >= windowSize / 2) return 0;
-  // The more commits a round has collected, the longer the next one collects: each round costs the database the same.
-  const gapMs = isBatchFull ? minGapMs : Math.min(maxGapMs, minGapMs * Math.max(1, count));
-  // A round that had to skip many blocked events is expensive. Pausing for as long caps the load on the database.
-  const restMs = count === 0 || tookMs > slowRoundMs ? tookMs : 0;
-  return Math.max(gapMs - tookMs, lease === 'mine' ? Math.min(restMs, maxPauseWithLeaseMs) : restMs);
+/**
+ * Unless it is working off a backlog, the relay rests for as long as the round took, which caps its load on the database. After
+ * a round with several events it rests for at least `pollMs`, so that concurrent commits share the next one.
+ */
+function getRestMs(eventCount: number, tookMs: number): number {
+  if (eventCount >= windowSize / 2) return 0;
+  return Math.max(eventCount > 1 ? pollMs : minRestMs, Math.min(tookMs, leaseMs / 10));
 }

@@ -6,10 +6,10 @@ import type { OutboxQuery } from '../outbox-store.js';
  */
 export async function selectEvents<Candidate extends OutboxCandidate>(
   candidates: Iterable<Candidate> | AsyncIterable<Candidate>,
-  { limit, maxBytes, exceptRefs, exceptSubjects }: OutboxQuery,
+  { limit, maxBytes, exceptRefs, exceptSubjects, exceptKeys }: OutboxQuery,
 ): Promise<Candidate[]> {
   const [inMemory, stalled] = [new Set(exceptRefs), new Set(exceptSubjects)];
-  const blockedKeys = new Set<string>();
+  const blockedKeys = new Set(exceptKeys);
   const selected: Candidate[] = [];
   let bytes = 0;
   for await (const candidate of candidates) {

@@ -75,6 +75,7 @@ export class Publisher {
       key,
       headerText,
       atMs,
+      hasDate: options.at !== undefined,
       ttlMs,
       payload: Buffer.from(isPromise(encoded) ? await encoded : encoded),
     };
@@ -293,11 +294,13 @@ interface StoredEvent {
   readonly ttlMs: number | undefined;
 }
 
-interface EncodedEvent extends StoredEvent {
+export interface EncodedEvent extends StoredEvent {
   readonly id: string;
   readonly key: string | undefined;
   /** When a delayed event is due. Unit: milliseconds since 1970. */
   readonly atMs: number | undefined;
+  /** Whether `atMs` was given as `at`, rather than computed from `delayMs`. */
+  readonly hasDate: boolean;
 }
 
 /** Formats a pattern for logs and telemetry. */

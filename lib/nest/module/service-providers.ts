@@ -52,7 +52,8 @@ function createOutbox(settings: ServiceSettings, server: ServerStan, injected: C
   const hasRelay = isRealClient(injected);
   // A mock cannot encode events, so a client that never connects does.
   const client = hasRelay || !settings.hasOutbox ? injected : new ClientStan(settings.client);
-  const outbox = new StanOutbox({ isEnabled: settings.hasOutbox, service, store, client, hasRelay });
+  const isInHarness = testEnvironment.getStore() !== undefined;
+  const outbox = new StanOutbox({ isEnabled: settings.hasOutbox, service, store, client, hasRelay, isInHarness });
   server.appShutdown.afterDrain(() => outbox.onModuleDestroy());
   testEnvironment.getStore()?.onOutbox?.(outbox);
   return outbox;

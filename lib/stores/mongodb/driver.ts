@@ -12,7 +12,7 @@ export interface MongoSession {
 
 export interface MongoDatabase {
   admin(): { command(command: object): Promise<MongoDocument> };
-  command(command: object): Promise<MongoDocument>;
+  command(command: object, options?: object): Promise<MongoDocument>;
   collection(name: string, options: object): MongoCollection;
   createCollection(name: string): Promise<unknown>;
   aggregate(pipeline: readonly object[], options: object): MongoCursor;

@@ -1,3 +1,4 @@
+import { getRelayStates } from '../../core/outbox/heartbeat.js';
 import type { OutboxAdmin, OutboxEntry, OutboxFilter } from '../../core/outbox/outbox-admin.js';
 import type { OutboxStats } from '../../core/outbox-store.js';
 import { toBuffer } from './documents.js';
@@ -8,9 +9,10 @@ import type { OutboxDocument } from './outbox-collections.js';
 
 export class MongoOutboxAdmin implements OutboxAdmin {
   private readonly events: MongoCollection;
+  private readonly leases: MongoCollection;
 
   constructor(database: unknown, prefix: string) {
-    this.events = getOutboxCollections(database, prefix).events;
+    ({ events: this.events, leases: this.leases } = getOutboxCollections(database, prefix));
   }
 
   exists(): Promise<boolean> {
@@ -20,8 +22,13 @@ export class MongoOutboxAdmin implements OutboxAdmin {
     });
   }
 
-  stats(now: number): Promise<Map<string, OutboxStats>> {
-    return readOutboxStats(this.events, {}, now);
+  stats(now: number, filter: OutboxFilter = {}): Promise<Map<string, OutboxStats>> {
+    return readOutboxStats(this.events, toMatch(filter), now);
+  }
+
+  async relays(): Promise<Map<string, 'running' | 'stopped'>> {
+    const leases = await this.leases.aggregate([{ $project: { isHeld: { $gt: ['$until', '$$NOW'] } } }]).toArray();
+    return getRelayStates(leases.map(({ _id, isHeld }) => ({ name: String(_id), isHeld: isHeld === true })));
   }
 
   async list(filter: OutboxFilter, now: number, limit: number): Promise<OutboxEntry[]> {
@@ -60,6 +67,10 @@ export class MongoOutboxAdmin implements OutboxAdmin {
 
   async discard({ ref }: OutboxEntry): Promise<boolean> {
     return (await this.events.deleteOne({ _id: ref })).deletedCount > 0;
+  }
+
+  async discardAll(filter: OutboxFilter): Promise<number> {
+    return (await this.events.deleteMany(toMatch(filter))).deletedCount;
   }
 
   async readPayload({ ref }: OutboxEntry): Promise<Buffer | undefined> {

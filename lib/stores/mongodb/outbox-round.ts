@@ -1,3 +1,4 @@
+import { getHeartbeatLease } from '../../core/outbox/heartbeat.js';
 import { selectEvents } from '../../core/outbox/select-events.js';
 import type { OutboxCandidate } from '../../core/outbox/select-events.js';
 import type {
@@ -9,7 +10,7 @@ import type {
 } from '../../core/outbox-store.js';
 import { toBuffer } from './documents.js';
 import { duplicateKey, hasCode, ignoreCode } from './driver.js';
-import type { MongoSession } from './driver.js';
+import type { MongoCollection, MongoSession } from './driver.js';
 import type { OutboxCollections, OutboxDocument } from './outbox-collections.js';
 import type { Transactions } from './transactions.js';
 
@@ -18,8 +19,13 @@ import type { Transactions } from './transactions.js';
  * one would keep its documents locked for a minute.
  */
 export class MongoOutboxRound<Session> implements OutboxRound {
+  /**
+   * @param collections - with the driver's time limit
+   * @param eventsWithoutTimeout - for an operation with `maxTimeMS`, which that limit would override
+   */
   constructor(
     private readonly collections: OutboxCollections,
+    private readonly eventsWithoutTimeout: MongoCollection,
     private readonly service: string,
     private readonly transactions: Transactions<Session>,
   ) {}
@@ -65,7 +71,7 @@ export class MongoOutboxRound<Session> implements OutboxRound {
     const ids = due.map(({ _id }) => _id);
     try {
       // MongoDB has no SKIP LOCKED: this write waits for a transaction that is cancelling or replacing one of the events.
-      await events.updateMany({ _id: { $in: ids }, ...isDue }, makeReady, {
+      await this.eventsWithoutTimeout.updateMany({ _id: { $in: ids }, ...isDue }, makeReady, {
         maxTimeMS: maxLockWaitMs,
         ...unreplicated,
       });
@@ -76,9 +82,17 @@ export class MongoOutboxRound<Session> implements OutboxRound {
     }
   }
 
-  async acquireLease(owner: string, durationMs: number): Promise<boolean> {
+  acquireLease(owner: string, durationMs: number): Promise<boolean> {
+    return this.takeLease(this.service, owner, durationMs);
+  }
+
+  async recordHeartbeat(durationMs: number): Promise<void> {
+    const { name, owner } = getHeartbeatLease(this.service);
+    await this.takeLease(name, owner, durationMs);
+  }
+
+  private async takeLease(_id: string, owner: string, durationMs: number): Promise<boolean> {
     const { leases } = this.collections;
-    const _id = this.service;
     const take = async (): Promise<boolean> => {
       const isAvailable = { $or: [{ owner }, { $expr: { $lte: ['$until', '$$NOW'] } }] };
       const change = [{ $set: { owner: { $literal: owner }, until: { $add: ['$$NOW', durationMs] } } }];
@@ -105,8 +119,9 @@ export class MongoOutboxRound<Session> implements OutboxRound {
     return this.transactions.run(async (session) => {
       const projection = { _id: 0, ref: '$_id', subject: 1, key: 1, dueAtMs: 1, refusals: 1, bytes: 1 };
       const batchSize = Math.max(minBatchSize, query.limit + query.exceptRefs.length);
+      const otherKeys = query.exceptKeys === undefined ? {} : { key: { $nin: query.exceptKeys } };
       const cursor = events
-        .find({ service: this.service, isDelayed: false }, { session, projection, batchSize })
+        .find({ service: this.service, isDelayed: false, ...otherKeys }, { session, projection, batchSize })
         .sort({ position: 1 });
       const selected = await selectEvents(cursor as unknown as AsyncIterable<OutboxCandidate>, query);
       if (selected.length === 0) return [];

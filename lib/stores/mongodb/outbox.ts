@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 
 import { NoTransactionError } from '../../core/errors/delivery.js';
 import type { NewOutboxEvent, OutboxRound, OutboxStats, OutboxStore } from '../../core/outbox-store.js';
+import { storeTimeoutMs } from '../../core/store-timeout.js';
 import type { StanMongo } from './adapters.js';
 import { foundDocument } from './documents.js';
 import { hasCode, ignoreCode, loseRace, namespaceExists } from './driver.js';
@@ -39,24 +40,40 @@ export class MongoOutbox<Session> implements OutboxStore<Session> {
     }
   }
 
-  async add(tx: Session, event: NewOutboxEvent): Promise<TransactionHandle | undefined> {
-    const { subject, id, key, headerText, payload, ttlMs, addedAtMs, dueAtMs } = event;
+  /** A session holds no connection between its operations, so this never has to use the app's transaction. */
+  async readClock(): Promise<number> {
+    const { database } = await this.setup.mongo.connect();
+    const { localTime } = await (database as MongoDatabase).command({ hello: 1 }, { timeoutMS: storeTimeoutMs });
+    return Number(localTime);
+  }
+
+  add(tx: Session, event: NewOutboxEvent): Promise<TransactionHandle | undefined> {
+    return this.addMany(tx, [event]);
+  }
+
+  async addMany(tx: Session, added: readonly NewOutboxEvent[]): Promise<TransactionHandle | undefined> {
     const { service } = this.setup;
     const transaction = this.identify(tx);
+    // If the transaction ends meanwhile, the driver would write outside of it, or in the session's next one.
+    const getSession = (): MongoSession => assertInTransaction(tx, transaction, added[0]?.subject ?? '');
     const { events, keys } = await this.getCollections();
-    const session = assertInTransaction(tx, transaction, subject);
-    const position = key === undefined ? addedAtMs * 1_000 : await takePosition(keys, { service, key }, session);
-    const identity = { service, subject, id, isDelayed: dueAtMs !== undefined };
-    const content = { headerText, payload, bytes: payload.length, ttlMs: ttlMs ?? null, addedAtMs, position };
-    const state = { key: key ?? null, dueAtMs: dueAtMs ?? null, refusals: 0, error: null };
-    // If the transaction has ended meanwhile, the driver would write outside of it, or in the session's next one.
-    assertInTransaction(tx, transaction, subject);
-    if (identity.isDelayed) {
-      const change = { $set: { ...content, ...state }, $setOnInsert: { _id: randomUUID() } };
-      await events.updateOne(identity, change, { session, upsert: true }).catch(loseRace);
-      return undefined;
+    const positions = await reservePositions(keys, service, added, getSession);
+    const [inserted, upserts]: [object[], object[]] = [[], []];
+    for (const { subject, id, key, headerText, payload, ttlMs, addedAtMs, dueAtMs } of added) {
+      const position = key === undefined ? addedAtMs * 1_000 : Number(positions.get(key));
+      if (key !== undefined) positions.set(key, position + 1);
+      const identity = { service, subject, id, isDelayed: dueAtMs !== undefined };
+      const content = { headerText, payload, bytes: payload.length, ttlMs: ttlMs ?? null, addedAtMs, position };
+      const state = { key: key ?? null, dueAtMs: dueAtMs ?? null, refusals: 0, error: null };
+      if (identity.isDelayed) {
+        const update = { $set: { ...content, ...state }, $setOnInsert: { _id: randomUUID() } };
+        upserts.push({ updateOne: { filter: identity, update, upsert: true } });
+      } else inserted.push({ _id: randomUUID(), ...identity, ...content, ...state });
     }
-    await events.insertOne({ _id: randomUUID(), ...identity, ...content, ...state }, { session });
+    if (upserts.length > 0) await events.bulkWrite(upserts, { session: getSession() }).catch(loseRace);
+    if (inserted.length === 0) return undefined;
+    const session = getSession();
+    await events.insertMany(inserted, { session });
     this.setup.onAdded(tx);
     return this.getHandle(session);
   }
@@ -75,12 +92,13 @@ export class MongoOutbox<Session> implements OutboxStore<Session> {
 
   async round<T>(work: (round: OutboxRound) => Promise<T>): Promise<T> {
     const { service, transactions } = this.setup;
-    return work(new MongoOutboxRound(await this.getCollections(), service, transactions));
+    const { events } = await this.getCollections();
+    return work(new MongoOutboxRound(await this.getCollections(storeTimeoutMs), events, service, transactions));
   }
 
   async stats(now: number): Promise<OutboxStats> {
     const { service } = this.setup;
-    const stats = await readOutboxStats((await this.getCollections()).events, { service }, now);
+    const stats = await readOutboxStats((await this.getCollections(storeTimeoutMs)).events, { service }, now);
     return stats.get(service) ?? { waiting: 0, refused: 0, later: 0, oldestMs: 0 };
   }
 
@@ -92,8 +110,8 @@ export class MongoOutbox<Session> implements OutboxStore<Session> {
     return handle;
   }
 
-  private async getCollections(): Promise<OutboxCollections> {
-    return getOutboxCollections((await this.setup.mongo.connect()).database, this.setup.prefix);
+  private async getCollections(timeoutMs?: number): Promise<OutboxCollections> {
+    return getOutboxCollections((await this.setup.mongo.connect()).database, this.setup.prefix, timeoutMs);
   }
 }
 
@@ -116,14 +134,40 @@ function assertInTransaction(tx: unknown, transaction: unknown, subject: string)
 }
 
 /**
- * Updates the document of a key, so that two transactions with the same key conflict and one is retried. The position is at
- * least the server's time in microseconds, so it keeps growing after the document has expired.
+ * Returns the first of the positions for the events of each key. It updates the key's document, so that two transactions with
+ * the same key conflict and one is retried. A position is at least the server's time in microseconds, so it keeps growing after
+ * the document has expired.
  */
-async function takePosition(keys: OutboxCollections['keys'], _id: object, session: MongoSession): Promise<number> {
-  const position = { $max: [{ $add: ['$position', 1] }, { $multiply: [{ $toLong: '$$NOW' }, 1_000] }] };
-  const options = { session, upsert: true, returnDocument: 'after', returnOriginal: false };
-  const found = await keys
-    .findOneAndUpdate({ _id }, [{ $set: { position, usedAt: '$$NOW' } }], options)
-    .catch(loseRace);
-  return Number(foundDocument(found)?.['position']);
+async function reservePositions(
+  keys: OutboxCollections['keys'],
+  service: string,
+  events: readonly NewOutboxEvent[],
+  getSession: () => MongoSession,
+): Promise<Map<string, number>> {
+  const counts = new Map<string, number>();
+  for (const { key } of events) if (key !== undefined) counts.set(key, (counts.get(key) ?? 0) + 1);
+  const first = { $max: [{ $add: ['$position', 1] }, { $multiply: [{ $toLong: '$$NOW' }, 1_000] }] };
+  const changes = [...counts].map(([key, count]) => ({
+    filter: { _id: { service, key } },
+    update: [{ $set: { position: { $add: [first, count - 1] }, usedAt: '$$NOW' } }],
+    upsert: true,
+  }));
+  const [change] = changes;
+  if (change === undefined) return new Map();
+  let found: unknown[];
+  if (changes.length === 1) {
+    const options = { session: getSession(), upsert: true, returnDocument: 'after', returnOriginal: false };
+    found = [foundDocument(await keys.findOneAndUpdate(change.filter, change.update, options).catch(loseRace))];
+  } else {
+    const updates = changes.map((updateOne) => ({ updateOne }));
+    await keys.bulkWrite(updates, { session: getSession() }).catch(loseRace);
+    const filter = { _id: { $in: changes.map(({ filter: { _id } }) => _id) } };
+    found = await keys.find(filter, { session: getSession() }).toArray();
+  }
+  const documents = found as { readonly _id: { readonly key: string }; readonly position: number }[];
+  // Looked up in the form in which BSON stores a key, which replaces a lone surrogate.
+  const lastPositions = new Map(documents.map(({ _id, position }) => [_id.key, position]));
+  return new Map(
+    [...counts].map(([key, count]) => [key, Number(lastPositions.get(Buffer.from(key).toString())) - count + 1]),
+  );
 }

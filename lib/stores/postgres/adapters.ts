@@ -1,9 +1,12 @@
 import { EventEmitter } from 'node:events';
 
 import { isUnfinished } from '../../core/errors/delivery.js';
+import { InvalidOptionError } from '../../core/errors/options.js';
 import { DatabaseError, failedTransaction } from './database-error.js';
+import { findPool, registerPool, wrapKnexPool, wrapPgPool } from './pools.js';
+import type { PoolGetter } from './pools.js';
 import { withScopedClient } from './scoped-client.js';
-import { withSpareConnection } from './spare-connection.js';
+import { SpareConnection, withoutQueueing } from './spare-connection.js';
 
 /**
  * Adapter for a pg `Pool`. Handlers get a pool client as their transaction.
@@ -39,10 +42,10 @@ export function fromPg<Client extends PgClientLike>(pool: PgPoolLike<Client>): S
       client.release(broken);
     }
   };
-  return {
-    transaction: (work) => withSpareConnection(pool, () => transaction(work)),
+  return createAdapter(() => wrapPgPool(pool), {
+    transaction,
     query: async (client, text, values) => (await client.query(text, [...values])).rows,
-  };
+  });
 }
 
 // These types are structural, so none of the packages is imported and the app chooses the versions.
@@ -95,15 +98,12 @@ export function fromTypeOrm<Manager extends TypeOrmManagerLike>(
 ): StanSql<Manager> {
   const query = async (manager: Manager, text: string, values: readonly unknown[]) =>
     toTypeOrmRows(await manager.query(text, [...values]));
-  return {
-    transaction: (work) => {
-      // The pool exists only after the data source has been initialized.
-      const { driver } = dataSource as { readonly driver?: { readonly master?: unknown } };
-      const run = () => transact((steps) => dataSource.transaction('READ COMMITTED', steps), work, query);
-      return withSpareConnection(driver?.master, run);
-    },
+  // The pool exists only after the data source has been initialized.
+  const getPool = () => wrapPgPool((dataSource as { readonly driver?: { readonly master?: unknown } }).driver?.master);
+  return createAdapter(getPool, {
+    transaction: (work) => transact((steps) => dataSource.transaction('READ COMMITTED', steps), work, query),
     query,
-  };
+  });
 }
 
 /** TypeORM returns `[rows, count]` for UPDATE and DELETE. */
@@ -125,6 +125,8 @@ export interface PrismaTransactionOptions {
   readonly timeout?: number;
   /** How long to wait for a connection. Unit: milliseconds. */
   readonly maxWait?: number;
+  /** The pg `Pool` that was given to `PrismaPg`. With it the store keeps a connection free, and closes silent ones. */
+  readonly pool?: object;
 }
 
 /** @publicApi */
@@ -143,13 +145,14 @@ export function fromPrisma<Tx extends PrismaTransactionLike>(
   prisma: PrismaClientLike<Tx>,
   options: PrismaTransactionOptions = {},
 ): StanSql<Tx> {
+  const { pool, ...limits } = options;
   const query = async (tx: Tx, text: string, values: readonly unknown[]) =>
     (await tx.$queryRawUnsafe(text, ...values)) as readonly SqlRow[];
-  return {
+  return createAdapter(readPoolOption(pool, 'fromPrisma()'), {
     transaction: (work) =>
-      transact((steps) => prisma.$transaction(steps, { ...options, isolationLevel: 'ReadCommitted' }), work, query),
+      transact((steps) => prisma.$transaction(steps, { ...limits, isolationLevel: 'ReadCommitted' }), work, query),
     query,
-  };
+  });
 }
 
 /** @publicApi */
@@ -188,10 +191,10 @@ export function fromDrizzle<Tx extends DrizzleTransactionLike>(db: DrizzleDataba
   };
   const begin = <T>(steps: (tx: Tx) => Promise<T>): Promise<T> =>
     db.transaction((tx) => scopeDrizzleClient(tx, db.$client, steps), { isolationLevel: 'read committed' });
-  return {
-    transaction: (work) => withSpareConnection(db.$client, () => transact(begin, (tx) => workOrEnd(tx, work), query)),
+  return createAdapter<Tx>(() => wrapPgPool(db.$client), {
+    transaction: (work) => transact(begin, (tx) => workOrEnd(tx, work), query),
     query,
-  };
+  });
 }
 
 /** Over a pg pool, a Drizzle transaction keeps its client in `session.client`. */
@@ -226,16 +229,19 @@ export interface KyselyLike<Tx extends KyselyTransactionLike> {
 /**
  * Adapter for `Kysely` on Postgres. Handlers get a Kysely `Transaction`.
  *
- * Kysely does not expose its pool, so add a listener yourself: `pool.on('error', () => undefined)`. Without one, the
- * process crashes when Postgres closes an idle connection, as in a restart.
+ * Kysely does not expose its pg `Pool`, so pass it as `pool`. The store then keeps a connection free, closes silent ones, and adds
+ * the `error` listener without which the process crashes when Postgres closes an idle connection.
  * @publicApi
  */
-export function fromKysely<Tx extends KyselyTransactionLike>(db: KyselyLike<Tx>): StanSql<Tx> {
+export function fromKysely<Tx extends KyselyTransactionLike>(
+  db: KyselyLike<Tx>,
+  options: { readonly pool?: object } = {},
+): StanSql<Tx> {
   const query = async (tx: Tx, text: string, values: readonly unknown[]) => {
     const { rows } = await tx.executeQuery(kyselyQuery(text, values) as never);
     return rows as readonly SqlRow[];
   };
-  return {
+  return createAdapter<Tx>(readPoolOption(options.pool, 'fromKysely()'), {
     transaction: (work) =>
       transact(
         (steps) => db.transaction().setIsolationLevel('read committed').execute(steps),
@@ -246,7 +252,7 @@ export function fromKysely<Tx extends KyselyTransactionLike>(db: KyselyLike<Tx>)
         query,
       ),
     query,
-  };
+  });
 }
 
 /** The shape of Kysely's `CompiledQuery.raw()`. */
@@ -275,11 +281,11 @@ export function fromKnex<Tx extends KnexTransactionLike>(knex: KnexLike<Tx>): St
     const result = await tx.raw(text.replace(/\$(\d+)/g, ':v$1'), named as never);
     return (result as { rows: readonly SqlRow[] }).rows;
   };
-  return {
+  return createAdapter(() => wrapKnexPool(knex), {
     transaction: (work) =>
       transact((steps) => knex.transaction(steps, { isolationLevel: 'read committed' }), work, query),
     query,
-  };
+  });
 }
 
 /** @publicApi */
@@ -311,7 +317,9 @@ export function fromMikroOrm<Manager extends MikroOrmManagerLike>(orm: MikroOrmL
     });
     return (await manager.execute(positional, given, 'all')) as readonly SqlRow[];
   };
-  return {
+  // MikroORM 6 runs on Knex.
+  const em = () => orm.em as { getConnection?(type: 'write'): { getKnex?(): unknown } };
+  return createAdapter(() => wrapKnexPool(em().getConnection?.('write').getKnex?.()), {
     transaction: (work) =>
       // A literal, because importing the enum would load MikroORM.
       transact(
@@ -320,7 +328,7 @@ export function fromMikroOrm<Manager extends MikroOrmManagerLike>(orm: MikroOrmL
         query,
       ),
     query,
-  };
+  });
 }
 
 /** @publicApi */
@@ -337,10 +345,30 @@ export interface TransactionHostLike<Tx> {
  * @publicApi
  */
 export function fromTransactionHost<Tx>(host: TransactionHostLike<Tx>, query: StanSql<Tx>['query']): StanSql<Tx> {
-  return {
+  const getPool = () => findPool(query);
+  const queued = createAdapter<Tx>(getPool, {
     transaction: (work) => transact((steps) => host.withTransaction(() => steps(host.tx)), work, query),
-    query,
-  };
+    query: (tx, text, values) => query(tx, text, values),
+  });
+  const isActive = () => (host as { isTransactionActive?(): boolean }).isTransactionActive?.() === true;
+  // A call that joins the app's transaction already has a connection, for which the holders of the slots may be waiting.
+  const transaction: StanSql<Tx>['transaction'] = (work) =>
+    isActive() ? withoutQueueing(() => queued.transaction(work)) : queued.transaction(work);
+  return registerPool({ ...queued, transaction }, getPool);
+}
+
+/** Completes an adapter with what the store does about its pool. */
+function createAdapter<Tx>(getPool: PoolGetter, sql: StanSql<Tx>): StanSql<Tx> {
+  const spare = new SpareConnection(getPool);
+  return registerPool({ ...sql, transaction: (work) => spare.run((steps) => sql.transaction(steps), work) }, getPool);
+}
+
+/** @throws InvalidOptionError (STAN_INVALID_OPTION) */
+function readPoolOption(given: unknown, owner: string): PoolGetter {
+  const pool = wrapPgPool(given);
+  if (given !== undefined && pool === undefined) throw new InvalidOptionError('pool', 'a Pool of pg', given, { owner });
+  guardConnections(given);
+  return () => pool;
 }
 
 /**

@@ -83,10 +83,7 @@ export const migrationLock = 7_266_736_178;
 export function migrationStatements(schema: string): string[] {
   const name = quoted(schema);
   return [
-    // CREATE SCHEMA IF NOT EXISTS requires the CREATE privilege even if the schema exists.
-    locked(
-      `IF NOT EXISTS (SELECT 1 FROM pg_catalog.pg_namespace WHERE nspname = '${schema}') THEN CREATE SCHEMA ${name}; END IF`,
-    ),
+    schemaStatement(schema),
     locked(
       `CREATE TABLE IF NOT EXISTS ${name}.migrations (number int PRIMARY KEY, applied_at timestamptz NOT NULL DEFAULT now())`,
     ),
@@ -96,6 +93,13 @@ export function migrationStatements(schema: string): string[] {
     ]),
     ...markStatements(schema),
   ];
+}
+
+/** CREATE SCHEMA IF NOT EXISTS requires the CREATE privilege even if the schema exists. */
+export function schemaStatement(schema: string): string {
+  return locked(
+    `IF NOT EXISTS (SELECT 1 FROM pg_catalog.pg_namespace WHERE nspname = '${schema}') THEN CREATE SCHEMA ${quoted(schema)}; END IF`,
+  );
 }
 
 export function locked(statement: string): string {

@@ -1,3 +1,4 @@
+import { getRelayStates } from '../../core/outbox/heartbeat.js';
 import type { OutboxAdmin, OutboxEntry, OutboxFilter } from '../../core/outbox/outbox-admin.js';
 import type { OutboxStats } from '../../core/outbox-store.js';
 import type { ReadRows } from './event-records.js';
@@ -20,12 +21,19 @@ export class PostgresOutboxAdmin implements OutboxAdmin {
     return (await this.query('SELECT 1 WHERE to_regclass($1) IS NOT NULL', [`${this.table}_relays`])).length > 0;
   }
 
-  async stats(now: number): Promise<Map<string, OutboxStats>> {
+  async stats(now: number, { service, subject, id }: OutboxFilter = {}): Promise<Map<string, OutboxStats>> {
     const rows = await this.query(
-      `SELECT ${statsColumns}, service FROM ${this.table} GROUP BY service ORDER BY service`,
-      [now],
+      `SELECT ${statsColumns}, service FROM ${this.table} WHERE ${matchFilter(2)} GROUP BY service ORDER BY service`,
+      [now, service ?? null, subject ?? null, id ?? null],
     );
     return new Map(rows.map((row) => [String(row['service']), toStats(getCells(row), now)]));
+  }
+
+  async relays(): Promise<Map<string, 'running' | 'stopped'>> {
+    const rows = await this.query(`SELECT service, until > clock_timestamp() AS held FROM ${this.table}_relays`, []);
+    return getRelayStates(
+      rows.map(getCells).map(([name, isHeld]) => ({ name: String(name), isHeld: isHeld === true })),
+    );
   }
 
   async list({ service, subject, id }: OutboxFilter, now: number, limit: number): Promise<OutboxEntry[]> {
@@ -59,6 +67,14 @@ export class PostgresOutboxAdmin implements OutboxAdmin {
     return (
       (await this.query(`DELETE FROM ${this.table} WHERE id = $1 AND position = $2 RETURNING 1`, [id, ref])).length > 0
     );
+  }
+
+  async discardAll({ service, subject, id }: OutboxFilter): Promise<number> {
+    const [row = {}] = await this.query(
+      `WITH deleted AS (DELETE FROM ${this.table} WHERE ${matchFilter(1)} RETURNING 1) SELECT count(*) AS total FROM deleted`,
+      [service ?? null, subject ?? null, id ?? null],
+    );
+    return Number(getCells(row)[0]);
   }
 
   async readPayload({ id, ref }: OutboxEntry): Promise<Buffer | undefined> {

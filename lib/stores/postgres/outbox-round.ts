@@ -5,7 +5,9 @@ import type {
   OutboxState,
   StoredOutboxEvent,
 } from '../../core/outbox-store.js';
-import type { SqlRow } from './adapters.js';
+import { getHeartbeatLease } from '../../core/outbox/heartbeat.js';
+import type { Query } from './background-sql.js';
+import { arrayParameter, toArrayLiteral } from './array-parameters.js';
 import { getCells, toBuffer } from './rows.js';
 
 /** One round of the relay, in one short transaction. It keeps no session state, so it works through PgBouncer. */
@@ -15,7 +17,7 @@ export class PostgresOutboxRound implements OutboxRound {
 
   /** @param schema - quoted */
   constructor(
-    private readonly query: (text: string, values: readonly unknown[]) => Promise<readonly SqlRow[]>,
+    private readonly query: Query,
     schema: string,
     private readonly service: string,
   ) {
@@ -29,9 +31,9 @@ export class PostgresOutboxRound implements OutboxRound {
                                      WHERE txid_visible_in_snapshot(id, txid_current_snapshot())), ' ') AS ended,
               CASE WHEN lease.owner = $2 THEN 1 ELSE (${this.findReady()}) END AS ready,
               CASE WHEN lease.owner IS NULL THEN 'free' WHEN lease.owner = $2 THEN 'mine' ELSE 'other' END AS lease,
-              CAST(extract(epoch FROM lease.until - clock_timestamp()) * 1000 AS int) AS left_ms, ${localSettings}
+              CAST(extract(epoch FROM lease.until - clock_timestamp()) * 1000 AS int) AS left_ms
          FROM (SELECT 1) AS one LEFT JOIN ${this.leases} AS lease ON lease.service = $1 AND lease.until > clock_timestamp()`,
-      [this.service, owner, toArrayLiteral(transactions)],
+      [this.service, owner, toArrayLiteral(transactions.map(String))],
     );
     const [ended, ready, lease, leftMs] = getCells(row);
     return {
@@ -43,19 +45,19 @@ export class PostgresOutboxRound implements OutboxRound {
   }
 
   async remove(refs: readonly string[]): Promise<void> {
-    await this.query(
-      `DELETE FROM ${this.events} WHERE service = $1 AND due_at IS NULL AND position = ANY (${arrayParameter(2, 'bigint')})`,
-      [this.service, toArrayLiteral(refs)],
-    );
+    await this.query(`DELETE FROM ${this.events} WHERE service = $1 AND due_at IS NULL AND ${hasRefIn(2)}`, [
+      this.service,
+      toArrayLiteral(refs),
+    ]);
   }
 
   async refuse(refusals: readonly OutboxRefusal[]): Promise<void> {
-    const index = `array_position(${arrayParameter(2, 'bigint')}, position)`;
+    const index = `array_position(${arrayParameter(2, 'text')}, ${rowRef})`;
     const column = (name: keyof OutboxRefusal): string => toArrayLiteral(refusals.map((refusal) => refusal[name]));
     await this.query(
       `UPDATE ${this.events} SET refusals = refusals + 1,
               error = (${arrayParameter(3, 'text')})[${index}], due_at = (${arrayParameter(4, 'bigint')})[${index}]
-        WHERE service = $1 AND due_at IS NULL AND position = ANY (${arrayParameter(2, 'bigint')})`,
+        WHERE service = $1 AND due_at IS NULL AND ${hasRefIn(2)}`,
       [this.service, column('ref'), column('error'), column('retryAtMs')],
     );
   }
@@ -77,7 +79,16 @@ export class PostgresOutboxRound implements OutboxRound {
     return Number(getCells(row)[0]);
   }
 
-  async acquireLease(owner: string, durationMs: number): Promise<boolean> {
+  acquireLease(owner: string, durationMs: number): Promise<boolean> {
+    return this.takeLease(this.service, owner, durationMs);
+  }
+
+  async recordHeartbeat(durationMs: number): Promise<void> {
+    const { name, owner } = getHeartbeatLease(this.service);
+    await this.takeLease(name, owner, durationMs);
+  }
+
+  private async takeLease(name: string, owner: string, durationMs: number): Promise<boolean> {
     const until = `clock_timestamp() + CAST($3 AS int) * interval '1 millisecond'`;
     const rows = await this.query(
       `WITH updated AS (
@@ -88,7 +99,7 @@ export class PostgresOutboxRound implements OutboxRound {
          INSERT INTO ${this.leases} (service, owner, until) SELECT CAST($1 AS text), CAST($2 AS text), ${until}
           WHERE NOT EXISTS (SELECT 1 FROM ${this.leases} WHERE service = $1) ON CONFLICT DO NOTHING RETURNING 1 AS acquired)
        SELECT acquired FROM updated UNION ALL SELECT acquired FROM inserted`,
-      [this.service, owner, durationMs],
+      [name, owner, durationMs],
     );
     return rows.length > 0;
   }
@@ -101,14 +112,16 @@ export class PostgresOutboxRound implements OutboxRound {
     );
   }
 
-  async read({ limit, maxBytes, exceptRefs, exceptSubjects }: OutboxQuery): Promise<StoredOutboxEvent[]> {
+  async read(query: OutboxQuery): Promise<StoredOutboxEvent[]> {
+    const { limit, maxBytes, exceptRefs, exceptSubjects, exceptKeys = [] } = query;
     const hasStalled = exceptSubjects.length > 0;
     // The ":" before names keeps Kysely's ParseJSONResultsPlugin from parsing a key such as [1.0].
     const rows = await this.query(
-      `SELECT position, ':' || subject AS subject, ':' || key AS key, headers, payload, ttl_ms, refusals FROM (
+      `SELECT ${rowRef} AS ref, ':' || subject AS subject, ':' || key AS key, headers, payload, ttl_ms, refusals FROM (
          SELECT *, sum(octet_length(payload)) OVER (ORDER BY position) - octet_length(payload) AS bytes_before FROM (
            SELECT * FROM ${this.events} AS event
-            WHERE service = $1 AND due_at IS NULL AND position NOT IN (SELECT unnest(${arrayParameter(2, 'bigint')}))
+            WHERE service = $1 AND due_at IS NULL AND (key IS NULL OR key NOT IN (SELECT unnest(${arrayParameter(5, 'text')})))
+              AND (position NOT IN (${selectPositions(2)}) OR ${rowRef} NOT IN (SELECT unnest(${arrayParameter(2, 'text')})))
               AND NOT EXISTS (SELECT 1 FROM ${this.events} AS refused
                                WHERE refused.service = $1 AND refused.key = event.key AND refused.error IS NOT NULL
                                  AND refused.position < event.position)
@@ -120,13 +133,14 @@ export class PostgresOutboxRound implements OutboxRound {
         toArrayLiteral(exceptRefs),
         limit,
         maxBytes,
+        toArrayLiteral(exceptKeys),
         ...(hasStalled ? [toArrayLiteral(exceptSubjects)] : []),
       ],
     );
     return rows.map((row) => {
-      const [position, subject, key, headerText, payload, ttlMs, refusals] = getCells(row);
+      const [ref, subject, key, headerText, payload, ttlMs, refusals] = getCells(row);
       return {
-        ref: String(position),
+        ref: String(ref),
         subject: String(subject).slice(1),
         key: typeof key === 'string' ? key.slice(1) : undefined,
         headerText: String(headerText),
@@ -143,7 +157,7 @@ export class PostgresOutboxRound implements OutboxRound {
 
   /** Looks keys up in a JSON object that is built once. No index serves a join here, so its plan could be quadratic. */
   private skipStalled(): string {
-    const subjects = arrayParameter(5, 'text');
+    const subjects = arrayParameter(6, 'text');
     return `AND subject <> ALL (${subjects}) AND position <= COALESCE(CAST((
       SELECT jsonb_object_agg(key, first) FROM (
         SELECT key, min(position) AS first FROM ${this.events}
@@ -152,7 +166,8 @@ export class PostgresOutboxRound implements OutboxRound {
   }
 }
 
-const localSettings = Object.entries({
+/** The settings of Postgres for the transaction of a round. */
+export const roundSettings = {
   // Frees the locks of a process that freezes during a round.
   idle_in_transaction_session_timeout: '3s',
   // Losing a round in a crash only causes duplicates.
@@ -161,15 +176,19 @@ const localSettings = Object.entries({
   enable_seqscan: 'off',
   enable_bitmapscan: 'off',
   jit: 'off',
-})
-  .map(([name, value]) => `set_config('${name}', '${value}', true) AS ${name}`)
-  .join(', ');
+};
 
-/** Arrays are passed as text, because the adapters' libraries disagree on how to send one. */
-function arrayParameter(number: number, type: 'bigint' | 'text'): string {
-  return `CAST(CAST($${number} AS text) AS ${type}[])`;
+/**
+ * The ref of a row. After a crash or a failover the sequence hands out positions again, while the relay still has events with
+ * those positions in memory. So a ref also has the time of the `add()`, and a hash of the subject and the headers with the id.
+ */
+const rowRef = `concat_ws('/', position, added_at, hashtextextended(subject || ' ' || headers, 0))`;
+
+function selectPositions(refsParameter: number): string {
+  return `SELECT CAST(split_part(ref, '/', 1) AS bigint) FROM unnest(${arrayParameter(refsParameter, 'text')}) AS ref`;
 }
 
-function toArrayLiteral(values: readonly unknown[]): string {
-  return `{${values.map((value) => `"${String(value).replace(/["\\]/g, '\\$&')}"`).join(',')}}`;
+/** The positions are for the index. */
+function hasRefIn(refsParameter: number): string {
+  return `position = ANY (ARRAY(${selectPositions(refsParameter)})) AND ${rowRef} = ANY (${arrayParameter(refsParameter, 'text')})`;
 }

@@ -1,46 +1,4 @@
-import { StoreSchemaError } from '../../core/errors/stores-and-tools.js';
-import type { StanSql } from './adapters.js';
-import { DatabaseError } from './database-error.js';
-import { locked, migrationLock, quoted } from './migrations.js';
-import { getCells } from './rows.js';
-
-/**
- * Creates or checks the tables of the outbox. They are found by name and have no migration number, because earlier releases
- * refuse to start on a schema with a migration that they do not know.
- * @throws StoreSchemaError (STAN_STORE_SCHEMA)
- */
-export async function prepareOutboxTables<Tx>(sql: StanSql<Tx>, schema: string, mayCreate: boolean): Promise<void> {
-  const fail = (problem: string, cause?: unknown): StoreSchemaError =>
-    new StoreSchemaError(schema, 1, 1, { problem, ...(cause !== undefined && { cause }) });
-  const runMigration = 'run PostgresEventStore.migrationSql({ outbox: true })';
-  try {
-    await sql.transaction(async (tx) => {
-      // Cast to text, because Prisma cannot read a column of type void.
-      if (mayCreate) await sql.query(tx, `SELECT CAST(pg_advisory_xact_lock(${migrationLock}) AS text) AS locked`, []);
-      const [row = {}] = await sql.query(tx, findTables, [schema]);
-      const [outbox, ours, relays] = getCells(row).map((count) => Number(count) > 0);
-      if (outbox === true && ours !== true)
-        throw fail('has a table "outbox" that nestjs-stan did not create; rename it, or give the store its own schema');
-      if (outbox === true && relays === true) return;
-      if (!mayCreate) throw fail(`lacks the tables of the outbox; ${runMigration} or set migrate: 'auto'`);
-      for (const statement of outboxStatements(schema)) await sql.query(tx, statement, []);
-    });
-  } catch (error) {
-    if (!(error instanceof DatabaseError) || error.code !== insufficientPrivilege) throw error;
-    const grant = 'grant this role SELECT, INSERT, UPDATE and DELETE on them';
-    throw fail(`lacks the tables of the outbox (${error.message}); ${runMigration} as its owner, and ${grant}`, error);
-  }
-}
-
-const insufficientPrivilege = '42501';
-
-const findTables = `
-  SELECT count(*) FILTER (WHERE t.relname = 'outbox') AS outbox,
-         count(*) FILTER (WHERE t.relname = 'outbox' AND a.attname = 'refusals') AS ours,
-         count(*) FILTER (WHERE t.relname = 'outbox_relays') AS relays
-    FROM pg_catalog.pg_class AS t JOIN pg_catalog.pg_namespace AS n ON n.oid = t.relnamespace
-    JOIN pg_catalog.pg_attribute AS a ON a.attrelid = t.oid
-   WHERE n.nspname = $1 AND t.relname IN ('outbox', 'outbox_relays')`;
+import { locked, quoted } from './migrations.js';
 
 /** A setting, local to the transaction, with one bit for each of the 64 buckets that its keys hash to. */
 const keyBucketsSetting = 'nestjs_stan.keys';

@@ -6,10 +6,14 @@ import type {
   OutboxStats,
   OutboxStore,
 } from '../../core/outbox-store.js';
-import type { StanSql } from './adapters.js';
+import { startTimeoutMs, withStoreTimeout } from '../../core/store-timeout.js';
+import type { SqlRow, StanSql } from './adapters.js';
+import { arrayParameter, toArrayLiteral } from './array-parameters.js';
+import type { BackgroundSql, Query } from './background-sql.js';
 import { quoted } from './migrations.js';
-import { PostgresOutboxRound } from './outbox-round.js';
-import { isDelayed, isOpen, prepareOutboxTables } from './outbox-tables.js';
+import { PostgresOutboxRound, roundSettings } from './outbox-round.js';
+import { prepareOutboxSchema } from './outbox-schema-check.js';
+import { isDelayed, isOpen } from './outbox-tables.js';
 import type { PostgresEventStoreOptions } from './postgres-event-store.options.js';
 import { getCells } from './rows.js';
 
@@ -21,6 +25,7 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
   /** @param onAdded - called with each transaction that has added an event */
   constructor(
     private readonly sql: StanSql<Tx>,
+    private readonly background: BackgroundSql<Tx>,
     private readonly options: Required<PostgresEventStoreOptions>,
     private readonly service: string,
     private readonly onAdded: (tx: Tx) => void,
@@ -33,7 +38,28 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
 
   async prepare(): Promise<void> {
     const { schema, migrate } = this.options;
-    if (migrate !== 'off') await prepareOutboxTables(this.sql, schema, migrate === 'auto');
+    if (migrate === 'off') return;
+    const settings = { statement_timeout: String(startTimeoutMs) };
+    const prepare = (query: Query): Promise<void> => prepareOutboxSchema(query, schema, migrate === 'auto');
+    await withStoreTimeout(({ signal }) => this.background.transaction(prepare, { signal, settings }), {
+      timeoutMs: startTimeoutMs,
+    });
+  }
+
+  async prepareInTransaction(tx: Tx, subject: string): Promise<void> {
+    const { schema, migrate } = this.options;
+    if (migrate === 'off') return;
+    await prepareOutboxSchema((text, values) => this.queryIn(tx, subject, text, values), schema, migrate === 'auto');
+  }
+
+  async readClock(
+    within: { readonly tx: Tx; readonly subject: string } | { readonly signal: AbortSignal },
+  ): Promise<number> {
+    const text = 'SELECT CAST(floor(extract(epoch FROM clock_timestamp()) * 1000) AS bigint) AS now_ms';
+    const [row = {}] = await ('tx' in within
+      ? this.queryIn(within.tx, within.subject, text, [])
+      : this.background.transaction((query) => query(text, []), within));
+    return Number(getCells(row)[0]);
   }
 
   async add(tx: Tx, event: NewOutboxEvent, queue: OutboxCallQueue = {}): Promise<string | undefined> {
@@ -51,6 +77,26 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
     ];
     await this.writeInTransaction(tx, subject, queue, this.addStatement, values);
     if (dueAtMs !== undefined) return undefined;
+    this.onAdded(tx);
+    return queue.transactionId;
+  }
+
+  async addMany(tx: Tx, events: readonly NewOutboxEvent[], queue: OutboxCallQueue = {}): Promise<string | undefined> {
+    const columns = eventColumns.map(({ type }, index) => arrayParameter(index + 2, type));
+    const values = eventColumns.map(({ read }) => toArrayLiteral(events.map(read)));
+    // `isOpen()` is evaluated once, before any row: the first row would give an id even to a statement outside a transaction.
+    await this.writeInTransaction(
+      tx,
+      events[0]?.subject ?? '',
+      queue,
+      `WITH open AS MATERIALIZED (SELECT 1 WHERE ${isOpen('$10', '$11')}), added AS MATERIALIZED (
+         SELECT ${this.schema}.outbox_add($1, subject, id, key, headers, decode(payload, 'base64'), ttl_ms, added_at, due_at, NULL, NULL)
+           FROM unnest(${columns.join(', ')}) AS event (subject, id, key, headers, payload, ttl_ms, added_at, due_at)
+          WHERE EXISTS (SELECT 1 FROM open))
+       SELECT CAST(ROW(count(*), (SELECT count(*) FROM added), txid_current()) AS text) AS outcome FROM open`,
+      [this.service, ...values],
+    );
+    if (events.every(({ dueAtMs }) => dueAtMs !== undefined)) return undefined;
     this.onAdded(tx);
     return queue.transactionId;
   }
@@ -75,16 +121,17 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
     return (tx as { getTransactionContext?: () => unknown } | null | undefined)?.getTransactionContext?.();
   }
 
-  round<T>(work: (round: OutboxRound) => Promise<T>): Promise<T> {
-    const { sql, schema, service } = this;
-    return sql.transaction((tx) =>
-      work(new PostgresOutboxRound((text, values) => sql.query(tx, text, values), schema, service)),
-    );
+  round<T>(work: (round: OutboxRound) => Promise<T>, signal?: AbortSignal): Promise<T> {
+    return this.background.transaction((query) => work(new PostgresOutboxRound(query, this.schema, this.service)), {
+      signal,
+      mustBeWritable: true,
+      settings: roundSettings,
+    });
   }
 
-  async stats(now: number): Promise<OutboxStats> {
+  async stats(now: number, signal?: AbortSignal): Promise<OutboxStats> {
     const text = `SELECT ${statsColumns} FROM ${this.schema}.outbox WHERE service = $2`;
-    const [row = {}] = await this.sql.transaction((tx) => this.sql.query(tx, text, [now, this.service]));
+    const [row = {}] = await this.background.transaction((query) => query(text, [now, this.service]), { signal });
     return toStats(getCells(row), now);
   }
 
@@ -100,18 +147,9 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
     text: string,
     values: readonly unknown[],
   ): Promise<number> {
-    const outboxTx = { received: tx };
-    if (tx === undefined || tx === null) throw new NoTransactionError(subject, { outboxTx });
     let requiredId: string | null = null;
     for (let attempt = 0; attempt < 2; attempt += 1) {
-      let rows: readonly Readonly<Record<string, unknown>>[];
-      try {
-        rows = await this.sql.query(tx, text, [...values, requiredId, queue.transactionId ?? null]);
-      } catch (cause) {
-        // The adapter called a method that `tx` does not have, so it is not a transaction of that library.
-        const isForeign = cause instanceof Error && cause.message.endsWith(' is not a function');
-        throw isForeign ? new NoTransactionError(subject, { outboxTx, cause }) : cause;
-      }
+      const rows = await this.queryIn(tx, subject, text, [...values, requiredId, queue.transactionId ?? null]);
       const [outcome] = getCells(rows[0] ?? {});
       const [opened, count, transactionId] = String(outcome).slice(1, -1).split(',');
       requiredId = String(transactionId);
@@ -119,9 +157,37 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
       queue.transactionId = requiredId;
       return Number(count);
     }
-    throw new NoTransactionError(subject, { outboxTx });
+    throw new NoTransactionError(subject, { outboxTx: { received: tx } });
+  }
+
+  /** Runs a statement in what the app has passed as its transaction. */
+  private async queryIn(tx: Tx, subject: string, text: string, values: readonly unknown[]): Promise<readonly SqlRow[]> {
+    const outboxTx = { received: tx };
+    if (tx === undefined || tx === null) throw new NoTransactionError(subject, { outboxTx });
+    try {
+      return await this.sql.query(tx, text, values);
+    } catch (cause) {
+      // The adapter called a method that `tx` does not have, so it is not a transaction of that library.
+      const isForeign = cause instanceof Error && cause.message.endsWith(' is not a function');
+      throw isForeign ? new NoTransactionError(subject, { outboxTx, cause }) : cause;
+    }
   }
 }
+
+/** The arrays of `addMany()`, in the order of its statement. */
+const eventColumns: readonly {
+  readonly type: 'bigint' | 'text';
+  readonly read: (event: NewOutboxEvent) => string | number | undefined;
+}[] = [
+  { type: 'text', read: ({ subject }) => subject },
+  { type: 'text', read: ({ id }) => id },
+  { type: 'text', read: ({ key }) => key },
+  { type: 'text', read: ({ headerText }) => headerText },
+  { type: 'text', read: ({ payload }) => payload.toString('base64') },
+  { type: 'bigint', read: ({ ttlMs }) => ttlMs },
+  { type: 'bigint', read: ({ addedAtMs }) => addedAtMs },
+  { type: 'bigint', read: ({ dueAtMs }) => dueAtMs },
+];
 
 const isLater = 'error IS NULL AND due_at IS NOT NULL AND due_at > CAST($1 AS bigint)';
 

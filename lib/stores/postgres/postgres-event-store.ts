@@ -14,6 +14,8 @@ import type {
 import { getDefaults, readOptionGroup } from '../../core/options/rules.js';
 import type { OutboxStore } from '../../core/outbox-store.js';
 import { CommitListeners } from '../../core/outbox/commit-listeners.js';
+import { startTimeoutMs, storeTimeoutMs, withStoreTimeout } from '../../core/store-timeout.js';
+import { BackgroundSql } from './background-sql.js';
 import { DatabaseError, toDatabaseError, isConflict } from './database-error.js';
 import { migrationLock, migrationStatements, quoted } from './migrations.js';
 import { PostgresOutbox } from './outbox.js';
@@ -35,6 +37,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
   override readonly retentionMs: number;
   override readonly sweepMs: number;
   private readonly sql: StanSql<Tx>;
+  private readonly background: BackgroundSql<Tx>;
   private readonly options: Required<PostgresEventStoreOptions>;
   /** Quoted, for use in statements. */
   private readonly schema: string;
@@ -57,6 +60,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
           throw toDatabaseError(error, text);
         }),
     };
+    this.background = new BackgroundSql(sql);
     this.undoLog = new UndoLog(this.sql);
     const given = readOptionGroup(PostgresEventStoreOptions, options, { owner: 'PostgresEventStore' });
     this.options = { ...getDefaults(PostgresEventStoreOptions), ...given };
@@ -90,29 +94,23 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
 
   /** @throws StoreReadOnlyError (STAN_STORE_READ_ONLY) */
   override async assertWritable(): Promise<void> {
-    await this.assertPrimary();
     // A role may be limited to the tables of either `inbox` or `version`. No rows match before the tables exist.
     const query = `SELECT CAST(bool_or(has_table_privilege(c.oid, 'INSERT')) AS text) AS allowed
        FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
       WHERE n.nspname = '${this.options.schema}' AND c.relname IN ('inbox', 'versions')`;
-    const [row = {}] = await this.sql.transaction((tx) => this.sql.query(tx, query, []));
+    const [row = {}] = await withStoreTimeout(({ signal }) =>
+      this.background.transaction((run) => run(query, []), { signal, mustBeWritable: true }),
+    );
     if (getCells(row)[0] !== 'false') return;
     const missingGrant = `INSERT, UPDATE and DELETE on the tables of the schema "${this.options.schema}"`;
     throw new StoreReadOnlyError({ missingGrant });
   }
 
-  private async assertPrimary(): Promise<void> {
-    const found = { isReadOnly: false };
-    const check = async (tx: Tx): Promise<void> => {
-      found.isReadOnly = await this.isReadOnly(tx);
-      // Close the connection so that the pool drops it. A new one may reach the new primary, or a database that is
-      // writable again.
-      if (found.isReadOnly) await this.sql.query(tx, 'SELECT pg_terminate_backend(pg_backend_pid()) AS ended', []);
-    };
-    await this.sql.transaction(check).catch((error: unknown) => {
-      if (!found.isReadOnly) throw error;
-    });
-    if (found.isReadOnly) throw new StoreReadOnlyError();
+  private assertPrimary(timeoutMs: number): Promise<void> {
+    return withStoreTimeout(
+      ({ signal }) => this.background.transaction(() => Promise.resolve(), { signal, mustBeWritable: true }),
+      { timeoutMs },
+    );
   }
 
   override async transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T> {
@@ -130,7 +128,8 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
       return committed;
     } catch (error) {
       const tookMs = performance.now() - run.begunAtMs;
-      if (error instanceof DatabaseError && error.code === readOnlyTransaction) await this.assertPrimary();
+      if (error instanceof DatabaseError && error.code === readOnlyTransaction)
+        await this.assertPrimary(storeTimeoutMs);
       const isGone = run.isGone || (run.isDone && isConnectionGone(error));
       throw (isGone ? await detectTimeout(this.sql, error, tookMs) : undefined) ?? error;
     }
@@ -404,7 +403,9 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
   }
 
   override openOutbox(service: string, onCommit: () => void): OutboxStore<Tx> {
-    return new PostgresOutbox(this.sql, this.options, service, (tx) => this.commitListeners.add(tx, onCommit));
+    return new PostgresOutbox(this.sql, this.background, this.options, service, (tx) =>
+      this.commitListeners.add(tx, onCommit),
+    );
   }
 
   override isConflict(error: unknown): boolean {
@@ -415,18 +416,13 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     const { migrate } = this.options;
     if (migrate === 'off') {
       // With `migrate: 'off'` a service can start while the database is down.
-      await this.assertPrimary().catch((error: unknown) => {
+      await this.assertPrimary(storeTimeoutMs).catch((error: unknown) => {
         if (error instanceof StoreReadOnlyError) throw error;
       });
       return;
     }
-    await this.assertPrimary();
+    await this.assertPrimary(startTimeoutMs);
     await (migrate === 'check' ? this.tables.check() : this.tables.create());
-  }
-
-  private async isReadOnly(tx: Tx): Promise<boolean> {
-    const [row = {}] = await this.sql.query(tx, `SELECT current_setting('transaction_read_only') AS setting`, []);
-    return getCells(row)[0] === 'on';
   }
 
   private read(text: string, values: readonly unknown[]): Promise<readonly SqlRow[]> {

@@ -2,27 +2,56 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import pLimit from 'p-limit';
 import type { LimitFunction } from 'p-limit';
 
+import type { ConnectionPool } from './pools.js';
+
 /**
- * Runs a transaction, leaving one connection of its pool free. A handler that also queries the pool directly needs a second
- * connection, so such handlers would deadlock if every connection were in a transaction.
+ * Makes transactions wait here instead of in the pool, and leaves one connection free. The outbox relay then does not queue behind
+ * a backlog, and handlers that also query the pool directly do not deadlock.
  */
-export function withSpareConnection<T>(pool: unknown, transaction: () => Promise<T>): Promise<T> {
-  const max = (pool as PoolLike | undefined)?.options?.max;
-  // A nested transaction must not wait for the slot that its parent holds.
-  if (typeof max !== 'number' || !(max >= minPoolSize) || isInside.getStore() === true) return transaction();
-  const limit = limits.get(pool as PoolLike) ?? pLimit(Math.ceil(max) - 1);
-  limits.set(pool as PoolLike, limit);
-  return limit(() => isInside.run(true, transaction));
+export class SpareConnection {
+  /** For a pool of unknown size: one transaction more than have ever run at once, so at most one waits in the pool. */
+  private readonly learnedLimit = pLimit(defaultPoolSize);
+  private running = 0;
+
+  constructor(private readonly getPool: () => ConnectionPool | undefined) {}
+
+  /** @param begin - runs its argument in a new transaction */
+  run<Tx, T>(begin: (work: (tx: Tx) => Promise<T>) => Promise<T>, work: (tx: Tx) => Promise<T>): Promise<T> {
+    // A nested transaction must not wait for the slot that its parent holds.
+    if (isInside.getStore() === true) return begin(work);
+    const pool = this.getPool();
+    if (pool !== undefined) return getLimit(pool)(() => isInside.run(true, begin, work));
+    return this.learnedLimit(() => isInside.run(true, begin, (tx) => this.count(() => isInside.run(true, work, tx))));
+  }
+
+  private async count<T>(work: () => Promise<T>): Promise<T> {
+    this.running += 1;
+    if (this.running >= this.learnedLimit.concurrency) this.learnedLimit.concurrency = this.running + 1;
+    try {
+      return await work();
+    } finally {
+      this.running -= 1;
+    }
+  }
+}
+
+/** Lets the transaction that `begin` starts go straight to the pool. */
+export function withoutQueueing<T>(begin: () => Promise<T>): Promise<T> {
+  return isInside.run(true, begin);
+}
+
+function getLimit({ identity, size }: ConnectionPool): LimitFunction {
+  const limit = limits.get(identity) ?? pLimit(Math.max(1, Math.ceil(size) - (size >= minPoolSize ? 1 : 0)));
+  limits.set(identity, limit);
+  return limit;
 }
 
 /** In a smaller pool, reserving a connection would let one slow handler block all others. */
 const minPoolSize = 4;
 
-interface PoolLike {
-  readonly options?: { readonly max?: unknown };
-}
+const defaultPoolSize = 10;
 
 /** Several stores may share a pool. */
-const limits = new WeakMap<PoolLike, LimitFunction>();
+const limits = new WeakMap<object, LimitFunction>();
 
 const isInside = new AsyncLocalStorage<true>();

@@ -34,7 +34,8 @@ import { prismaOn } from '../../support/postgres/prisma-client.mjs';
 import type { PrismaTransaction } from '../../support/postgres/prisma-client.mjs';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { fresh } from '../../support/fresh.js';
-import { eventually, quietFor } from '../../support/wait.js';
+import { startTcpProxy } from '../../support/tcp-proxy.js';
+import { eventually, latch, quietFor } from '../../support/wait.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
 
 const postgres = usePostgres();
@@ -44,46 +45,46 @@ afterAll(async () => {
 });
 
 /** A pool as an app makes it, without a listener for errors. */
-function ownPool(): pg.Pool {
-  const pool = new pg.Pool({ connectionString: postgres.url });
+function ownPool(url = postgres.url): pg.Pool {
+  const pool = new pg.Pool({ connectionString: url });
   atEnd.push(() => pool.end());
   return pool;
 }
 
 /** Each adapter over the real library. */
-const adapters: Record<string, () => StanSql<unknown> | Promise<StanSql<unknown>>> = {
-  pg: () => fromPg<pg.PoolClient>(ownPool()),
-  TypeORM: async () => fromTypeOrm(await typeOrmOn(postgres.url)),
-  Drizzle: () => fromDrizzle(drizzle(ownPool())),
-  'Kysely with plugins that change its results': () => {
-    const pool = new pg.Pool({ connectionString: postgres.url });
+const adapters: Record<string, (url?: string) => StanSql<unknown> | Promise<StanSql<unknown>>> = {
+  pg: (url = postgres.url) => fromPg<pg.PoolClient>(ownPool(url)),
+  TypeORM: async (url = postgres.url) => fromTypeOrm(await typeOrmOn(url)),
+  Drizzle: (url = postgres.url) => fromDrizzle(drizzle(ownPool(url))),
+  'Kysely with plugins that change its results': (url = postgres.url) => {
+    const pool = new pg.Pool({ connectionString: url });
     pool.on('error', () => undefined);
     const plugins = [new CamelCasePlugin(), new ParseJSONResultsPlugin()];
     const db = new Kysely<object>({ dialect: new PostgresDialect({ pool }), plugins });
     atEnd.push(() => db.destroy());
     return fromKysely(db);
   },
-  Knex: () => {
-    const db = knex({ client: 'pg', connection: postgres.url });
+  Knex: (url = postgres.url) => {
+    const db = knex({ client: 'pg', connection: url });
     atEnd.push(() => db.destroy());
     return fromKnex(db);
   },
-  Prisma: () => {
-    const prisma = prismaOn(postgres.url);
+  Prisma: (url = postgres.url) => {
+    const prisma = prismaOn(url);
     atEnd.push(() => prisma.$disconnect());
     return fromPrisma(prisma);
   },
-  MikroORM: async () => {
+  MikroORM: async (url = postgres.url) => {
     const orm = await MikroORM.init({
-      clientUrl: postgres.url,
+      clientUrl: url,
       entities: [],
       discovery: { warnWhenNoEntities: false },
     });
     atEnd.push(() => orm.close());
     return fromMikroOrm(orm);
   },
-  'a TransactionHost of @nestjs-cls/transactional': async () => {
-    const dataSource = await typeOrmOn(postgres.url);
+  'a TransactionHost of @nestjs-cls/transactional': async (url = postgres.url) => {
+    const dataSource = await typeOrmOn(url);
     return fromTransactionHost(await transactionHostOf(dataSource), fromTypeOrm(dataSource).query);
   },
 };
@@ -312,6 +313,82 @@ for (const [name, adapter] of Object.entries(adapters)) {
     });
   });
 }
+
+describe('a round of the outbox relay', () => {
+  const hiddenPools = ['Prisma', 'Kysely with plugins that change its results'];
+  const withPool: typeof adapters = {
+    'Prisma and its pool': (url) => {
+      const pool = ownPool(url);
+      return fromPrisma(prismaOn(pool), { pool });
+    },
+    'Kysely and its pool': (url) => {
+      const pool = ownPool(url);
+      return fromKysely(new Kysely<object>({ dialect: new PostgresDialect({ pool }) }), { pool });
+    },
+  };
+  const schema = postgres.schema();
+  const open = async (sql: StanSql<unknown>) => {
+    const store = new PostgresEventStore(sql, { schema });
+    const outbox = store.openOutbox('orders', () => undefined);
+    await outbox.prepare();
+    return { store, inspect: (signal?: AbortSignal) => outbox.round((round) => round.inspect('a', []), signal) };
+  };
+
+  for (const [name, adapter] of Object.entries({ ...adapters, ...withPool })) {
+    it(`does not queue behind waiting handlers, with ${name}`, async () => {
+      const { store, inspect } = await open(await adapter());
+      const finish: (() => void)[] = [];
+      const end = latch();
+      const handle = () => Promise.race([end.promise, new Promise<void>((resolve) => finish.push(resolve))]);
+      const handled = Promise.allSettled(Array.from({ length: 30 }, () => store.transaction(handle)));
+      const isHidden = hiddenPools.includes(name);
+      await eventually(() => finish.length === (isHidden ? 10 : 9));
+      const inspected = inspect();
+      // If the pool's size is not known, one handler waits in the pool too.
+      if (isHidden) {
+        await quietFor(50);
+        for (const resolve of finish.slice(0, 2)) resolve();
+      }
+      await inspected;
+      expect(finish.length).toBeLessThanOrEqual(12);
+      end.open();
+      await handled;
+    });
+
+    it(`discards a read-only connection, with ${name}`, async () => {
+      const sql = await adapter();
+      const { inspect } = await open(sql);
+      await sql.transaction((tx) => sql.query(tx, 'SET SESSION default_transaction_read_only = on', []));
+      await expect(inspect()).rejects.toMatchObject({ code: 'STAN_STORE_READ_ONLY' });
+      await eventually(inspect);
+    });
+
+    if (hiddenPools.includes(name)) continue;
+    it(`closes a silent connection when the relay gives up, with ${name}`, async () => {
+      const url = new URL(postgres.url);
+      const port = Number(url.port);
+      const proxy = await startTcpProxy(() => port);
+      url.port = String(proxy.port);
+      const { inspect } = await open(await adapter(url.href));
+      proxy.swallow();
+      // The second attempt is a new connection. Knex has its own time limit for that.
+      for (let attempt = 0; attempt < (/Knex|Mikro/.test(name) ? 1 : 2); attempt += 1) {
+        const timeout = new AbortController();
+        const failed = expect(inspect(timeout.signal)).rejects.toThrow();
+        await eventually(() => proxy.hasLostBytes);
+        timeout.abort();
+        await failed;
+        await eventually(() => !proxy.hasLostBytes);
+      }
+      proxy.restore();
+      expect(await inspect()).toMatchObject({ lease: 'free' });
+    });
+  }
+
+  it('rejects an option pool that is not a pool', () => {
+    expect(() => fromPrisma({} as never, { pool: { max: 10 } })).toThrow('expected a Pool of pg');
+  });
+});
 
 describe('a pool that handlers also write over', () => {
   const smallPool = () => {

@@ -23,6 +23,8 @@ const PrismaClient = getPrismaClient({
   },
 });
 
-export function prismaOn(connectionString) {
-  return new PrismaClient({ adapter: new PrismaPg({ connectionString }) });
+export function prismaOn(urlOrPool) {
+  return new PrismaClient({
+    adapter: new PrismaPg(typeof urlOrPool === 'string' ? { connectionString: urlOrPool } : urlOrPool),
+  });
 }

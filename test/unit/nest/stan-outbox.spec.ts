@@ -91,6 +91,46 @@ describe('StanOutbox', () => {
     expect([data, Object.fromEntries(headers)]).toEqual([{ id: 'a' }, { id: '7', key: 'a' }]);
   });
 
+  it('adds many events in order, and none if one is invalid', async () => {
+    const { outbox, store, harness, emitted } = await start();
+    const event = (data, options = {}) => ({ subject: 'orders', data, options: { key: 'k', ...options } });
+    const addMany = (events) => store.transaction((tx) => outbox.addMany(tx, events).catch(({ code }) => code));
+    expect(await addMany([])).toEqual([]);
+    expect(await addMany([event(0), { subject: '*', data: 0 }])).toBe('STAN_INVALID_SUBJECT');
+    for (const events of [undefined, event(0), [event(0), null], [{ subject: 'orders', data: 0, key: 'k' }]])
+      expect(await addMany(events)).toBe('STAN_INVALID_OPTION');
+    const added = await addMany([event(1, { id: 'own' }), event(3, { delayMs: 60_000 }), event(2)]);
+    expect(added).toEqual([{ id: 'own' }, { id: expect.any(String) }, { id: expect.any(String) }]);
+    await harness.settle();
+    expect(emitted('orders')).toEqual([1, 2]);
+    await harness.advance('1m');
+    expect(emitted('orders')).toEqual([1, 2, 3]);
+  });
+
+  it("follows the database's clock, except in the harness", async () => {
+    const hourMs = 3_600_000;
+    const createStore = () => {
+      const store = new MemoryEventStore();
+      store.openOutbox('orders', () => undefined).readClock = async () => Date.now() + hourMs;
+      return store;
+    };
+    const getStats = async (store: MemoryEventStore, outbox: StanOutbox) => {
+      await outbox.add({}, 'orders', 1, { delayMs: hourMs / 2 });
+      await outbox.add({}, 'orders', 2, { at: new Date(Date.now() + hourMs / 2) });
+      const table = store.openOutbox('orders', () => undefined);
+      return [(await outbox.stats()).later, (await table.stats(Date.now() + hourMs)).later];
+    };
+    const [store, inHarness] = [createStore(), createStore()];
+    const module = await Test.createTestingModule({
+      imports: [StanModule.forRoot({ service: 'orders', store, outbox: true })],
+    })
+      .overrideProvider(ClientStan)
+      .useValue({})
+      .compile();
+    expect(await getStats(store, module.get(StanOutbox))).toEqual([1, 1]);
+    expect(await getStats(inHarness, (await start({ store: inHarness })).outbox)).toEqual([2, 0]);
+  });
+
   it('keeps the order of concurrent calls, however long the serializer takes, and fails those behind a failure', async () => {
     const serialize = async ({ data }) => {
       for (let tick = data; tick < 50; tick += 1) await Promise.resolve();

@@ -47,6 +47,11 @@ const table: Record<base.StanErrorCode, Row> = {
     retryable: true,
     says: ['since its transaction_timeout is 5s', 'the cause', 'take slow work such as HTTP calls out of it'],
   },
+  STAN_STORE_TIMEOUT: {
+    error: new errors.StoreTimeoutError(10_000, { cause }),
+    retryable: true,
+    says: ['after 10 s', 'does not respond', 'no free connection'],
+  },
   STAN_STORE_READ_ONLY: {
     error: new errors.StoreReadOnlyError({ cause }),
     retryable: false,

@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import fc from 'fast-check';
 import { PayloadTooLargeError, PublishBufferFullError, PublishTimeoutError, StanClosedError } from 'nestjs-stan';
-import type { OutboxStore, StoredOutboxEvent } from 'nestjs-stan';
+import type { OutboxStats, OutboxStore, StoredOutboxEvent } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { describe, expect, it } from 'vitest';
 import { OutboxMonitor } from '../../../../lib/core/outbox/outbox-monitor.js';
@@ -34,7 +34,7 @@ function createWorld() {
   const sent: string[] = [];
   const counts = { rounds: 0, connects: 0 };
   const startRelay = (round: OutboxStore['round'] = (work) => table.round(work), maxBytes = 1e6) => {
-    const store = { round: (work) => ((counts.rounds += 1), round(work)) } as OutboxStore;
+    const store = { round: (work, signal) => ((counts.rounds += 1), round(work, signal)) } as OutboxStore;
     const publish = (event, done) => {
       sent.push(event.headerText);
       inFlight.push({ id: event.headerText, event, done });
@@ -92,7 +92,7 @@ describe('the outbox relay', () => {
     expect(sent).toEqual(['a']);
   });
 
-  it('collects the commits of up to 50 ms in one round under sustained load', async () => {
+  it('collects the commits of 25 ms in one round under sustained load', async () => {
     const { clock, sent, inFlight, counts, startRelay, add } = createWorld();
     const relay = startRelay();
     for (let ms = 0; ms < 500; ms += 1) {
@@ -102,17 +102,17 @@ describe('the outbox relay', () => {
       for (const { done } of inFlight.splice(0)) done();
     }
     expect(sent.length).toBeGreaterThanOrEqual(450);
-    expect(counts.rounds).toBeLessThan(15);
+    expect(counts.rounds).toBeLessThan(25);
   });
 
-  it('polls an open transaction at most 50 ms apart, and gives up after a minute', async () => {
+  it('polls an open transaction at most 25 ms apart, and gives up after a minute', async () => {
     const { clock, sent, counts, startRelay, add, settle } = createWorld();
     const relay = startRelay();
     await clock.advance(0);
     relay.watch('never ends');
     await clock.advance(5_300);
     await add('a');
-    await clock.advance(50);
+    await clock.advance(25);
     expect(sent).toEqual(['a']);
     settle('a');
     await clock.advance(55_000);
@@ -132,6 +132,67 @@ describe('the outbox relay', () => {
       await clock.advance(200);
       expect(sent).toHaveLength(expected!);
     }
+  });
+
+  it.each([
+    ['one busy key', 2_000, () => 'busy', 2],
+    ['a busy key with large events', 200, () => 'busy', 100_000],
+    ['20 interleaved busy keys', 3_000, (n) => `busy${n % 20}`, 2],
+    ['10 busy keys in a row', 6_000, (n) => `busy${Math.floor(n / 600)}`, 2],
+  ])('publishes the event of another key while %s has a backlog, in order', async (_, count, getKey, bytes) => {
+    const { clock, sent, inFlight, startRelay, add } = createWorld();
+    const payload = Buffer.alloc(bytes);
+    for (let n = 0; n < count; n += 1) await add(String(n), { key: getKey(n), payload });
+    await add('other', { key: 'other' });
+    startRelay();
+    for (let roundTrip = 0; roundTrip < 15; roundTrip += 1) {
+      await clock.advance(25);
+      for (const { done } of inFlight.splice(0)) done();
+    }
+    expect(sent).toContain('other');
+    const ofFirstKey = Array.from({ length: count }, (_, n) => String(n)).filter((n) => getKey(+n) === getKey(0));
+    expect(sent.filter((id) => ofFirstKey.includes(id)).slice(0, 15)).toEqual(ofFirstKey.slice(0, 15));
+  });
+
+  it('does not let the retries of refused events crowd out an event that was never tried', async () => {
+    const { clock, sent, inFlight, startRelay, add } = createWorld();
+    for (let n = 0; n < 4_000; n += 1) await add(String(n));
+    await add('other');
+    startRelay();
+    while (!sent.includes('other')) {
+      await clock.advance(500);
+      for (const { done } of inFlight.splice(0)) done(tooLarge);
+    }
+    expect(sent.length).toBeLessThan(6_000);
+  });
+
+  it('gives up on a round after 10 s of silence, aborts its signal, and runs no more of its statements', async () => {
+    const { clock, table, sent, startRelay, add, getLease } = createWorld();
+    await add('a');
+    const response = latch();
+    const inspect = (owner) => response.promise.then(() => table['inspect'](owner));
+    const signals: AbortSignal[] = [];
+    const relay = startRelay((work, signal) =>
+      signals.push(signal!) === 1 ? work(Object.assign(Object.create(table), { inspect })) : table.round(work),
+    );
+    await clock.advance(9_999);
+    expect([relay.failure, signals[0]!.aborted]).toEqual([undefined, false]);
+    await clock.advance(1);
+    expect([relay.failure, signals[0]!.aborted]).toEqual([expect.stringContaining('does not respond'), true]);
+    response.open();
+    await clock.advance(0);
+    expect(await getLease()).toBe('free');
+    await clock.advance(1_000);
+    expect([relay.failure, sent]).toEqual([undefined, ['a']]);
+  });
+
+  it('does not count the wait for a connection against its lease', async () => {
+    const { clock, table, sent, startRelay, add, settle } = createWorld();
+    for (const id of ['a1', 'a2']) await add(id, { key: 'a' });
+    startRelay((work) => new Promise<void>((resume) => clock.after(5_000, resume)).then(() => table.round(work)));
+    await clock.advance(5_000);
+    settle('a1');
+    expect(sent).toEqual(['a1', 'a2']);
   });
 
   it('continues with other subjects after one has had no ack for 2 s, but not with its keys', async () => {
@@ -239,7 +300,7 @@ describe('the outbox relay', () => {
     await clock.advance(500);
     expect(sent).toEqual([]);
     await table.round((round) => round.releaseLease('other'));
-    await clock.advance(20);
+    await clock.advance(25);
     expect(sent).toEqual(['a']);
   });
 
@@ -359,6 +420,18 @@ describe('the outbox relay', () => {
 });
 
 describe('the outbox monitor', () => {
+  it('reports stats that cannot be read, until they can', async () => {
+    const clock = new FakeClock();
+    let readStats = () => Promise.reject<OutboxStats>(new Error('timed out'));
+    const logger = { log: () => undefined, warn: () => undefined };
+    const monitor = new OutboxMonitor({ readStats: () => readStats(), getFailure: () => undefined, logger }, clock);
+    await monitor.refresh();
+    expect(monitor.problems).toEqual([expect.stringContaining('timed out')]);
+    readStats = async () => ({ waiting: 0, refused: 0, later: 0, oldestMs: 0 });
+    await clock.advance(5_000);
+    expect(monitor.problems).toEqual([]);
+  });
+
   it('logs one line when a problem begins and one when it ends', async () => {
     const clock = new FakeClock();
     const lines: string[] = [];

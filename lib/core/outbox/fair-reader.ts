@@ -1,0 +1,82 @@
+import type { Clock } from '../clock.js';
+import type { OutboxQuery, StoredOutboxEvent } from '../outbox-store.js';
+import { windowSize } from './key-queues.js';
+import type { RoundPlan } from './key-queues.js';
+
+/** A look-ahead scans the rows that it skips, so the next one waits this many times as long as it took. */
+const restFactor = 4;
+
+const maxSkippedKeys = 1_000;
+
+/**
+ * Reads the events of a round, oldest first. A key publishes one event per round trip, so a few busy keys can occupy the whole
+ * window. A second read then looks ahead to other keys, which take turns in half a window of their own.
+ */
+export class FairReader {
+  /** Keys that have had their turn. Cleared when a look-ahead reaches the end of the outbox. */
+  private readonly skippedKeys = new Set<string>();
+  private lookAheadAtMs = -Infinity;
+
+  /** @param maxBytes - the size of the window */
+  constructor(
+    private readonly clock: Clock,
+    private readonly maxBytes: number,
+  ) {}
+
+  /** `hasBacklog` is true if the last read stopped at a limit. */
+  async read(
+    { query, keys }: RoundPlan,
+    read: (query: OutboxQuery) => Promise<StoredOutboxEvent[]>,
+  ): Promise<{ readonly events: readonly StoredOutboxEvent[]; readonly hasBacklog: boolean }> {
+    const { skippedKeys, clock } = this;
+    const oldest = hasRoom(query) ? await read(query) : [];
+    const left = subtract(query, oldest);
+    if (hasRoom(left)) {
+      skippedKeys.clear();
+      return { events: oldest, hasBacklog: false };
+    }
+
+    const busyKeys = findRepeated([...keys, ...getKeys(oldest)]);
+    const extra = {
+      ...left,
+      limit: left.limit + windowSize / 2,
+      maxBytes: left.maxBytes + Math.ceil(this.maxBytes / 2),
+    };
+    const startedAtMs = clock.nowMs();
+    if (busyKeys.length === 0 || !hasRoom(extra) || startedAtMs < this.lookAheadAtMs)
+      return { events: oldest, hasBacklog: true };
+
+    for (const key of busyKeys) skippedKeys.add(key);
+    const ahead = await read({ ...extra, exceptKeys: [...skippedKeys] });
+    this.lookAheadAtMs = clock.nowMs() + (clock.nowMs() - startedAtMs) * restFactor;
+    const hasBacklog = !hasRoom(subtract(extra, ahead));
+    const servedKeys = getKeys(ahead);
+    for (const key of servedKeys) skippedKeys.add(key);
+    if (!hasBacklog || servedKeys.length === 0 || skippedKeys.size > maxSkippedKeys) skippedKeys.clear();
+    return { events: [...oldest, ...ahead], hasBacklog };
+  }
+}
+
+function hasRoom({ limit, maxBytes }: OutboxQuery): boolean {
+  return limit > 0 && maxBytes > 0;
+}
+
+/** What is left of a query once these events are in memory. */
+function subtract(query: OutboxQuery, events: readonly StoredOutboxEvent[]): OutboxQuery {
+  return {
+    ...query,
+    limit: query.limit - events.length,
+    maxBytes: events.reduce((bytes, { payload }) => bytes - payload.length, query.maxBytes),
+    exceptRefs: [...query.exceptRefs, ...events.map(({ ref }) => ref)],
+  };
+}
+
+function getKeys(events: readonly StoredOutboxEvent[]): string[] {
+  return events.flatMap(({ key }) => key ?? []);
+}
+
+function findRepeated(keys: readonly string[]): string[] {
+  const [seen, repeated] = [new Set<string>(), new Set<string>()];
+  for (const key of keys) (seen.has(key) ? repeated : seen).add(key);
+  return [...repeated];
+}

@@ -1,0 +1,51 @@
+import { afterRealTime, systemClock } from './clock.js';
+import type { Clock } from './clock.js';
+import { StoreTimeoutError } from './errors/stores-and-tools.js';
+
+/** How long the library waits for a database connection, or for the response to one of its own statements. */
+export const storeTimeoutMs = 10_000;
+
+/** The same at the start, when a timeout fails the app, and a serverless database may have to wake up. */
+export const startTimeoutMs = 30_000;
+
+/**
+ * Runs database work that must not hang.
+ * @throws StoreTimeoutError (STAN_STORE_TIMEOUT) if `work` takes `timeoutMs` without finishing a step
+ */
+export async function withStoreTimeout<T>(
+  work: (timeout: StoreTimeout) => Promise<T>,
+  { clock = systemClock, timeoutMs = storeTimeoutMs }: { readonly clock?: Clock; readonly timeoutMs?: number } = {},
+): Promise<T> {
+  const controller = new AbortController();
+  const { signal } = controller;
+  const start = (): (() => void) =>
+    afterRealTime(clock, timeoutMs, () => controller.abort(new StoreTimeoutError(timeoutMs)));
+  let cancel = start();
+  const restart = (): void => {
+    signal.throwIfAborted();
+    cancel();
+    cancel = start();
+  };
+  const step = async <Result>(operation: Promise<Result>): Promise<Result> => {
+    const result = await operation;
+    restart();
+    return result;
+  };
+  try {
+    return await new Promise<T>((resolve, reject) => {
+      signal.addEventListener('abort', () => reject(signal.reason as Error));
+      work({ signal, restart, step }).then(resolve, reject);
+    });
+  } finally {
+    cancel();
+  }
+}
+
+export interface StoreTimeout {
+  /** Aborted when the time is up, so that the store can close the connection. */
+  readonly signal: AbortSignal;
+  /** Starts the time limit again. Throws if it has expired, which ends work that nobody waits for. */
+  readonly restart: () => void;
+  /** Awaits an operation, then calls `restart()`. */
+  readonly step: <T>(operation: Promise<T>) => Promise<T>;
+}

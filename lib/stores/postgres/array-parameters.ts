@@ -1,0 +1,10 @@
+/** The placeholder for a value of `toArrayLiteral()`. The adapters' libraries disagree on how to send an array, so it is text. */
+export function arrayParameter(number: number, type: 'bigint' | 'text'): string {
+  return `CAST(CAST($${number} AS text) AS ${type}[])`;
+}
+
+/** `undefined` becomes NULL. */
+export function toArrayLiteral(values: readonly (string | number | undefined)[]): string {
+  const items = values.map((value) => (value === undefined ? 'NULL' : `"${String(value).replace(/["\\]/g, '\\$&')}"`));
+  return `{${items.join(',')}}`;
+}

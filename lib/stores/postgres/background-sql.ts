@@ -1,0 +1,93 @@
+import { StoreReadOnlyError } from '../../core/errors/stores-and-tools.js';
+import { storeTimeoutMs } from '../../core/store-timeout.js';
+import type { SqlRow, StanSql } from './adapters.js';
+import { toDatabaseError } from './database-error.js';
+import { findPool } from './pools.js';
+import type { ConnectionPool } from './pools.js';
+import { getCells } from './rows.js';
+import { withoutQueueing } from './spare-connection.js';
+
+/** Runs one statement in a transaction. */
+export type Query = (text: string, values: readonly unknown[]) => Promise<readonly SqlRow[]>;
+
+/**
+ * Runs the store's own short transactions, such as the rounds of the outbox relay, ahead of waiting handlers. Where the adapter's
+ * pool is known they use it directly, because the libraries have no way to close a connection that has gone silent.
+ */
+export class BackgroundSql<Tx> {
+  constructor(private readonly sql: StanSql<Tx>) {}
+
+  /** @throws StoreReadOnlyError (STAN_STORE_READ_ONLY) if `mustBeWritable` is set */
+  transaction<T>(work: (query: Query) => Promise<T>, options: BackgroundOptions = {}): Promise<T> {
+    // eslint-disable-next-line @typescript-eslint/unbound-method -- they are only keys
+    const pool = findPool(this.sql.transaction, this.sql.query);
+    const signal = options.signal ?? new AbortController().signal;
+    const run = async (send: Query): Promise<T> => {
+      const query: Query = (text, values) => {
+        signal.throwIfAborted();
+        return send(text, values).catch((error: unknown) => {
+          throw toDatabaseError(error, text);
+        });
+      };
+      // The server needs a limit too: it does not notice a closed connection while the statement waits for a lock.
+      const settings = Object.entries({ statement_timeout: String(storeTimeoutMs), ...options.settings });
+      const columns = settings.map(([name, value]) => `set_config('${name}', '${value}', true) AS ${name}`);
+      const [row = {}] = await query(
+        `SELECT current_setting('transaction_read_only') AS mode, ${columns.join(', ')}`,
+        [],
+      );
+      if (options.mustBeWritable === true && getCells(row)[0] === 'on') {
+        // Makes the pool drop the connection. A new one may reach the new primary, or a database that is writable again.
+        if (pool === undefined) await query('SELECT pg_terminate_backend(pg_backend_pid()) AS ended', []).catch(ignore);
+        throw new StoreReadOnlyError();
+      }
+      return work(query);
+    };
+    if (pool !== undefined) return runOnPool(pool, signal, run);
+    return withoutQueueing(() => this.sql.transaction((tx) => run((text, values) => this.sql.query(tx, text, values))));
+  }
+}
+
+interface BackgroundOptions {
+  /** Closes the connection, or else stops using it. */
+  readonly signal?: AbortSignal | undefined;
+  readonly mustBeWritable?: boolean;
+  /** Settings of Postgres for this transaction. */
+  readonly settings?: Readonly<Record<string, string>>;
+}
+
+/** Any failure closes the connection, which also rolls the transaction back. */
+async function runOnPool<T>(pool: ConnectionPool, signal: AbortSignal, work: (query: Query) => Promise<T>): Promise<T> {
+  const connection = await pool.connect(signal);
+  const { client } = connection;
+  if (signal.aborted) {
+    connection.release();
+    throw signal.reason;
+  }
+  let isReleased = false;
+  const release = (error?: Error): void => {
+    if (!isReleased) connection.release(error);
+    isReleased = true;
+  };
+  const abort = (): void => release(new Error('the transaction has timed out'));
+  signal.addEventListener('abort', abort);
+  // Without a listener, the process would crash if Postgres closed the connection between two statements.
+  client.on?.('error', ignore);
+  try {
+    await client.query('BEGIN ISOLATION LEVEL READ COMMITTED');
+    const result = await work(async (text, values) => (await client.query(text, [...values])).rows);
+    await client.query('COMMIT');
+    client.removeListener?.('error', ignore);
+    release();
+    return result;
+  } catch (error) {
+    release(new Error('the transaction has failed', { cause: error }));
+    throw error;
+  } finally {
+    signal.removeEventListener('abort', abort);
+  }
+}
+
+function ignore(): void {
+  // The next statement fails, or the connection is already being discarded.
+}

@@ -1,0 +1,96 @@
+import type { SqlRow, StanSql } from './adapters.js';
+
+/** The pool of pg clients below an adapter. */
+export interface ConnectionPool {
+  /** The library's own object. Several adapters may share it. */
+  readonly identity: object;
+  readonly size: number;
+  /** @param signal - ends a connection attempt, where the pool has no time limit for it */
+  connect(signal: AbortSignal): Promise<PooledConnection>;
+}
+
+interface PooledConnection {
+  readonly client: PgClient;
+  /** With an error, the connection is closed, even if a statement is running. */
+  release(error?: Error): void;
+}
+
+interface PgClient {
+  query(text: string, values?: unknown[]): Promise<{ readonly rows: readonly SqlRow[] }>;
+  on?(event: 'error', listener: () => void): unknown;
+  removeListener?(event: 'error', listener: () => void): unknown;
+}
+
+/** Called for each use, because some libraries create their pool late. Returns `undefined` if the pool is not known. */
+export type PoolGetter = () => ConnectionPool | undefined;
+
+/** By the adapter's functions, so that an adapter with a wrapped function is not bypassed. */
+const getters = new WeakMap<object, PoolGetter>();
+
+export function registerPool<Tx>(sql: StanSql<Tx>, getPool: PoolGetter): StanSql<Tx> {
+  // eslint-disable-next-line @typescript-eslint/unbound-method -- they are only keys
+  for (const method of [sql.transaction, sql.query]) getters.set(method, getPool);
+  return sql;
+}
+
+/** Finds the pool of an adapter's functions. */
+export function findPool(...methods: readonly object[]): ConnectionPool | undefined {
+  return methods.every((method) => getters.has(method)) ? getters.get(methods[0] ?? {})?.() : undefined;
+}
+
+/** Returns `undefined` for anything but a `Pool` of pg. */
+export function wrapPgPool(candidate: unknown): ConnectionPool | undefined {
+  const { options, connect } = (candidate ?? {}) as Partial<PgPool>;
+  if (typeof options?.max !== 'number' || typeof connect !== 'function') return undefined;
+  const pool = candidate as PgPool;
+  return {
+    identity: pool,
+    size: options.max,
+    connect: async (signal) => {
+      const newest = pool._clients?.at(-1);
+      const connecting = pool.connect();
+      // By default pg waits forever for a silent server, and the attempt occupies a slot of the pool.
+      const created = pool._clients?.at(-1) === newest ? undefined : pool._clients?.at(-1);
+      const endAttempt = (): void => created?.connection?.stream?.destroy();
+      signal.addEventListener('abort', endAttempt);
+      const client = await connecting.finally(() => signal.removeEventListener('abort', endAttempt));
+      return { client, release: (error) => client.release(error) };
+    },
+  };
+}
+
+interface PgPool {
+  readonly options?: { readonly max?: unknown };
+  readonly connect: () => Promise<PgClient & { release(error?: Error): void }>;
+  /** Private in pg-pool 3. `connect()` appends a new client synchronously. */
+  readonly _clients?: readonly { readonly connection?: { readonly stream?: { destroy(): void } } }[];
+}
+
+/** Returns `undefined` for anything but a `Knex` with a pool of pg clients. */
+export function wrapKnexPool(knex: unknown): ConnectionPool | undefined {
+  const { client, isTransaction } = (knex ?? {}) as { readonly client?: KnexClient; readonly isTransaction?: boolean };
+  if (isTransaction === true || client?.driverName !== 'pg' || typeof client.pool?.max !== 'number') return undefined;
+  return {
+    identity: client.pool,
+    size: client.pool.max,
+    connect: async () => {
+      const connection = await client.acquireConnection();
+      const release = (error?: Error): void => {
+        if (error !== undefined) {
+          // The pool drops a connection with this mark, which Knex itself sets only after the socket has closed.
+          connection.__knex__disposed = error;
+          connection.end?.().catch(() => undefined);
+        }
+        void client.releaseConnection(connection);
+      };
+      return { client: connection, release };
+    },
+  };
+}
+
+interface KnexClient {
+  readonly driverName?: string;
+  readonly pool?: { readonly max?: unknown };
+  acquireConnection(): Promise<PgClient & { end?(): Promise<void>; __knex__disposed?: unknown }>;
+  releaseConnection(connection: unknown): Promise<void>;
+}
