@@ -2,6 +2,8 @@ import type { OnApplicationBootstrap, OnModuleDestroy } from '@nestjs/common';
 import { AsyncResource } from 'node:async_hooks';
 import type { Subscription } from 'rxjs';
 
+import { systemClock } from '../core/clock.js';
+import type { Clock } from '../core/clock.js';
 import { NoTransactionError } from '../core/errors/delivery.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { InvalidHeadersError, PayloadTooLargeError } from '../core/errors/publish.js';
@@ -45,6 +47,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   private isPrepared = false;
   private statusSubscription: Subscription | undefined;
   private stopping: Promise<void> | undefined;
+  private clock = systemClock;
   private clockOffsetMs = 0;
   private hasPublished = false;
 
@@ -163,8 +166,13 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     this.clockOffsetMs += ms;
   }
 
+  /** Makes delayed events fall due by the clock of a test. @internal */
+  followClock(clock: Clock): void {
+    this.clock = clock;
+  }
+
   private now(): number {
-    return Math.round(Date.now() + this.clockOffsetMs + this.databaseClock.skewMs);
+    return Math.round(this.clock.epochMs() + this.clockOffsetMs + this.databaseClock.skewMs);
   }
 
   private assertEnabled(): void {
@@ -205,14 +213,16 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
       };
       if (events.length > 1 && store.addMany !== undefined) await write(() => store.addMany?.(tx, events, queue));
       else for (const event of events) await write(() => store.add(tx, event, queue));
+      for (const { addedAtMs } of events) this.clock.stopAt?.(addedAtMs);
       return encoded;
     });
   }
 
   private toNewEvent({ subject, id, key, headerText, payload, atMs, hasDate, ttlMs }: EncodedEvent): NewOutboxEvent {
     const now = this.now();
+    const advancedMs = this.clock === systemClock ? 0 : this.clock.epochMs() - Date.now();
     // A delay was added to this process's clock, whereas a date is the same on every clock.
-    const shiftMs = this.clockOffsetMs + (hasDate ? 0 : this.databaseClock.skewMs);
+    const shiftMs = advancedMs + this.clockOffsetMs + (hasDate ? 0 : this.databaseClock.skewMs);
     const dueAtMs = atMs === undefined ? undefined : Math.round(atMs + shiftMs);
     return {
       subject,

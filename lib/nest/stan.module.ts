@@ -15,7 +15,7 @@ import { ServerStan } from './server-stan.js';
 import { StanOutbox } from './stan-outbox.js';
 import { StanHealthIndicator } from './health/stan-health.indicator.js';
 import { resolveSettings } from './module/service-options.js';
-import { createServiceProviders, settingsToken } from './module/service-providers.js';
+import { createClient, createServiceProviders, settingsToken } from './module/service-providers.js';
 import type { ServiceSettings, StanServiceOptions } from './module/service-options.js';
 
 const extras: StanModuleExtras = { name: undefined, isGlobal: false, contract: undefined };
@@ -172,7 +172,7 @@ function clientProvider(token: InjectionToken, contract: StanPublishContract | u
     provide: token,
     inject: [host.MODULE_OPTIONS_TOKEN],
     useFactory: (options: StanClientOptions) =>
-      new ClientStan(withContract(options, contract, 'StanModule.registerAsync')),
+      createClient(withContract(options, contract, 'StanModule.registerAsync')),
   };
 }
 

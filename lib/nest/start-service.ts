@@ -8,6 +8,7 @@ import { errorText } from '../core/errors/describe.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { Expect, isObject, readOptionGroup } from '../core/options/rules.js';
 import { ServiceDiagnostics } from './diagnostics/service-diagnostics.js';
+import { testEnvironment } from './module/test-environment.js';
 import { SseConnections } from './shutdown/sse-connections.js';
 
 /**
@@ -89,6 +90,7 @@ async function startUnlessSignaled(
 async function start(app: INestApplication, service: ServiceDiagnostics, options: StartServiceOptions): Promise<void> {
   const { server, missing, log } = service;
   const { port, hostname } = options;
+  testEnvironment.getStore()?.onClosable?.(app);
   closeSseAtShutdown(app, service);
   // It is already attached if an earlier start has failed.
   if (!server.isAttached()) app.connectMicroservice({ strategy: server }, { inheritAppConfig: true });

@@ -1,13 +1,16 @@
+import type { TimerPurpose } from '../broker/clock/clock.js';
+import type { VirtualClock } from '../broker/clock/virtual-clock.js';
 import { systemClock } from '../core/clock.js';
 import type { Clock, ClockTimer } from '../core/clock.js';
-import type { Clock as BrokerClock, TimerPurpose } from '../broker/clock/clock.js';
 
 /**
  * The clock of an app under test: real time plus `advance()`. A short retry delay elapses by itself, and a long one
  * when the broker's clock is advanced.
+ * @param onStop - called when the clock reaches a date that was passed to `stopAt()`
  */
-export function createAppClock(broker: BrokerClock): Clock {
-  const startedMs = broker.nowMs();
+export function createAppClock(broker: VirtualClock, onStop: () => void): Clock {
+  const epochMs = (): number => systemClock.epochMs() + broker.advancedMs;
+  const stops = new Set<number>();
   const start = (ms: number, callback: () => void, purpose: TimerPurpose): ClockTimer => {
     const fire = (): void => {
       cancel();
@@ -22,14 +25,23 @@ export function createAppClock(broker: BrokerClock): Clock {
     return { ref: () => real.ref(), unref: () => real.unref(), cancel };
   };
   return {
-    nowMs: () => systemClock.nowMs() + broker.nowMs() - startedMs,
-    epochMs: () => systemClock.epochMs() + broker.nowMs() - startedMs,
+    nowMs: () => systemClock.nowMs() + broker.advancedMs,
+    epochMs,
     realTime: systemClock,
     after: (ms, callback) => {
       const timer = start(ms, callback, 'event');
       return () => timer.cancel();
     },
-    // Drivers use these timers for liveness checks.
-    startTimer: (ms, callback) => start(ms, callback, 'lookForLife'),
+    startTimer: (ms, callback) => start(ms, callback, 'poll'),
+    stopAt: (dateMs) => {
+      const delayMs = Math.max(0, Math.ceil(dateMs - epochMs()));
+      const dueMs = broker.nowMs() + delayMs;
+      if (stops.has(dueMs)) return;
+      stops.add(dueMs);
+      broker.after(delayMs, () => {
+        stops.delete(dueMs);
+        onStop();
+      });
+    },
   };
 }

@@ -14,10 +14,12 @@ export class FactLog {
   private readonly entries: TimelineEntry[] = [];
   private readonly watchers = new Set<() => void>();
   private readonly startedAt = performance.now();
-  /** How far the broker's clock has been advanced. */
+  /** The sum of the calls to `advance()`, including the current one. */
   clockMs = 0;
 
-  add(fact: Omit<HarnessFact, 'atMs' | 'clockMs'>): void {
+  constructor(private readonly clock: { readonly advancedMs: number }) {}
+
+  add(fact: Omit<HarnessFact, keyof FactTimes>): void {
     const complete = { ...fact, ...this.now() };
     this.facts.push(complete);
     this.entries.push({ ...this.now(), text: describeFact(complete) });
@@ -78,10 +80,12 @@ export class FactLog {
     return new FactMissingError(`${text} (${others})`, timeoutMs, this.timeline);
   }
 
-  private now(): { atMs: number; clockMs: number } {
-    return { atMs: performance.now() - this.startedAt, clockMs: this.clockMs };
+  private now(): FactTimes {
+    return { atMs: performance.now() - this.startedAt, clockMs: this.clockMs, virtualMs: this.clock.advancedMs };
   }
 }
+
+type FactTimes = Pick<HarnessFact, 'atMs' | 'clockMs' | 'virtualMs'>;
 
 /** An expectation with its defaults applied. */
 export interface Expectation {

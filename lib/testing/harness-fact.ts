@@ -34,8 +34,10 @@ export interface HarnessFact<T = unknown> {
   readonly error: unknown;
   /** Real milliseconds since the harness started. */
   readonly atMs: number;
-  /** How far the broker's clock had been advanced by then, in milliseconds. */
+  /** The sum of the calls to `advance()` by then, including all of the current one, in milliseconds. */
   readonly clockMs: number;
+  /** How far the broker's clock had moved at that moment, in milliseconds. */
+  readonly virtualMs: number;
 }
 
 /**

@@ -84,6 +84,12 @@ export interface StanTestHarnessOptions {
   readonly logger?: LoggerService | false;
 }
 
+/**
+ * The options of `StanTestHarness.addApp()`. Set one of `module`, `moduleFor` and `app`.
+ * @publicApi
+ */
+export type HarnessAppOptions = Omit<StanTestHarnessOptions, 'broker' | 'timeoutMs'>;
+
 /** The default options of the harness. @publicApi */
 export const harnessDefaults = {
   timeoutMs: 5_000,

@@ -4,6 +4,7 @@ export { harnessDefaults } from './harness-options.js';
 export type {
   CompiledTestingModule,
   HarnessApp,
+  HarnessAppOptions,
   HarnessConnection,
   HarnessModule,
   StanTestHarnessOptions,

@@ -2,21 +2,21 @@ import type { InjectionToken } from '@nestjs/common';
 import type { Duration } from '../broker/index.js';
 import { StanBroker } from '../broker/index.js';
 import { durationToMs } from '../broker/clock/virtual-clock.js';
-import { isDoneWithin } from '../core/clock.js';
 import { encodePauses } from '../core/delivery/pauses.js';
+import { InvalidOptionError } from '../core/errors/options.js';
 import type { StanDriverChoice } from '../core/options/connection.js';
 import type { PublishReceipt } from '../core/options/publish.js';
 import { createDecoder } from '../core/payload/codec.js';
 import type { StanEmitOptions } from '../core/payload/headers.js';
 import { assertObjectIfSet } from '../core/options/rules.js';
 import { ClientStan } from '../nest/client-stan.js';
+import type { EventContract } from '../nest/event-contract.js';
 import type { StanContext } from '../nest/stan-context.js';
 import type { ServerStan } from '../nest/server-stan.js';
-import type { StanOutbox } from '../nest/stan-outbox.js';
-import { createAppClock } from './app-clock.js';
 import { FactLog } from './fact-log.js';
+import { HarnessClock } from './harness-clock.js';
 import type { FactKind, FactPredicate, HarnessFact } from './harness-fact.js';
-import type { HarnessApp, StanTestHarnessOptions, WaitForFactOptions } from './harness-options.js';
+import type { HarnessApp, HarnessAppOptions, StanTestHarnessOptions, WaitForFactOptions } from './harness-options.js';
 import { harnessDefaults } from './harness-options.js';
 import { observeBroker } from './observe-broker.js';
 import { observeRejectedPublishes } from './observe-rejected-publishes.js';
@@ -37,46 +37,40 @@ export class StanTestHarness {
   private readonly emitters = new Map<StanDriverChoice | undefined, ClientStan>();
   /** The app's server. `emit()` uses its driver, so that the app's declared streams apply. */
   private server: ServerStan | undefined;
-  private readonly outboxes: StanOutbox[] = [];
-  private startedApp: HarnessApp | undefined;
+  private readonly apps: HarnessApp[] = [];
+  private appCount = 0;
+  private readonly clock: HarnessClock;
+  private readonly log: FactLog;
   private stopObserving: (() => void) | undefined;
   private closing: Promise<void> | undefined;
 
   private constructor(
     /** The embedded broker, for its faults, clock and monitoring endpoints. */
     readonly broker: StanBroker,
-    private readonly log: FactLog,
     private readonly timeoutMs: number,
     /** The default driver on a JetStream broker. */
     private readonly driver: StanDriverChoice | undefined,
-  ) {}
+  ) {
+    this.clock = new HarnessClock(broker, timeoutMs);
+    this.log = new FactLog(this.clock);
+  }
 
   /**
    * Starts a broker on a free port, then the app, and resolves once the app is listening. If it rejects, everything is
    * closed.
    */
   static async start(options: StanTestHarnessOptions): Promise<StanTestHarness> {
-    const log = new FactLog();
     const wanted = options.broker === 'jetstream' ? { jetstream: true } : options.broker;
     assertObjectIfSet(wanted, 'StanTestHarness', 'broker');
     assertObjectIfSet(options.server, 'StanTestHarness', 'server');
-    const broker = await StanBroker.start({ port: 0, clock: 'virtual', ...wanted });
     const driver = wanted?.jetstream === true ? (options.server?.driver ?? (await chooseJetStream())) : undefined;
-    const harness = new StanTestHarness(broker, log, options.timeoutMs ?? harnessDefaults.timeoutMs, driver);
     const decoder = createDecoder(options.server?.deserializer);
-    observeBroker(broker, log, (subject, data) => decoder.decode(subject, data));
-    harness.stopObserving = observeRejectedPublishes(broker, log);
+    const broker = await StanBroker.start({ port: 0, clock: 'virtual', ...wanted });
+    const harness = new StanTestHarness(broker, options.timeoutMs ?? harnessDefaults.timeoutMs, driver);
+    observeBroker(broker, harness.log, (subject, data) => decoder.decode(subject, data));
+    harness.stopObserving = observeRejectedPublishes(broker, harness.log);
     try {
-      const connection = { broker, url: broker.url, clusterId: broker.clusterId };
-      harness.startedApp = await startApp(options, connection, {
-        driver,
-        onServer: (server) => harness.watch(server, wanted?.clock !== 'real'),
-        onOutbox: (outbox) => {
-          if (outbox.isEnabled) harness.outboxes.push(outbox);
-        },
-        onDriverReplaced: () => log.remark(driverReplaced),
-        openControl: (subject) => harness.openControl(subject),
-      });
+      await harness.addApp(options);
     } catch (error) {
       await harness.close();
       throw error;
@@ -84,10 +78,32 @@ export class StanTestHarness {
     return harness;
   }
 
-  /** The app under test. */
+  /**
+   * Starts another service, or another instance of one, on the same broker and clock. Facts cover all apps, and `close()`
+   * closes them all. If it rejects, the new app is closed.
+   */
+  async addApp(options: HarnessAppOptions): Promise<HarnessApp> {
+    assertObjectIfSet(options.server, 'StanTestHarness', 'server');
+    const { broker, driver } = this;
+    this.appCount += 1;
+    const connection = { broker, url: broker.url, clusterId: broker.clusterId };
+    const app = await startApp(options, connection, {
+      clientId: this.appCount === 1 ? 'app' : `app-${this.appCount}`,
+      driver,
+      onServer: (server) => this.watch(server),
+      onOutbox: (outbox) => this.clock.addOutbox(outbox),
+      onDriverReplaced: () => this.log.remark(driverReplaced),
+      openControl: (subject) => this.openControl(subject),
+    });
+    this.apps.push(app);
+    return app;
+  }
+
+  /** The app that `start()` has started. */
   get app(): HarnessApp {
-    if (this.startedApp === undefined) throw new Error('the app of this harness has not been started');
-    return this.startedApp;
+    const [app] = this.apps;
+    if (app === undefined) throw new Error('the app of this harness has not been started');
+    return app;
   }
 
   /**
@@ -101,9 +117,28 @@ export class StanTestHarness {
     return this.app.get<T>(token, { strict: false });
   }
 
-  /** Emits an event as another service would, with id, key and headers if given; resolves once the broker has stored it. */
-  emit(subject: string, data: unknown, options?: StanEmitOptions): Promise<PublishReceipt> {
-    return this.getEmitter(this.server?.chosenDriver ?? this.driver).emitAsync(subject, data, options);
+  /** Emits the newest version of an event, validated and marked as a publisher with this contract would do it. */
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any -- the constraint of EventContract
+  emit<Events extends Record<string, any>, Subject extends keyof Events & string>(
+    subject: Subject,
+    data: NoInfer<Events[Subject]>,
+    // eslint-disable-next-line @typescript-eslint/no-explicit-any -- only the emitted payloads matter
+    options: StanEmitOptions & { readonly contract: EventContract<Events, any> },
+  ): Promise<PublishReceipt>;
+  /**
+   * Emits an event as another service would, with id, key and headers if given; resolves once the broker has stored it.
+   * The data is sent as it is, so a handler with a versioned contract reads it as version 1 unless it has the version field.
+   */
+  emit(subject: string, data: unknown, options?: StanEmitOptions): Promise<PublishReceipt>;
+  async emit(subject: string, data: unknown, options?: HarnessEmitOptions): Promise<PublishReceipt> {
+    const emitter = this.getEmitter(this.server?.chosenDriver ?? this.driver);
+    if (options?.contract === undefined) return emitter.emitAsync(subject, data, options);
+    const { contract, ...others } = options;
+    if (typeof contract.toWire !== 'function')
+      throw new InvalidOptionError('contract', 'the result of defineEvents()', contract, {
+        owner: 'StanTestHarness.emit()',
+      });
+    return emitter.emitAsync(subject, await contract.toWire(subject, data), others);
   }
 
   /** Waits until the broker has stored a matching event. */
@@ -115,7 +150,7 @@ export class StanTestHarness {
     return this.fact('emitted', subject, predicate, options);
   }
 
-  /** Waits until a handler of the app has succeeded on a matching event. */
+  /** Waits until a handler of the app has succeeded on a matching event, and its transaction has committed. */
   handled<T = unknown>(
     subject: string,
     predicate?: FactPredicate<T>,
@@ -166,27 +201,20 @@ export class StanTestHarness {
   }
 
   /**
-   * Advances the clock of the broker and the outbox: redeliveries, expiries, heartbeat timeouts and delayed events that are
-   * due take place. Resolves once the broker, its connections and the outbox are idle; handlers may still be running.
+   * Advances the clock: redeliveries, retries, expiries, heartbeat timeouts and delayed events take place in time order.
+   * At each due time it waits up to a second for the handlers that have started. Idle time is skipped.
    * @throws BrokerOptionError (STAN_INVALID_OPTION) if the broker was given a real clock
    */
   async advance(duration: Duration): Promise<void> {
     const ms = durationToMs(duration);
-    await this.flushOutboxes();
     this.log.remark(`the clock is advanced by ${typeof duration === 'number' ? `${duration} ms` : duration}`);
     this.log.clockMs += ms;
-    await this.broker.advance(duration);
-    for (const outbox of this.outboxes) outbox.advanceClock(ms);
-    if (this.outboxes.length > 0) await this.settle();
+    await this.clock.advance(ms);
   }
 
   /** Resolves once the broker and its connections are idle, and the outbox has published every event that it can. */
-  async settle(): Promise<void> {
-    // A handler of a published event may add the next one. The limit ends an endless chain.
-    for (let pass = 0; pass < maxSettlePasses; pass += 1) {
-      await this.broker.settle();
-      if (!(await this.flushOutboxes())) return;
-    }
+  settle(): Promise<void> {
+    return this.clock.settle();
   }
 
   /** Everything that has happened, one line per entry, for debugging a failing test. */
@@ -194,7 +222,7 @@ export class StanTestHarness {
     return this.log.timeline;
   }
 
-  /** Closes the app, then the broker. Idempotent. */
+  /** Closes the apps, then the broker. Idempotent. */
   close(): Promise<void> {
     this.closing ??= this.closeAll();
     return this.closing;
@@ -212,13 +240,6 @@ export class StanTestHarness {
     return found as HarnessFact<T>;
   }
 
-  /** Resolves with true if a relay has published since the last call, unless it timed out waiting for acks. */
-  private async flushOutboxes(): Promise<boolean> {
-    if (this.outboxes.length === 0) return false;
-    const flushed = Promise.all(this.outboxes.map((outbox) => outbox.flush()));
-    return (await isDoneWithin(this.timeoutMs, flushed)) && (await flushed).includes(true);
-  }
-
   /** A service that finds its control channel empty waits a second for stored pauses at start. */
   private async openControl(subject: string): Promise<void> {
     await this.getEmitter(this.driver).emitAsync(subject, JSON.parse(encodePauses([]).toString()));
@@ -232,10 +253,10 @@ export class StanTestHarness {
     return emitter;
   }
 
-  private watch(server: ServerStan, hasVirtualClock: boolean): void {
-    this.server = server;
+  private watch(server: ServerStan): void {
+    if (this.apps.length === 0) this.server = server;
     watchHandlers(server, this.watcher());
-    if (hasVirtualClock) server.followClock(createAppClock(this.broker.clock));
+    this.clock.addServer(server);
   }
 
   private watcher(): HandlerWatcher {
@@ -265,20 +286,18 @@ export class StanTestHarness {
   }
 
   private async closeAll(): Promise<void> {
-    try {
-      await this.startedApp?.close();
-    } finally {
-      await Promise.all([...this.emitters.values()].map((emitter) => emitter.close()));
-      this.stopObserving?.();
-      await this.broker.close();
-    }
+    const closed = await Promise.allSettled(this.apps.map(async (app) => app.close()));
+    await Promise.all([...this.emitters.values()].map((emitter) => emitter.close()));
+    this.stopObserving?.();
+    await this.broker.close();
+    for (const result of closed) if (result.status === 'rejected') throw result.reason;
   }
 }
 
+type HarnessEmitOptions = StanEmitOptions & { readonly contract?: Pick<EventContract<never, never>, 'toWire'> };
+
 const driverReplaced =
   "the app chooses JetStream, but runs on STAN here; to test it on JetStream, pass broker: 'jetstream'";
-
-const maxSettlePasses = 100;
 
 /** Imported lazily, because the JetStream client is an optional peer dependency. */
 async function chooseJetStream(): Promise<StanDriverChoice> {

@@ -8,24 +8,30 @@ import type { StanOutbox } from '../nest/stan-outbox.js';
 import type {
   CompiledTestingModule,
   HarnessApp,
+  HarnessAppOptions,
   HarnessConnection,
   HarnessModule,
-  StanTestHarnessOptions,
   TestingModuleSource,
 } from './harness-options.js';
 import { harnessDefaults } from './harness-options.js';
 
 /**
  * Starts the app and resolves once it is listening. `StanModule.forRoot()` connects to the harness's broker regardless
- * of its options and the environment, so a test cannot reach another server.
+ * of its options and the environment, so a test cannot reach another server. If it rejects, the app is closed.
  */
 export async function startApp(
-  options: StanTestHarnessOptions,
+  options: HarnessAppOptions,
   connection: HarnessConnection,
   harness: HarnessParts,
 ): Promise<HarnessApp> {
   const { clusterId, url, broker } = connection;
-  const { driver, onServer } = harness;
+  const { driver } = harness;
+  const closables: Closable[] = [];
+  const onClosable = (closable: Closable): void => void closables.push(closable);
+  const onServer = (server: ServerStan): void => {
+    onClosable(server);
+    harness.onServer(server);
+  };
   let own: ServerStan | undefined;
   const surroundings: TestEnvironment = {
     variables: {
@@ -37,17 +43,35 @@ export async function startApp(
     keepsDriver: driver !== undefined,
     onControl: harness.openControl,
     onDriverReplaced: harness.onDriverReplaced,
-    onOutbox: (outbox) => harness.onOutbox(outbox as StanOutbox),
+    onClosable,
+    onOutbox: (created) => {
+      const outbox = created as StanOutbox;
+      onClosable({ close: () => outbox.onModuleDestroy() });
+      harness.onOutbox(outbox);
+    },
     onServer: (server) => {
       own = server as ServerStan;
       onServer(own);
     },
   };
-  return testEnvironment.run(surroundings, () => startWithin(options, connection, harness, () => own));
+  try {
+    return await testEnvironment.run(surroundings, () =>
+      startWithin(options, connection, { ...harness, onServer }, () => own),
+    );
+  } catch (error) {
+    // Closing the app is not enough: Nest may have returned none, and a hook that throws ends its shutdown early.
+    // The error of the start is the one that explains the failure.
+    for (const closable of closables.reverse()) await closable.close().catch(() => undefined);
+    throw error;
+  }
 }
+
+type Closable = Pick<HarnessApp, 'close'>;
 
 /** The harness's settings and callbacks for an app under test. */
 export interface HarnessParts {
+  /** The default client id of an app without `StanModule.forRoot()`. */
+  readonly clientId: string;
   /** The default driver on a JetStream broker. `undefined` forces the STAN driver, whatever the app chooses. */
   readonly driver: StanDriverChoice | undefined;
   /** Called with each `ServerStan` of the app before it listens. */
@@ -61,16 +85,16 @@ export interface HarnessParts {
 }
 
 async function startWithin(
-  options: StanTestHarnessOptions,
+  options: HarnessAppOptions,
   connection: HarnessConnection,
-  { driver, onServer, onDriverReplaced }: HarnessParts,
+  { clientId, driver, onServer, onDriverReplaced }: HarnessParts,
   getModuleServer: () => ServerStan | undefined,
 ): Promise<HarnessApp> {
   const { clusterId, url } = connection;
   // A STAN broker runs the same handlers, whichever driver the app uses in production.
   const chosen = driver === undefined ? undefined : (options.server?.driver ?? driver);
   if (driver === undefined && options.server?.driver !== undefined) onDriverReplaced();
-  const strategy = new ServerStan({ clusterId, servers: url, clientId: 'app', ...options.server, driver: chosen });
+  const strategy = new ServerStan({ clusterId, servers: url, clientId, ...options.server, driver: chosen });
   onServer(strategy);
   if (options.app !== undefined) return options.app({ ...connection, strategy });
   const source = options.module ?? (await options.moduleFor?.(connection));
@@ -83,6 +107,7 @@ async function startWithin(
       return getModuleServer() ?? strategy;
     },
   });
+  testEnvironment.getStore()?.onClosable?.(app);
   await app.listen();
   return app;
 }

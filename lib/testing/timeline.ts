@@ -7,7 +7,7 @@ const dataLength = 120;
 /** A line of the timeline: a fact, or a remark such as `clock advanced by 31s`. */
 export interface TimelineEntry {
   readonly atMs: number;
-  readonly clockMs: number;
+  readonly virtualMs: number;
   readonly text: string;
 }
 
@@ -33,10 +33,10 @@ export function describeFact(fact: HarnessFact): string {
 /** One line per entry: real time, virtual time if the clock was advanced, and what happened. */
 export function renderTimeline(entries: readonly TimelineEntry[]): string {
   if (entries.length === 0) return '  nothing';
-  const isAdvanced = entries.some(({ clockMs }) => clockMs > 0);
+  const isAdvanced = entries.some(({ virtualMs }) => virtualMs > 0);
   return entries
-    .map(({ atMs, clockMs, text }) => {
-      const clock = isAdvanced ? `${String(clockMs / 1_000).padStart(8)} s` : '';
+    .map(({ atMs, virtualMs, text }) => {
+      const clock = isAdvanced ? `${String(virtualMs / 1_000).padStart(8)} s` : '';
       return `  ${atMs.toFixed(0).padStart(6)} ms${clock}  ${text}`;
     })
     .join('\n');

@@ -1,4 +1,5 @@
 import type { MessageHandler } from '@nestjs/microservices';
+import type { Delivery } from '../core/delivery/delivery.js';
 import { untilComplete } from '../nest/handlers/until-complete.js';
 import { isStanContext } from '../nest/stan-context.js';
 import type { StanContext } from '../nest/stan-context.js';
@@ -16,39 +17,73 @@ export interface HandlerWatcher {
 
 /** Reports every handler run of a server. Call it before the app listens, when Nest registers the handlers. */
 export function watchHandlers(server: ServerStan, watcher: HandlerWatcher): void {
-  const begun = new Set<string>();
-  const toKey = (subject: string, sequence: number): string => `${subject} ${sequence}`;
+  const runs = new HandlerRuns(watcher);
   const addHandler = server.addHandler.bind(server);
-  const onBegin = (context: StanContext): void => void begun.add(toKey(context.getSubject(), context.getSequence()));
   server.addHandler = (pattern, callback, isEventHandler, extras) =>
-    addHandler(pattern, watched(callback, watcher, onBegin), isEventHandler, extras);
-  server.on('handlerError', ({ subject, sequence, error }) => {
-    if (!begun.has(toKey(subject, sequence))) watcher.rejected(subject, sequence, error);
-  });
+    addHandler(pattern, runs.watch(callback), isEventHandler, extras);
+  server.on('handled', (event) => runs.reportCommitted(toKey(event)));
+  server.on('handlerError', ({ subject, sequence, error }) => runs.reportError(subject, sequence, error));
   server.on('deliverySkipped', ({ subject, sequence, reason }) => {
     if (reason === 'stale' || reason === 'duplicate') watcher.skipped(subject, sequence, reason);
   });
   server.on('parked', ({ subject, sequence }) => watcher.skipped(subject, sequence, 'parked, since it came early'));
 }
 
-function watched(
-  callback: MessageHandler,
-  watcher: HandlerWatcher,
-  onBegin: (context: StanContext) => void,
-): MessageHandler {
-  const run = async (data: unknown, context: unknown): Promise<unknown> => {
-    if (!isStanContext(context)) return callback(data, context);
-    onBegin(context);
-    try {
-      // Streams and generators are consumed here, so the server receives no result.
-      await untilComplete(await callback(data, context));
-    } catch (error) {
-      watcher.failed(data, context, error);
-      throw error;
+/** A run within a transaction of the event store is reported when that transaction has ended, any other run at once. */
+class HandlerRuns {
+  private readonly begun = new Set<string>();
+  /** Events whose latest run has thrown, which was reported already. */
+  private readonly thrown = new Set<string>();
+  private readonly uncommitted = new Map<Delivery, { key: string; data: unknown; context: StanContext }>();
+
+  constructor(private readonly watcher: HandlerWatcher) {}
+
+  watch(callback: MessageHandler): MessageHandler {
+    const run = async (data: unknown, context: unknown): Promise<unknown> => {
+      if (!isStanContext(context)) return callback(data, context);
+      const key = toKey({ subject: context.getSubject(), sequence: context.getSequence() });
+      const [delivery, transaction] = context.getArgs() as unknown as [Delivery, unknown];
+      this.begun.add(key);
+      this.thrown.delete(key);
+      // A transaction is repeated after a conflict.
+      this.uncommitted.delete(delivery);
+      try {
+        // Streams and generators are consumed here, so the server receives no result.
+        await untilComplete(await callback(data, context));
+      } catch (error) {
+        this.thrown.add(key);
+        this.watcher.failed(data, context, error);
+        throw error;
+      }
+      if (transaction === undefined) this.watcher.handled(data, context);
+      else this.uncommitted.set(delivery, { key, data, context });
+      return undefined;
+    };
+    // Nest stores a handler's metadata on the function itself.
+    return Object.assign(run, callback) as MessageHandler;
+  }
+
+  /** The event may have several handlers. Those whose transaction has committed have acked it. */
+  reportCommitted(key: string): void {
+    for (const [delivery, run] of this.uncommitted) {
+      if (run.key !== key || !delivery.isSettled()) continue;
+      this.uncommitted.delete(delivery);
+      this.watcher.handled(run.data, run.context);
     }
-    watcher.handled(data, context);
-    return undefined;
-  };
-  // Nest stores a handler's metadata on the function itself.
-  return Object.assign(run, callback) as MessageHandler;
+  }
+
+  /** Reports a failure before the handler ran, or of its commit. */
+  reportError(subject: string, sequence: number, error: unknown): void {
+    const key = toKey({ subject, sequence });
+    if (!this.begun.has(key)) this.watcher.rejected(subject, sequence, error);
+    if (this.thrown.delete(key)) return;
+    const [delivery, run] = [...this.uncommitted].find(([, candidate]) => candidate.key === key) ?? [];
+    if (delivery === undefined || run === undefined) return;
+    this.uncommitted.delete(delivery);
+    this.watcher.failed(run.data, run.context, error);
+  }
+}
+
+function toKey({ subject, sequence }: { readonly subject: string; readonly sequence: number }): string {
+  return `${subject} ${sequence}`;
 }

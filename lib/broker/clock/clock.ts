@@ -7,10 +7,14 @@ export interface ClockTimer {
 }
 
 /**
- * A virtual clock that advances by a day does not stop for every heartbeat. `signOfLife` timers (heartbeats) fire when
- * it stops for an `event` or reaches its target, and `lookForLife` timers (inactivity checks) fire after them.
+ * Decides whether a virtual clock stops for a timer. If it does not, the timer fires late, at the next stop. At a stop,
+ * heartbeats fire first, then events and polls, then liveness checks, and clients can reply after each group.
+ * - `event`: the clock always stops.
+ * - `heartbeat`, `poll`: the clock never stops.
+ * - `liveness`: the next check of a client that has just responded. The clock stops, unless the timer was started during
+ *   the current advance and that advance is long.
  */
-export type TimerPurpose = 'event' | 'signOfLife' | 'lookForLife';
+export type TimerPurpose = 'event' | 'heartbeat' | 'poll' | 'liveness';
 
 /** The broker's only source of time. Nothing in the broker reads another clock, so a virtual one moves all of it. */
 export interface Clock {

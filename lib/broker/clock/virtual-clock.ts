@@ -3,6 +3,9 @@ import { BrokerOptionError } from '../base/errors.js';
 import { attempt } from './clock.js';
 import type { Clock, ClockTimer, TimerPurpose } from './clock.js';
 
+/** An advance up to this long stops for every liveness check, so that a test can count heartbeats. */
+const maxExactAdvanceMs = 15 * 60_000;
+
 /**
  * A clock that only moves when it is advanced. Timers fire in order of due time, then of creation, and each callback
  * sees its own due time.
@@ -12,7 +15,8 @@ export class VirtualClock implements Clock {
   private sorted = true;
   private started = 0;
   private paused = false;
-  private currentMs = Date.now();
+  private readonly originMs = Date.now();
+  private currentMs = this.originMs;
   /** Two messages of one virtual moment still get distinct, rising timestamps. */
   private ticksNs = 0n;
 
@@ -21,6 +25,11 @@ export class VirtualClock implements Clock {
 
   nowMs(): number {
     return this.currentMs;
+  }
+
+  /** The sum of all advances so far. */
+  get advancedMs(): number {
+    return this.currentMs - this.originMs;
   }
 
   nowNs(): bigint {
@@ -60,18 +69,21 @@ export class VirtualClock implements Clock {
   async advance(durationMs: number, settle: () => Promise<void>): Promise<void> {
     const targetMs = this.currentMs + durationMs;
     await settle();
+    const skipFrom = durationMs > maxExactAdvanceMs ? this.started : Infinity;
+    const isStop = ({ purpose, order }: VirtualTimer): boolean =>
+      purpose === 'event' || (purpose === 'liveness' && order < skipFrom);
     do {
-      this.moveTo(Math.min(this.nextDueMs(), targetMs));
-      if (this.fireDue(({ purpose }) => purpose === 'signOfLife')) await settle();
-      if (this.fireDue(() => true)) await settle();
-    } while (this.nextDueMs() <= targetMs);
-    this.moveTo(targetMs);
+      this.moveTo(Math.min(this.nextDueMs(isStop), targetMs));
+      if (this.fireDue(({ purpose }) => purpose === 'heartbeat')) await settle();
+      if (this.fireDue(({ purpose }) => purpose !== 'liveness')) await settle();
+      if (this.fireDue(({ purpose }) => purpose === 'liveness')) await settle();
+    } while (this.currentMs < targetMs || this.nextDueMs(isStop) <= targetMs);
   }
 
-  private nextDueMs(): number {
+  private nextDueMs(isStop: (timer: VirtualTimer) => boolean): number {
     if (this.paused) return Infinity;
     this.sort();
-    return this.timers.find(({ purpose }) => purpose === 'event')?.dueMs ?? Infinity;
+    return this.timers.find(isStop)?.dueMs ?? Infinity;
   }
 
   private moveTo(timeMs: number): void {
@@ -110,12 +122,12 @@ interface VirtualTimer {
 }
 
 /**
- * A span of time: milliseconds, or a number with a unit such as `'250ms'`, `'31s'`, `'5m'`, `'2h'`.
+ * A span of time: milliseconds, or a number with a unit such as `'250ms'`, `'31s'`, `'5m'`, `'2h'`, `'14d'`.
  * @publicApi
  */
-export type Duration = number | `${number}${'ms' | 's' | 'm' | 'h'}`;
+export type Duration = number | `${number}${'ms' | 's' | 'm' | 'h' | 'd'}`;
 
-const unitMs: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 };
+const unitMs: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 
 /**
  * The milliseconds of a {@link Duration}.
@@ -126,10 +138,14 @@ export function durationToMs(duration: Duration): number {
     if (Number.isFinite(duration) && duration >= 0) return duration;
     throw new BrokerOptionError('duration', duration, 'a finite number of milliseconds, 0 or more');
   }
-  const [, amount, unit] = /^(\d+(?:\.\d+)?)(ms|s|m|h)$/.exec(duration) ?? [];
+  const [, amount, unit] = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)$/.exec(duration) ?? [];
   const factor = unit === undefined ? undefined : unitMs[unit];
   if (amount === undefined || factor === undefined) {
-    throw new BrokerOptionError('duration', duration, "milliseconds or a string such as '250ms', '31s', '5m', '2h'");
+    throw new BrokerOptionError(
+      'duration',
+      duration,
+      "milliseconds or a string such as '250ms', '31s', '5m', '2h', '14d'",
+    );
   }
   return Number(amount) * factor;
 }

@@ -85,10 +85,10 @@ export class Consumer implements PullRequestHost {
       this.nextSequence,
     );
     this.requests = new PullRequests(this);
-    this.requestTimer = new DueTimer(clock, () => this.deliver(), 'signOfLife');
+    this.requestTimer = new DueTimer(clock, () => this.deliver(), 'heartbeat');
     this.pauseTimer = new DueTimer(clock, () => this.announcePause());
-    this.pinTimer = new DueTimer(clock, () => this.unpin());
-    this.inactivityTimer = new DueTimer(clock, () => this.checkInactivity(), 'lookForLife');
+    this.pinTimer = new DueTimer(clock, () => this.unpin(), 'liveness');
+    this.inactivityTimer = new DueTimer(clock, () => this.checkInactivity(), 'poll');
     this.countUnread();
     this.resume();
   }

@@ -1,4 +1,4 @@
-import type { Clock, ClockTimer } from '../clock/clock.js';
+import type { Clock, ClockTimer, TimerPurpose } from '../clock/clock.js';
 
 /**
  * Finds dead connections that TCP has not noticed: pings a connection that was silent for an interval, and reports it as
@@ -8,6 +8,7 @@ export class PingMonitor {
   private timer: ClockTimer | undefined;
   private pingsOut = 0;
   private lastActiveMs = 0;
+  private checkAtMs = 0;
 
   constructor(
     private readonly settings: {
@@ -43,13 +44,24 @@ export class PingMonitor {
   }
 
   sawPong(): void {
+    if (this.pingsOut === 0) return;
     this.pingsOut = 0;
+    this.setTimer('liveness');
   }
 
   private arm(): void {
+    this.checkAtMs = this.settings.clock.nowMs() + this.settings.pingIntervalMs;
+    this.setTimer('event');
+  }
+
+  private setTimer(purposeOnStan: TimerPurpose): void {
+    const { clock, jetstream, pingIntervalMs } = this.settings;
     // One advance of a virtual clock must detect a dead STAN client; JetStream does not track clients.
-    const purpose = this.settings.jetstream ? 'signOfLife' : 'event';
-    this.timer = this.settings.clock.after(this.settings.pingIntervalMs, () => this.check(), purpose);
+    const purpose = jetstream ? 'heartbeat' : purposeOnStan;
+    // The wall clock may have been set back.
+    const delayMs = Math.min(this.checkAtMs - clock.nowMs(), pingIntervalMs);
+    this.timer?.cancel();
+    this.timer = clock.after(delayMs, () => this.check(), purpose);
   }
 
   private check(): void {

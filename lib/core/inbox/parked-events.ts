@@ -99,6 +99,14 @@ export class ParkedEvents {
     this.advance(parked, isStillParked);
   }
 
+  /** Returns the date of a retry in `waitMs`. The first sweep after that date dispatches the event. */
+  scheduleRetry(waitMs: number): number {
+    const { clock, store } = this.setup;
+    const dateMs = clock.epochMs() + waitMs;
+    clock.stopAt?.(dateMs + store.sweepMs);
+    return dateMs;
+  }
+
   /** Updates a parked event. If that fails, the event is unchanged and the sweeper retries it. */
   async change(action: string, work: (store: StanEventStore, tx: unknown) => Promise<unknown>): Promise<void> {
     const { store } = this.setup;
@@ -129,7 +137,7 @@ export class ParkedEvents {
     while (due !== this.here.get(name) && !this.stopped) {
       due = this.here.get(name) ?? 0;
       const parked = await this.readFirst(entity);
-      if (parked === undefined || parked.version > due || parked.notBeforeMs > Date.now()) continue;
+      if (parked === undefined || parked.version > due || parked.notBeforeMs > this.setup.clock.epochMs()) continue;
       this.dispatch(parked);
       return;
     }
@@ -209,7 +217,7 @@ export class ParkedOrigin implements Origin {
     const { name, message } = describeError(error);
     // Databases refuse some control characters, and commands print the text.
     const lastError = printableLines(`${name}: ${message}`).slice(0, 1_000);
-    const failure = { notBeforeMs: Date.now() + waitMs, lastError };
+    const failure = { notBeforeMs: this.events.scheduleRetry(waitMs), lastError };
     await this.events.change('count a failure', (store, tx) => store.failParked(tx, this.parked, failure));
   }
 

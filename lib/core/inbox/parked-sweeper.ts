@@ -114,7 +114,7 @@ export class ParkedSweeper {
     // Events that are already dispatched are still due, and must not crowd out the others.
     const limit = sweepLimit * 5 + parked.count;
     const begunAtMs = clock.nowMs();
-    const due = await store.dueParked(consumers, Date.now(), limit, full);
+    const due = await store.dueParked(consumers, clock.epochMs(), limit, full);
     const pauseMs = this.duePace.pauseAfter(clock.nowMs() - begunAtMs);
     this.pauseMs = Math.max(store.sweepMs, Math.min(pauseMs, maxPauseMs));
     const found = due.filter((entity) => !parked.has(entity));

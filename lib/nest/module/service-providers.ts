@@ -1,6 +1,7 @@
 import type { FactoryProvider, InjectionToken } from '@nestjs/common';
 import { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 
+import type { StanClientOptions } from '../../core/options/server-and-client.js';
 import { MissingLag, StanLag } from '../../monitoring/index.js';
 import { ClientStan } from '../client-stan.js';
 import { hasStatus, isRealClient } from '../client/mock-client.js';
@@ -26,7 +27,7 @@ export function createServiceProviders(): FactoryProvider[] {
       return server;
     }),
     { provide: ServerStan, inject: [serverToken], useFactory: (server: ServerStan) => server },
-    oncePerService(ClientStan, [], (settings) => new ClientStan(settings.client)),
+    oncePerService(ClientStan, [], (settings) => createClient(settings.client)),
     oncePerService(StanLag, [serverToken], ({ server: { lag, driver } }, server: ServerStan) => {
       if (lag instanceof StanLag) return lag;
       return driver === undefined ? new MissingLag() : new StanLag({ server });
@@ -45,6 +46,13 @@ export function createServiceProviders(): FactoryProvider[] {
         new ServiceDiagnostics({ server, client: isRealClient(client) ? client : undefined, modules, http, missing }),
     ),
   ];
+}
+
+/** Creates the client of a module. */
+export function createClient(options: StanClientOptions): ClientStan {
+  const client = new ClientStan(options);
+  testEnvironment.getStore()?.onClosable?.(client);
+  return client;
 }
 
 function createOutbox(settings: ServiceSettings, server: ServerStan, injected: ClientStan): StanOutbox {

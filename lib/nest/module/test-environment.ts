@@ -19,6 +19,8 @@ export interface TestEnvironment {
   readonly onServer?: (server: object) => void;
   /** Called with the `StanOutbox` of a service. */
   readonly onOutbox?: (outbox: object) => void;
+  /** Called with each client and app, which the harness closes if the start fails. */
+  readonly onClosable?: (closable: { close(): Promise<unknown> }) => void;
 }
 
 /** A registered symbol, since the package may be loaded both as an ES module and as CommonJS. */

@@ -261,7 +261,7 @@ describe('a fact that does not come', () => {
     expect(message).toContain("ticket:created #1 stored, emitted by test-harness: { id: 'a', fails: 9 }");
     expect(message).toContain('ticket:created #1 NOT handled: Error: ticket a is not to be had');
     expect(message).toContain('the clock is advanced by 31s');
-    expect(message).toContain('31 s  ticket:created #1 sent again (1) to app (queue tickets:tickets)');
+    expect(message).toContain('30 s  ticket:created #1 sent again (1) to app (queue tickets:tickets)');
   });
 
   it('fails at once when the predicate throws', async () => {

@@ -1,4 +1,4 @@
-import type { Clock } from '../../clock/clock.js';
+import type { Clock, TimerPurpose } from '../../clock/clock.js';
 import type { BrokerLogger } from '../../options/stan-broker.options.js';
 import type { Client } from '../state/client.js';
 import type { ClientRegistry } from '../state/client-registry.js';
@@ -34,8 +34,8 @@ export class Heartbeats {
     if (client.missedHeartbeats > 0 && client.hasHeartbeatTimer) this.arm(client, 1);
   }
 
-  private arm(client: Client, delayMs: number): void {
-    client.setHeartbeatTimer(this.deps.clock.after(delayMs, () => this.check(client)));
+  private arm(client: Client, delayMs: number, purpose?: TimerPurpose): void {
+    client.setHeartbeatTimer(this.deps.clock.after(delayMs, () => this.check(client), purpose));
   }
 
   private check(client: Client): void {
@@ -55,6 +55,6 @@ export class Heartbeats {
       this.onDead(client);
       return;
     }
-    this.arm(client, settings.heartbeatIntervalMs);
+    this.arm(client, settings.heartbeatIntervalMs, replied ? 'liveness' : 'event');
   }
 }

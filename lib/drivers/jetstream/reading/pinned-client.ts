@@ -1,4 +1,4 @@
-import { nsPerMs, pauseFor } from '../../../core/clock.js';
+import { nsPerMs, pauseFor, realTimeOf } from '../../../core/clock.js';
 import type { Clock } from '../../../core/clock.js';
 import type { PullRequests } from './pull-requests.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
@@ -57,6 +57,8 @@ export class PinnedClient {
   private cancelPinTimer: (() => void) | undefined;
   private readonly deferred: DeferredEvents;
   private readonly ended = new AbortController();
+  /** Time that a test skips is not a stall. */
+  private readonly stallClock: Clock;
   /** When the event loop was last seen running. */
   private aliveAtMs: number;
   private hasStalled = false;
@@ -64,7 +66,8 @@ export class PinnedClient {
 
   constructor(private readonly host: PinnedClientHost) {
     this.deferred = new DeferredEvents(host.clock, host.ackWaitMs);
-    this.aliveAtMs = host.clock.nowMs();
+    this.stallClock = realTimeOf(host.clock);
+    this.aliveAtMs = this.stallClock.nowMs();
     this.watchForStall();
   }
 
@@ -84,7 +87,7 @@ export class PinnedClient {
   }
 
   take(message: PinnedMessage, inbound: InboundMessage): void {
-    if (this.isStale(message.arrivedAtMs)) {
+    if (this.isStale(this.stallClock === this.host.clock ? message.arrivedAtMs : undefined)) {
       // This delivery is old, and the server will redeliver the event.
       this.host.requests.settled(message);
       return;
@@ -130,7 +133,7 @@ export class PinnedClient {
   }
 
   /** Whether incoming messages and responses may date from before a stall of this process. */
-  private isStale(nowMs: number): boolean {
+  private isStale(nowMs: number = this.stallClock.nowMs()): boolean {
     const stalledMs = nowMs - this.aliveAtMs;
     this.aliveAtMs = nowMs;
     if (stalledMs > this.host.ackWaitMs / 2 && !this.hasStalled) {
@@ -141,8 +144,8 @@ export class PinnedClient {
   }
 
   private watchForStall(): void {
-    this.cancelWatch = this.host.clock.after(this.host.ackWaitMs / 8, () => {
-      this.isStale(this.host.clock.nowMs());
+    this.cancelWatch = this.stallClock.after(this.host.ackWaitMs / 8, () => {
+      this.isStale();
       this.watchForStall();
     });
   }
@@ -180,8 +183,7 @@ export class PinnedClient {
       this.extendHeld();
       const { pin } = this;
       const info = isSettled() ? await this.host.consumerInfo().catch(() => undefined) : undefined;
-      if (info !== undefined && isCurrent() && pin === this.pin && !this.isStale(clock.nowMs()) && isSettled())
-        this.applyInfo(info);
+      if (info !== undefined && isCurrent() && pin === this.pin && !this.isStale() && isSettled()) this.applyInfo(info);
       if (isCurrent()) await pauseFor(clock, pauseMs, this.ended.signal).catch(() => undefined);
     }
   }
@@ -217,12 +219,13 @@ export class PinnedClient {
   }
 
   private renewPin(): void {
-    this.cancelPinTimer = this.host.clock.after(renewPinEveryMs, () => {
+    const timer = this.host.clock.startTimer(renewPinEveryMs, () => {
       const { requests } = this.host;
       if (requests.isOpen() && requests.msSinceLastPull() >= renewPinEveryMs)
         requests.sendPull(1, renewPinEveryMs, { hasHeartbeats: false });
       this.renewPin();
     });
+    this.cancelPinTimer = () => timer.cancel();
   }
 }
 

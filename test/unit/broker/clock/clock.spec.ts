@@ -88,11 +88,12 @@ describe('durationToMs', () => {
     ['1.5s', 1_500],
     ['5m', 300_000],
     ['2h', 7_200_000],
+    ['14d', 1_209_600_000],
   ] as const)('reads %s', (duration, ms) => {
     expect(durationToMs(duration)).toBe(ms);
   });
 
-  it.each([-1, NaN, Infinity, 's', '5 s', '5d', '-5s'])('refuses %s', (duration) => {
+  it.each([-1, NaN, Infinity, 's', '5 s', '5w', '-5s'])('refuses %s', (duration) => {
     expect(() => durationToMs(duration as never)).toThrow(/option "duration": expected/);
   });
 });

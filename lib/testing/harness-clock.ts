@@ -1,0 +1,92 @@
+import { performance, setTimeout } from '../broker/base/real-timers.js';
+import { VirtualClock } from '../broker/clock/virtual-clock.js';
+import type { StanBroker } from '../broker/index.js';
+import { isDoneWithin } from '../core/clock.js';
+import type { Clock } from '../core/clock.js';
+import type { ServerStan } from '../nest/server-stan.js';
+import type { StanOutbox } from '../nest/stan-outbox.js';
+import { createAppClock } from './app-clock.js';
+
+/** How long `advance()` waits at one stop for the handlers that it has started. Unit: milliseconds of real time. */
+const maxHandlerWaitMs = 1_000;
+
+/** Ends a chain of outbox events whose handlers each add the next one. */
+const maxSettlePasses = 100;
+
+/** Moves the broker, the servers and the outboxes of a test through time together. */
+export class HarnessClock {
+  private readonly servers: ServerStan[] = [];
+  private readonly outboxes: StanOutbox[] = [];
+  /** Both are undefined if the broker has a real clock. */
+  private readonly virtual: VirtualClock | undefined;
+  private readonly appClock: Clock | undefined;
+  private isOutboxDue = false;
+
+  constructor(
+    private readonly broker: StanBroker,
+    private readonly timeoutMs: number,
+  ) {
+    this.virtual = broker.clock instanceof VirtualClock ? broker.clock : undefined;
+    this.appClock = this.virtual && createAppClock(this.virtual, () => (this.isOutboxDue = true));
+  }
+
+  get advancedMs(): number {
+    return this.virtual?.advancedMs ?? 0;
+  }
+
+  /** Call it before the server listens. */
+  addServer(server: ServerStan): void {
+    this.servers.push(server);
+    if (this.appClock !== undefined) server.followClock(this.appClock);
+  }
+
+  addOutbox(outbox: StanOutbox): void {
+    if (!outbox.isEnabled) return;
+    this.outboxes.push(outbox);
+    if (this.appClock !== undefined) outbox.followClock(this.appClock);
+  }
+
+  /**
+   * At each stop, it waits for the handlers that have started, because they may schedule the next event. It does not wait
+   * for those that were running before: a test blocks a handler in order to let its ack wait expire.
+   */
+  async advance(ms: number): Promise<void> {
+    // The broker rejects the call with a clear error.
+    if (this.virtual === undefined) return this.broker.advance(ms);
+    await this.broker.settle();
+    let blockedCount = this.countRunning();
+    this.isOutboxDue = true;
+    const settleStop = async (): Promise<void> => {
+      if (this.isOutboxDue) await this.flushOutboxes();
+      await this.broker.settle();
+      const untilMs = performance.now() + maxHandlerWaitMs;
+      while (this.countRunning() > blockedCount && performance.now() < untilMs) {
+        await new Promise((resolve) => setTimeout(resolve, 1));
+        await this.broker.settle();
+      }
+      blockedCount = this.countRunning();
+    };
+    await this.virtual.advance(ms, settleStop);
+    // Rows that another process has added are published only now.
+    if (this.outboxes.length > 0) await this.settle();
+  }
+
+  async settle(): Promise<void> {
+    for (let pass = 0; pass < maxSettlePasses; pass += 1) {
+      await this.broker.settle();
+      if (!(await this.flushOutboxes())) return;
+    }
+  }
+
+  private countRunning(): number {
+    return this.servers.flatMap((server) => server.load()).reduce((sum, { running }) => sum + running, 0);
+  }
+
+  /** Resolves with true if a relay has published since the last call, unless it timed out waiting for acks. */
+  private async flushOutboxes(): Promise<boolean> {
+    this.isOutboxDue = false;
+    if (this.outboxes.length === 0) return false;
+    const flushed = Promise.all(this.outboxes.map((outbox) => outbox.flush()));
+    return (await isDoneWithin(this.timeoutMs, flushed)) && (await flushed).includes(true);
+  }
+}
