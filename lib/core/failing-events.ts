@@ -9,7 +9,7 @@ import { discoverySubject } from './group-members.js';
  * are plain NATS messages on the discovery subject; releases that do not know them ignore them.
  */
 
-/** An event that has failed in an instance and is awaiting redelivery. */
+/** An event that has failed in an instance and is awaiting redelivery, or whose handler hangs. */
 export interface FailingEvent {
   readonly service: string;
   readonly subject: string;
@@ -26,19 +26,30 @@ export interface FailingEvent {
   readonly handler?: string;
   /** `hanging`: its handler has been running for three ack waits. */
   readonly state?: 'failing' | 'hanging';
-  /** The time since its first failure in that instance, or since its handler started. */
+  /** The time since its first failure in that instance, or since its handler started; omitted for a deferred event. */
   readonly forMs?: number;
   /** Whether the instance's health reports a stall because of it. */
   readonly isStalled?: boolean;
 }
 
-/** Selects events of one subject by sequence. A query without it selects all events past their `maxDeliveries`. */
+/** A running instance. Older releases do not report it. */
+export interface RunningInstance {
+  /** The services of its handlers, paused ones included. */
+  readonly services: readonly string[];
+  /** The subject of its control channel. */
+  readonly control?: string | undefined;
+}
+
+/**
+ * Selects events of one subject by sequence. A query without it selects the events that are stalled, past their
+ * `maxDeliveries`, or have been failing for two minutes.
+ */
 interface EventFilter {
   readonly subject: string;
   readonly sequences: readonly number[];
 }
 
-/** An instance reports at most this many events per handler, lowest sequences first. */
+/** An instance reports at most this many events per handler: hanging ones first, then the lowest sequences. */
 export const maxReportedPerHandler = 20;
 
 type DiscoveryDriver = Pick<Driver, 'openDiscovery' | 'maxDataBytes'>;
@@ -51,55 +62,77 @@ type DiscoveryDriver = Pick<Driver, 'openDiscovery' | 'maxDataBytes'>;
 export function serveFailingEvents(
   driver: DiscoveryDriver,
   cluster: string,
+  instance: RunningInstance,
   list: () => readonly (readonly FailingEvent[])[],
 ): void {
   const send = driver.openDiscovery(discoverySubject, (data) => {
-    const { failingQuery: id, cluster: queried, filter } = parseObject(data);
+    const { failingQuery: id, cluster: queried, filter, stalls } = parseObject(data);
     if (typeof id !== 'string' || queried !== cluster) return;
-    const isSelected = toPredicate(filter);
+    const isSelected = toPredicate(filter, stalls === true);
     let events = list().flatMap((ofHandler) =>
       ofHandler
         .filter(isSelected)
-        .sort((one, other) => one.sequence - other.sequence)
+        .sort((one, other) => urgency(other) - urgency(one) || one.sequence - other.sequence)
         .slice(0, maxReportedPerHandler),
     );
     // The server disconnects a client that exceeds its maximum payload.
     const maxBytes = driver.maxDataBytes(discoverySubject, 0) ?? 0;
-    for (; events.length > 0; events = events.slice(0, Math.floor(events.length / 2))) {
-      const reply = Buffer.from(JSON.stringify({ failingReply: id, events }));
-      if (reply.length > maxBytes) continue;
-      send(reply);
-      return;
-    }
+    const encode = (): Buffer => Buffer.from(JSON.stringify({ failingReply: id, events, instance }));
+    while (events.length > 0 && encode().length > maxBytes) events = events.slice(0, Math.floor(events.length / 2));
+    const reply = encode();
+    if (reply.length <= maxBytes && (events.length > 0 || stalls === true)) send(reply);
   });
 }
 
 /** Asks all running instances, and collects replies for a second. An event that several report is listed once. */
+export async function queryInstances(
+  driver: DiscoveryDriver,
+  cluster: string,
+  filter?: EventFilter,
+): Promise<{ events: FailingEvent[]; instances: RunningInstance[] }> {
+  const id = randomUUID();
+  const found = new Map<string, FailingEvent>();
+  const instances: RunningInstance[] = [];
+  const send = driver.openDiscovery(discoverySubject, (data) => {
+    const { failingReply, events, instance } = parseObject(data);
+    if (failingReply !== id || !Array.isArray(events)) return;
+    if (isRunningInstance(instance)) instances.push(instance);
+    for (const event of events.filter(isFailingEvent)) {
+      const key = JSON.stringify([event.service, event.subject, event.pattern, event.sequence]);
+      const other = found.get(key);
+      if (other === undefined || (urgency(event) - urgency(other) || event.deliveries - other.deliveries) > 0)
+        found.set(key, event);
+    }
+  });
+  send(Buffer.from(JSON.stringify({ failingQuery: id, cluster, filter, stalls: true })));
+  await new Promise<void>((resolve) => void systemClock.startTimer(replyTimeoutMs, resolve));
+  return { events: [...found.values()].sort((one, other) => one.sequence - other.sequence), instances };
+}
+
 export async function queryFailingEvents(
   driver: DiscoveryDriver,
   cluster: string,
   filter?: EventFilter,
 ): Promise<FailingEvent[]> {
-  const id = randomUUID();
-  const found = new Map<string, FailingEvent>();
-  const send = driver.openDiscovery(discoverySubject, (data) => {
-    const { failingReply, events } = parseObject(data);
-    if (failingReply !== id || !Array.isArray(events)) return;
-    for (const event of events.filter(isFailingEvent)) {
-      const key = JSON.stringify([event.service, event.subject, event.pattern, event.sequence]);
-      if (event.deliveries > (found.get(key)?.deliveries ?? -1)) found.set(key, event);
-    }
-  });
-  send(Buffer.from(JSON.stringify({ failingQuery: id, cluster, filter })));
-  await new Promise<void>((resolve) => void systemClock.startTimer(replyTimeoutMs, resolve));
-  return [...found.values()].sort((one, other) => one.sequence - other.sequence);
+  return (await queryInstances(driver, cluster, filter)).events;
 }
 
 const replyTimeoutMs = 1_000;
 
-function toPredicate(filter: unknown): (event: FailingEvent) => boolean {
+/** An event that has been failing for this long is reported even if other events succeed. */
+const longFailureMs = 120_000;
+
+function urgency({ state, isStalled }: FailingEvent): number {
+  if (state === 'hanging') return 2;
+  return isStalled === true ? 1 : 0;
+}
+
+/** @param wantsStalls - false for the commands of older releases, which describe each event as past `maxDeliveries` */
+function toPredicate(filter: unknown, wantsStalls: boolean): (event: FailingEvent) => boolean {
   const { subject, sequences } = (filter ?? {}) as Record<string, unknown>;
-  if (!Array.isArray(sequences)) return ({ deliveries, maxDeliveries = Infinity }) => deliveries >= maxDeliveries;
+  if (!Array.isArray(sequences))
+    return ({ deliveries, maxDeliveries = Infinity, isStalled, forMs = 0 }) =>
+      deliveries >= maxDeliveries || (wantsStalls && (isStalled === true || forMs >= longFailureMs));
   const wanted = new Set<unknown>(sequences);
   return (event) => event.subject === subject && wanted.has(event.sequence);
 }
@@ -112,10 +145,16 @@ function parseObject(data: Uint8Array): Record<string, unknown> {
   }
 }
 
+function isRunningInstance(value: unknown): value is RunningInstance {
+  const { services, control = '' } = (value ?? {}) as Record<string, unknown>;
+  return Array.isArray(services) && [control, ...(services as unknown[])].every((name) => typeof name === 'string');
+}
+
 function isFailingEvent(value: unknown): value is FailingEvent {
-  const { service, subject, error, sequence, deliveries, maxDeliveries = 0 } = (value ?? {}) as Record<string, unknown>;
+  const fields = (value ?? {}) as Record<string, unknown>;
+  const { service, subject, error, handler = '', sequence, deliveries, maxDeliveries = 0, forMs = 0 } = fields;
   return (
-    [service, subject, error].every((field) => typeof field === 'string') &&
-    [sequence, deliveries, maxDeliveries].every(Number.isSafeInteger)
+    [service, subject, error, handler].every((field) => typeof field === 'string') &&
+    [sequence, deliveries, maxDeliveries, forMs].every(Number.isSafeInteger)
   );
 }

@@ -74,7 +74,7 @@ export function stalledForMs({ sinceMs, progressAtMs = sinceMs, ackWaitMs }: Wai
   return forMs >= stallLimitMs(ackWaitMs) ? forMs : undefined;
 }
 
-interface Stall {
+export interface Stall {
   /** What is stalled, with its subject: `"orders" in Orders.onOrder`. */
   readonly work: string;
   readonly forMs: number;

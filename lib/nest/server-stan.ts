@@ -50,7 +50,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   protected override readonly logger: Logger = new SafeLogger(ServerStan.name);
   /** The steps of this server in the shutdown of its app. @internal */
   readonly appShutdown: AppShutdown = new AppShutdown({
-    drain: () => this.opened?.drain() ?? this.close(),
+    drain: () => this.opened?.drain() ?? this.closeOnce(),
     close: () => this.close(),
     onFailure: (error) => this.serverEvents.log.failed('a shutdown step', error),
   });
@@ -73,8 +73,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   ) {
     super();
     this.options = resolveServerOptions(options, stanOptionNames);
-    const findStalls = (): readonly string[] => this.opened?.findStalls() ?? [];
-    this.serverEvents = new ServerEvents(this.options, () => this.logger, findStalls);
+    this.serverEvents = new ServerEvents(this.options, () => this.logger);
     this.diagnostics = new Diagnostics(this.options, (text) => this.serverEvents.log.warn(text));
     const { connection } = this.options;
     this.runner = new HandlerRunner({
@@ -191,11 +190,16 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   /**
    * Starts no new handlers, gives running ones `drainTimeoutMs` to finish and ack, then closes the subscriptions
    * (durables are kept) and the session. An unresponsive server adds at most twice `connectTimeoutMs`. Idempotent,
-   * callable at any time; never rejects.
+   * callable at any time; never rejects. When the app shuts down it is called before Nest's lifecycle hooks, to drain, and
+   * again after them, so an override must be idempotent too.
    */
   close(): Promise<void> {
     if (this.appShutdown.takeDeferredClose() && this.opened !== undefined) return this.opened.drain();
     this.isListening = false;
+    return this.closeOnce();
+  }
+
+  private closeOnce(): Promise<void> {
     this.closing ??= this.closeSession();
     return this.closing;
   }

@@ -17,8 +17,12 @@ contract(
       });
       await emitAll(await t.client(), subject, upTo(40));
       const health = new StanHealthIndicator({ server });
-      await t.eventually(async () => (await health.check()).stan.problems?.[0]?.startsWith('every event of') === true);
       await t.pass(4_000);
+      await t.eventually(async () =>
+        expect((await health.check()).stan.problems?.[0]).toMatch(
+          /has been stalled.*last error: Error: the database is away/,
+        ),
+      );
       isAway = false;
       await t.eventually(() => handled.length === 40, { timeoutMs: 15_000 });
       expect(handled.toSorted((one, other) => one - other)).toEqual(upTo(40));

@@ -1,9 +1,12 @@
 import { NestFactory } from '@nestjs/core';
 import { durableQueue, ServerStan } from 'nestjs-stan';
-import { describe, expect, it } from 'vitest';
+import type { StanContext, StanSubscriptionOptions } from 'nestjs-stan';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { contract, emitAll, listenerFor, Recorder, upTo } from '../support/contract.js';
+import type { Handle } from '../support/contract.js';
 import { freePort } from '../support/free-port.js';
 import { fresh } from '../support/fresh.js';
+import { natsServerMinor } from '../support/real-server.js';
 import { collectingLogger, moduleOf } from '../support/stan-app.js';
 import { startTcpProxy } from '../support/tcp-proxy.js';
 import { eventually, latch, quietFor } from '../support/wait.js';
@@ -118,6 +121,106 @@ contract('shutdown', (t) => {
     await eventually(async () =>
       expect(await t.broker.facts.subscriptions(subject)).toMatchObject([{ is_offline: true, pending_count: 0 }]),
     );
+  });
+
+  it('calls an overridden close() before the drain, in a hybrid app too', async () => {
+    const subject = fresh('orders');
+    const [started, aborted] = [latch(), latch()];
+    const steps: string[] = [];
+    class AbortingServer extends ServerStan {
+      override close() {
+        aborted.open();
+        return super.close();
+      }
+    }
+    const handler = listenerFor(subject, { startAt: 'first' }, async () => {
+      started.open();
+      await aborted.promise;
+      steps.push('handled');
+    });
+    const provider = { provide: 'database', useValue: { onModuleDestroy: () => steps.push('database closed') } };
+    const module = moduleOf({ controllers: [handler], providers: [provider] });
+    const app = await NestFactory.create(module, { logger: collectingLogger(), abortOnError: false });
+    const { url: servers, clusterId, driver } = t.broker;
+    app.connectMicroservice({ strategy: new AbortingServer({ servers, clusterId, driver, clientId: fresh('shop') }) });
+    await app.startAllMicroservices();
+    await (await t.client()).emitAsync(subject, 1);
+    await started.wait();
+    await app.close();
+    expect(steps).toEqual(['handled', 'database closed']);
+  });
+
+  describe('in a queue group', () => {
+    /** Starts an instance, lets it receive event 0, and stops it; a second instance stays. The hooks wait for the test. */
+    async function stopOneOfTwo(extra: StanSubscriptionOptions, handle: Handle, onModuleDestroy = () => undefined) {
+      const subject = fresh('orders');
+      // Long, so that no event reaches the other instance because its ack wait has expired.
+      const options = { ...durableQueue(fresh('orders')), ackWaitMs: 600_000, ...extra };
+      const [started, hooksMayEnd] = [latch(), latch()];
+      const hooks = { onModuleDestroy, beforeApplicationShutdown: () => hooksMayEnd.promise };
+      const stopping = await t.app({
+        controllers: [
+          listenerFor(subject, options, (id, context) => {
+            started.open();
+            return handle(id, context);
+          }),
+        ],
+        providers: [{ provide: 'hooks', useValue: hooks }],
+      });
+      onTestFinished(() => hooksMayEnd.open());
+      const client = await t.client();
+      await client.emitAsync(subject, 0);
+      await started.wait();
+      const handled: number[] = [];
+      const handleAndAck = (id: number, context: StanContext) => {
+        handled.push(id);
+        context.ack();
+      };
+      await t.app({ controllers: [listenerFor(subject, options, handleAndAck)] });
+      const closed = stopping.close();
+      const expectHandledByOther = async () => {
+        await emitAll(client, subject, upTo(21).slice(1));
+        await t.eventually(() => expect(handled.toSorted((one, other) => one - other)).toEqual(upTo(21).slice(1)));
+      };
+      const end = async () => {
+        hooksMayEnd.open();
+        await closed;
+      };
+      return { stopping, expectHandledByOther, end };
+    }
+
+    it('leaves new events to the other instances while its lifecycle hooks run', async () => {
+      const group = await stopOneOfTwo({}, () => undefined);
+      await group.expectHandledByOther();
+      await group.end();
+    });
+
+    it('leaves once a lifecycle hook has acked its last event', async () => {
+      let unacked: StanContext | undefined;
+      const keep: Handle = (_id, context) => void (unacked = context);
+      const group = await stopOneOfTwo({ ackMode: 'manual' }, keep, () => void unacked?.ack());
+      await group.expectHandledByOther();
+      await group.end();
+    });
+
+    if (t.name.includes('jetstream')) {
+      it('takes no new events while a handler is still running', async () => {
+        const mayEnd = latch();
+        const group = await stopOneOfTwo({}, () => mayEnd.promise);
+        await eventually(() => group.stopping.log.some(({ text }) => text.startsWith('stopping: waiting')));
+        // Events that the server sends before it knows would wait for the handler.
+        await group.stopping.server.unwrap<{ flush(): Promise<void> }>().flush();
+        await group.expectHandledByOther();
+        mayEnd.open();
+        await group.end();
+      });
+
+      it.skipIf(natsServerMinor() < 11)('hands over singleActive while its lifecycle hooks run', async () => {
+        const group = await stopOneOfTwo({ singleActive: true, concurrency: 1 }, () => undefined);
+        await group.expectHandledByOther();
+        await group.end();
+      });
+    }
   });
 
   describe('G53 close', () => {

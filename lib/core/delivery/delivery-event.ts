@@ -209,4 +209,6 @@ export interface DeliveryPipelineSetup {
   readonly clock: Clock;
   /** Called with a message whose ack could not be sent, since its session or subscription has ended. Never throws. */
   readonly onAckDropped?: (message: DriverMessage) => void;
+  /** Called before the first run here of an event that may have crashed earlier processes. Never throws. */
+  readonly onCrashSuspect?: (message: DriverMessage) => void;
 }

@@ -2,7 +2,6 @@ import { AsyncResource } from 'node:async_hooks';
 
 import type { DriverMessage } from '../driver/driver.js';
 import { ignoreRejection } from '../errors/describe.js';
-import type { FailingEvent } from '../failing-events.js';
 import type { StartAt } from '../options/subscription.js';
 import { DecodedEvent } from '../payload/codec.js';
 import { PeriodicTask } from '../periodic-task.js';
@@ -17,19 +16,24 @@ import type { FailureContext } from './failure-handler.js';
 import { FailureMemory } from './failure-memory.js';
 import { OutageDetector } from './outage-detector.js';
 import { RedeliveryGuard } from './redelivery-guard.js';
+import { StallDetector } from './stall-detector.js';
+import { UnackedEvents } from './unacked-events.js';
 
 /**
  * The single entry point to a handler. Delivered, parked and replayed events are all decoded, scheduled, run and
  * settled here.
  */
 export class DeliveryPipeline {
+  readonly stalls: StallDetector;
   private readonly guard: RedeliveryGuard;
   private readonly scheduler: Scheduler;
   private readonly failureHandler: FailureHandler;
   /** Only with the option `sparesOutages`. */
   private readonly outages: OutageDetector | undefined;
   private readonly failures = new FailureMemory(failureCapacity);
+  private readonly unacked: UnackedEvents;
   private readonly ackedOnArrival: boolean;
+  private crashSuspectCount = 0;
   private warnedSlowHandler = false;
   private orderWarnedAtMs = -Infinity;
   private readonly arrival: ArrivalTime;
@@ -51,6 +55,8 @@ export class DeliveryPipeline {
     const arrivedAtMs = (): number => this.arrival.nowMs();
     const onAcked = (delivery: Delivery, isSent: boolean): void => {
       if (!isSent) setup.onAckDropped?.(delivery.message);
+      this.unacked.delete(delivery.message.sequence);
+      this.stalls.recordProgress();
       if (options.lane !== undefined) this.scheduler.settled(delivery);
     };
     this.guard = new RedeliveryGuard(options, this.failures, clock, arrivedAtMs, onAcked);
@@ -68,6 +74,8 @@ export class DeliveryPipeline {
       onExpired: (delivery: Delivery) => this.skip(delivery.message, 'expired'),
     };
     this.scheduler = new Scheduler(schedulerSetup, this.guard, this.failures);
+    this.unacked = new UnackedEvents(clock, options.ackWaitMs);
+    this.stalls = new StallDetector(setup, this.scheduler, this.failures, this.unacked);
     this.outages = options.sparesOutages === true ? new OutageDetector(options, () => clock.nowMs()) : undefined;
     this.failureHandler = new FailureHandler(setup, this.failures, this.outages);
     this.ackedOnArrival = options.ackMode === 'onDelivery';
@@ -89,32 +97,25 @@ export class DeliveryPipeline {
     return this.scheduler.laneCount();
   }
 
-  /** Whether failed events occupy every in-flight slot, so that the server sends no new ones. */
-  isStalled(slots: number = this.setup.options.maxInFlight): boolean {
-    return this.failures.hasOpen(slots, this.setup.clock.nowMs());
+  /** Whether failed events occupy at least this many slots of `maxInFlight`. */
+  hasFailedInFlight(count: number): boolean {
+    return this.failures.holdsSlots(count, this.setup.clock.nowMs());
   }
 
-  /** Whether an outage is in progress. Always false without `sparesOutages`. */
-  isFailingAll(): boolean {
-    return this.outages?.isOutage() === true;
-  }
-
-  /** The events that have failed here and are awaiting redelivery. */
-  failingEvents(): FailingEvent[] {
-    const { service, pattern, options, clock } = this.setup;
-    const handler = {
-      service,
-      pattern,
-      maxDeliveries: options.maxDeliveries,
-      canDeadLetter: options.deadLetter !== undefined,
-    };
-    return this.failures.listOpen(clock.nowMs()).map(([sequence, { subject, deliveries, lastError }]) => ({
-      ...handler,
-      subject,
-      sequence,
-      deliveries,
-      error: lastError,
-    }));
+  /**
+   * Gives up on each hanging run whose event an operator wants dead-lettered, and returns their messages. The slot is free
+   * at once. The next delivery, here or to another member, dead-letters the event, so there is only one dead letter.
+   */
+  abandonRequestedRuns(): DriverMessage[] {
+    const requested = this.stalls
+      .findHangingRuns()
+      .map(({ delivery }) => delivery)
+      .filter(({ origin, message }) => origin === undefined && this.findRequest(message) !== undefined);
+    for (const delivery of requested) {
+      delivery.isAbandoned = true;
+      this.scheduler.ended(delivery);
+    }
+    return requested.map(({ message }) => message);
   }
 
   /** Sets the listener for failures that leave an event for redelivery. Only with `sparesOutages`. */
@@ -159,6 +160,7 @@ export class DeliveryPipeline {
   }
 
   resume(): void {
+    this.stalls.recordProgress();
     this.scheduler.resume();
   }
 
@@ -177,15 +179,17 @@ export class DeliveryPipeline {
     return this.scheduler.whenIdle();
   }
 
+  /** Resolves when the app has acked the events whose handler returned without an ack, which may be never. */
+  whenAcked(): Promise<void> {
+    return this.unacked.whenAcked();
+  }
+
   private start(delivery: Delivery): void {
     delivery.startedAtMs = this.setup.hasListeners() ? this.setup.clock.nowMs() : undefined;
     this.context.runInAsyncScope(makeDeliveryContext).runInAsyncScope(this.run, undefined, delivery);
   }
 
-  /**
-   * Extends the ack wait of running and waiting events. Waiting events are included because
-   * the server could otherwise redeliver them to another process before they start.
-   */
+  /** Waiting events are included, or the server could redeliver them to another process before they start. */
   private extendAll(): void {
     const open = this.guard.deliveries().filter((delivery) => !delivery.isSettled());
     for (const delivery of open) void this.extend(delivery);
@@ -206,6 +210,7 @@ export class DeliveryPipeline {
       void this.failureHandler.deadLetterOnRequest(delivery, request).then(() => this.scheduler.ended(delivery));
       return;
     }
+    if (delivery.message.redeliveryCount >= crashSuspectDeliveries) this.reportCrashSuspect(delivery);
     let data: unknown;
     try {
       data = this.scheduler.getData(delivery);
@@ -217,6 +222,16 @@ export class DeliveryPipeline {
     else this.handle(delivery, data);
   };
 
+  /** A crash leaves no failure behind. Limited to one window of events, as each restart begins the count anew. */
+  private reportCrashSuspect({ message, origin, tries, renewals }: Delivery): void {
+    if (origin !== undefined || tries > 1 || message.redeliveryCount - renewals < crashSuspectDeliveries) return;
+    const { sequence, timestampNs } = message;
+    const hasRunHere = this.failures.get(sequence, timestampNs) !== undefined || this.unacked.has(sequence);
+    if (hasRunHere || this.crashSuspectCount >= this.setup.options.maxInFlight) return;
+    this.crashSuspectCount += 1;
+    this.setup.onCrashSuspect?.(message);
+  }
+
   private findRequest(message: DriverMessage): DeadLetterRequest | undefined {
     const { deadLetterRequests, service, options } = this.setup;
     return options.deadLetter === undefined ? undefined : deadLetterRequests?.find(service, message);
@@ -224,13 +239,14 @@ export class DeliveryPipeline {
 
   private async handleDecoded(delivery: Delivery, decoding: Promise<unknown>): Promise<void> {
     let data: unknown;
+    this.scheduler.watch(delivery);
     try {
       data = await decoding;
     } catch (error) {
       this.fail(delivery, error, false);
       return;
     }
-    this.handle(delivery, data);
+    if (!delivery.isAbandoned) this.handle(delivery, data);
   }
 
   private handle(delivery: Delivery, decoded: unknown): void {
@@ -249,19 +265,25 @@ export class DeliveryPipeline {
     }
     // A lane starts its next event as soon as one ends. The promise prevents unbounded recursion.
     if (outcome === undefined && this.scheduler.startsNextAtEnd()) outcome = Promise.resolve();
-    if (outcome === undefined) this.handled(delivery, outcome);
-    else
-      outcome.then(
-        (value) => this.handled(delivery, value),
-        (error: unknown) => this.fail(delivery, error, true),
-      );
+    if (outcome === undefined) {
+      this.handled(delivery, outcome);
+      return;
+    }
+    this.scheduler.watch(delivery);
+    outcome.then(
+      (value) => this.handled(delivery, value),
+      (error: unknown) => this.fail(delivery, error, true),
+    );
   }
 
   private handled(delivery: Delivery, outcome: unknown): void {
+    if (delivery.isAbandoned) return;
+    delivery.runningSinceMs = undefined;
     try {
       // Before the ack, which clears the event's failures.
       if (outcome !== 'skipped' && outcome !== 'left') this.outages?.succeeded(this.failedBefore(delivery));
       if (this.setup.options.ackMode === 'afterHandler' && outcome !== 'left') delivery.ack();
+      if (!delivery.isSettled() && delivery.origin === undefined) this.unacked.add(delivery.message);
       if (delivery.startedAtMs !== undefined && outcome !== 'skipped') this.emitHandled(delivery);
     } catch (error) {
       this.fail(delivery, error, true);
@@ -279,11 +301,16 @@ export class DeliveryPipeline {
 
   private fail(delivery: Delivery, error: unknown, isDecoded: boolean): void {
     ignoreRejection(error);
+    if (delivery.isAbandoned) return;
+    delivery.runningSinceMs = undefined;
     const reported =
       !isDecoded && this.failureHandler.isUndecodable(error)
         ? this.failureHandler.decodeFailed(delivery, error)
         : this.handlerFailed(delivery, error);
-    void reported.then(() => this.end(delivery));
+    void reported.then(() => {
+      this.stalls.recordFailure(delivery.message);
+      this.end(delivery);
+    });
   }
 
   private end(delivery: Delivery): void {
@@ -366,6 +393,9 @@ export class DeliveryPipeline {
 
 /** How many failed messages each subscription remembers. */
 const failureCapacity = 10_000;
+
+/** One earlier delivery is normal after a restart or a reconnect. */
+const crashSuspectDeliveries = 2;
 
 /** Three extensions per ack wait tolerate the loss of two. */
 const extensionsPerAckWait = 3;

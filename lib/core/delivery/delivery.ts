@@ -11,6 +11,12 @@ export class Delivery {
   tries = 0;
   /** When the current run started. Recorded only if there are listeners. */
   startedAtMs: number | undefined = undefined;
+  /** When the handler that is running asynchronously started, in real time. */
+  runningSinceMs: number | undefined = undefined;
+  /** See {@link HandlerDelivery}. */
+  waitsFor: string | undefined = undefined;
+  /** See {@link HandlerDelivery}. */
+  isAbandoned = false;
   /** Headers returned by the deserializer. */
   headers: ReadonlyMap<string, string> | undefined = undefined;
   /** Cancels the timer of a held delivery. */
@@ -111,7 +117,7 @@ export class Delivery {
 
   /** Idempotent. Never throws. */
   ack(): void {
-    if (this.settled) return;
+    if (this.settled || this.isAbandoned) return;
     this.settled = true;
     this.onAck(this, this.latest.ack());
   }
@@ -163,6 +169,10 @@ export interface HandlerDelivery {
   readonly headers?: ReadonlyMap<string, string> | undefined;
   /** Undefined for an event that the server has delivered. */
   readonly origin?: Origin | undefined;
+  /** What the run is waiting for, if that is not the handler's own code. Health names it if the run hangs. */
+  waitsFor?: string | undefined;
+  /** True once an operator has dead-lettered the event while this run was hanging. Its result and its ack are ignored. */
+  readonly isAbandoned?: boolean;
   ack(): void;
   isSettled(): boolean;
   isLastAttempt(): boolean;

@@ -141,13 +141,19 @@ export class FailureHandler {
     // Only events delivered by the server occupy a `maxInFlight` slot. An event store outage is reported separately.
     const isOpen = delivery.origin === undefined && !isStoreUnavailable(error);
     const timeoutMs = redeliveryTimeoutMs(this.setup.options.ackWaitMs, deferMs);
+    const previous = this.failures.get(sequence, timestampNs);
+    const isContinued = previous !== undefined && (previous.deferMs === undefined) === (deferMs === undefined);
     this.failures.set(sequence, {
       subject,
+      sequence,
       timestampNs,
+      sinceMs: isContinued ? previous.sinceMs : this.setup.clock.nowMs(),
       deliveries,
       renewals: this.countRenewals(delivery),
       notBeforeMs,
       deferMs,
+      // With `singleActive` the driver holds a deferred event.
+      holdsSlot: deferMs === undefined || isKeptHere || this.setup.options.singleActive === true,
       openUntilMs: isOpen ? this.setup.clock.nowMs() + timeoutMs : -Infinity,
       givenUp,
       error: givenUp ? error : undefined,

@@ -11,6 +11,10 @@ export class FailureMemory {
     return failure?.timestampNs === timestampNs ? failure : undefined;
   }
 
+  isEmpty(): boolean {
+    return this.failures.size === 0;
+  }
+
   set(sequence: number, failure: Failure): void {
     this.failures.delete(sequence);
     if (this.failures.size >= this.capacity) {
@@ -20,20 +24,20 @@ export class FailureMemory {
     this.failures.set(sequence, failure);
   }
 
-  /** Whether at least `count` failed events are awaiting redelivery here. */
-  hasOpen(count: number, nowMs: number): boolean {
+  /** Whether at least `count` failed events are awaiting redelivery here, each in a slot of `maxInFlight`. */
+  holdsSlots(count: number, nowMs: number): boolean {
     if (this.failures.size < count) return false;
     let found = 0;
-    for (const { openUntilMs } of this.failures.values()) {
-      if (openUntilMs > nowMs) found += 1;
+    for (const { openUntilMs, holdsSlot } of this.failures.values()) {
+      if (holdsSlot && openUntilMs > nowMs) found += 1;
       if (found >= count) return true;
     }
     return false;
   }
 
-  /** The failed events that are awaiting redelivery here, by sequence. */
-  listOpen(nowMs: number): [number, Failure][] {
-    return [...this.failures].filter(([, { openUntilMs }]) => openUntilMs > nowMs);
+  /** The failed events that are awaiting redelivery here. */
+  listOpen(nowMs: number): Failure[] {
+    return [...this.failures.values()].filter(({ openUntilMs }) => openUntilMs > nowMs);
   }
 
   delete(sequence: number): void {
@@ -45,7 +49,10 @@ export class FailureMemory {
 /** What this process remembers of a message whose handler has failed. */
 export interface Failure {
   readonly subject: string;
+  readonly sequence: number;
   readonly timestampNs: number;
+  /** When it began to fail, or to be deferred, by the delivery clock. */
+  readonly sinceMs: number;
   /** Failed deliveries by the count of this process or of the server. */
   readonly deliveries: number;
   /** Redeliveries that arrived while the message was still waiting to start. */
@@ -54,6 +61,8 @@ export interface Failure {
   readonly notBeforeMs: number | undefined;
   /** The wait that the handler asked for, whether the server or this process keeps it. Unit: milliseconds. */
   readonly deferMs: number | undefined;
+  /** False if the server keeps its delay, and sends other events meanwhile. */
+  readonly holdsSlot: boolean;
   /**
    * True if this process will not run it again: the failure is final or deliveries are exhausted, and there is no
    * `deadLetter`.

@@ -72,6 +72,12 @@ export class Lanes {
     if (entry?.state === 'awaited') this.remove(entry);
   }
 
+  /** The sequences of the events behind which later ones wait. */
+  blockingSequences(): Set<number> {
+    const heads = [...this.lanes.values()].map(({ first }) => first);
+    return new Set(heads.flatMap((head) => (head?.next === undefined ? [] : head.delivery.message.sequence)));
+  }
+
   /** Failed deliveries that are awaiting redelivery. */
   awaitedDeliveries(): Delivery[] {
     return [...this.awaited.values()].map(({ delivery }) => delivery);

@@ -1,4 +1,4 @@
-import { setImmediate } from '../clock.js';
+import { realTimeOf, setImmediate } from '../clock.js';
 import { IdleSignal } from '../synchronization.js';
 import type { DeliveryPipelineSetup } from './delivery-event.js';
 import type { Delivery } from './delivery.js';
@@ -16,6 +16,8 @@ export class Scheduler {
   private readonly lanes: Lanes | undefined;
   private readonly ackedOnArrival: boolean;
   private running = 0;
+  /** The asynchronous runs of events that were acked on arrival, which the guard does not track. */
+  private readonly ackedRuns = new Set<Delivery>();
   /** How many handlers may run before the event loop has had a turn; see `maxBurst`. */
   private burstLimit = maxBurst;
   private isNextBurstScheduled = false;
@@ -60,6 +62,16 @@ export class Scheduler {
     return this.running;
   }
 
+  listRunning(): Delivery[] {
+    if (this.running === 0) return [];
+    return [...new Set([...this.guard.deliveries(), ...this.ackedRuns])].filter((delivery) => delivery.isRunning());
+  }
+
+  /** The sequences of the events behind which later events wait in a lane. */
+  blockingSequences(): ReadonlySet<number> {
+    return this.lanes?.blockingSequences() ?? new Set();
+  }
+
   /** Deliveries waiting for a slot, for their lane, or for a pause to end. */
   waitingCount(): number {
     const untilResume = this.isOpen() ? 0 : this.guard.deliveries().filter(({ state }) => state === 'waiting').length;
@@ -99,9 +111,16 @@ export class Scheduler {
     });
   }
 
+  /** Call it when a handler continues asynchronously. Hot path: synchronous runs cannot hang, and read no clock. */
+  watch(delivery: Delivery): void {
+    delivery.runningSinceMs ??= realTimeOf(this.setup.clock).nowMs();
+    if (this.ackedOnArrival) this.ackedRuns.add(delivery);
+  }
+
   /** Frees the slot of a finished run, and its lane unless the delivery is held for a retry. */
   ended(delivery: Delivery): void {
     this.running -= 1;
+    if (this.ackedOnArrival) this.ackedRuns.delete(delivery);
     this.burstLimit = Math.min(this.burstLimit, this.running + maxBurst);
     if (delivery.state === 'running') this.leave(delivery);
     this.startWaiting();

@@ -286,6 +286,11 @@ export interface DriverSubscription {
   /** Whether its consumer is paused on the server; `undefined` if the broker has no such pauses. */
   readonly isPausedOnServer?: boolean;
   /**
+   * Permanently stops requesting events, so that the other members get them; events in transit still arrive, and acks
+   * still work. Omitted if the broker cannot do that.
+   */
+  stopReceiving?(): void;
+  /**
    * Closes the subscription; a durable stays, offline. No message arrives after the call, and later acks are ignored.
    * Idempotent, never rejects, and is limited by the connect timeout.
    */

@@ -18,3 +18,14 @@ export function formatShellCommand(command: string, names: readonly string[], op
 /** The command that resumes a paused service. `options` must already be quoted. */
 export const resumeCommand = (subject: string, service: string, options: readonly string[] = []): string =>
   formatShellCommand('nestjs-stan resume', [subject], [formatShellOption('service', service), ...options]);
+
+/** The command that dead-letters one event. `options` must already be quoted. */
+export function deadLetterCommand(
+  subject: string,
+  service: string,
+  sequence: number,
+  options: readonly string[] = [],
+): string {
+  const flags = [formatShellOption('service', service), `--sequence ${sequence}`, ...options];
+  return formatShellCommand('nestjs-stan dead-letters add', [subject], flags);
+}

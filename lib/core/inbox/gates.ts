@@ -15,8 +15,6 @@ export class Gates {
   private readonly parked: ParkedEvents;
   private readonly sweeper: ParkedSweeper;
   private readonly gates = new Map<GatedHandler, VersionGate>();
-  /** When each delivered event began to wait for its handler, in arrival order. */
-  private readonly waiting = new Map<HandlerDelivery, number>();
 
   constructor(
     private readonly setup: GateSetup,
@@ -43,17 +41,7 @@ export class Gates {
   private findProblem(): string | undefined {
     if (this.setup.problems.get(this) !== undefined) return undefined;
     const reason = this.sweeper.problem;
-    return reason === undefined ? this.lockedOut() : describeOutage(reason);
-  }
-
-  /** A hung instance keeps its transactions open, which locks the events that it was handling. */
-  private lockedOut(): string | undefined {
-    const [oldestMs = Infinity] = this.waiting.values();
-    if (this.setup.clock.nowMs() - oldestMs < lockedOutAfterMs) return undefined;
-    return (
-      'events wait for a transaction that another handler or instance has had open for minutes: if one hangs, end it; ' +
-      'idle_in_transaction_session_timeout of Postgres does so by itself'
-    );
+    return reason === undefined ? undefined : describeOutage(reason);
   }
 
   /**
@@ -68,13 +56,12 @@ export class Gates {
   /** The gate for a handler with the option `version` or `inbox`. */
   createGate(handler: GatedHandler): Gate {
     const gate = this.makeGate(handler);
-    const { waiting } = this;
     const { maxDeliveries } = handler.options;
     const runs = maxDeliveries === undefined ? undefined : new RunCount(this.setup, handler, maxDeliveries);
     return async (data, delivery) => {
       const { message, origin } = delivery;
       const isFirst = message.redeliveryCount === 0;
-      if (origin === undefined) waiting.set(delivery, this.setup.clock.nowMs());
+      delivery.waitsFor = waitBeforeHandler;
       try {
         if (runs !== undefined && !isFirst && origin === undefined) delivery.setRunCount?.(await runs.begin(message));
         const outcome = await gate(data, delivery);
@@ -94,8 +81,6 @@ export class Gates {
         // The event stays parked, and the sweeper retries it every second.
         this.parked.storeFailed(error);
         return 'skipped';
-      } finally {
-        waiting.delete(delivery);
       }
     };
   }
@@ -124,9 +109,15 @@ export class Gates {
   }
 
   private withWaitTracking(handler: GatedHandler): GatedHandler {
-    const run: GatedHandler['run'] = (data, delivery, transaction) => {
-      this.waiting.delete(delivery);
-      return handler.run(data, delivery, transaction);
+    const run: GatedHandler['run'] = async (data, delivery, transaction) => {
+      assertNotAbandoned(delivery);
+      delivery.waitsFor = undefined;
+      try {
+        await handler.run(data, delivery, transaction);
+      } finally {
+        delivery.waitsFor = 'the event store to end its transaction';
+      }
+      assertNotAbandoned(delivery);
     };
     return { ...handler, run };
   }
@@ -141,8 +132,15 @@ export class Gates {
   }
 }
 
-/** How long an event may wait for its handler to start before health reports it. Unit: milliseconds. */
-const lockedOutAfterMs = 120_000;
+/** A hung instance keeps its transactions open, which locks the events that it was handling. */
+const waitBeforeHandler =
+  'the event store: a free connection, or a lock of a handler that hangs, which idle_in_transaction_session_timeout of ' +
+  'Postgres releases';
+
+/** Rolls the transaction back: the event is a dead letter, and takes effect only if it is replayed. */
+function assertNotAbandoned({ isAbandoned }: HandlerDelivery): void {
+  if (isAbandoned === true) throw new Error('the event was dead-lettered while its handler was running');
+}
 
 function describeOutage(reason: string): string {
   return `events are redelivered until the event store works: ${reason}`;

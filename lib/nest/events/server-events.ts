@@ -24,13 +24,10 @@ export class ServerEvents {
   /** Queried for lost events before subscribing. */
   lagSource: StanLagSource | undefined;
   private safeLogger: SafeLogger | undefined;
-  private loggedStalls: ReadonlySet<string> = new Set();
 
   constructor(
     private readonly options: ResolvedServerOptions,
     private readonly getLogger: () => Logger,
-    /** Describes each subscription that receives nothing new because of failed events. */
-    private readonly findStalls: () => readonly string[],
   ) {
     this.lagSource = options.lag;
   }
@@ -55,7 +52,6 @@ export class ServerEvents {
     if (event.type === 'parked' || event.type === 'unparked' || event.type === 'gapOpen')
       logParkingEvent(this.log, event);
     else logDeliveryEvent(this.log, event);
-    if (event.type !== 'handled') this.logNewStalls();
     this.hub.emit(event);
     publishDeliveryEvent(event, this.options.connection.clientId);
   }
@@ -78,12 +74,5 @@ export class ServerEvents {
     });
     // An unresponsive monitoring port must not delay the handlers for long.
     await isDoneWithin(connectTimeoutMs, Promise.allSettled(queries));
-  }
-
-  /** A stall that ends and comes back is logged again. */
-  private logNewStalls(): void {
-    const stalls = new Set(this.findStalls());
-    for (const stall of stalls) if (!this.loggedStalls.has(stall)) this.log.warn(stall);
-    this.loggedStalls = stalls;
   }
 }

@@ -3,7 +3,8 @@ import type { ShutdownHooks } from '../patches/shutdown-order.js';
 /**
  * A server's part in the shutdown of its app:
  *
- * 1. No new handler starts, and running ones finish.
+ * 1. The server's `close()` is called, but only drains: no new handler starts, and running ones finish. A subscription with
+ *    no event left to ack is closed.
  * 2. The steps given to {@link afterDrain} run. Providers and the session are still available.
  * 3. Nest calls `onModuleDestroy()` and `beforeApplicationShutdown()`, which can still ack.
  * 4. The session closes, and the steps given to {@link afterClose} run.
@@ -17,6 +18,8 @@ export class AppShutdown implements ShutdownHooks {
   private readonly afterDrainSteps: Step[] = [];
   private readonly afterCloseSteps: Step[] = [];
   private isCloseDeferred = false;
+  /** Whether `close()` was called, or is about to be, ahead of the lifecycle hooks of this shutdown. */
+  private hasDeferredClose = false;
 
   constructor(private readonly server: StoppableServer) {}
 
@@ -31,18 +34,26 @@ export class AppShutdown implements ShutdownHooks {
 
   async beforeLifecycleHooks(): Promise<void> {
     this.hasBegun = true;
+    if (!this.hasDeferredClose) {
+      // A subclass may override `close()` to end its handlers.
+      this.deferNextClose();
+      await this.run([() => this.server.close()]);
+    }
+    this.isCloseDeferred = false;
     await this.server.drain();
     await this.run(this.afterDrainSteps);
   }
 
   async afterLifecycleHooks(): Promise<void> {
     this.isCloseDeferred = false;
+    this.hasDeferredClose = false;
     await this.server.close();
     await this.run(this.afterCloseSteps);
   }
 
   deferNextClose(): void {
     this.isCloseDeferred = true;
+    this.hasDeferredClose = true;
   }
 
   /** True once after {@link deferNextClose}: this call of the server's `close()` must leave the session open. */

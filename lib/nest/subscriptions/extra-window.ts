@@ -55,6 +55,10 @@ export class ExtraWindow {
     this.recoveryCheck.start();
   }
 
+  stopReceiving(): void {
+    for (const member of this.extra) member.stopReceiving?.();
+  }
+
   /** Returns to `maxInFlight`. The server redelivers the unacked events of the extra members. */
   close(): Promise<void> {
     this.recoveryCheck.stop();

@@ -1,10 +1,15 @@
+import type { LimitFunction } from 'p-limit';
+
 import { systemClock } from '../../core/clock.js';
 import type { Clock } from '../../core/clock.js';
 import type { DeliveryPipelineSetup } from '../../core/delivery/delivery-event.js';
 import { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
+import type { HandlerStall } from '../../core/delivery/stall-detector.js';
 import type { Driver, DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
+import type { FailingEvent } from '../../core/failing-events.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import type { ResolvedSubscriptionOptions } from '../../core/options/subscription.js';
+import { describeStall } from '../../core/problems.js';
 import { Mutex } from '../../core/synchronization.js';
 import { findOldEvents } from '../diagnostics/old-events.js';
 import type { ServerEvents } from '../events/server-events.js';
@@ -28,6 +33,7 @@ export class HandlerSubscription {
   private isPaused: boolean | undefined;
   private isEnding = false;
   private failure: unknown;
+  private loggedStalls: readonly HandlerStall[] = [];
   /** When it was created, until the first event arrives. Unit: milliseconds since 1970. */
   private idleSince: number | undefined = Date.now();
 
@@ -40,7 +46,7 @@ export class HandlerSubscription {
     this.subject = subscribed.subject;
     this.pipeline = pipeline;
     this.request = this.createRequest();
-    this.extraWindow = new ExtraWindow(context, this.request, this.accept, () => pipeline.isStalled(1));
+    this.extraWindow = new ExtraWindow(context, this.request, this.accept, () => pipeline.hasFailedInFlight(1));
     const { sparesOutages, queueGroup, singleActive, maxInFlight } = subscribed.options;
     // Only a queue group can take extra members, and a wider window would break the order of `maxInFlight: 1`.
     if (sparesOutages === true && queueGroup !== undefined && singleActive !== true && maxInFlight > 1)
@@ -95,26 +101,46 @@ export class HandlerSubscription {
     return this.lastChange;
   }
 
-  /** Permanently stops starting handlers. Resolves once none is running. */
+  /** Permanently stops starting handlers, and receiving events if the broker can. Resolves once no handler is running. */
   stop(): Promise<void> {
     this.isEnding = true;
     this.pipeline.stop();
+    this.open?.stopReceiving?.();
+    this.extraWindow.stopReceiving();
     return this.pipeline.whenIdle();
   }
 
-  /** Describes why failed events keep it from receiving new ones; `undefined` if they do not. */
-  describeStall(): string | undefined {
-    const { subject, name, options } = this.subscribed;
-    if (this.pipeline.isFailingAll())
-      return (
-        `every event of "${subject}" fails in ${name}: they stay on the server until one succeeds; check the dependencies of the ` +
-        'handler, such as its database'
+  /**
+   * After `stop()`: closes the subscription as soon as no event is left to ack, since the server ignores acks for a closed
+   * one. The server then gives its other events, and the pin of `singleActive`, to the other members. Never rejects.
+   */
+  async closeWhenAcked(limit: LimitFunction): Promise<void> {
+    await this.pipeline.whenIdle();
+    await this.pipeline.whenAcked();
+    await this.changes.run(() => limit(() => this.closeMembers()));
+  }
+
+  findStalls(): HandlerStall[] {
+    return this.pipeline.stalls.findStalls(this.extraWindow.size);
+  }
+
+  listFailingEvents(): FailingEvent[] {
+    return this.pipeline.stalls.listFailingEvents(this.extraWindow.size);
+  }
+
+  /** Gives up on hanging runs at an operator's request, and logs each stall when it begins and when it ends. */
+  checkStalls(): void {
+    const { log } = this.context.events;
+    for (const { subject, sequence } of this.pipeline.abandonRequestedRuns())
+      log.warn(
+        `${this.subscribed.name}: gave up on the hanging run of event ${sequence} of "${subject}" as requested; its result ` +
+          'is ignored, and the next delivery dead-letters the event',
       );
-    if (!this.pipeline.isStalled(this.extraWindow.size)) return undefined;
-    return (
-      `"${subject}" gets no new events in ${name}: ${options.maxInFlight} failed events await redelivery, as many as ` +
-      'maxInFlight allows; fix the handler, or set deadLetter, and maxDeliveries for transient errors'
-    );
+    const stalls = this.findStalls();
+    const logged = this.loggedStalls;
+    this.loggedStalls = stalls;
+    for (const stall of stalls) if (!logged.some(({ kind }) => kind === stall.kind)) log.warn(describeStall(stall));
+    if (stalls.length === 0 && logged[0] !== undefined) log.log(`the stall of ${logged[0].work} has ended`);
   }
 
   private readonly accept = (message: DriverMessage): void => {
@@ -140,6 +166,10 @@ export class HandlerSubscription {
     this.failure = undefined;
     this.pipeline.pause();
     await this.pipeline.whenIdle();
+    await this.closeMembers();
+  }
+
+  private async closeMembers(): Promise<void> {
     await this.extraWindow.close();
     await this.open?.close();
     this.open = undefined;
@@ -148,7 +178,7 @@ export class HandlerSubscription {
   /** Makes the server send untried events although the window is full of failed ones. */
   private widen(): void {
     if (this.open === undefined || this.isPaused === true || this.isEnding) return;
-    if (this.extraWindow.mayWiden() && this.pipeline.isStalled(this.extraWindow.size)) this.extraWindow.widen();
+    if (this.extraWindow.mayWiden() && this.pipeline.hasFailedInFlight(this.extraWindow.size)) this.extraWindow.widen();
   }
 
   private createRequest(): DriverSubscriptionRequest {

@@ -1,3 +1,5 @@
+import pLimit from 'p-limit';
+
 import { getServiceName } from '../../core/channel-info.js';
 import { isDoneWithin, systemClock } from '../../core/clock.js';
 import type { CronInfo } from '../../core/cron/cron-schedule.js';
@@ -12,9 +14,10 @@ import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 import { DrainTimeoutError, StanClosedError } from '../../core/errors/connection.js';
 import { describeError } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
-import { resumeCommand } from '../../core/errors/shell-command.js';
+import { deadLetterCommand, resumeCommand } from '../../core/errors/shell-command.js';
 import type { StanEventStore } from '../../core/event-store.js';
 import { serveFailingEvents } from '../../core/failing-events.js';
+import { subscribeConcurrency } from '../../core/in-parallel.js';
 import { BatchInbox } from '../../core/inbox/batch-inbox.js';
 import type { CountingEvent, Gate, GatedHandler } from '../../core/inbox/gated-handler.js';
 import { Gates } from '../../core/inbox/gates.js';
@@ -23,13 +26,15 @@ import { GuardedTelemetry, isDeliveryObserved, parseTraceId } from '../../core/o
 import { getControlSubject, getDeadLetterSubject } from '../../core/options/service.js';
 import { covers, isPattern } from '../../core/options/subject-patterns.js';
 import { createDecoder } from '../../core/payload/codec.js';
-import { ProblemRegistry } from '../../core/problems.js';
+import { PeriodicTask } from '../../core/periodic-task.js';
+import { describeStall, ProblemRegistry } from '../../core/problems.js';
 import { BatchScopes } from '../handlers/batch-scopes.js';
 import { exceptionClassifier } from '../handlers/exceptions.js';
 import { countHandlers, createDecode, requireStore } from '../handlers/handlers.js';
 import type { CheckedHandlers, SubscribableHandler } from '../handlers/handlers.js';
 import { ReplayInbox, toReplayGroups } from '../handlers/replay-inbox.js';
 import type { HandlerRunner, ObservedHandler } from '../handlers/run-handler.js';
+import { logLine } from '../log/log.js';
 import { forcedCloseTimeoutMs, recordServerStop } from '../shutdown/drain-budget.js';
 import { ControlChannel } from './control-channel.js';
 import { CronJobs } from './cron-jobs.js';
@@ -62,6 +67,7 @@ export class Subscriptions {
   private readonly quotas = new Map<string | undefined, Quota>();
   private readonly pauses: Pauses;
   private readonly optional: OptionalChannels;
+  private stallChecks: PeriodicTask | undefined;
   private draining: Promise<void> | undefined;
   /** Set when the drain has ended; `idle` resolves once no handler runs, which is later if the drain timed out. */
   private drained:
@@ -79,7 +85,7 @@ export class Subscriptions {
     this.problems = new ProblemRegistry(clock);
     this.problems.watch(() => driver.problems?.());
     this.problems.watch(() => this.describePauses());
-    this.problems.watch(() => this.findStalls());
+    this.problems.watch(() => [...this.handlers.values()].flatMap((each) => each.findStalls().map(describeStall)));
     this.optional = new OptionalChannels(this.problems, (text) => events.log.warn(text));
     this.cronJobs = new CronJobs(context, this.problems, (handler) => this.handlers.get(handler)?.isReceiving === true);
     // Limiters follow the real clock, so a test harness skips them.
@@ -114,6 +120,7 @@ export class Subscriptions {
     if (this.isDraining()) throw new StanClosedError('listen');
 
     this.createHandlerSubscriptions(checked);
+    this.startStallChecks(handlers);
     const replays = toReplayGroups(handlers).map((group) =>
       this.createReplaySubscription(new ReplayInbox(group, this.context.clock)),
     );
@@ -123,9 +130,10 @@ export class Subscriptions {
         this.optional.open('dead letters cannot be replayed to their handlers', () => this.subscribe(subscription)),
       ),
     ]);
-    const { clusterId, driver: choice } = this.context.options.connection;
-    serveFailingEvents(this.driver, choice === undefined ? clusterId : '', () =>
-      [...this.handlers.values()].map(({ pipeline }) => pipeline.failingEvents()),
+    const { connection, control } = this.context.options;
+    const instance = { services: [...new Set(handlers.map(({ service }) => service))], control };
+    serveFailingEvents(this.driver, connection.driver === undefined ? connection.clusterId : '', instance, () =>
+      [...this.handlers.values()].map((subscription) => subscription.listFailingEvents()),
     );
     if (!this.isDraining()) this.gates?.start();
     this.cronJobs.start();
@@ -148,11 +156,6 @@ export class Subscriptions {
     }));
   }
 
-  /** Describes each handler that receives nothing new because of failed events. */
-  findStalls(): string[] {
-    return this.open.flatMap((subscription) => subscription.describeStall() ?? []);
-  }
-
   /** See `ServerStan.pause()`. */
   async pause({ subject, forMs, by = this.context.options.connection.clientId }: PauseOptions): Promise<void> {
     this.assertPausable(subject);
@@ -173,8 +176,8 @@ export class Subscriptions {
   }
 
   /**
-   * Starts no new handlers, and waits up to `drainTimeoutMs` for running ones. The subscriptions stay open, since the server
-   * ignores acks for a closed one. Idempotent; never rejects.
+   * Starts no new handlers, and waits up to `drainTimeoutMs` for running ones. The session stays open, and so does each
+   * subscription that has an event left to ack. Idempotent; never rejects.
    */
   drain(): Promise<void> {
     this.draining ??= this.stopHandlers();
@@ -224,7 +227,7 @@ export class Subscriptions {
       const gate: Gate | undefined = gatedHandler === undefined ? undefined : this.gates?.createGate(gatedHandler);
       const setup: DeliveryPipelineSetup = {
         ...this.createPipelineSetup(handler, observed.observer),
-        deadLetterRequests: this.deadLetterRequests,
+        deadLetterRequests: this.context.options.control === undefined ? undefined : this.deadLetterRequests,
         quota: this.quotas.get(handler.options.rateLimit),
         decode: createDecode(handler, decoder),
         handle: gate ?? ((data, delivery) => this.runner.run(observed, delivery.message.sequence, data, delivery)),
@@ -274,6 +277,7 @@ export class Subscriptions {
       },
       hasListeners: () => observer.wantsOutcomes || events.hub.has('handled') || isDeliveryObserved(),
       getTraceId: ({ sequence, headerText }) => observer.getTraceId(sequence) ?? parseTraceId(headerText),
+      onCrashSuspect: (message) => this.warnOfCrashSuspect(subscribed, message),
       onAckDropped: (message) => this.warnOfDroppedAck(subscribed, message),
       storeDeadLetter: (target, deadLetter) => this.storeDeadLetter(target, deadLetter),
       clock,
@@ -297,6 +301,18 @@ export class Subscriptions {
       this.open.splice(this.open.indexOf(subscription), 1);
       throw error;
     }
+  }
+
+  /** Health computes stalls when it is asked; these checks log them, and act on `dead-letters add`. */
+  private startStallChecks(handlers: readonly SubscribableHandler[]): void {
+    this.stallChecks = new PeriodicTask({
+      clock: this.context.clock,
+      intervalMs: handlers.reduce((ms, { options }) => Math.min(ms, options.ackWaitMs), maxStallCheckIntervalMs),
+      run: () => {
+        for (const subscription of this.handlers.values()) subscription.checkStalls();
+      },
+    });
+    this.stallChecks.start();
   }
 
   private createGates(store: StanEventStore, handlers: readonly GatedHandler[]): Gates {
@@ -442,14 +458,29 @@ export class Subscriptions {
     this.cronJobs.stop();
     this.pauses.close();
     this.optional.close();
+    this.stallChecks?.stop();
     const subscriptions = new Set([...this.handlers.values(), ...this.open]);
     const idle = Promise.all([...[...subscriptions].map((subscription) => subscription.stop()), this.gates?.stop()]);
+    const limit = pLimit(subscribeConcurrency);
+    // Not awaited, so that an unresponsive server does not delay the lifecycle hooks.
+    for (const subscription of subscriptions) void subscription.closeWhenAcked(limit);
     const hasTimedOut = !(await isDoneWithin(drainTimeoutMs, idle));
     this.drained = { tookMs: systemClock.nowMs() - startedAtMs, hasTimedOut, idle };
     if (!hasTimedOut) return;
     events.log.warn(new DrainTimeoutError(drainTimeoutMs, running(), this.publisher.pendingCount()).message);
     // The providers are destroyed next. A handler that fails for that reason must not make a dead letter of its event.
     this.publisher.close();
+  }
+
+  private warnOfCrashSuspect({ name, service, options, isReplay }: Subscribed, message: DriverMessage): void {
+    const { subject, sequence, redeliveryCount } = message;
+    const canSkip = isReplay !== true && options.deadLetter !== undefined && this.context.options.control !== undefined;
+    const text =
+      `${name}: starting event ${sequence} of "${subject}", which was delivered ${redeliveryCount} times before without an ` +
+      'ack; if the process crashes now, this event may be the cause' +
+      (canSkip ? `: skip it with ${deadLetterCommand(subject, service, sequence)}` : '');
+    const fields = { subject, sequence, handler: name, delivery: redeliveryCount + 1 };
+    logLine(this.context.events.log, { level: 'warn', text, fields });
   }
 
   /** An automatic ack that a lost session drops needs no warning: the loss is logged, and the redelivery is acked again. */
@@ -468,6 +499,8 @@ export class Subscriptions {
 
 /** How long a handler that outlived the drain may still take, since a lifecycle hook may have unblocked it. */
 const releasedHandlerGraceMs = 300;
+
+const maxStallCheckIntervalMs = 5_000;
 
 /** Acks are dropped in batches, so not each one is logged. */
 const ackWarningIntervalMs = 10_000;

@@ -96,7 +96,7 @@ export class AttachedSubscriptions {
   /** After a reconnect, the status becomes `connected` once the last subscription is attached. */
   private reportIfConnected(): void {
     if (!this.host.isUp() || this.reconnector.stopped.aborted) return;
-    if ([...this.subscriptions].every((one) => one.isClosed() || one.isReading()))
+    if ([...this.subscriptions].every((one) => one.isStopping() || one.isReading()))
       this.reconnector.setStatus('connected');
   }
 }

@@ -98,6 +98,8 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   private checking: Promise<void> | undefined;
   private extending: Promise<boolean> | undefined;
   private isDraining = false;
+  /** Set once it requests no more events; resolves when its inbox is closed. */
+  private stopping: Promise<void> | undefined;
   private closing: Promise<void> | undefined;
   private readonly watch: PeriodicTask;
 
@@ -152,6 +154,10 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     return this.requests.isOpen();
   }
 
+  isStopping(): boolean {
+    return this.stopping !== undefined;
+  }
+
   /** Call it when the connection is lost, which ends all pull requests. */
   detach(): void {
     this.requests.close();
@@ -162,7 +168,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     await this.checking;
     await this.findConsumer();
     if (this.isClosed()) return;
-    this.openInbox();
+    if (this.stopping === undefined) this.openInbox();
     this.flushBufferedAcks();
     this.read();
   }
@@ -212,7 +218,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   }
 
   private read(): void {
-    if (this.stream === undefined) return;
+    if (this.stream === undefined || this.stopping !== undefined) return;
     this.pinned?.begin();
     this.requests.open(this.stream.name, this.consumer);
   }
@@ -317,6 +323,11 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     return this.host.wire()?.readNative(command);
   }
 
+  stopReceiving(): void {
+    // Only pull requests keep the pin, and the next pinned client could not start before the last ack anyway.
+    if (this.pinned === undefined && this.request.queueGroup !== undefined) this.stopping ??= this.closeInbox();
+  }
+
   close(): Promise<void> {
     this.closing ??= this.end();
     return this.closing;
@@ -419,10 +430,8 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   private async end(): Promise<void> {
     this.watch.stop();
     this.pinned?.end();
-    this.requests.stopPulling();
-    const { inbox } = this;
     // Messages in transit are nacked with the rest, so that another member gets them before their ack wait expires.
-    if (inbox !== undefined && this.host.isReady()) await this.drain(inbox);
+    await (this.stopping ??= this.closeInbox());
     this.isDraining = true;
     this.confirmations.close();
     this.requests.forgetProblem();
@@ -446,7 +455,10 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
       .catch(() => undefined);
   }
 
-  private async drain(inbox: NatsSubscription): Promise<void> {
+  private async closeInbox(): Promise<void> {
+    this.requests.stopPulling();
+    const { inbox } = this;
+    if (inbox === undefined || !this.host.isReady()) return;
     const { closeTimeoutMs } = this.host;
     this.host.wire()?.flush();
     const isDone = await isDoneWithin(closeTimeoutMs, this.drainInbox(inbox), this.host.clock);

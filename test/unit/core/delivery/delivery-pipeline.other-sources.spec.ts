@@ -75,7 +75,7 @@ describe('an event that the server has not delivered', () => {
     await harness.clock.advance(5_000);
     await harness.lastRun().fail(new Error('not now'));
     expect(told).toEqual(['postponed 1 undefined', 'left']);
-    expect([harness.pipeline.isStalled(), harness.eventsOf('ackWaitNear')]).toEqual([false, []]);
+    expect([harness.pipeline.hasFailedInFlight(1), harness.eventsOf('ackWaitNear')]).toEqual([false, []]);
     expect(harness.eventsOf('handlerError')).toMatchObject([{ next: 'parked' }]);
   });
 

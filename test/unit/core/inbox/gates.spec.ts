@@ -316,27 +316,23 @@ it('a store that does not answer is a problem, and keeps no service from its end
   await orders.counting.stop();
 });
 
-it('a transaction that another instance leaves open is a problem while events wait for it, and a slow handler is none', async () => {
-  const orders = new Orders();
-  const lock = latch();
+it('a stall names the event store while an event waits for a lock, and the handler once it runs', async () => {
+  const orders = new Orders({ ackWaitMs: 1_000 });
+  const [lock, isReady] = [latch(), latch()];
   const { advance } = orders.store;
   orders.store.advance = async (...args) => {
-    if (args[1].key === 'locked') await lock.wait();
+    await lock.wait();
     return advance.apply(orders.store, args);
   };
-  const waiting = orders.handle('locked', 0);
-  await settled();
-  await orders.clock.advance(100_000);
-  expect(orders.problems.list()[0]).toBeUndefined();
-  await orders.clock.advance(30_000);
-  expect(orders.problems.list()[0]).toMatch(/wait for a transaction that another/);
-  const isReady = latch();
   orders.isReady = isReady.promise;
+  const causes = () => orders.pipeline.stalls.findStalls(Infinity).map(({ cause }) => cause);
+  orders.deliver('locked', 0, 0);
+  await orders.clock.advance(3_000);
+  expect(causes()).toEqual([expect.stringMatching(/^event 1 is waiting for the event store: .* a lock/)]);
   lock.open();
-  await settled();
-  expect(orders.problems.list()[0]).toBeUndefined();
+  await eventually(() => expect(causes()).toEqual(['event 1 has not returned from the handler']));
   isReady.open();
-  await waiting;
+  await eventually(() => expect(causes()).toEqual([]));
 });
 
 it('a store that takes long to find gaps is no problem', async () => {

@@ -1,0 +1,197 @@
+import { realTimeOf } from '../clock.js';
+import type { DriverMessage } from '../driver/driver.js';
+import { deadLetterCommand } from '../errors/shell-command.js';
+import type { FailingEvent } from '../failing-events.js';
+import { stalledForMs } from '../problems.js';
+import type { Stall } from '../problems.js';
+import type { DeliveryPipelineSetup } from './delivery-event.js';
+import type { Delivery } from './delivery.js';
+import { redeliveryTimeoutMs } from './failure-memory.js';
+import type { Failure, FailureMemory } from './failure-memory.js';
+import type { Scheduler } from './scheduler.js';
+import type { UnackedEvents } from './unacked-events.js';
+
+/**
+ * Applies the definition of a stall (`stalledForMs()`) to one handler. A run waits for its handler to return, and the
+ * events of a lane for the first of them. Any other failed or unacked event is no stall while the handler acks others.
+ */
+export class StallDetector {
+  private progressAtMs = -Infinity;
+  /** The current period in which some event was always awaiting redelivery after a failure, and none was acked. */
+  private failingPeriod: { readonly sinceMs: number; readonly untilMs: number } | undefined;
+
+  constructor(
+    private readonly setup: DeliveryPipelineSetup,
+    private readonly scheduler: Scheduler,
+    private readonly failures: FailureMemory,
+    private readonly unacked: UnackedEvents,
+  ) {}
+
+  /** Call it after each ack, and at the end of a pause. */
+  recordProgress(): void {
+    this.failingPeriod = undefined;
+    // Hot path: without such events nothing waits, so the time is not needed.
+    if (!this.failures.isEmpty() || !this.unacked.isEmpty()) this.progressAtMs = this.setup.clock.nowMs();
+  }
+
+  /** Call it after a failure has been handled. */
+  recordFailure({ sequence, timestampNs }: DriverMessage): void {
+    const failure = this.failures.get(sequence, timestampNs);
+    const nowMs = this.setup.clock.nowMs();
+    if (failure === undefined || failure.deferMs !== undefined || failure.openUntilMs <= nowMs) return;
+    const period = this.failingPeriod;
+    const sinceMs = period !== undefined && period.untilMs > nowMs ? period.sinceMs : nowMs;
+    this.failingPeriod = { sinceMs, untilMs: nowMs + redeliveryTimeoutMs(this.setup.options.ackWaitMs) };
+  }
+
+  /** The runs that have taken three ack waits, longest first. */
+  findHangingRuns(): HangingRun[] {
+    const { clock, options } = this.setup;
+    const nowMs = realTimeOf(clock).nowMs();
+    const hanging = this.scheduler.listRunning().flatMap((delivery) => {
+      const forMs = stalledForMs({ sinceMs: delivery.runningSinceMs ?? nowMs, ackWaitMs: options.ackWaitMs }, nowMs);
+      return forMs === undefined ? [] : { delivery, forMs };
+    });
+    return hanging.sort((one, other) => other.forMs - one.forMs);
+  }
+
+  /**
+   * At most one stall of each kind, each naming the event that has waited longest.
+   * @param windowSize - how many unacked events the server allows
+   */
+  findStalls(windowSize: number): HandlerStall[] {
+    const stalls = [this.findHangingStall()];
+    if (this.scheduler.isOpen()) stalls.push(this.findFailingStall(windowSize), this.findUnackedStall());
+    return stalls.filter((stall) => stall !== undefined);
+  }
+
+  /** The events whose handler hangs, and those that have failed here and are awaiting redelivery. */
+  listFailingEvents(windowSize: number): FailingEvent[] {
+    const { service, pattern, handlerName: handler, options, clock } = this.setup;
+    const { maxDeliveries, deadLetter } = options;
+    const common = { service, pattern, handler, maxDeliveries, canDeadLetter: deadLetter !== undefined };
+    const hanging = this.findHangingRuns().map(({ delivery: { message }, forMs }): FailingEvent => {
+      const { subject, sequence, timestampNs, redeliveryCount } = message;
+      const error = this.failures.get(sequence, timestampNs)?.lastError ?? '';
+      const details = { subject, sequence, deliveries: redeliveryCount + 1, error, forMs: Math.round(forMs) };
+      return { ...common, ...details, state: 'hanging', isStalled: true };
+    });
+    const nowMs = clock.nowMs();
+    const isHanging = new Set(hanging.map(({ sequence }) => sequence));
+    const stall = this.scheduler.isOpen() ? this.findFailingStall(windowSize) : undefined;
+    const failed = this.failures.listOpen(nowMs).filter(({ sequence }) => !isHanging.has(sequence));
+    const failing = failed.map(
+      ({ subject, sequence, deliveries, lastError: error, deferMs, sinceMs }): FailingEvent => {
+        const event = { ...common, subject, sequence, deliveries, error, state: 'failing' } as const;
+        if (deferMs !== undefined) return event;
+        const isStalled = stall?.kind === 'failing' || stall?.sequence === sequence;
+        return { ...event, forMs: Math.round(nowMs - sinceMs), isStalled };
+      },
+    );
+    return [...hanging, ...failing];
+  }
+
+  private findHangingStall(): HandlerStall | undefined {
+    const [longest, ...others] = this.findHangingRuns();
+    if (longest === undefined) return undefined;
+    const { message, waitsFor, origin } = longest.delivery;
+    const more = others.length === 0 ? '' : ` (and ${others.length} more)`;
+    const fix =
+      waitsFor === undefined ? 'give its calls a timeout, or raise ackWaitMs if it needs that long' : undefined;
+    // A request applies only to an unacked event that the server has delivered.
+    const skip = origin === undefined && !longest.delivery.isSettled() ? this.describeSkip(message) : undefined;
+    return this.toStall('hanging', message, longest.forMs, {
+      cause: `${more} ${waitsFor === undefined ? 'has not returned from the handler' : `is waiting for ${waitsFor}`}`,
+      lastError: this.failures.get(message.sequence, message.timestampNs)?.lastError,
+      advice: joinAdvice(fix, skip),
+    });
+  }
+
+  private findFailingStall(windowSize: number): HandlerStall | undefined {
+    const { ackWaitMs } = this.setup.options;
+    const { progressAtMs } = this;
+    const nowMs = this.setup.clock.nowMs();
+    const open = this.failures.listOpen(nowMs).sort((one, other) => one.sinceMs - other.sinceMs);
+    const failing = open.filter(({ deferMs }) => deferMs === undefined);
+    const isFull = this.failures.holdsSlots(windowSize, nowMs);
+    // Deferred events wait on purpose, so they matter only if they keep new events out.
+    const oldest = failing[0] ?? (isFull ? open.find(({ holdsSlot }) => holdsSlot) : undefined);
+    if (oldest === undefined) return undefined;
+
+    const sinceMs = Math.min(oldest.sinceMs, this.failingPeriod?.sinceMs ?? Infinity);
+    const forMs = stalledForMs({ sinceMs, progressAtMs, ackWaitMs }, nowMs);
+    const full = `all ${windowSize} slots of maxInFlight are taken`;
+    if (forMs !== undefined && failing.length === 0) {
+      const advice = 'shorten the delay, or raise maxInFlight';
+      return this.toStall('deferred', oldest, forMs, { cause: ` is deferred, and ${full} by deferred events`, advice });
+    }
+    if (forMs !== undefined) {
+      const more = failing.length === 1 ? '' : ` (and ${failing.length - 1} more)`;
+      const cause = `${more} keeps failing, and no other event has succeeded${isFull ? `; ${full}` : ''}`;
+      return this.toFailingStall('failing', oldest, forMs, cause);
+    }
+    const blocking = this.scheduler.blockingSequences();
+    for (const failure of failing) {
+      const blockedMs = stalledForMs({ sinceMs: failure.sinceMs, ackWaitMs }, nowMs);
+      if (blockedMs === undefined) break;
+      if (blocking.has(failure.sequence))
+        return this.toFailingStall(
+          'lane',
+          failure,
+          blockedMs,
+          ' keeps failing, and blocks the later events of its lane',
+        );
+    }
+    return undefined;
+  }
+
+  private findUnackedStall(): HandlerStall | undefined {
+    const oldest = this.unacked.oldest();
+    if (oldest === undefined) return undefined;
+    const { clock, options } = this.setup;
+    const wait = { sinceMs: oldest.sinceMs, progressAtMs: this.progressAtMs, ackWaitMs: options.ackWaitMs };
+    const forMs = stalledForMs(wait, clock.nowMs());
+    if (forMs === undefined) return undefined;
+    const advice = "with ackMode 'manual' the handler must call context.ack()";
+    return this.toStall('unacked', oldest, forMs, { cause: ' was handled, but no event has been acked', advice });
+  }
+
+  private toFailingStall(kind: HandlerStall['kind'], failure: Failure, forMs: number, cause: string): HandlerStall {
+    const advice = joinAdvice('fix that error', this.describeSkip(failure) ?? 'set the option deadLetter');
+    return this.toStall(kind, failure, forMs, { cause, lastError: failure.lastError, advice });
+  }
+
+  /** `details.cause` continues the name of the event. */
+  private toStall(
+    kind: HandlerStall['kind'],
+    { subject, sequence }: StoredEvent,
+    forMs: number,
+    details: Omit<Stall, 'work' | 'forMs'>,
+  ): HandlerStall {
+    const work = `"${subject}" in ${this.setup.handlerName}`;
+    return { ...details, kind, sequence, work, forMs, cause: `event ${sequence}${details.cause}` };
+  }
+
+  private describeSkip({ subject, sequence }: StoredEvent): string | undefined {
+    const { options, service, deadLetterRequests } = this.setup;
+    if (options.deadLetter === undefined || deadLetterRequests === undefined) return undefined;
+    return `skip the event with ${deadLetterCommand(subject, service, sequence)}`;
+  }
+}
+
+export interface HandlerStall extends Stall {
+  readonly kind: 'hanging' | 'failing' | 'deferred' | 'lane' | 'unacked';
+  /** The event that it names. */
+  readonly sequence: number;
+}
+
+interface HangingRun {
+  readonly delivery: Delivery;
+  readonly forMs: number;
+}
+
+type StoredEvent = Pick<DriverMessage, 'subject' | 'sequence'>;
+
+function joinAdvice(...options: readonly (string | undefined)[]): string | undefined {
+  return options.filter((option) => option !== undefined).join('; or ') || undefined;
+}

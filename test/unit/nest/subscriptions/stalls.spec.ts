@@ -1,0 +1,248 @@
+import { Logger } from '@nestjs/common';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+
+import { encodePauses } from '../../../../lib/core/delivery/pauses.js';
+import { RetryLaterException, ServerStan, StanHealthIndicator } from '../../../../lib/index.js';
+import type { StanContext, StanSubscriptionOptions } from '../../../../lib/index.js';
+import { settled } from '../../../support/fake-clock.js';
+import { FakeDriver } from '../../../support/fake-driver.js';
+import type { FakeMessage } from '../../../support/fake-driver.js';
+import { latch } from '../../../support/wait.js';
+
+const lines: string[] = [];
+const ackWaitMs = 30_000;
+const fail = () => Promise.reject(new Error('no database'));
+const hang = () => new Promise(() => undefined);
+
+beforeEach(() => {
+  vi.useFakeTimers({ toFake: ['performance', 'setTimeout', 'clearTimeout'] });
+  lines.length = 0;
+  const record = (line: unknown) => void lines.push(String(line));
+  Logger.overrideLogger({ log: record, warn: record, error: () => undefined });
+});
+afterEach(() => {
+  vi.useRealTimers();
+  Logger.overrideLogger(['error', 'warn', 'log']);
+});
+
+/** A service with one handler, which receives the sequence of each event as its data. */
+async function startService(
+  handle: (id: number, context: StanContext) => unknown,
+  options: StanSubscriptionOptions = {},
+) {
+  const driver = new FakeDriver({ acksAtOnce: true });
+  driver.hasEvents = false;
+  const subscription = { queueGroup: 'orders', durableName: 'orders', maxInFlight: 3, ackWaitMs, ...options };
+  const connection = { clusterId: 'shop', clientId: 'orders-0', control: 'control', drainTimeoutMs: 1 };
+  const server = new ServerStan({ ...connection, subscription }, () => driver);
+  server.addHandler('ticket', async (id: number, context: StanContext) => handle(id, context), true);
+  await server.listen(() => undefined);
+  onTestFinished(() => server.close());
+  const messages = new Map<number, FakeMessage>();
+  const deliver = async (sequences: number[], redeliveryCount = 0) => {
+    for (const sequence of sequences) {
+      const delivery = { sequence, redeliveryCount, data: String(sequence) };
+      messages.set(sequence, driver.subscriptionOf('ticket').deliver(delivery)!);
+    }
+    await settled();
+  };
+  /** Delivers the events now, and again after each of the next ack waits. */
+  const keepDelivering = async (
+    sequences: number[],
+    ackWaits: number,
+    meanwhile?: (round: number) => Promise<void>,
+  ) => {
+    await deliver(sequences);
+    for (let round = 1; round <= ackWaits; round += 1) {
+      await meanwhile?.(round);
+      vi.advanceTimersByTime(ackWaitMs);
+      await deliver(sequences, round);
+    }
+  };
+  const requestDeadLetter = (sequence: number) => {
+    const { timestampNs } = messages.get(sequence)!;
+    const request = {
+      service: 'orders',
+      subject: 'ticket',
+      sequence,
+      timestampNs,
+      by: 'ada',
+      at: new Date().toISOString(),
+    };
+    driver.subscriptionOf('control').deliver({ data: encodePauses([], [request]) });
+  };
+  return { server, driver, messages, deliver, keepDelivering, requestDeadLetter };
+}
+
+describe('failing events', () => {
+  it('are a stall after three ack waits without a success, named with their duration and last error', async () => {
+    let isBroken = true;
+    const { server, deliver, keepDelivering } = await startService(() => (isBroken ? fail() : undefined));
+    await keepDelivering([1, 2, 3], 2);
+    expect(server.problems()).toEqual([]);
+
+    vi.advanceTimersByTime(ackWaitMs);
+    await deliver([1, 2, 3], 3);
+    const stall =
+      /^"ticket" in .* has been stalled for 90 s: event 1 \(and 2 more\) keeps failing.*all 3 slots.*Error: no database/;
+    expect(server.problems()).toEqual([expect.stringMatching(stall)]);
+    expect((await new StanHealthIndicator({ server }).check()).stan.status).toBe('degraded');
+
+    vi.advanceTimersByTime(ackWaitMs);
+    isBroken = false;
+    await deliver([1], 4);
+    expect(server.problems()).toEqual([]);
+    vi.advanceTimersByTime(ackWaitMs);
+    expect(lines.filter((line) => line.includes('stall'))).toEqual([
+      expect.stringMatching(stall),
+      expect.stringMatching(/^the stall of "ticket" in .* has ended$/),
+    ]);
+  });
+
+  it('are a stall if each fails only once here, and nothing succeeds', async () => {
+    const { server, deliver } = await startService(fail);
+    for (const sequence of [1, 2, 3]) {
+      await deliver([sequence]);
+      vi.advanceTimersByTime(ackWaitMs);
+    }
+    expect(server.problems()).toEqual([expect.stringContaining('stalled for 90 s: event 3 keeps failing')]);
+  });
+
+  it('are no stall once another member has them', async () => {
+    const { server, keepDelivering } = await startService(fail);
+    await keepDelivering([1], 3);
+    expect(server.problems()).toHaveLength(1);
+    vi.advanceTimersByTime(ackWaitMs * 2);
+    expect(server.problems()).toEqual([]);
+  });
+
+  it('are no stall while other events succeed, even if they fill the window', async () => {
+    const { server, deliver, keepDelivering } = await startService((id) => (id <= 3 ? fail() : undefined));
+    await keepDelivering([1, 2, 3], 6, (round) => deliver([10 + round]));
+    expect(server.problems()).toEqual([]);
+  });
+
+  it('are a stall if they block a lane, even while other lanes move', async () => {
+    const lane = (id: number) => (id <= 2 ? 'blocked' : 'free');
+    const { server, deliver, keepDelivering } = await startService((id) => (id === 1 ? fail() : undefined), { lane });
+    await keepDelivering([1, 2], 3, (round) => deliver([10 + round]));
+    expect(server.problems()).toEqual([expect.stringContaining('event 1 keeps failing, and blocks the later events')]);
+  });
+});
+
+describe('deferred events', () => {
+  const defer = () => Promise.reject(new RetryLaterException(3_600_000));
+
+  it('are no stall if the server keeps their delay', async () => {
+    const { server, messages, deliver } = await startService(async (id) => {
+      await Promise.resolve();
+      Object.assign(messages.get(id)!, { retryAfter: () => true });
+      return defer();
+    });
+    await deliver([1, 2, 3]);
+    vi.advanceTimersByTime(ackWaitMs * 10);
+    expect(server.problems()).toEqual([]);
+  });
+
+  it('are a stall only when they take every slot', async () => {
+    const { server, deliver } = await startService(defer);
+    await deliver([1, 2]);
+    vi.advanceTimersByTime(ackWaitMs * 10);
+    expect(server.problems()).toEqual([]);
+    await deliver([3]);
+    vi.advanceTimersByTime(ackWaitMs * 3);
+    expect(server.problems()).toEqual([expect.stringContaining('event 1 is deferred, and all 3 slots')]);
+  });
+});
+
+it('a handler in manual mode that never acks is a stall', async () => {
+  const contexts: StanContext[] = [];
+  const { server, keepDelivering } = await startService((_id, context) => contexts.push(context), {
+    ackMode: 'manual',
+  });
+  await keepDelivering([1], 3);
+  expect(server.problems()).toEqual([expect.stringContaining('event 1 was handled, but no event has been acked')]);
+  contexts.at(-1)?.ack();
+  expect(server.problems()).toEqual([]);
+});
+
+describe('a handler that hangs', () => {
+  const deadLetter = { subject: 'dead' };
+
+  it.each(['afterHandler', 'onDelivery'] as const)(
+    'is a stall even while other events succeed (%s)',
+    async (ackMode) => {
+      const { server, deliver } = await startService((id) => (id === 1 ? hang() : undefined), { ackMode });
+      await deliver([1]);
+      vi.advanceTimersByTime(ackWaitMs * 3 - 1);
+      await deliver([2]);
+      expect(server.problems()).toEqual([]);
+      vi.advanceTimersByTime(1);
+      expect(server.problems()).toEqual([
+        expect.stringContaining('for 90 s: event 1 has not returned from the handler'),
+      ]);
+    },
+  );
+
+  it.each(['returns', 'throws'])(
+    'frees its lane and slot on request, and has no effect if it later %s',
+    async (end) => {
+      const released = latch();
+      const handled: number[] = [];
+      const handle = async (id: number, context: StanContext) => {
+        if (id !== 1) return void handled.push(id);
+        await released.promise;
+        context.ack();
+        if (end === 'throws') throw new Error('late');
+      };
+      const service = await startService(handle, { deadLetter, concurrency: 1, lane: () => 'same' });
+      const { server, messages } = service;
+      const events: string[] = [];
+      for (const type of ['deadLettered', 'handlerError'] as const) server.on(type, () => void events.push(type));
+      await service.keepDelivering([1, 2], 3);
+      expect(server.problems()).toEqual([
+        expect.stringContaining('dead-letters add ticket --service orders --sequence 1'),
+      ]);
+
+      service.requestDeadLetter(1);
+      vi.advanceTimersByTime(5_000);
+      released.open();
+      await settled();
+      expect([messages.get(1)?.acks, server.load()[0]?.running, server.problems()]).toEqual([0, 0, []]);
+      await service.deliver([1], 4);
+      await settled();
+      expect([events, handled, messages.get(1)?.acks]).toEqual([['deadLettered'], [2], 1]);
+    },
+  );
+
+  it('keeps running despite a request until it has taken three ack waits', async () => {
+    const { server, deliver, requestDeadLetter } = await startService(hang, { deadLetter });
+    await deliver([1]);
+    requestDeadLetter(1);
+    vi.advanceTimersByTime(ackWaitMs * 2);
+    expect(server.load()[0]?.running).toBe(1);
+  });
+});
+
+describe('an event that may have crashed earlier processes', () => {
+  const warnings = () => lines.filter((line) => line.includes('if the process crashes'));
+
+  it('is logged before its first run here, from its third delivery on', async () => {
+    const loggedBeforeRun: number[] = [];
+    const { deliver } = await startService(() => {
+      loggedBeforeRun.push(warnings().length);
+      return fail();
+    });
+    await deliver([1], 1);
+    await deliver([2], 2);
+    await deliver([1, 2], 3);
+    expect(loggedBeforeRun).toEqual([0, 1, 1, 1]);
+    expect(warnings()).toEqual([expect.stringContaining('starting event 2 of "ticket", which was delivered 2 times')]);
+  });
+
+  it('is logged for at most one window of events', async () => {
+    const { deliver } = await startService(() => undefined);
+    await deliver([1, 2, 3, 4, 5], 2);
+    expect(warnings()).toHaveLength(3);
+  });
+});
