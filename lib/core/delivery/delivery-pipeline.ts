@@ -174,6 +174,11 @@ export class DeliveryPipeline {
     this.scheduler.stop();
   }
 
+  /** Call it when the session closes. Until then, ack waits are extended for handlers that are draining. */
+  close(): void {
+    this.extensions.stop();
+  }
+
   /** Resolves when no handler runs. */
   whenIdle(): Promise<void> {
     return this.scheduler.whenIdle();

@@ -192,6 +192,7 @@ export class Subscriptions {
     if (earlier?.hasTimedOut === true) await isDoneWithin(releasedHandlerGraceMs, earlier.idle);
     this.isClosed = true;
     this.publisher.close();
+    for (const { pipeline } of this.open) pipeline.close();
     await this.driver.close(this.drained?.hasTimedOut === true ? forcedCloseTimeoutMs : undefined);
     recordServerStop((this.drained?.tookMs ?? 0) + systemClock.nowMs() - startedAtMs);
   }

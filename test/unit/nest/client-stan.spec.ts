@@ -17,6 +17,7 @@ import {
 import { firstValueFrom, lastValueFrom, map, toArray } from 'rxjs';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { PublishErrorEvent } from '../../../lib/nest/events/client-events.js';
+import { cleanUpAfterTest } from '../../support/cleanup.js';
 import type { FakeDriverOptions } from '../../support/fake-driver.js';
 import { FakeDriver } from '../../support/fake-driver.js';
 import { collectingLogger } from '../../support/stan-app.js';
@@ -30,6 +31,7 @@ function makeClient(options: Partial<StanClientOptions> = {}, driverOptions: Fak
     drivers.push(driver);
     return driver;
   });
+  cleanUpAfterTest(() => client.close());
   const publishErrors: PublishErrorEvent[] = [];
   client.on('publishError', (event) => publishErrors.push(event));
   return {

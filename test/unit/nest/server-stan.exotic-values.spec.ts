@@ -6,6 +6,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
 import { ClientStan, ServerStan, StanError, parseDeadLetter } from '../../../lib/index.js';
 import type { DeadLetter, StanClientOptions, StanContext, StanServerOptions } from '../../../lib/index.js';
+import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { exoticValues } from '../../support/exotic-values.js';
 import { settled } from '../../support/fake-clock.js';
 import { FakeDriver } from '../../support/fake-driver.js';
@@ -36,6 +37,7 @@ type Handler = (data: unknown, context: StanContext) => unknown;
 async function serve(handler: Handler, options: Partial<StanServerOptions> = {}) {
   const driver = new FakeDriver({ acksAtOnce: true });
   const server = new ServerStan({ clusterId: 'test-cluster', clientId: 'svc', ...options }, () => driver);
+  cleanUpAfterTest(() => server.close());
   const callback: MessageHandler = async (data: unknown, context: StanContext) => handler(data, context);
   server.addHandler('orders', callback, true);
   const listen = async (): Promise<void> => {

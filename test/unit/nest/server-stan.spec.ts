@@ -13,6 +13,7 @@ import {
   replaySubject,
 } from '../../../lib/index.js';
 import type { HandlerErrorEvent, StanServerOptions, StanStatus } from '../../../lib/index.js';
+import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { FakeDriver } from '../../support/fake-driver.js';
 import { settled } from '../../support/fake-clock.js';
 
@@ -43,6 +44,7 @@ interface Started {
 function makeServer(options: Partial<StanServerOptions> = {}): Started {
   const driver = new FakeDriver({ acksAtOnce: true });
   const server = new ServerStan({ clusterId: 'test-cluster', clientId: 'orders-0', ...options }, () => driver);
+  cleanUpAfterTest(() => server.close());
   return { server, driver };
 }
 
@@ -82,7 +84,7 @@ describe('a stream that a handler returns', () => {
     ],
     ['that never completes', concat(of(1), NEVER), 0],
   ])('%s settles the event on completion only', async (_name, stream, acks) => {
-    const { driver } = await startServer({ 'ticket:created': () => stream });
+    const { driver } = await startServer({ 'ticket:created': () => stream }, { drainTimeoutMs: 1 });
     const message = driver.subscriptionOf('ticket:created').deliver();
     await settled();
     expect(message!.acks).toBe(acks);
