@@ -1,8 +1,10 @@
+import { readdirSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join, resolve } from 'node:path';
 import { defineConfig } from 'vitest/config';
 import pkg from './package.json' with { type: 'json' };
 import LongestFilesFirst from './test/support/longest-files-first.js';
+import ShuffledFiles from './test/support/shuffled-files.js';
 
 /** The tests import the library by its public names, from source: no build is needed to run them. */
 const source = 'nestjs-stan:source';
@@ -93,11 +95,30 @@ const sample = 'test/e2e/sample-app/counting.spec.ts';
 const course = 'test/e2e/course/course.spec.ts';
 const crashes = 'test/e2e/sample-app/crashes.spec.ts';
 
+/**
+ * They run weekly. In the gate, live-move.spec.ts and commands.spec.ts cover a whole migration and its kills, and the demos
+ * run on the embedded broker.
+ */
+const longRuns = ['test/faults/migrate/whole-move.spec.ts', 'test/e2e/demos/demos.real.spec.ts'];
+
+/**
+ * The gate runs every contract test on nats-server, and only these on the embedded JetStream: the rules of the broker
+ * itself, and each file with tests that nats-server cannot run. The whole suite runs on it weekly.
+ */
+const embeddedJetStreamShort = [
+  'test/contract/jetstream/**/*.spec.ts',
+  'test/contract/{acknowledging,delivery,durables,queue-groups,redelivery}.spec.ts',
+  ...readdirSync(join(import.meta.dirname, 'test/contract'), { recursive: true, encoding: 'utf8' })
+    .map((path) => `test/contract/${path.replaceAll('\\', '/')}`)
+    .filter((path) => path.endsWith('.spec.ts'))
+    .filter((path) => /virtualClock|embedded-jetstream/i.test(readFileSync(join(import.meta.dirname, path), 'utf8'))),
+];
+
 /** Cases of JetStream alone. */
 const jetStreamOnly = 'test/contract/jetstream/**';
 
 /** No rows of brokers: they start what they need themselves, so they run once, in `faults`. */
-const withoutBrokerRows = ['test/faults/migrate/**', 'test/faults/nemesis-*.spec.ts'];
+const withoutBrokerRows = ['test/faults/migrate/**', 'test/faults/nemesis-*.spec.ts', 'test/faults/matrix/**'];
 
 /** The matrix of database adapters. It needs no broker, so it runs once, in `stores`. */
 const storesAlone = 'test/contract/event-store/stores.spec.ts';
@@ -111,6 +132,9 @@ const stanBrokers = { TEST_BROKERS: isOnSqlStore ? 'real' : 'embedded,real' };
 
 /** Does nothing without `TEST_STORE=sql`. */
 const globalSetup = ['test/support/postgres/sql-store.setup.ts'];
+
+/** Fails a file that leaves a timer or a connection of the library open. */
+const withLeakCheck = ['reflect-metadata', 'test/support/leak-check.setup.ts'];
 
 /** Where `.ci/run` wants its counts. */
 const reportFile = process.env['TEST_REPORT_FILE'];
@@ -127,17 +151,18 @@ export default defineConfig({
     // The projects of one run, and the runs of .ci/run, load the same files: there, each is compiled once. Not elsewhere: a
     // compiled file names those that it imports, and would not notice that `exports` in package.json has changed.
     experimental: { fsModuleCache: isCi && folderWithNest === undefined },
-    sequence: { sequencer: LongestFilesFirst },
+    sequence: { sequencer: process.env['TEST_SHUFFLE'] ? ShuffledFiles : LongestFilesFirst },
     coverage: { provider: 'v8', include: ['lib/**/*.ts'], reporter: ['text-summary', 'json-summary', 'html'] },
     projects: [
       suite('unit', {
         testTimeout: 30_000,
         isolate: false,
-        setupFiles: ['reflect-metadata', 'test/support/property-seed.setup.ts'],
+        setupFiles: [...withLeakCheck, 'test/support/property-seed.setup.ts'],
       }),
       suite('contract', {
         testTimeout: 120_000,
         isolate: false,
+        setupFiles: withLeakCheck,
         exclude: [realServer, jetStreamOnly, storesAlone],
         env: { TEST_BROKERS: 'embedded' },
       }),
@@ -171,6 +196,7 @@ export default defineConfig({
           'test/e2e/service-processes.spec.ts',
           'test/e2e/sample-app/seen-from-outside.spec.ts',
         ],
+        exclude: longRuns,
         env: { TEST_BROKERS: 'real' },
       }),
       // In projects of its own, so that the rows of STAN can be run without it.
@@ -188,6 +214,13 @@ export default defineConfig({
         exclude: [realServer, storesAlone],
         env: { TEST_BROKERS: 'embedded-jetstream' },
       }),
+      suite('embedded-jetstream-short', {
+        testTimeout: 120_000,
+        isolate: false,
+        include: embeddedJetStreamShort,
+        exclude: [realServer, storesAlone],
+        env: { TEST_BROKERS: 'embedded-jetstream' },
+      }),
       suite('faults-jetstream', {
         testTimeout: 300_000,
         isolate: false,
@@ -198,9 +231,11 @@ export default defineConfig({
       suite('faults', {
         testTimeout: 300_000,
         isolate: false,
+        exclude: longRuns,
         env: stanBrokers,
         globalSetup,
       }),
+      suite('long', { testTimeout: 300_000, include: longRuns, env: stanBrokers }),
       suite('released', { testTimeout: 120_000, isolate: false }),
       suite('foreign-clients', { testTimeout: 240_000, fileParallelism: false, env: stanBrokers }),
       suite('stress', { testTimeout: 1_200_000, fileParallelism: false, env: stanBrokers }),

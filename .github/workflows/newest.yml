@@ -60,7 +60,51 @@ jobs:
       - run: npm ci
       - run: npm run build
       - run: npx vitest run --project crashes
-  # That they run, not how fast: a shared machine says little about that.
+  # The gate has a short form of each of these.
+  long-runs:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        command:
+          - MIGRATE_SEEDS=4 npm run test:long
+          - POSITION_SEEDS=24 npx vitest run --project faults test/faults/migrate/positions.spec.ts
+          - DIFFERENTIAL_TRACES=80 npx vitest run --project traces
+          - CRASH_KILLS=25 npx vitest run --project stress test/stress/broker
+          - npm run test:matrix
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/setup
+      - run: npm ci
+      - run: npm run server:install
+      - run: npm run build
+      - run: ${{ matrix.command }}
+  # The test suites of the official STAN clients, on the real server and on the embedded broker.
+  foreign-suites:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      # One job for each suite, so that a suite that cannot run fails its job instead of being skipped.
+      matrix:
+        suite: [stan.go, stan.js, stan.py, stan.java]
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/setup
+      - if: matrix.suite == 'stan.py'
+        uses: actions/setup-python@v5
+        with: { python-version: '3.9' }
+      - if: matrix.suite == 'stan.java'
+        uses: actions/setup-java@v4
+        with: { distribution: temurin, java-version: 17 }
+      # stan.go comes from the Go module proxy.
+      - if: matrix.suite != 'stan.go'
+        run: git clone --depth 1 https://github.com/nats-io/${{ matrix.suite }} "$RUNNER_TEMP/${{ matrix.suite }}"
+      - run: npm ci
+      - run: npm run server:install
+      - run: npm run test:foreign-suites -- --suite-dir "$RUNNER_TEMP" --only ${{ matrix.suite }}
+  # Checks only that the benchmarks run: timings on a shared machine mean little.
   benchmarks:
     runs-on: ubuntu-latest
     timeout-minutes: 30

@@ -1,19 +1,17 @@
 /**
- * Begins the files that take longest, nearly all of it waiting, before all others, so that the rest of a run fills the
- * time in which they wait. Without it Vitest goes by the names of the projects, and they would end alone.
+ * Starts the longest files first. They mostly wait, so the other files run in the meantime. Vitest's own order is by
+ * project name, which would leave them running alone at the end.
  */
 import type { TestSpecification } from 'vitest/node';
 import { BaseSequencer } from 'vitest/node';
 
-/** Those above 25 seconds on two cores, the longest first; a run names its slowest files at its end. */
+/** Files that take over 25 seconds on two cores, the longest first. Each run lists its slowest files. */
 const longest = [
-  'test/e2e/demos/demos.real.spec.ts',
   'test/faults/counting-under-kills.spec.ts',
   'test/e2e/sample-app/crashes.real.spec.ts',
   'test/e2e/sample-app/crashes.spec.ts',
   'test/e2e/sample-app/jetstream.real.spec.ts',
   'test/e2e/course/course.spec.ts',
-  'test/faults/migrate/whole-move.spec.ts',
   'test/e2e/sample-app/page.spec.ts',
   'test/e2e/sample-app/npm-start.spec.ts',
   'test/contract/event-store/stores.spec.ts',

@@ -22,9 +22,7 @@ const inCi = process.env['CI'] === 'true';
 const firstSeed =
   process.env['DIFFERENTIAL_SEED'] === 'random' ? randomInt(1, 2 ** 31) : Number(process.env['DIFFERENTIAL_SEED'] ?? 1);
 const onlyProfile = process.env['DIFFERENTIAL_PROFILE'];
-const traceCounts: Readonly<Record<Profile, number>> = inCi
-  ? { plain: 80, limits: 50, heartbeats: 30, restart: 20 }
-  : { plain: 40, limits: 20, heartbeats: 10, restart: 4 };
+const traceCounts: Readonly<Record<Profile, number>> = { plain: 24, limits: 21, heartbeats: 10, restart: 4 };
 /**
  * With more at a time the embedded broker's timers, in this process, come late. A restart is the whole server's, so those
  * traces have a pair of servers each.

@@ -9,7 +9,7 @@ import { MigrationScene, publish } from './scene.js';
 import { TrackedService } from './tracked-service.js';
 
 /** More with `POSITION_SEEDS=200`; one alone with `POSITION_SEED=17`. */
-const seedCount = Number(process.env['POSITION_SEEDS'] ?? 6);
+const seedCount = Number(process.env['POSITION_SEEDS'] ?? 2);
 const onlySeed = process.env['POSITION_SEED'];
 const seeds = onlySeed === undefined ? Array.from({ length: seedCount }, (_, index) => index + 1) : [Number(onlySeed)];
 const atATime = 4;
