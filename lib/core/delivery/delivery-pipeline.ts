@@ -110,7 +110,7 @@ export class DeliveryPipeline {
     const requested = this.stalls
       .findHangingRuns()
       .map(({ delivery }) => delivery)
-      .filter(({ origin, message }) => origin === undefined && this.findRequest(message) !== undefined);
+      .filter((delivery) => delivery.canBeAbandoned() && this.findRequest(delivery.message) !== undefined);
     for (const delivery of requested) {
       delivery.isAbandoned = true;
       this.scheduler.ended(delivery);

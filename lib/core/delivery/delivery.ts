@@ -11,7 +11,7 @@ export class Delivery {
   tries = 0;
   /** When the current run started. Recorded only if there are listeners. */
   startedAtMs: number | undefined = undefined;
-  /** When the handler that is running asynchronously started, in real time. */
+  /** When its handler or its deserializer started, in real time, while that is running asynchronously. */
   runningSinceMs: number | undefined = undefined;
   /** See {@link HandlerDelivery}. */
   waitsFor: string | undefined = undefined;
@@ -63,6 +63,11 @@ export class Delivery {
   /** See `StanContext.isLastAttempt()`. */
   isLastAttempt(): boolean {
     return this.predictLastAttempt?.(this) === true;
+  }
+
+  /** `dead-letters add` applies only to the handler's run of an unacked event that the server has delivered. */
+  canBeAbandoned(): boolean {
+    return this.isRunning() && this.origin === undefined && !this.settled;
   }
 
   /** False if a server that lost its state has given the same sequence to another message. */

@@ -141,6 +141,7 @@ export class FailureHandler {
     // Only events delivered by the server occupy a `maxInFlight` slot. An event store outage is reported separately.
     const isOpen = delivery.origin === undefined && !isStoreUnavailable(error);
     const timeoutMs = redeliveryTimeoutMs(this.setup.options.ackWaitMs, deferMs);
+    const { queueGroup, singleActive } = this.setup.options;
     const previous = this.failures.get(sequence, timestampNs);
     const isContinued = previous !== undefined && (previous.deferMs === undefined) === (deferMs === undefined);
     this.failures.set(sequence, {
@@ -152,8 +153,8 @@ export class FailureHandler {
       renewals: this.countRenewals(delivery),
       notBeforeMs,
       deferMs,
-      // With `singleActive` the driver holds a deferred event.
-      holdsSlot: deferMs === undefined || isKeptHere || this.setup.options.singleActive === true,
+      // Outside of a queue group, and with `singleActive`, the server's own limit counts deferred events too.
+      holdsSlot: deferMs === undefined || isKeptHere || queueGroup === undefined || singleActive === true,
       openUntilMs: isOpen ? this.setup.clock.nowMs() + timeoutMs : -Infinity,
       givenUp,
       error: givenUp ? error : undefined,
@@ -187,7 +188,10 @@ export class FailureHandler {
     return decision.action === 'leave' ? decision.notBeforeMs : undefined;
   }
 
-  /** A server restart resets the server's count and a process restart resets ours, so use the larger one. */
+  /**
+   * A server restart resets the server's count and a process restart resets ours, so use the larger one. "Failure counts"
+   * in CONTRIBUTING.md explains the terms.
+   */
   private countDeliveries(delivery: Delivery): number {
     const { redeliveryCount } = delivery.message;
     const maxBefore = Math.min(delivery.maxRunsBefore, redeliveryCount - this.countRenewals(delivery));

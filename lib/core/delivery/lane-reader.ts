@@ -1,3 +1,4 @@
+import { realTimeOf } from '../clock.js';
 import type { Clock } from '../clock.js';
 import type { DriverMessage } from '../driver/driver.js';
 import { describeValue, ignoreRejection, errorText } from '../errors/describe.js';
@@ -45,7 +46,12 @@ export class LaneReader {
   private enterOnceRead(arrival: Arrival, read: Promise<ReadDelivery>): void {
     const reading: Reading = { arrival, read: undefined, isSkipped: false, next: undefined };
     this.push(reading);
+    const { delivery } = arrival;
+    delivery.runningSinceMs = realTimeOf(this.setup.clock).nowMs();
+    delivery.waitsFor = 'its deserializer or contract';
     void read.then((result) => {
+      delivery.runningSinceMs = undefined;
+      delivery.waitsFor = undefined;
       reading.read = result;
       if (reading.isSkipped) this.enter(arrival, result);
       else this.flush();
@@ -119,7 +125,7 @@ export type ReadDelivery =
 export interface LaneReaderSetup {
   readonly lane: (data: never) => string | undefined;
   readonly decode: (message: DriverMessage) => unknown;
-  readonly clock: Pick<Clock, 'after'>;
+  readonly clock: Clock;
   readonly ackWaitMs: number;
 }
 

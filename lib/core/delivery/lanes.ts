@@ -1,4 +1,3 @@
-import type { Clock } from '../clock.js';
 import type { DriverMessage } from '../driver/driver.js';
 import { maxTimerMs } from '../options/rules.js';
 import type { Delivery } from './delivery.js';
@@ -188,7 +187,6 @@ export class Lanes {
 const timeoutInAckWaits = 2;
 
 interface LanesSetup extends LaneReaderSetup {
-  readonly clock: Clock;
   /** Whether enough ack wait is left to start a delivery. */
   readonly isInTime: (delivery: Delivery) => boolean;
   /** The failure record of an event, if it has one. */

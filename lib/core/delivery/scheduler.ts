@@ -62,9 +62,11 @@ export class Scheduler {
     return this.running;
   }
 
+  /** The deliveries whose handler or deserializer is running asynchronously. */
   listRunning(): Delivery[] {
-    if (this.running === 0) return [];
-    return [...new Set([...this.guard.deliveries(), ...this.ackedRuns])].filter((delivery) => delivery.isRunning());
+    if (this.running === 0 && this.lanes === undefined) return [];
+    const deliveries = new Set([...this.guard.deliveries(), ...this.ackedRuns]);
+    return [...deliveries].filter(({ runningSinceMs }) => runningSinceMs !== undefined);
   }
 
   /** The sequences of the events behind which later events wait in a lane. */

@@ -1,5 +1,6 @@
 import type { Clock } from '../clock.js';
 import type { EncodedData } from '../encoded-data.js';
+import { IdleSignal } from '../synchronization.js';
 import { publishOverheadBytes } from './publish-ledger.js';
 
 /**
@@ -9,7 +10,7 @@ import { publishOverheadBytes } from './publish-ledger.js';
 export class PendingEncodings {
   /** In call order, which is also deadline order. */
   private readonly pending = new Set<PendingEncoding>();
-  private readonly emptyWaiters: (() => void)[] = [];
+  private readonly idle = new IdleSignal(() => this.pending.size === 0);
   private cancelTimer: (() => void) | undefined;
   private pendingBytes = 0;
 
@@ -45,8 +46,7 @@ export class PendingEncodings {
 
   /** Resolves once no encoding is pending. */
   drain(): Promise<void> {
-    if (this.pending.size === 0) return Promise.resolve();
-    return new Promise((resolve) => this.emptyWaiters.push(resolve));
+    return this.idle.wait();
   }
 
   /** Aborts all pending encodings. */
@@ -93,7 +93,7 @@ export class PendingEncodings {
     if (this.pending.size > 0) return;
     this.cancelTimer?.();
     this.cancelTimer = undefined;
-    for (const resolve of this.emptyWaiters.splice(0)) resolve();
+    this.idle.check();
   }
 }
 

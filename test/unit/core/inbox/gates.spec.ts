@@ -4,6 +4,7 @@ import { PayloadTooLargeError } from '../../../../lib/core/errors/publish.js';
 import { resolveSubscriptionOptions } from '../../../../lib/core/options/resolve-subscription.js';
 import type { StanSubscriptionOptions } from '../../../../lib/core/options/subscription.js';
 import { StoreReadOnlyError } from '../../../../lib/core/errors/stores-and-tools.js';
+import { DeadLetterRequests } from '../../../../lib/core/delivery/dead-letter-requests.js';
 import { DeliveryPipeline } from '../../../../lib/core/delivery/delivery-pipeline.js';
 import type { HandlerDelivery } from '../../../../lib/core/delivery/delivery.js';
 import type { GatedHandler } from '../../../../lib/core/inbox/gated-handler.js';
@@ -39,6 +40,7 @@ class Store extends MemoryEventStore {
 class Orders {
   readonly clock = new FakeClock();
   readonly problems = new ProblemRegistry(this.clock);
+  readonly requests = new DeadLetterRequests();
   readonly ran: string[] = [];
   readonly events: Record<string, unknown>[] = [];
   readonly letters: unknown[] = [];
@@ -95,6 +97,7 @@ class Orders {
       ...{ options: this.handler.options, service: 'orders', handlerName: name },
       decode: ({ data }) => JSON.parse(data.toString()) as unknown,
       handle: this.counting.createGate(this.handler),
+      deadLetterRequests: this.requests,
       hasListeners: () => false,
       getTraceId: () => undefined,
     });
@@ -333,6 +336,23 @@ it('a stall names the event store while an event waits for a lock, and the handl
   await eventually(() => expect(causes()).toEqual(['event 1 has not returned from the handler']));
   isReady.open();
   await eventually(() => expect(causes()).toEqual([]));
+});
+
+it('rolls back a hanging run that returns after its event was dead-lettered on request', async () => {
+  const orders = new Orders({ ackWaitMs: 1_000, deadLetter: { subject: 'dead' } });
+  const isReady = latch();
+  orders.isReady = isReady.promise;
+  orders.deliver('a', 0, 0);
+  await orders.clock.advance(3_000);
+  await settled();
+  orders.requests.replace([
+    { service: 'orders', subject: 'ticket:updated', sequence: 1, timestampNs: 1, by: '', at: '' },
+  ]);
+  expect(orders.pipeline.abandonRequestedRuns()).toHaveLength(1);
+  isReady.open();
+  // Version 0 would be skipped as stale if the late run had committed.
+  expect(await orders.handle('a', 0)).toBeUndefined();
+  expect(orders.ran).toEqual(['a.0', 'a.0']);
 });
 
 it('a store that takes long to find gaps is no problem', async () => {

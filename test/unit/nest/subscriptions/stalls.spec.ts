@@ -133,15 +133,19 @@ describe('failing events', () => {
 describe('deferred events', () => {
   const defer = () => Promise.reject(new RetryLaterException(3_600_000));
 
-  it('are no stall if the server keeps their delay', async () => {
-    const { server, messages, deliver } = await startService(async (id) => {
+  it.each([
+    ['are no stall in a queue group', 'orders', 0],
+    ['are a stall without a queue group, whose window they fill', false, 1],
+  ] as const)('whose delay the server keeps %s', async (_title, queueGroup, problemCount) => {
+    const nakWithDelay = async (id: number) => {
       await Promise.resolve();
       Object.assign(messages.get(id)!, { retryAfter: () => true });
       return defer();
-    });
+    };
+    const { server, messages, deliver } = await startService(nakWithDelay, { queueGroup });
     await deliver([1, 2, 3]);
     vi.advanceTimersByTime(ackWaitMs * 10);
-    expect(server.problems()).toEqual([]);
+    expect(server.problems()).toHaveLength(problemCount);
   });
 
   it('are a stall only when they take every slot', async () => {
