@@ -19,6 +19,8 @@ const sidebar = [
     '/guide/failures': 'Retries and failures',
     '/dead-letters': 'Dead letters (DLQ)',
     '/delayed-events': 'Delayed events',
+    '/recurring-events': 'Recurring events (cron)',
+    '/rate-limits': 'Rate limits',
     '/typed-events': 'Typed events',
     '/testing': 'Testing',
     '/guide/shutdown': 'Reconnects and graceful shutdown',

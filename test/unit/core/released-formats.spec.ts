@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, vi } from 'vitest';
 import { describeUnreadable, toEntries } from '../../../lib/cli/dead-letters/dead-letter-entry.js';
+import { encodeCronEvent, parseCronEvent } from '../../../lib/core/cron/cron-event.js';
 import type { DeadLetter } from '../../../lib/core/delivery/dead-letter.js';
 import { decodePayload, originalHeaderText, parseDeadLetter } from '../../../lib/core/delivery/dead-letter.js';
 import { newerPausesVersion, parsePauses } from '../../../lib/core/delivery/pauses.js';
@@ -60,6 +61,22 @@ describe('pauses that a release left', () => {
     expect(
       [pauses1, newer, { version: 2 }, 'text'].map((value) => newerPausesVersion(bytesOf(value as object))),
     ).toEqual([undefined, 2, undefined, undefined]);
+  });
+});
+
+describe('recurring events that a release published', () => {
+  const { subject, schedule, dueAt, headerText, payload } = read('recurring-events/1.json') as {
+    [field in 'subject' | 'dueAt' | 'headerText' | 'payload']: string;
+  } & { schedule: { expression: string; timeZone: string } };
+
+  it('are recognized, so that their schedule resumes from them', () => {
+    const event = { headerText, timestampNs: 0 };
+    expect(parseCronEvent(event, schedule)).toEqual({ timeMs: Date.parse(dueAt), isOfOtherSchedule: false });
+    expect(Object.fromEntries(decodeHeaders(headerText))).toEqual({ id: dueAt });
+  });
+
+  it('equal those of this release, so that both deduplicate each other in a rolling deploy', () => {
+    expect(encodeCronEvent(subject, schedule, dueAt)).toEqual({ headerText, data: Buffer.from(payload) });
   });
 });
 

@@ -1,0 +1,54 @@
+/*
+ * Subscription billing on two instances (see billing/billing.module.ts): a nightly run, a provider that allows five
+ * requests a second, retries after an hour and a day, and a suspended account if all of them fail.
+ */
+import 'reflect-metadata';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { NestFactory } from '@nestjs/core';
+import { ClientStan, startService } from 'nestjs-stan';
+import { StanBroker } from 'nestjs-stan/broker';
+import { MemoryEventStore } from 'nestjs-stan/testing';
+import { RateLimiterMemory } from 'rate-limiter-flexible';
+import { BillingModule } from './billing/billing.module.js';
+import { Accounts, PaymentProvider } from './billing/stand-ins.js';
+
+const broker = await StanBroker.start({ port: 0, jetstream: true, clock: 'virtual' });
+const customers = ['ada', 'ben', 'cleo', 'dan', 'eve', 'finn', 'gus', 'hana'];
+const accounts = new Accounts(new Map(customers.map((customer) => [customer, new Date()])));
+const provider = new PaymentProvider({ ben: 1, cleo: 2, dan: Infinity });
+
+// In production these are a PostgresEventStore and a RateLimiterPostgres, which separate processes can share.
+const store = new MemoryEventStore();
+const rateLimiters = { provider: new RateLimiterMemory({ points: 1, duration: 0.2 }) };
+
+async function startInstance() {
+  const module = BillingModule.register({ servers: broker.url, store, rateLimiters, accounts, provider });
+  const app = await NestFactory.create(module, { logger: false });
+  await startService(app);
+  return app;
+}
+
+async function report(title: string, requestCount: number): Promise<void> {
+  while (provider.requests.length < requestCount) await sleep(20);
+  // Lets the last run commit.
+  await sleep(100);
+  console.log(`${title}: ${accounts.paid.length} paid, suspended: ${accounts.suspended.join(', ') || 'none'}`);
+}
+
+const first = await startInstance();
+const second = await startInstance();
+
+// Runs the nightly job now instead of at 2:00.
+const dueAt = new Date().toISOString();
+const startedAtMs = Date.now();
+await first.get(ClientStan).emitAsync('billing.nightly', { dueAt }, { id: dueAt });
+await report('the nightly run', 8);
+console.log(`8 requests took ${((Date.now() - startedAtMs) / 1_000).toFixed(1)} s`);
+await broker.advance('1h');
+await report('an hour later', 11);
+await broker.advance('1d');
+await report('a day later', 13);
+
+await first.close();
+await second.close();
+await broker.close();
