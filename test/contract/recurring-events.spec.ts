@@ -1,7 +1,9 @@
+import type { NatsConnection } from '@nats-io/transport-node';
 import { Controller } from '@nestjs/common';
 import { Ctx, Payload } from '@nestjs/microservices';
 import type { StanContext, StanCronEvent, StanCronOptions, StanServerOptions } from 'nestjs-stan';
 import { durableQueue, StanCron } from 'nestjs-stan';
+import { jetstream } from 'nestjs-stan/jetstream';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { expect, it } from 'vitest';
 import { encodeCronEvent } from '../../lib/core/cron/cron-event.js';
@@ -77,7 +79,20 @@ contract('recurring events', (t) => {
     await expect(createJob('0 2 * * *', {}, 'jobs.*').start()).rejects.toThrow('a subject without wildcards');
   });
 
+  t.only('dedup', 'fails to start if the stream cannot drop simultaneous copies', async () => {
+    const driver = jetstream({ stream: { duplicateWindowMs: 1_000 } });
+    await expect(createJob('0 2 * * *').start({ driver })).rejects.toThrow('a duplicate window of at least 10000 ms');
+  });
+
+  t.only('dedup', 'fails to start if the stream deletes handled events', async () => {
+    const { subject, start } = createJob('0 2 * * *');
+    const nats = (await t.client()).unwrap<NatsConnection>();
+    const config = { name: fresh('queue'), subjects: [subject], retention: 'workqueue' };
+    await nats.request(`$JS.API.STREAM.CREATE.${config.name}`, JSON.stringify(config));
+    await expect(start()).rejects.toThrow(/retention "limits".* has "workqueue"/);
+  });
+
   t.only('stanWire', 'fails to start without a store', async () => {
     await expect(createJob('0 2 * * *').start({ store: undefined })).rejects.toThrow(/"store".*@StanCron of Jobs.run/);
   });
-});
+}, { hasOwnStreams: true });

@@ -1,0 +1,100 @@
+import type { StanServerOptions, StanSubscriptionOptions } from 'nestjs-stan';
+import { durableQueue } from 'nestjs-stan';
+import { jetstream } from 'nestjs-stan/jetstream';
+import { MemoryEventStore } from 'nestjs-stan/testing';
+import { RateLimiterMemory } from 'rate-limiter-flexible';
+import { expect, it } from 'vitest';
+import type { Contract, Handle } from '../support/contract.js';
+import { contract, emitAll, listenerFor, Recorder, upTo } from '../support/contract.js';
+import { fresh } from '../support/fresh.js';
+import { eventually, latch } from '../support/wait.js';
+
+function createService(t: Contract, options: StanSubscriptionOptions, handle: Handle = () => undefined) {
+  const subject = fresh('charges');
+  const subscription = { ...durableQueue('billing'), deadLetter: { subject: fresh('dead') } };
+  const start = (server: Partial<StanServerOptions> = {}) =>
+    t.app({ controllers: [listenerFor(subject, options, handle)], server: { subscription, ...server } });
+  return { subject, start, countDeadLetters: () => t.broker.facts.storedCount(subscription.deadLetter.subject) };
+}
+
+contract('backoffMs', (t) => {
+  t.only('nack', 'lets other events pass a full window of waiting ones, and keeps their step across a deploy', async () => {
+    const seen = new Recorder<string>();
+    const lastAttempts: unknown[] = [];
+    const service = createService(t, { backoffMs: [1_000, 1_000], maxInFlight: 2 }, (data: string, context) => {
+      seen.add(data, context);
+      if (context.isLastAttempt()) lastAttempts.push([data, context.getRedeliveryCount()]);
+      if (data !== 'good') throw new Error('planned failure');
+    });
+    const first = await service.start();
+    await emitAll(await t.client(), service.subject, ['a', 'b', 'good']);
+    await eventually(() => seen.data.includes('good'));
+    expect(first.server.problems()).toEqual([]);
+    expect(first.log.map(({ text }) => text)).toContainEqual(expect.stringContaining('(delivery 1 of 3; next in 1s)'));
+    await first.close();
+    await service.start();
+    await t.eventually(async () => (await service.countDeadLetters()) === 2);
+    expect(lastAttempts).toEqual(expect.arrayContaining([['a', 2], ['b', 2]]));
+  });
+
+  t.only('nack', 'fails to start if the stream would delete a waiting event', async () => {
+    const driver = jetstream({ stream: { maxAgeMs: 3_600_000 } });
+    const starting = createService(t, { backoffMs: [1_800_000, 1_800_000] }).start({ driver });
+    await expect(starting).rejects.toThrow(/"backoffMs" of Listener.handle.*max_age of the stream .*3600000 ms/);
+  });
+
+  t.only('nack', 'fails to start if the event store would forget the runs of a waiting event', async () => {
+    const options = { backoffMs: [30 * 86_400_000], inbox: { id: 'header' } } as const;
+    await expect(createService(t, options).start({ store: new MemoryEventStore() })).rejects.toThrow('retentionMs');
+  });
+
+  t.only('stanWire', 'fails to start on NATS Streaming, with the remedy', async () => {
+    await expect(createService(t, { backoffMs: [1_000] }).start()).rejects.toThrow(/"backoffMs".*use JetStream/);
+  });
+}, { hasOwnStreams: true });
+
+contract('rateLimit', (t) => {
+  it('waits for a point before the transaction, and reports a failing limiter until it works', async () => {
+    const seen = new Recorder();
+    const store = new MemoryEventStore();
+    const ids: string[] = [];
+    const recordInbox = store.recordInbox.bind(store);
+    store.recordInbox = (tx, consumer, id, now) => (ids.push(id), recordInbox(tx, consumer, id, now));
+    const limiter = new RateLimiterMemory({ points: 1, duration: 0.02 });
+    let isDown = true;
+    const provider = { consume: (key: string) => (isDown ? Promise.reject(new Error('refused')) : limiter.consume(key)) };
+    const options = { rateLimit: 'provider', inbox: { id: 'delivery' } } as const;
+    const service = createService(t, options, (data, context) => seen.add(data, context));
+    const { server } = await service.start({ store, rateLimiters: { provider } });
+    await emitAll(await t.client(), service.subject, upTo(5));
+    await eventually(() => expect(server.problems()).toEqual([expect.stringContaining('"provider" fails: refused')]));
+    expect(ids).toEqual([]);
+    isDown = false;
+    await eventually(() => expect(seen.data).toEqual(upTo(5)));
+    expect(server.problems()).toEqual([]);
+  });
+
+  it('fails to start with an unknown limiter', async () => {
+    const rateLimiters = { provider: new RateLimiterMemory({ points: 1, duration: 1 }) };
+    const starting = createService(t, { rateLimit: 'partner' }).start({ rateLimiters });
+    await expect(starting).rejects.toThrow(/"rateLimit" of Listener.handle: .*rateLimiters \(provider\), got "partner"/);
+  });
+});
+
+contract(
+  'an event that waits for its rate limit',
+  (t) => {
+    it('is not redelivered after its ack wait', async () => {
+      const seen = new Recorder();
+      const granted = latch();
+      const service = createService(t, { rateLimit: 'provider', ackWaitMs: 2_000 }, (data, context) => seen.add(data, context));
+      const { server } = await service.start({ rateLimiters: { provider: { consume: () => granted.promise } } });
+      await emitAll(await t.client(), service.subject, [1]);
+      await t.pass(2_500);
+      expect(server.problems()).toEqual([]);
+      granted.open();
+      await eventually(() => expect(seen.deliveries).toMatchObject([{ redeliveryCount: 0 }]));
+    });
+  },
+  { needs: ['nack'], withoutEmbedded: true },
+);

@@ -1,0 +1,90 @@
+import { Controller, Module } from '@nestjs/common';
+import { Payload } from '@nestjs/microservices';
+import type { StanCronEvent } from 'nestjs-stan';
+import { ServerStan, StanCron, StanModule } from 'nestjs-stan';
+import { MemoryEventStore, StanTestHarness } from 'nestjs-stan/testing';
+import { describe, expect, it } from 'vitest';
+import { BillingModule } from '../../../examples/billing/billing.module.js';
+import { Accounts, PaymentProvider } from '../../../examples/billing/stand-ins.js';
+import { cleanUpAfterTest } from '../../support/cleanup.js';
+import { quietFor } from '../../support/wait.js';
+
+const hourMs = 3_600_000;
+const dayMs = 24 * hourMs;
+
+describe.each([
+  ['STAN', {}],
+  ['JetStream', { broker: 'jetstream' }],
+] as const)('schedules in a harness on %s', (_name, options) => {
+  async function startJob(expression: string) {
+    const runs: string[] = [];
+    @Controller()
+    class Jobs {
+      @StanCron('jobs', expression)
+      run(@Payload() { dueAt }: StanCronEvent): void {
+        runs.push(dueAt);
+      }
+    }
+    @Module({ imports: [StanModule.forRoot({ service: 'jobs', store: new MemoryEventStore() })], controllers: [Jobs] })
+    class JobsModule {}
+    const harness = await StanTestHarness.start({ module: JobsModule, ...options });
+    cleanUpAfterTest(() => harness.close());
+    return { harness, runs };
+  }
+
+  it('fire at each due time of advance(), also more than 24 days ahead', async () => {
+    const { harness, runs } = await startJob('0 0 1 * *');
+    await harness.advance('366d');
+    expect(runs.length).toBeGreaterThanOrEqual(12);
+    expect(new Set(runs.slice(0, 12).map((dueAt) => dueAt.slice(5, 10))).size).toBe(12);
+  });
+
+  it('do not fire in real time', async () => {
+    const { harness, runs } = await startJob('* * * * * *');
+    await quietFor(1_100);
+    expect(runs).toEqual([]);
+    await harness.advance('3s');
+    expect(runs).toHaveLength(3);
+  });
+
+  it('make up the latest due time after a pause', async () => {
+    const { harness, runs } = await startJob('0 * * * *');
+    await harness.get(ServerStan).pause({ subject: 'jobs' });
+    await harness.advance('5h');
+    expect(runs).toEqual([]);
+    await harness.get(ServerStan).resume({ subject: 'jobs' });
+    await harness.settle();
+    await harness.handled('jobs');
+    expect(runs).toEqual([new Date(Math.floor(harness.broker.clock.nowMs() / hourMs) * hourMs).toISOString()]);
+  });
+});
+
+describe('the billing example', () => {
+  it('bills a month on two instances, retries after an hour and a day, and suspends an account that never pays', async () => {
+    const customers = Array.from({ length: 28 }, (_, index) => `customer-${index}`);
+    const accounts = new Accounts(new Map(customers.map((name, day) => [name, new Date(Date.now() + day * dayMs)])));
+    const failures = { 'customer-3': 1, 'customer-7': 2, 'customer-11': Infinity };
+    const provider = new PaymentProvider(failures, () => harness.broker.clock.nowMs());
+    // The harness skips limiters.
+    const rateLimiters = { provider: { consume: () => Promise.reject(new Error('not skipped')) } };
+    const shared = { accounts, provider, rateLimiters, store: new MemoryEventStore() };
+    const harness: StanTestHarness = await StanTestHarness.start({ broker: 'jetstream', module: BillingModule.register(shared) });
+    cleanUpAfterTest(() => harness.close());
+    await harness.addApp({ module: BillingModule.register(shared) });
+
+    await harness.advance('30d');
+
+    // A month with a clock change has an hour more or less.
+    const nights = harness.facts<StanCronEvent>('emitted', 'billing.nightly').map(({ data }) => Date.parse(data.dueAt));
+    expect(nights.length).toBeGreaterThanOrEqual(29);
+    expect(new Set(nights.slice(1).map((ms, index) => Math.round((ms - nights[index]!) / dayMs)))).toEqual(new Set([1]));
+    expect(accounts.paid.map(({ customer }) => customer).sort()).toEqual(customers.filter((name) => name !== 'customer-11').sort());
+    const getRequestHours = (customer: string) => {
+      const times = provider.requests.filter(({ invoice }) => invoice.customer === customer).map(({ atMs }) => atMs);
+      return times.map((ms) => Math.round((ms - times[0]!) / hourMs));
+    };
+    expect(['customer-0', ...Object.keys(failures)].map(getRequestHours)).toEqual([[0], [0, 1], [0, 1, 25], [0, 1, 25]]);
+    expect(harness.facts('emitted', 'account.suspended').map(({ data }) => data)).toEqual([{ customer: 'customer-11' }]);
+    expect(harness.facts('emitted', 'billing:dead')).toEqual([]);
+  });
+});
