@@ -16,10 +16,10 @@ export interface Clock {
   startTimer(ms: number, callback: () => void): ClockTimer;
   /** Set on a clock that can jump ahead. See {@link realTimeOf}. */
   readonly realTime?: Clock;
+  /** Set on the harness's clock. Only `advance()` moves it, and stops for its timers, so no schedule fires in real time. */
+  readonly scheduleTime?: Pick<Clock, 'epochMs' | 'startTimer'>;
   /** Set on the same clock. Makes it stop at a date when stored work falls due, so that polls find the work in time. */
   stopAt?(epochMs: number): void;
-  /** Set on the harness's clock: only `advance()` moves this one, so that no schedule fires in real time. */
-  readonly scheduleTime?: Pick<Clock, 'epochMs' | 'after'>;
 }
 
 /** NATS measures times and durations in nanoseconds. */

@@ -344,9 +344,9 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     this.clock = clock;
   }
 
-  /** Publishes the due times that a test's clock has reached. Resolves with whether there were any. @internal */
-  async flushSchedules(): Promise<boolean> {
-    return (await this.opened?.cronJobs.flush()) ?? false;
+  /** Publishes the due times that a test's clock has reached. Never rejects. @internal */
+  async flushSchedules(): Promise<void> {
+    await this.opened?.cronJobs.flush();
   }
 
   /** The broker's channel statistics, for `StanLag`; undefined on STAN and while not connected. @internal */

@@ -28,6 +28,13 @@ export function createAppClock(broker: VirtualClock, onStop: () => void): Clock 
     nowMs: () => systemClock.nowMs() + broker.advancedMs,
     epochMs,
     realTime: systemClock,
+    scheduleTime: {
+      epochMs: () => broker.nowMs(),
+      startTimer: (ms, callback) => {
+        const timer = broker.after(ms, callback);
+        return { ref: () => undefined, unref: () => undefined, cancel: () => timer.cancel() };
+      },
+    },
     after: (ms, callback) => {
       const timer = start(ms, callback, 'event');
       return () => timer.cancel();

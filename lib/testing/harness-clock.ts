@@ -57,6 +57,7 @@ export class HarnessClock {
     let blockedCount = this.countRunning();
     this.isOutboxDue = true;
     const settleStop = async (): Promise<void> => {
+      await this.flushSchedules();
       if (this.isOutboxDue) await this.flushOutboxes();
       await this.broker.settle();
       const untilMs = performance.now() + maxHandlerWaitMs;
@@ -72,6 +73,7 @@ export class HarnessClock {
   }
 
   async settle(): Promise<void> {
+    await this.flushSchedules();
     for (let pass = 0; pass < maxSettlePasses; pass += 1) {
       await this.broker.settle();
       if (!(await this.flushOutboxes())) return;
@@ -80,6 +82,10 @@ export class HarnessClock {
 
   private countRunning(): number {
     return this.servers.flatMap((server) => server.load()).reduce((sum, { running }) => sum + running, 0);
+  }
+
+  private async flushSchedules(): Promise<void> {
+    await isDoneWithin(this.timeoutMs, Promise.all(this.servers.map((server) => server.flushSchedules())));
   }
 
   /** Resolves with true if a relay has published since the last call, unless it timed out waiting for acks. */

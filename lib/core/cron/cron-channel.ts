@@ -95,7 +95,7 @@ export interface CronChannelSetup {
   /** Set if the broker does not deduplicate. */
   readonly store: StanEventStore | undefined;
   /** The clock of the due times. */
-  readonly clock: Pick<Clock, 'epochMs' | 'after'>;
+  readonly clock: Pick<Clock, 'epochMs' | 'startTimer'>;
   /** The clock of timeouts and retries. */
   readonly realTime: Clock;
 }

@@ -1,3 +1,4 @@
+import type { ClockTimer } from '../clock.js';
 import { errorText } from '../errors/describe.js';
 import { maxTimerMs } from '../options/rules.js';
 import { PeriodicTask } from '../periodic-task.js';
@@ -14,7 +15,7 @@ export class CronPublisher {
   private readonly channel: CronChannel;
   /** Retries, and notices a clock that has jumped. The timer for the next due time only adds precision. */
   private readonly poll: PeriodicTask;
-  private cancelTimer: (() => void) | undefined;
+  private timer: ClockTimer | undefined;
   private nextMs = Infinity;
   /** The due time to publish; `unknown` until the subject has shown whether one was missed before the start. */
   private pending: number | 'unknown' | undefined;
@@ -45,16 +46,14 @@ export class CronPublisher {
   stop(): void {
     this.isStopped = true;
     this.poll.stop();
-    this.cancelTimer?.();
+    this.timer?.cancel();
     this.setup.problems.clear(this);
   }
 
-  /** Publishes what is due now. Resolves once those attempts have ended, with whether one succeeded. Never rejects. */
-  async flush(): Promise<boolean> {
-    const beforeMs = this.publishedMs;
+  /** Publishes what is due now. Resolves once those attempts have ended. Never rejects. */
+  async flush(): Promise<void> {
     if (this.checkedAtMs !== Infinity) this.check();
     while (this.attempts.size > 0) await Promise.all(this.attempts.values());
-    return this.publishedMs > beforeMs;
   }
 
   private check(): void {
@@ -78,11 +77,12 @@ export class CronPublisher {
 
   private startTimer(): void {
     const { clock } = this.setup;
-    this.cancelTimer?.();
-    this.cancelTimer = clock.after(Math.min(Math.max(0, this.nextMs - clock.epochMs()), maxTimerMs), () => {
+    this.timer?.cancel();
+    this.timer = clock.startTimer(Math.min(Math.max(0, this.nextMs - clock.epochMs()), maxTimerMs), () => {
       if (clock.epochMs() < this.nextMs) this.startTimer();
       else this.check();
     });
+    this.timer.unref();
   }
 
   /** Never rejects. */

@@ -64,6 +64,7 @@ export class Quota {
       this.timer = undefined;
       this.requestNext();
     });
+    this.timer.unref();
   }
 
   /** Resolves with `undefined` if a point was taken, else with the time to wait. Never rejects. */

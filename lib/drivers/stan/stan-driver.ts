@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 
-import { isDoneWithin, queueMicrotask, realTimeOf } from '../../core/clock.js';
+import { isDoneWithin, queueMicrotask, realTimeOf, setImmediate } from '../../core/clock.js';
 import type {
   BrokerNames,
   BrokerDescription,
@@ -159,18 +159,20 @@ export class StanDriver implements Driver {
   /** STAN does not report that a channel is empty, so only silence shows it. */
   async readLast(subject: string): Promise<LastEvent | undefined> {
     const { clock } = this.reconnector;
-    let receive: (event: LastEvent) => void;
-    const last = new Promise<LastEvent>((resolve) => (receive = resolve));
+    let last = undefined as LastEvent | undefined;
+    let onArrival: () => void;
+    const arrived = new Promise<void>((resolve) => (onArrival = resolve));
     const request = createProbeRequest(subject, 'lastReceived');
-    const subscription = await this.subscribe(request, ({ timestampNs, headerText }) =>
-      receive({ timestampNs, headerText }),
-    );
-    const limitMs = clock.realTime === undefined ? emptyAfterMs : embeddedEmptyAfterMs;
-    const hasEvent = await isDoneWithin(limitMs, last, realTimeOf(clock));
+    const subscription = await this.subscribe(request, ({ timestampNs, headerText }) => {
+      last = { timestampNs, headerText };
+      onArrival();
+    });
+    await isDoneWithin(clock.realTime === undefined ? emptyAfterMs : embeddedEmptyAfterMs, arrived, realTimeOf(clock));
+    // After a blocked event loop, the timer fires before the socket is read.
+    await new Promise((resolve) => setImmediate(resolve));
     await subscription.close();
-    if (hasEvent) return last;
-    if (!this.isReady()) throw this.reconnector.whyNotUp('subscribe');
-    return undefined;
+    if (last === undefined && !this.isReady()) throw this.reconnector.whyNotUp('subscribe');
+    return last;
   }
 
   close(withinMs = Infinity): Promise<void> {

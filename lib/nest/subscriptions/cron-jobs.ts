@@ -57,8 +57,8 @@ export class CronJobs {
     return this.publishers.get(handler)?.info;
   }
 
-  /** Publishes what is due now. Resolves with whether there was anything to do; never rejects. */
-  async flush(): Promise<boolean> {
-    return (await Promise.all([...this.publishers.values()].map((publisher) => publisher.flush()))).includes(true);
+  /** Publishes what is due now. Never rejects. */
+  async flush(): Promise<void> {
+    await Promise.all([...this.publishers.values()].map((publisher) => publisher.flush()));
   }
 }

@@ -48,7 +48,7 @@ class Service {
         },
       },
       store,
-      clock: { epochMs: () => clock.epochMs() + instance.skewMs, after: (ms, callback) => clock.after(ms, callback) },
+      clock: { epochMs: () => clock.epochMs() + instance.skewMs, startTimer: (ms, callback) => clock.startTimer(ms, callback) },
       realTime: clock,
       isPaused: () => this.isPaused,
       problems: instance.problems,
@@ -68,6 +68,7 @@ describe('CronPublisher', () => {
     expect(service.published).toEqual([]);
     await service.clock.advance(2 * minuteMs);
     expect(service.published).toEqual(['01:00', '02:00']);
+    expect(service.clock.keepsProcessAlive).toBe(false);
     instance.stop();
     expect(service.clock.pendingCount()).toBe(0);
   });
