@@ -41,8 +41,8 @@ export class CronChannel {
   }
 
   private async readLast(): Promise<ReturnType<typeof parseCronEvent> | undefined> {
-    const { driver, subject, schedule, clock } = this.setup;
-    const event = await driver.readLast(subject);
+    const { driver, subject, schedule, clock, emptyAfterMs } = this.setup;
+    const event = await driver.readLast(subject, emptyAfterMs);
     if (event === undefined) return undefined;
     const last = parseCronEvent(event, schedule);
     if (last.timeMs <= clock.epochMs() + maxClockSkewMs) return last;
@@ -92,6 +92,8 @@ export interface CronChannelSetup {
   readonly service: string;
   readonly schedule: CronSchedule;
   readonly driver: Pick<Driver, 'isReady' | 'readLast' | 'publish' | 'checkServer'>;
+  /** See `Driver.readLast()`. */
+  readonly emptyAfterMs: number;
   /** Set if the broker does not deduplicate. */
   readonly store: StanEventStore | undefined;
   /** The clock of the due times. */

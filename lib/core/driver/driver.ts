@@ -119,8 +119,9 @@ export interface Driver {
   /**
    * Reads the newest stored event of a subject; resolves with `undefined` if there is none. Call it while `isReady()`,
    * and with a time limit.
+   * @param emptyAfterMs - how long to wait for the event if the broker, like STAN, does not say that there is none
    */
-  readLast(subject: string): Promise<LastEvent | undefined>;
+  readLast(subject: string, emptyAfterMs: number): Promise<LastEvent | undefined>;
 
   /**
    * Finds the stream that would capture requests to a subject and reply with its ack. Rejects if the lookup fails.

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 
-import { isDoneWithin, queueMicrotask, realTimeOf, setImmediate } from '../../core/clock.js';
+import { isDoneWithin, queueMicrotask, setImmediate } from '../../core/clock.js';
 import type {
   BrokerNames,
   BrokerDescription,
@@ -58,11 +58,6 @@ const clientIdReleaseMs = 700;
 
 /** A permission problem is considered fixed once the server has not reported it for this long. */
 const permissionProblemMs = 120_000;
-
-/** A channel counts as empty if its last event has not arrived by then. */
-const emptyAfterMs = 1_000;
-/** The broker of a test harness runs in this process. */
-const embeddedEmptyAfterMs = 50;
 
 /** The driver for node-nats-streaming. It has one client id and one session at a time, and replaces a lost session. */
 export class StanDriver implements Driver {
@@ -157,8 +152,7 @@ export class StanDriver implements Driver {
   }
 
   /** STAN does not report that a channel is empty, so only silence shows it. */
-  async readLast(subject: string): Promise<LastEvent | undefined> {
-    const { clock } = this.reconnector;
+  async readLast(subject: string, emptyAfterMs: number): Promise<LastEvent | undefined> {
     let last = undefined as LastEvent | undefined;
     let onArrival: () => void;
     const arrived = new Promise<void>((resolve) => (onArrival = resolve));
@@ -167,7 +161,7 @@ export class StanDriver implements Driver {
       last = { timestampNs, headerText };
       onArrival();
     });
-    await isDoneWithin(clock.realTime === undefined ? emptyAfterMs : embeddedEmptyAfterMs, arrived, realTimeOf(clock));
+    await isDoneWithin(emptyAfterMs, arrived, this.reconnector.clock);
     // After a blocked event loop, the timer fires before the socket is read.
     await new Promise((resolve) => setImmediate(resolve));
     await subscription.close();

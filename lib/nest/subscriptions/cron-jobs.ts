@@ -31,6 +31,8 @@ export class CronJobs {
         service,
         schedule: await CronSchedule.parse(cron, name),
         driver,
+        // The broker of a test harness runs in this process.
+        emptyAfterMs: clock.scheduleTime === undefined ? 1_000 : 50,
         store: options.connection.driver === undefined ? store : undefined,
         clock: clock.scheduleTime ?? clock,
         realTime: realTimeOf(clock),

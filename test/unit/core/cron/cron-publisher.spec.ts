@@ -47,6 +47,7 @@ class Service {
           if (!this.losesAcks) queueMicrotask(() => done(undefined, ''));
         },
       },
+      emptyAfterMs: 0,
       store,
       clock: { epochMs: () => clock.epochMs() + instance.skewMs, startTimer: (ms, callback) => clock.startTimer(ms, callback) },
       realTime: clock,
