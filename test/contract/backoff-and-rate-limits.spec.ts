@@ -17,41 +17,56 @@ function createService(t: Contract, options: StanSubscriptionOptions, handle: Ha
   return { subject, start, countDeadLetters: () => t.broker.facts.storedCount(subscription.deadLetter.subject) };
 }
 
-contract('backoffMs', (t) => {
-  t.only('nack', 'lets other events pass a full window of waiting ones, and keeps their step across a deploy', async () => {
-    const seen = new Recorder<string>();
-    const lastAttempts: unknown[] = [];
-    const service = createService(t, { backoffMs: [1_000, 1_000], maxInFlight: 2 }, (data: string, context) => {
-      seen.add(data, context);
-      if (context.isLastAttempt()) lastAttempts.push([data, context.getRedeliveryCount()]);
-      if (data !== 'good') throw new Error('planned failure');
+contract(
+  'backoffMs',
+  (t) => {
+    t.only(
+      'nack',
+      'lets other events pass a full window of waiting ones, and keeps their step across a deploy',
+      async () => {
+        const seen = new Recorder<string>();
+        const lastAttempts: unknown[] = [];
+        const service = createService(t, { backoffMs: [1_000, 1_000], maxInFlight: 2 }, (data: string, context) => {
+          seen.add(data, context);
+          if (context.isLastAttempt()) lastAttempts.push([data, context.getRedeliveryCount()]);
+          if (data !== 'good') throw new Error('planned failure');
+        });
+        const first = await service.start();
+        await emitAll(await t.client(), service.subject, ['a', 'b', 'good']);
+        await eventually(() => seen.data.includes('good'));
+        expect(first.server.problems()).toEqual([]);
+        expect(first.log.map(({ text }) => text)).toContainEqual(
+          expect.stringContaining('(delivery 1 of 3; next in 1s)'),
+        );
+        await first.close();
+        await service.start();
+        await t.eventually(async () => (await service.countDeadLetters()) === 2);
+        expect(lastAttempts).toEqual(
+          expect.arrayContaining([
+            ['a', 2],
+            ['b', 2],
+          ]),
+        );
+      },
+    );
+
+    t.only('nack', 'fails to start if the stream would delete a waiting event', async () => {
+      const driver = jetstream({ stream: { maxAgeMs: 3_600_000 } });
+      const starting = createService(t, { backoffMs: [1_800_000, 1_800_000] }).start({ driver });
+      await expect(starting).rejects.toThrow(/"backoffMs" of Listener.handle.*max_age of the stream .*3600000 ms/);
     });
-    const first = await service.start();
-    await emitAll(await t.client(), service.subject, ['a', 'b', 'good']);
-    await eventually(() => seen.data.includes('good'));
-    expect(first.server.problems()).toEqual([]);
-    expect(first.log.map(({ text }) => text)).toContainEqual(expect.stringContaining('(delivery 1 of 3; next in 1s)'));
-    await first.close();
-    await service.start();
-    await t.eventually(async () => (await service.countDeadLetters()) === 2);
-    expect(lastAttempts).toEqual(expect.arrayContaining([['a', 2], ['b', 2]]));
-  });
 
-  t.only('nack', 'fails to start if the stream would delete a waiting event', async () => {
-    const driver = jetstream({ stream: { maxAgeMs: 3_600_000 } });
-    const starting = createService(t, { backoffMs: [1_800_000, 1_800_000] }).start({ driver });
-    await expect(starting).rejects.toThrow(/"backoffMs" of Listener.handle.*max_age of the stream .*3600000 ms/);
-  });
+    t.only('nack', 'fails to start if the event store would forget the runs of a waiting event', async () => {
+      const options = { backoffMs: [30 * 86_400_000], inbox: { id: 'header' } } as const;
+      await expect(createService(t, options).start({ store: new MemoryEventStore() })).rejects.toThrow('retentionMs');
+    });
 
-  t.only('nack', 'fails to start if the event store would forget the runs of a waiting event', async () => {
-    const options = { backoffMs: [30 * 86_400_000], inbox: { id: 'header' } } as const;
-    await expect(createService(t, options).start({ store: new MemoryEventStore() })).rejects.toThrow('retentionMs');
-  });
-
-  t.only('stanWire', 'fails to start on NATS Streaming, with the remedy', async () => {
-    await expect(createService(t, { backoffMs: [1_000] }).start()).rejects.toThrow(/"backoffMs".*use JetStream/);
-  });
-}, { hasOwnStreams: true });
+    t.only('stanWire', 'fails to start on NATS Streaming, with the remedy', async () => {
+      await expect(createService(t, { backoffMs: [1_000] }).start()).rejects.toThrow(/"backoffMs".*use JetStream/);
+    });
+  },
+  { hasOwnStreams: true },
+);
 
 contract('rateLimit', (t) => {
   it('waits for a point before the transaction, and reports a failing limiter until it works', async () => {
@@ -62,7 +77,9 @@ contract('rateLimit', (t) => {
     store.recordInbox = (tx, consumer, id, now) => (ids.push(id), recordInbox(tx, consumer, id, now));
     const limiter = new RateLimiterMemory({ points: 1, duration: 0.02 });
     let isDown = true;
-    const provider = { consume: (key: string) => (isDown ? Promise.reject(new Error('refused')) : limiter.consume(key)) };
+    const provider = {
+      consume: (key: string) => (isDown ? Promise.reject(new Error('refused')) : limiter.consume(key)),
+    };
     const options = { rateLimit: 'provider', inbox: { id: 'delivery' } } as const;
     const service = createService(t, options, (data, context) => seen.add(data, context));
     const { server } = await service.start({ store, rateLimiters: { provider } });
@@ -77,7 +94,9 @@ contract('rateLimit', (t) => {
   it('fails to start with an unknown limiter', async () => {
     const rateLimiters = { provider: new RateLimiterMemory({ points: 1, duration: 1 }) };
     const starting = createService(t, { rateLimit: 'partner' }).start({ rateLimiters });
-    await expect(starting).rejects.toThrow(/"rateLimit" of Listener.handle: .*rateLimiters \(provider\), got "partner"/);
+    await expect(starting).rejects.toThrow(
+      /"rateLimit" of Listener.handle: .*rateLimiters \(provider\), got "partner"/,
+    );
   });
 });
 
@@ -87,7 +106,9 @@ contract(
     it('is not redelivered after its ack wait', async () => {
       const seen = new Recorder();
       const granted = latch();
-      const service = createService(t, { rateLimit: 'provider', ackWaitMs: 2_000 }, (data, context) => seen.add(data, context));
+      const service = createService(t, { rateLimit: 'provider', ackWaitMs: 2_000 }, (data, context) =>
+        seen.add(data, context),
+      );
       const { server } = await service.start({ rateLimiters: { provider: { consume: () => granted.promise } } });
       await emitAll(await t.client(), service.subject, [1]);
       await t.pass(2_500);

@@ -14,85 +14,93 @@ import { contract } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
 import { eventually } from '../support/wait.js';
 
-contract('recurring events', (t) => {
-  function createJob(expression: string, options: StanCronOptions = {}, subject = fresh('jobs')) {
-    const runs: { dueAt: string; headers: unknown }[] = [];
-    @Controller()
-    class Jobs {
-      @StanCron(subject, expression, options)
-      run(@Payload() { dueAt }: StanCronEvent, @Ctx() context: StanContext): void {
-        runs.push({ dueAt, headers: context.getMetadata() });
+contract(
+  'recurring events',
+  (t) => {
+    function createJob(expression: string, options: StanCronOptions = {}, subject = fresh('jobs')) {
+      const runs: { dueAt: string; headers: unknown }[] = [];
+      @Controller()
+      class Jobs {
+        @StanCron(subject, expression, options)
+        run(@Payload() { dueAt }: StanCronEvent, @Ctx() context: StanContext): void {
+          runs.push({ dueAt, headers: context.getMetadata() });
+        }
       }
+      const store = t.broker.features.dedup ? undefined : new MemoryEventStore();
+      const start = (server: Partial<StanServerOptions> = {}) =>
+        t.app({ controllers: [Jobs], server: { store, subscription: durableQueue('billing'), ...server } });
+      return { subject, runs, start };
     }
-    const store = t.broker.features.dedup ? undefined : new MemoryEventStore();
-    const start = (server: Partial<StanServerOptions> = {}) =>
-      t.app({ controllers: [Jobs], server: { store, subscription: durableQueue('billing'), ...server } });
-    return { subject, runs, start };
-  }
 
-  it('runs each due time once in two instances, as JSON whatever the deserializer', async () => {
-    const { runs, start } = createJob('* * * * * *', { timeZone: 'Europe/Berlin' });
-    const deserializer = { deserialize: () => 'not for this handler' };
-    await start({ deserializer });
-    const { server, log } = await start({ deserializer });
-    await eventually(() => runs.length >= 3, { timeoutMs: 15_000 });
-    const times = runs.map(({ dueAt }) => dueAt);
-    expect(new Set(times).size).toBe(times.length);
-    expect(runs[0]).toEqual({ dueAt: expect.stringMatching(/^\d{4}-.*\.000Z$/), headers: { id: times[0] } });
-    expect(server.subscriptions()[0]?.cron).toMatchObject({ expression: '* * * * * *', timeZone: 'Europe/Berlin' });
-    expect(log.map(({ text }) => text)).toContainEqual(expect.stringMatching(/Jobs.run: .* is scheduled .* next at /));
-    expect(server.problems()).toEqual([]);
-  });
+    it('runs each due time once in two instances, as JSON whatever the deserializer', async () => {
+      const { runs, start } = createJob('* * * * * *', { timeZone: 'Europe/Berlin' });
+      const deserializer = { deserialize: () => 'not for this handler' };
+      await start({ deserializer });
+      const { server, log } = await start({ deserializer });
+      await eventually(() => runs.length >= 3, { timeoutMs: 15_000 });
+      const times = runs.map(({ dueAt }) => dueAt);
+      expect(new Set(times).size).toBe(times.length);
+      expect(runs[0]).toEqual({ dueAt: expect.stringMatching(/^\d{4}-.*\.000Z$/), headers: { id: times[0] } });
+      expect(server.subscriptions()[0]?.cron).toMatchObject({ expression: '* * * * * *', timeZone: 'Europe/Berlin' });
+      expect(log.map(({ text }) => text)).toContainEqual(
+        expect.stringMatching(/Jobs.run: .* is scheduled .* next at /),
+      );
+      expect(server.problems()).toEqual([]);
+    });
 
-  it('makes up the latest missed due time at the start, and does not run earlier events', async () => {
-    const { subject, runs, start } = createJob('0 0 1 1 *');
-    const connection = {
-      clusterId: t.broker.clusterId,
-      servers: t.broker.url,
-      driver: t.broker.driver,
-      clientId: 'earlier',
-    };
-    const driver = driverFor(resolveConnectionOptions(connection, stanOptionNames));
-    await driver.connect();
-    const { data, headerText } = encodeCronEvent(
-      subject,
-      { expression: '0 0 1 1 *', timeZone: 'UTC' },
-      '2020-01-01T00:00:00.000Z',
-    );
-    await new Promise((resolve) => driver.publish(subject, data, resolve, headerText, 1));
-    await driver.close();
-    await start();
-    await eventually(() => runs.length > 0);
-    expect(runs.map(({ dueAt }) => dueAt)).toEqual([`${new Date().getUTCFullYear()}-01-01T00:00:00.000Z`]);
-  });
+    it('makes up the latest missed due time at the start, and does not run earlier events', async () => {
+      const { subject, runs, start } = createJob('0 0 1 1 *');
+      const connection = {
+        clusterId: t.broker.clusterId,
+        servers: t.broker.url,
+        driver: t.broker.driver,
+        clientId: 'earlier',
+      };
+      const driver = driverFor(resolveConnectionOptions(connection, stanOptionNames));
+      await driver.connect();
+      const { data, headerText } = encodeCronEvent(
+        subject,
+        { expression: '0 0 1 1 *', timeZone: 'UTC' },
+        '2020-01-01T00:00:00.000Z',
+      );
+      await new Promise((resolve) => driver.publish(subject, data, resolve, headerText, 1));
+      await driver.close();
+      await start();
+      await eventually(() => runs.length > 0);
+      expect(runs.map(({ dueAt }) => dueAt)).toEqual([`${new Date().getUTCFullYear()}-01-01T00:00:00.000Z`]);
+    });
 
-  it.each<[string, string, StanCronOptions, RegExp]>([
-    ['an invalid expression', '0 25 * * *', {}, /"expression" of Jobs.run/],
-    ['an unknown time zone', '0 2 * * *', { timeZone: 'Mars/Olympus' }, /"timeZone" of Jobs.run/],
-    ['no queue group', '0 2 * * *', { queueGroup: false }, /"queueGroup" of Jobs.run.*durable queue group/],
-    ['no durable', '0 2 * * *', { durableName: false }, /"durableName" of Jobs.run.*durable queue group/],
-  ])('fails to start with %s', async (_title, expression, options, message) => {
-    await expect(createJob(expression, options).start()).rejects.toThrow(message);
-  });
+    it.each<[string, string, StanCronOptions, RegExp]>([
+      ['an invalid expression', '0 25 * * *', {}, /"expression" of Jobs.run/],
+      ['an unknown time zone', '0 2 * * *', { timeZone: 'Mars/Olympus' }, /"timeZone" of Jobs.run/],
+      ['no queue group', '0 2 * * *', { queueGroup: false }, /"queueGroup" of Jobs.run.*durable queue group/],
+      ['no durable', '0 2 * * *', { durableName: false }, /"durableName" of Jobs.run.*durable queue group/],
+    ])('fails to start with %s', async (_title, expression, options, message) => {
+      await expect(createJob(expression, options).start()).rejects.toThrow(message);
+    });
 
-  it('fails to start with a wildcard', async () => {
-    await expect(createJob('0 2 * * *', {}, 'jobs.*').start()).rejects.toThrow('a subject without wildcards');
-  });
+    it('fails to start with a wildcard', async () => {
+      await expect(createJob('0 2 * * *', {}, 'jobs.*').start()).rejects.toThrow('a subject without wildcards');
+    });
 
-  t.only('dedup', 'fails to start if the stream cannot drop simultaneous copies', async () => {
-    const driver = jetstream({ stream: { duplicateWindowMs: 1_000 } });
-    await expect(createJob('0 2 * * *').start({ driver })).rejects.toThrow('a duplicate window of at least 10000 ms');
-  });
+    t.only('dedup', 'fails to start if the stream cannot drop simultaneous copies', async () => {
+      const driver = jetstream({ stream: { duplicateWindowMs: 1_000 } });
+      await expect(createJob('0 2 * * *').start({ driver })).rejects.toThrow('a duplicate window of at least 10000 ms');
+    });
 
-  t.only('dedup', 'fails to start if the stream deletes handled events', async () => {
-    const { subject, start } = createJob('0 2 * * *');
-    const nats = (await t.client()).unwrap<NatsConnection>();
-    const config = { name: fresh('queue'), subjects: [subject], retention: 'workqueue' };
-    await nats.request(`$JS.API.STREAM.CREATE.${config.name}`, JSON.stringify(config));
-    await expect(start()).rejects.toThrow(/retention "limits".* has "workqueue"/);
-  });
+    t.only('dedup', 'fails to start if the stream deletes handled events', async () => {
+      const { subject, start } = createJob('0 2 * * *');
+      const nats = (await t.client()).unwrap<NatsConnection>();
+      const config = { name: fresh('queue'), subjects: [subject], retention: 'workqueue' };
+      await nats.request(`$JS.API.STREAM.CREATE.${config.name}`, JSON.stringify(config));
+      await expect(start()).rejects.toThrow(/retention "limits".* has "workqueue"/);
+    });
 
-  t.only('stanWire', 'fails to start without a store', async () => {
-    await expect(createJob('0 2 * * *').start({ store: undefined })).rejects.toThrow(/"store".*@StanCron of Jobs.run/);
-  });
-}, { hasOwnStreams: true });
+    t.only('stanWire', 'fails to start without a store', async () => {
+      await expect(createJob('0 2 * * *').start({ store: undefined })).rejects.toThrow(
+        /"store".*@StanCron of Jobs.run/,
+      );
+    });
+  },
+  { hasOwnStreams: true },
+);

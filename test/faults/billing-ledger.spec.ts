@@ -35,7 +35,8 @@ describe('a schedule, a backoff and a rate limit together', () => {
       CREATE TABLE ${schema}.quota (key text PRIMARY KEY, points integer NOT NULL DEFAULT 0, expire bigint)`);
     const { url, clusterId } = t.broker;
     const runs: Run[] = [];
-    const start = () => startInstance({ url, clusterId, broker: t.name, service, databaseUrl: postgres.url, schema, perSecond }, runs);
+    const start = () =>
+      startInstance({ url, clusterId, broker: t.name, service, databaseUrl: postgres.url, schema, perSecond }, runs);
     const instances = await Promise.all([start(), start()]);
     // A backlog, so that the limit is reached.
     const client = await t.client();
@@ -77,9 +78,16 @@ describe('a schedule, a backoff and a rate limit together', () => {
     }
 
     const end = new Date().toISOString();
-    const messages = await (await t.rawClient()).readAll(`${service}.job`, await t.broker.facts.storedCount(`${service}.job`));
-    const stored = messages.map((message) => String(JSON.parse(String(message.getData())).dueAt)).filter((dueAt) => dueAt <= end);
-    const expected = [...backlog, ...new Set(stored.flatMap((dueAt) => ['good', 'flaky', 'bad'].map((kind) => `${dueAt}/${kind}`)))];
+    const messages = await (
+      await t.rawClient()
+    ).readAll(`${service}.job`, await t.broker.facts.storedCount(`${service}.job`));
+    const stored = messages
+      .map((message) => String(JSON.parse(String(message.getData())).dueAt))
+      .filter((dueAt) => dueAt <= end);
+    const expected = [
+      ...backlog,
+      ...new Set(stored.flatMap((dueAt) => ['good', 'flaky', 'bad'].map((kind) => `${dueAt}/${kind}`))),
+    ];
     const charges = await eventually(
       async () => {
         const rows: { id: string; outcome: string }[] = await query(`TABLE ${schema}.charges`);
@@ -90,7 +98,14 @@ describe('a schedule, a backoff and a rate limit together', () => {
       { ...timeouts, what: 'an outcome for every charge' },
     );
     const wanted = new Set(expected);
-    return { stored, outages, charges, jobs: await listJobs(), runs, settledRuns: runs.filter(({ id }) => wanted.has(id)) };
+    return {
+      stored,
+      outages,
+      charges,
+      jobs: await listJobs(),
+      runs,
+      settledRuns: runs.filter(({ id }) => wanted.has(id)),
+    };
   }
 
   contract(
@@ -104,12 +119,14 @@ describe('a schedule, a backoff and a rate limit together', () => {
           storedTwice: countRepeats(stored),
           jobsAppliedTwice: countRepeats(jobs),
           chargesAppliedTwice: countRepeats(charges.map(({ id }) => id)),
-          compensatedWrongly: charges.filter(({ id, outcome }) => (outcome === 'compensated') !== id.endsWith('/bad')).length,
+          compensatedWrongly: charges.filter(({ id, outcome }) => (outcome === 'compensated') !== id.endsWith('/bad'))
+            .length,
         };
         const ledger = {
           dueTimes: stored.length,
           // Only the latest missed time is made up. A busy machine can skip a second too, so this is not asserted.
-          missedInBrokerOutage: missed.filter((ms) => outages.some(([fromMs, toMs]) => fromMs <= ms && ms <= toMs)).length,
+          missedInBrokerOutage: missed.filter((ms) => outages.some(([fromMs, toMs]) => fromMs <= ms && ms <= toMs))
+            .length,
           missedInAll: missed.length,
           eventsByRuns: countEventsByRuns(settledRuns),
           highestRate: countBusiestWindow(runs, 1_000),
@@ -138,7 +155,9 @@ function findMissed(stored: readonly string[]): number[] {
 }
 
 function countBusiestWindow(runs: readonly Run[], windowMs: number): number {
-  return Math.max(...runs.map((first) => runs.filter(({ atMs }) => atMs >= first.atMs && atMs < first.atMs + windowMs).length));
+  return Math.max(
+    ...runs.map((first) => runs.filter(({ atMs }) => atMs >= first.atMs && atMs < first.atMs + windowMs).length),
+  );
 }
 
 /** For example `{ 'bad, 3 runs': 20 }`. */

@@ -49,7 +49,15 @@ Controller()(Billing);
 const table = { schemaName: schema, tableName: 'quota', tableCreated: true };
 const provider = new RateLimiterPostgres({ storeClient: pool, ...table, points: 1, duration: 1 / perSecond });
 const store = new PostgresEventStore(fromPg(pool), { schema });
-const stan = StanModule.forRoot({ service, servers: url, clusterId, driver, store, outbox: true, rateLimiters: { provider } });
+const stan = StanModule.forRoot({
+  service,
+  servers: url,
+  clusterId,
+  driver,
+  store,
+  outbox: true,
+  rateLimiters: { provider },
+});
 class AppModule {}
 Module({ imports: [stan], controllers: [Billing] })(AppModule);
 

@@ -68,7 +68,10 @@ describe('the billing example', () => {
     // The harness skips limiters.
     const rateLimiters = { provider: { consume: () => Promise.reject(new Error('not skipped')) } };
     const shared = { accounts, provider, rateLimiters, store: new MemoryEventStore() };
-    const harness: StanTestHarness = await StanTestHarness.start({ broker: 'jetstream', module: BillingModule.register(shared) });
+    const harness: StanTestHarness = await StanTestHarness.start({
+      broker: 'jetstream',
+      module: BillingModule.register(shared),
+    });
     cleanUpAfterTest(() => harness.close());
     await harness.addApp({ module: BillingModule.register(shared) });
 
@@ -77,14 +80,25 @@ describe('the billing example', () => {
     // A month with a clock change has an hour more or less.
     const nights = harness.facts<StanCronEvent>('emitted', 'billing.nightly').map(({ data }) => Date.parse(data.dueAt));
     expect(nights.length).toBeGreaterThanOrEqual(29);
-    expect(new Set(nights.slice(1).map((ms, index) => Math.round((ms - nights[index]!) / dayMs)))).toEqual(new Set([1]));
-    expect(accounts.paid.map(({ customer }) => customer).sort()).toEqual(customers.filter((name) => name !== 'customer-11').sort());
+    expect(new Set(nights.slice(1).map((ms, index) => Math.round((ms - nights[index]!) / dayMs)))).toEqual(
+      new Set([1]),
+    );
+    expect(accounts.paid.map(({ customer }) => customer).sort()).toEqual(
+      customers.filter((name) => name !== 'customer-11').sort(),
+    );
     const getRequestHours = (customer: string) => {
       const times = provider.requests.filter(({ invoice }) => invoice.customer === customer).map(({ atMs }) => atMs);
       return times.map((ms) => Math.round((ms - times[0]!) / hourMs));
     };
-    expect(['customer-0', ...Object.keys(failures)].map(getRequestHours)).toEqual([[0], [0, 1], [0, 1, 25], [0, 1, 25]]);
-    expect(harness.facts('emitted', 'account.suspended').map(({ data }) => data)).toEqual([{ customer: 'customer-11' }]);
+    expect(['customer-0', ...Object.keys(failures)].map(getRequestHours)).toEqual([
+      [0],
+      [0, 1],
+      [0, 1, 25],
+      [0, 1, 25],
+    ]);
+    expect(harness.facts('emitted', 'account.suspended').map(({ data }) => data)).toEqual([
+      { customer: 'customer-11' },
+    ]);
     expect(harness.facts('emitted', 'billing:dead')).toEqual([]);
   });
 });

@@ -49,7 +49,10 @@ class Service {
       },
       emptyAfterMs: 0,
       store,
-      clock: { epochMs: () => clock.epochMs() + instance.skewMs, startTimer: (ms, callback) => clock.startTimer(ms, callback) },
+      clock: {
+        epochMs: () => clock.epochMs() + instance.skewMs,
+        startTimer: (ms, callback) => clock.startTimer(ms, callback),
+      },
       realTime: clock,
       isPaused: () => this.isPaused,
       problems: instance.problems,
