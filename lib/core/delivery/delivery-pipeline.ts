@@ -230,6 +230,8 @@ export class DeliveryPipeline {
   /** A crash leaves no failure behind. Limited to one window of events, as each restart begins the count anew. */
   private reportCrashSuspect({ message, origin, tries, renewals }: Delivery): void {
     if (origin !== undefined || tries > 1 || message.redeliveryCount - renewals < crashSuspectDeliveries) return;
+    // With `backoffMs`, the earlier deliveries have usually failed in another instance or before a deploy.
+    if (message.redeliveryCount <= (this.setup.options.backoffMs?.length ?? 0)) return;
     const { sequence, timestampNs } = message;
     const hasRunHere = this.failures.get(sequence, timestampNs) !== undefined || this.unacked.has(sequence);
     if (hasRunHere || this.crashSuspectCount >= this.setup.options.maxInFlight) return;
