@@ -5,7 +5,7 @@
 import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NestFactory } from '@nestjs/core';
-import { ClientStan, startService } from 'nestjs-stan';
+import { ClientStan, ServerStan, startService } from 'nestjs-stan';
 import { StanBroker } from 'nestjs-stan/broker';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { RateLimiterMemory } from 'rate-limiter-flexible';
@@ -21,17 +21,22 @@ const provider = new PaymentProvider({ ben: 1, cleo: 2, dan: Infinity });
 const store = new MemoryEventStore();
 const rateLimiters = { provider: new RateLimiterMemory({ points: 1, duration: 0.2 }) };
 
+let chargeCount = 0;
+
 async function startInstance() {
   const module = BillingModule.register({ servers: broker.url, store, rateLimiters, accounts, provider });
   const app = await NestFactory.create(module, { logger: false });
+  const count = ({ subject }: { subject: string }): void => {
+    if (subject === 'invoice.created') chargeCount += 1;
+  };
+  app.get(ServerStan).on('handled', count);
+  app.get(ServerStan).on('handlerError', count);
   await startService(app);
   return app;
 }
 
-async function report(title: string, requestCount: number): Promise<void> {
-  while (provider.requests.length < requestCount) await sleep(20);
-  // Lets the last run commit.
-  await sleep(100);
+async function report(title: string, untilCount: number): Promise<void> {
+  while (chargeCount < untilCount) await sleep(20);
   console.log(`${title}: ${accounts.paid.length} paid, suspended: ${accounts.suspended.join(', ') || 'none'}`);
 }
 
