@@ -159,7 +159,7 @@ module.exports = {
       severity: 'error',
       from: {
         path: '^lib/',
-        pathNot: [folder('drivers/jetstream'), folder('jetstream'), folder('migrate'), folder('cli')],
+        pathNot: [folder('drivers/jetstream'), folder('jetstream'), folder('migrate'), folder('cli'), folder('admin')],
       },
       to: { path: folder('drivers/jetstream') },
     },
@@ -206,16 +206,21 @@ module.exports = {
       ['monitoring', ['jetstream', 'nats', 'options', 'store', 'streaming']],
     ]),
     only('cli-shared', { path: folder('cli/shared') }, [folder('cli/shared'), '^lib/(?!cli/)']),
-    only('cli-commands', { path: '^lib/cli/([^/]+)/', pathNot: '^lib/cli/doctor/' }, [
-      '^lib/cli/($1|shared)/',
-      '^lib/(?!cli/)',
-    ]),
-    // It counts the open dead letters, and tells a paused service from one that is down.
-    only('cli-doctor', { path: '^lib/cli/doctor/' }, [
-      '^lib/cli/(doctor|shared|dead-letters)/',
-      '^lib/cli/pause[.]ts$',
-      '^lib/(?!cli/)',
-    ]),
+    only('cli-commands', { path: '^lib/cli/([^/]+)/' }, ['^lib/cli/($1|shared)/', '^lib/(?!cli/)']),
+    only('admin', { path: folder('admin') }, [folder('(admin|drivers|monitoring|core)')]),
+    {
+      name: 'admin-loads-no-package',
+      comment: 'No commander, Nest or database client, and no access to the process',
+      severity: 'error',
+      from: { path: folder('admin') },
+      to: { path: ['node_modules/', '^(node:)?(process|child_process|readline)'] },
+    },
+    {
+      name: 'commands-go-through-admin',
+      severity: 'error',
+      from: { path: '^lib/cli/((dead-letters|doctor|find)/|(forget|outbox|pause|paused)\\.ts$)' },
+      to: { path: folder('(drivers|stores|monitoring)') },
+    },
     only('testing', { path: folder('testing') }, [folder('(testing|broker|nest|jetstream|core)')]),
     {
       name: 'only-testing-and-cli-use-the-broker',
@@ -243,6 +248,7 @@ module.exports = {
         path: '^lib/',
         pathNot: [
           '^lib/index.ts',
+          '^lib/admin/index.ts',
           '^lib/asyncapi/index.ts',
           '^lib/broker/index.ts',
           '^lib/testing/index.ts',

@@ -86,6 +86,10 @@ export default tseslint.config(
     },
   },
   {
+    files: ['lib/admin/**/*.ts'],
+    rules: { 'no-restricted-globals': ['error', { name: 'process', message: 'The process belongs to the caller.' }] },
+  },
+  {
     files: ['lib/**/*.ts', 'sample-app/**/*.ts', 'examples/**/*.ts'],
     rules: {
       'no-restricted-syntax': ['error', ...conventions],

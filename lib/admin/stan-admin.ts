@@ -1,27 +1,168 @@
+import { InvalidOptionError } from '../core/errors/options.js';
+import { uniqueClientId } from '../core/options/connection.js';
+import { resolveConnectionPart } from '../core/options/resolve-server.js';
+import { assertKnownNames, isObject, maxTimerMs } from '../core/options/rules.js';
+import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
+import { StanMonitoring } from '../monitoring/index.js';
+import { isHttpUrls } from '../monitoring/monitoring-options.js';
 import type { ActionResult } from './api/common.js';
 import type { StanAdminDeadLetters } from './api/dead-letters.js';
 import type { EventPage, EventQuery } from './api/events.js';
 import type { ForgetRequest, ForgetResult } from './api/forget.js';
 import type { StanAdminOptions } from './api/options.js';
-import type { Overview, OverviewQuery, Pause, PauseRequest, ResumeRequest } from './api/overview.js';
+import type {
+  Overview,
+  OverviewQuery,
+  PausedQuery,
+  PausedResult,
+  PauseRequest,
+  ResumeRequest,
+} from './api/overview.js';
 import type { StanAdminDelayed, StanAdminOutbox, StanAdminParked } from './api/waiting.js';
+import { DeadLetterIndexes } from './dead-letters/dead-letter-index.js';
+import { DeadLetters } from './dead-letters/dead-letters.js';
+import { Doctor } from './doctor/doctor.js';
+import { EventSearch } from './events/find-events.js';
+import { forget } from './forget.js';
+import { pause, resume } from './pauses/change-pause.js';
+import { listPauses } from './pauses/list-pauses.js';
+import * as is from './shared/arguments.js';
+import type { AdminContext } from './shared/context.js';
+import { EventView } from './shared/event-view.js';
+import { Instances } from './shared/instances.js';
+import { toolPrefix } from './shared/internal-subscriptions.js';
+import { Session } from './shared/session.js';
+import { Store } from './shared/store.js';
+import { Delayed } from './waiting/delayed.js';
+import { Outbox } from './waiting/outbox.js';
+import { Parked } from './waiting/parked.js';
 
 /**
- * Inspects and operates a running system. It connects on first use, and again after an outage.
+ * Inspects and operates a running system. It connects on first use, and again after an outage. Methods reject with
+ * `InvalidOptionError` for a bad argument, with `AdminError`, or with the `StanError` of a failed connection.
  * @publicApi
  */
-export declare class StanAdmin {
+export class StanAdmin {
   readonly driver: 'stan' | 'jetstream';
   readonly deadLetters: StanAdminDeadLetters;
   readonly outbox: StanAdminOutbox;
   readonly parked: StanAdminParked;
   readonly delayed: StanAdminDelayed;
-  constructor(options?: StanAdminOptions);
-  overview(query?: OverviewQuery): Promise<Overview>;
-  events(query: EventQuery): Promise<EventPage>;
-  pause(request: PauseRequest): Promise<ActionResult>;
-  resume(request: ResumeRequest): Promise<ActionResult>;
-  paused(): Promise<readonly Pause[]>;
-  forget(request: ForgetRequest): Promise<ForgetResult>;
-  close(): Promise<void>;
+  private readonly context: AdminContext;
+  private readonly indexes: DeadLetterIndexes;
+  private readonly doctor: Doctor;
+
+  /** @throws InvalidOptionError (STAN_INVALID_OPTION) */
+  constructor(options: StanAdminOptions = {}) {
+    const context = (this.context = createContext(options));
+    this.driver = context.session.isJetStream ? 'jetstream' : 'stan';
+    this.indexes = new DeadLetterIndexes(context.limits.indexedEntries);
+    this.doctor = new Doctor(context, this.indexes);
+    this.deadLetters = new DeadLetters(context, this.indexes);
+    this.outbox = new Outbox(context);
+    this.parked = new Parked(context.stores);
+    this.delayed = new Delayed(context);
+  }
+
+  /** The findings of `doctor`, all subscriptions, and counts. A source that is down is listed in `unavailable`. */
+  overview(query: OverviewQuery = {}): Promise<Overview> {
+    return this.doctor.overview(query);
+  }
+
+  /** Finds events in every source, with their state at each service. */
+  async events(query: EventQuery): Promise<EventPage> {
+    return new EventSearch(this.context, this.indexes, query).run();
+  }
+
+  /** Stops all instances of a service from handling a subject. Running handlers finish. */
+  pause(request: PauseRequest): Promise<ActionResult> {
+    return pause(this.context, request);
+  }
+
+  resume(request: ResumeRequest): Promise<ActionResult> {
+    return resume(this.context, request);
+  }
+
+  paused(query: PausedQuery = {}): Promise<PausedResult> {
+    return listPauses(this.context, query);
+  }
+
+  /** Removes the durables of a stopped service, to retire it or to rebuild its read model. */
+  forget(request: ForgetRequest): Promise<ForgetResult> {
+    return forget(this.context, request);
+  }
+
+  /** Closes the connection to the broker. The stores stay open. */
+  close(): Promise<void> {
+    return this.context.session.close();
+  }
+}
+
+const owner = 'StanAdmin';
+const limit: is.Rule = {
+  expected: 'a whole number from 1',
+  accepts: (value) => value === Infinity || is.wholeNumber(1, maxTimerMs).accepts(value),
+};
+const limitRules = {
+  timeMs: limit,
+  actionEntries: limit,
+  searchedEvents: limit,
+  indexedEntries: limit,
+  payloadBytes: limit,
+};
+const optionRules = {
+  monitoring: { expected: 'an http:// or https:// URL, or several', accepts: isHttpUrls },
+  stores: is.listOf({ expected: 'an event store', accepts: isObject }),
+  timeoutMs: is.wholeNumber(1, maxTimerMs),
+  limits: { expected: 'an object', accepts: isObject },
+  redact: { expected: 'an object', accepts: isObject },
+  log: is.callback,
+  mayCreateChannels: is.flag,
+};
+
+function createContext(options: StanAdminOptions): AdminContext {
+  is.assertArguments('', options, optionRules);
+  const {
+    servers,
+    driver,
+    clientId,
+    connection,
+    monitoring,
+    stores = [],
+    timeoutMs = 10_000,
+    limits = {},
+    redact,
+  } = options;
+  assertKnownNames(['servers', 'driver', 'clusterId', 'clientId', 'connection', ...Object.keys(optionRules)], options, {
+    owner,
+  });
+  assertKnownNames(Object.keys(limitRules), limits, { owner, path: 'limits' });
+  is.assertArguments('', limits, limitRules);
+  if (redact !== undefined)
+    is.assertArguments('', redact, { payload: is.required(is.callback), headers: is.required(is.callback) });
+  const { timeMs = Infinity, actionEntries = Infinity, searchedEvents = Infinity } = limits;
+  const { indexedEntries = 500_000, payloadBytes = Infinity } = limits;
+  const address = {
+    ...{ servers, driver, connection },
+    clusterId: (options.clusterId as unknown) ?? 'test-cluster',
+    clientId: clientId ?? uniqueClientId(`${toolPrefix}admin`),
+    reconnect: { firstConnectTimeoutMs: timeoutMs, giveUpAfterMs: timeoutMs },
+  };
+  const session = new Session({
+    options: resolveConnectionPart(address, stanOptionNames, { owner }),
+    monitoring: monitoring === undefined ? undefined : new StanMonitoring({ url: monitoring, timeoutMs }),
+    log: options.log ?? (() => undefined),
+  });
+  return {
+    session,
+    instances: new Instances(session),
+    stores: stores.map((store) => {
+      if (store.openAdmin !== undefined) return new Store(store.openAdmin(), timeoutMs);
+      throw new InvalidOptionError('stores', 'event stores that implement openAdmin()', store, { owner });
+    }),
+    view: new EventView(redact, payloadBytes),
+    limits: { timeMs, actionEntries, searchedEvents, indexedEntries, payloadBytes },
+    hasOwnClientId: clientId !== undefined,
+    mayCreateChannels: options.mayCreateChannels ?? false,
+  };
 }

@@ -1,9 +1,12 @@
 import { getServiceName } from '../core/channel-info.js';
-import type { ChannelInfo } from '../core/channel-info.js';
+import type { ChannelInfo, SubscriptionFacts } from '../core/channel-info.js';
+import { isInternal } from '../admin/shared/internal-subscriptions.js';
+import { readChannels } from '../admin/shared/session.js';
 import type { CliIo } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
-import { addConnectionFlags, readChannels, createUnavailableReporter, withChannels } from './shared/connection.js';
-import { formatBytes, printJson, printTable } from './shared/output.js';
+import { addConnectionFlags, createUnavailableReporter, withChannels } from './shared/connection.js';
+import { formatBytes } from '../admin/shared/format.js';
+import { printJson, printTable } from './shared/output.js';
 import { createProgram, onRun, runProgram } from './shared/program.js';
 
 /** Runs `nestjs-stan channels`: lists each channel with its size and its services. */
@@ -14,7 +17,8 @@ export function runChannels(argv: readonly string[], io: CliIo): Promise<number>
   );
   onRun(program, async (options: ConnectionFlags & { readonly json?: boolean }) => {
     const channels = await withChannels(options, io, (source) => readChannels(source, createUnavailableReporter(io)));
-    const rows = channels.map(toRow);
+    const isShown = (one: SubscriptionFacts): boolean => options.json === true || !isInternal(one);
+    const rows = channels.map((channel) => toRow({ ...channel, subscriptions: channel.subscriptions.filter(isShown) }));
     if (options.json === true) printJson(io, rows);
     else if (rows.length > 0)
       printTable(

@@ -1,8 +1,11 @@
 import { getServiceName } from '../core/channel-info.js';
-import type { ChannelInfo, ChannelSource, SubscriptionLag } from '../core/channel-info.js';
+import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-info.js';
+import { toServiceLag } from '../admin/doctor/subscriptions.js';
+import { isInternal } from '../admin/shared/internal-subscriptions.js';
+import { readChannels } from '../admin/shared/session.js';
 import type { CliIo } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
-import { addConnectionFlags, readChannels, createUnavailableReporter, withChannels } from './shared/connection.js';
+import { addConnectionFlags, createUnavailableReporter, withChannels } from './shared/connection.js';
 import { printJson, printJsonLine, printTable } from './shared/output.js';
 import { exitCodes, createProgram, onRun, runProgram, toCount } from './shared/program.js';
 import { watch } from './shared/watch.js';
@@ -64,20 +67,13 @@ const columns = [
   ...['BEHIND', 'UNACKED', 'MEMBERS', 'OFFLINE', 'LOST'].map((title) => ({ title, isNumber: true })),
 ];
 
-function show(lags: readonly SubscriptionLag[], options: LagOptions, io: CliIo): number {
+function show(lags: readonly SubscriptionFacts[], options: LagOptions, io: CliIo): number {
   const { service, subject, above = Infinity, json, watch: isWatched = false } = options;
   const shown = lags
     .filter((lag) => service === undefined || getServiceName(lag) === service)
     .sort((one, other) => compare(one.subject, other.subject) || compare(getServiceName(one), getServiceName(other)));
-  const rows = shown.map((lag) => ({
-    subject: lag.subject,
-    service: getServiceName(lag),
-    behind: lag.behind,
-    unacked: lag.unacked,
-    members: lag.members,
-    offline: lag.isOffline,
-    lost: lag.lost,
-  }));
+  const isWhole = json === true || subject !== undefined;
+  const rows = shown.filter((lag) => isWhole || !isInternal(lag)).map(toServiceLag);
   if (json === true) (isWatched ? printJsonLine : printJson)(io, rows);
   else if (rows.length > 0)
     printTable(
@@ -90,7 +86,7 @@ function show(lags: readonly SubscriptionLag[], options: LagOptions, io: CliIo):
     );
   // An alert with a misspelled name would never fire.
   const isUnknownName =
-    rows.length === 0 && options.above !== undefined && (service !== undefined || subject !== undefined);
+    shown.length === 0 && options.above !== undefined && (service !== undefined || subject !== undefined);
   if (isUnknownName || (rows.length === 0 && json !== true)) io.stderr.write('no subscription of this kind\n');
   if (isUnknownName) return exitCodes.failed;
   return shown.some(({ total }) => total > above) ? exitCodes.found : exitCodes.fine;

@@ -1,14 +1,10 @@
-import { getServiceName } from '../core/channel-info.js';
-import type { ChannelInfo, ChannelSource } from '../core/channel-info.js';
-import { activePauses } from '../core/delivery/pauses.js';
-import { inParallel } from '../core/in-parallel.js';
-import { foreverMs, readPauses } from './pause.js';
-import { readConcurrency } from './shared/channel-reader.js';
+import type { Pause } from '../admin/index.js';
+import { formatTime } from '../admin/shared/format.js';
+import { printUnavailable, withAdmin } from './shared/admin.js';
 import type { CliIo } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
-import { addConnectionFlags, createUnavailableReporter, withChannels } from './shared/connection.js';
-import { requireChannel } from './shared/events.js';
-import { formatTime, printJson, printTable } from './shared/output.js';
+import { addConnectionFlags } from './shared/connection.js';
+import { printJson, printTable } from './shared/output.js';
 import { createProgram, onRun, runProgram, toSubject } from './shared/program.js';
 
 interface PausedOptions extends ConnectionFlags {
@@ -24,23 +20,11 @@ export function runPaused(argv: readonly string[], io: CliIo): Promise<number> {
     .option('--control <channel>', 'a control channel that is not named after its service', toSubject)
     .option('--json', 'print JSON');
   onRun(program, async (options: PausedOptions) => {
-    const rows = await withChannels(options, io, async (channels, connect) => {
-      if (options.control !== undefined) await requireChannel(channels, options.control);
-      const { controls, rows: onServer } = await findPauses(channels, options, io);
-      const lists = await inParallel(controls, readConcurrency, async ({ channel, service }) =>
-        activePauses((await readPauses(connect, channel)) ?? []).map(({ subject, by, at, until }): PausedRow => ({
-          subject,
-          service,
-          by,
-          at,
-          until,
-        })),
-      );
-      return [...onServer, ...lists.flat()];
-    });
-    const shown = rows.filter(({ service }) => options.service === undefined || service === options.service);
-    if (options.json === true) printJson(io, shown);
-    else if (shown.length > 0) printTable(io, columns, shown.map(toCells));
+    const { service, control } = options;
+    const { items, unavailable } = await withAdmin(options, io, (admin) => admin.paused({ service, control }));
+    printUnavailable(io, unavailable);
+    if (options.json === true) printJson(io, items);
+    else if (items.length > 0) printTable(io, columns, items.map(toCells));
     else io.stderr.write('nothing is paused\n');
   });
   return runProgram(program, argv, io);
@@ -48,46 +32,6 @@ export function runPaused(argv: readonly string[], io: CliIo): Promise<number> {
 
 const columns = ['SUBJECT', 'SERVICE', 'BY', 'SINCE', 'UNTIL'].map((title) => ({ title }));
 
-/** A pause of a JetStream consumer has no author or start time. */
-interface PausedRow {
-  readonly subject: string;
-  readonly service: string;
-  readonly by?: string | undefined;
-  readonly at?: string | undefined;
-  readonly until?: string | undefined;
-}
-
-function toCells({ subject, service, by = '', at = '', until = '' }: PausedRow): string[] {
+function toCells({ subject, service, by = '', at = '', until = '' }: Pause): string[] {
   return [subject, service, by, formatTime(at), formatTime(until)];
-}
-
-interface Control {
-  readonly channel: ChannelInfo;
-  readonly service: string;
-}
-
-const controlName = /:control$/;
-
-async function findPauses(
-  channels: ChannelSource,
-  { control, service }: PausedOptions,
-  io: CliIo,
-): Promise<{ controls: Control[]; rows: PausedRow[] }> {
-  const controls: Control[] = [];
-  const rows: PausedRow[] = [];
-  for await (const channel of channels.channels(createUnavailableReporter(io))) {
-    const { subject, subscriptions } = channel;
-    const named = subject.replace(controlName, '');
-    if (subject === control) controls.push({ channel, service: service ?? named });
-    else if (named !== subject) controls.push({ channel, service: named });
-    for (const subscription of subscriptions)
-      if (subscription.pausedUntil !== undefined)
-        rows.push({ subject, service: getServiceName(subscription), until: toPauseEnd(subscription.pausedUntil) });
-  }
-  return { controls, rows };
-}
-
-/** Maps the far-future end of an indefinite pause to `undefined`. */
-function toPauseEnd(until: string): string | undefined {
-  return Date.parse(until) - Date.now() > foreverMs / 2 ? undefined : until;
 }

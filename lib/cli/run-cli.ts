@@ -78,7 +78,7 @@ const commands: readonly CliCommand[] = [
   {
     name: 'find',
     help: 'an event and its state at each service',
-    run: async (argv, io) => (await import('./find.js')).runFind(argv, io),
+    run: async (argv, io) => (await import('./find/run-find.js')).runFind(argv, io),
   },
   {
     name: 'exporter',

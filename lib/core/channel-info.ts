@@ -41,6 +41,10 @@ export interface ChannelInfo {
   readonly limits?: ChannelLimitInfo;
   /** Average daily growth; omitted if the channel is too new or the broker does not report it. */
   readonly bytesPerDay?: number;
+  /** JetStream only. */
+  readonly isInMemory?: boolean;
+  /** Only in a JetStream cluster. */
+  readonly replicas?: number;
 }
 
 export interface ChannelLimitInfo {
@@ -89,6 +93,12 @@ export interface SubscriptionFacts extends SubscriptionLag {
   readonly handledUpTo?: number;
   /** The server sends nothing more until something is acked. */
   readonly isStalled: boolean;
+  /** The time since its last ack, or since it was created; JetStream only. */
+  readonly sinceAckMs?: number;
+  /** How many unacked events were sent more than once; JetStream only. */
+  readonly redelivered?: number;
+  /** Earlier events were never sent to the service. STAN does not record where a subscription started. */
+  readonly startedAt?: { readonly sequence: number } | { readonly timeMs: number };
   /** All members known to the server, including offline ones. */
   readonly readers: readonly SubscriberStats[];
   /** When a pause on the server ends. */

@@ -109,18 +109,10 @@ export async function queryInstances(
   return { events: [...found.values()].sort((one, other) => one.sequence - other.sequence), instances };
 }
 
-export async function queryFailingEvents(
-  driver: DiscoveryDriver,
-  cluster: string,
-  filter?: EventFilter,
-): Promise<FailingEvent[]> {
-  return (await queryInstances(driver, cluster, filter)).events;
-}
-
 const replyTimeoutMs = 1_000;
 
 /** An event that has been failing for this long is reported even if other events succeed. */
-const longFailureMs = 120_000;
+export const longFailureMs = 120_000;
 
 function urgency({ state, isStalled }: FailingEvent): number {
   if (state === 'hanging') return 2;

@@ -13,7 +13,8 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 
 import { runCli } from '../../lib/cli/run-cli.js';
 import { resolveMonitoringUrl, typedFlag } from '../../lib/cli/shared/connection.js';
-import { readEventStore } from '../../lib/cli/shared/event-store.js';
+import { StanAdmin } from '../../lib/admin/index.js';
+import { withStores } from '../../lib/cli/shared/database.js';
 import { parseMonitoringUrls } from '../../lib/core/environment/environment.js';
 import { describeFileError, redactPath, redactSecrets } from '../../lib/core/errors/redact.js';
 import { createSignedLogin } from '../../lib/drivers/shared/signed-login.js';
@@ -184,7 +185,11 @@ describe('no secret is printed', () => {
     ['the monitoring URL', httpUrls, (url) => new StanMonitoring({ url }).serverz()],
     ['connection.userCreds', fileContents, (userCreds) => createSignedLogin({ userCreds })!('nonce')],
     ['connection.userCreds as a Buffer', keys, (text) => createSignedLogin({ userCreds: Buffer.from(text) })!('nonce')],
-    ['--database', databaseUrls, (url) => readEventStore({ url, schema: 's' }, [])],
+    [
+      '--database',
+      databaseUrls,
+      (url) => withStores({ database: url, schema: 's' }, (stores) => new StanAdmin({ stores }).parked.list()),
+    ],
     ['a URL passed to fromPg()', databaseUrls, (url) => fromPg(url as never)],
     ['a URL passed to fromMongo()', databaseUrls, (url) => fromMongo(url as never)],
     ["the broker's auth", passwords, (auth) => StanBroker.start({ port: 0, auth: auth as never })],

@@ -4,7 +4,7 @@
  */
 export interface PageQuery {
   /**
-   * From 1 to 10,000.
+   * The maximum number of items.
    * @defaultValue 50
    */
   readonly limit?: number | undefined;
@@ -28,7 +28,7 @@ export interface Page<Item> {
  */
 export interface UnavailableSource {
   /** `stream` is a JetStream stream or consumer whose servers are down. */
-  readonly source: 'broker' | 'stream' | 'dead-letters' | 'delayed' | 'store';
+  readonly source: 'broker' | 'stream' | 'dead-letters' | 'delayed' | 'store' | 'parked';
   /** Such as `the stream "orders"`. */
   readonly name: string;
   readonly message: string;

@@ -1,3 +1,4 @@
+import type { DeadLetter, DoneMarker } from '../../core/delivery/dead-letter.js';
 import type { ActionResult, Page, PageQuery, PayloadView } from './common.js';
 
 /**
@@ -42,7 +43,7 @@ export interface DeadLetterListQuery extends DeadLetterQueueQuery, PageQuery {
  * @publicApi
  */
 export interface DeadLetterPage<Item> extends Page<Item> {
-  /** True while the queue is still being indexed, or if it has more than 500,000 open entries. */
+  /** True while the queue is still being indexed, or if it exceeds `limits.indexedEntries`. */
   readonly partial: boolean;
 }
 
@@ -120,7 +121,10 @@ export interface DeadLetterActionRequest extends DeadLetterQueueQuery {
   readonly dryRun?: boolean | undefined;
   /** @defaultValue `user@host` of this process */
   readonly by?: string | undefined;
+  /** Called before the first batch and after each. */
   readonly onProgress?: ((done: number, total: number) => void) | undefined;
+  /** Stops after the current batch, so that nothing is sent twice when the call is repeated. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /**
@@ -134,7 +138,8 @@ export interface DeadLetterReplayRequest extends DeadLetterActionRequest {
    */
   readonly target?: 'handler' | 'subject' | undefined;
   /** Returns the payload to send instead of the original. Needs exactly one of `sequences`. */
-  readonly edit?: ((payload: Buffer, subject: string) => Buffer | Promise<Buffer>) | undefined;
+  readonly edit?:
+    ((payload: Buffer, event: { subject: string; maxBytes: number }) => Buffer | Promise<Buffer>) | undefined;
 }
 
 /**
@@ -173,6 +178,33 @@ export interface DeadLetterAddRequest {
 }
 
 /**
+ * A message of a dead-letter queue as it is stored, and its state.
+ * @publicApi
+ */
+export interface StoredDeadLetter {
+  readonly sequence: number;
+  readonly storedAt: Date;
+  /** The raw message. */
+  readonly bytes: Buffer;
+  /** `undefined` if this release cannot parse the message as a dead letter. */
+  readonly deadLetter: DeadLetter | undefined;
+  /** The latest done marker; `undefined` while the entry is open. */
+  readonly done: DoneMarker | undefined;
+}
+
+/**
+ * The result of `deadLetters.export()`.
+ * @publicApi
+ */
+export interface DeadLetterExport {
+  readonly queue: string;
+  readonly open: number;
+  readonly done: number;
+  /** Oldest first. They are loaded in chunks, so the queue may be larger than memory. */
+  readonly entries: AsyncIterable<StoredDeadLetter>;
+}
+
+/**
  * `StanAdmin.deadLetters`
  * @publicApi
  */
@@ -182,6 +214,15 @@ export interface StanAdminDeadLetters {
   /** Largest first. */
   groups(query: DeadLetterQueueQuery & PageQuery): Promise<DeadLetterPage<DeadLetterGroup>>;
   entry(query: DeadLetterQueueQuery & { readonly sequence: number }): Promise<DeadLetterDetails>;
+  /** The open entries, or with `all` every one, without redaction. */
+  export(query: DeadLetterQueueQuery & { readonly all?: boolean | undefined }): Promise<DeadLetterExport>;
+  /**
+   * One entry without redaction, and without building the index. Its state is recorded by later messages, which are all
+   * read unless `withState` is false.
+   */
+  exportEntry(
+    query: DeadLetterQueueQuery & { readonly sequence: number; readonly withState?: boolean | undefined },
+  ): Promise<StoredDeadLetter>;
   /** Sends dead letters back in order. An interrupted replay may send some twice when repeated, but loses none. */
   replay(request: DeadLetterReplayRequest): Promise<DeadLetterActionResult>;
   /** Marks dead letters as done without sending them. */

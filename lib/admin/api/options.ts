@@ -2,13 +2,14 @@ import type { StanEventStore } from '../../core/event-store.js';
 import type { StanConnectionOptions } from '../../core/options/connection.js';
 
 /**
- * The options of `StanAdmin`. Those for the connection mean the same as on `ServerStan`.
+ * The options of `StanAdmin`. Those for the connection mean the same as on `ServerStan`, but `clusterId` defaults to
+ * `test-cluster` and `clientId` is generated.
  * @publicApi
  */
 export interface StanAdminOptions extends Partial<
   Pick<StanConnectionOptions, 'servers' | 'driver' | 'clusterId' | 'clientId' | 'connection'>
 > {
-  /** The monitoring URLs of all STAN servers. On STAN, only `deadLetters`, `outbox` and `parked` work without it. */
+  /** The monitoring URLs of all STAN servers. On STAN, whatever reads the broker needs it. */
   readonly monitoring?: string | readonly string[] | undefined;
   /** The event stores of the services, for outbox and parked events. */
   readonly stores?: readonly Pick<StanEventStore, 'openAdmin'>[] | undefined;
@@ -21,10 +22,15 @@ export interface StanAdminOptions extends Partial<
   readonly redact?: StanAdminRedaction | undefined;
   /** Receives progress messages, such as a lost connection. */
   readonly log?: ((message: string) => void) | undefined;
+  /**
+   * Lets `deadLetters` work on STAN without `monitoring`, at the cost that reading a misspelled queue creates it.
+   * @defaultValue false
+   */
+  readonly mayCreateChannels?: boolean | undefined;
 }
 
 /**
- * Bounds the work of one call, for callers that serve requests. There are no limits by default.
+ * Bounds the work of one call, for callers that serve requests. Only `indexedEntries` has a default.
  * @publicApi
  */
 export interface StanAdminLimits {
@@ -34,6 +40,11 @@ export interface StanAdminLimits {
   readonly actionEntries?: number | undefined;
   /** The events or dead letters that one search reads. */
   readonly searchedEvents?: number | undefined;
+  /**
+   * The open dead letters per queue that are kept in memory. Later ones are left out until there is room.
+   * @defaultValue 500000
+   */
+  readonly indexedEntries?: number | undefined;
   /** Longer payloads are cut. Unit: bytes. */
   readonly payloadBytes?: number | undefined;
 }

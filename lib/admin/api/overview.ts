@@ -10,6 +10,11 @@ export interface OverviewQuery {
    * @defaultValue 0
    */
   readonly reuseMs?: number | undefined;
+  /**
+   * Whether to read `oldestAt`, which takes a subscription for each row.
+   * @defaultValue true
+   */
+  readonly withOldest?: boolean | undefined;
   /** Shell-quoted flags to add to the commands that remedies suggest, such as `--driver jetstream`. */
   readonly commandFlags?: readonly string[] | undefined;
   /** The same for the commands that need a database. */
@@ -91,6 +96,8 @@ export interface DeadLetterQueueOverview {
   /** The dead-letter subject. */
   readonly queue: string;
   readonly open: number;
+  /** `open` by the subject of the events, for the first 200 subjects. */
+  readonly bySubject: Readonly<Record<string, number>>;
   /** True while the queue is still being indexed. */
   readonly partial: boolean;
 }
@@ -129,4 +136,23 @@ export interface PauseRequest extends ResumeRequest {
   readonly forMs?: number | undefined;
   /** @defaultValue `user@host` of this process */
   readonly by?: string | undefined;
+}
+
+/**
+ * The argument of `StanAdmin.paused()`.
+ * @publicApi
+ */
+export interface PausedQuery {
+  readonly service?: string | undefined;
+  /** A control channel that is not named after its service. */
+  readonly control?: string | undefined;
+}
+
+/**
+ * The result of `StanAdmin.paused()`.
+ * @publicApi
+ */
+export interface PausedResult {
+  readonly items: readonly Pause[];
+  readonly unavailable: readonly UnavailableSource[];
 }

@@ -14,6 +14,8 @@ export interface WaitingQuery extends PageQuery {
  * @publicApi
  */
 export interface WaitingPage<Item> extends Page<Item> {
+  /** How many outboxes, stores or brokers were read. */
+  readonly sources: number;
   readonly unavailable: readonly UnavailableSource[];
 }
 
@@ -114,7 +116,7 @@ export interface StanAdminParked {
   list(query?: WaitingQuery): Promise<WaitingPage<ParkedItem>>;
   /** Retries the failed parked events of an entity now. */
   retry(request: ParkedRequest): Promise<ActionResult>;
-  /** Records the versions up to `upTo` as applied and deletes their parked events, so that later ones run. */
+  /** Records the versions up to `upTo` as applied and deletes their parked events, so that later ones run. `done` counts the versions. */
   skip(request: ParkedRequest & { readonly upTo: number }): Promise<ActionResult>;
 }
 

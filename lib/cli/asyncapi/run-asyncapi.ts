@@ -8,6 +8,7 @@ import type { AsyncApiDocument } from '../../asyncapi/create-document.js';
 import { findBreakingChanges } from '../../asyncapi/find-breaking-changes.js';
 import { AsyncApiError } from '../../core/errors/stores-and-tools.js';
 import { failedTo, readDocument } from '../shared/asyncapi-document.js';
+import { acceptConnectionFlags } from '../shared/connection.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printLine, printMessage } from '../shared/cli-io.js';
 import { exitCodes, createProgram, onRun, runProgram } from '../shared/program.js';
@@ -43,6 +44,7 @@ export async function runAsyncApi(argv: readonly string[], io: CliIo): Promise<n
   onRun(checkCommand, (older: string, newer: string) => check(older, newer, io));
   const codes = 'Exit codes: 0 fine, 1 breaking (or --strict unmet), 2 wrong usage, or a file that cannot be read.';
   program.addHelpText('after', `\n${codes}`);
+  program.commands.forEach(acceptConnectionFlags);
   return runProgram(program, argv, io);
 }
 

@@ -1,36 +1,20 @@
-import { replaySubject } from '../../core/delivery/dead-letter.js';
-import { DuplicateClientIdError } from '../../core/errors/connection.js';
+import type { DeadLetterActionRequest, DeadLetterActionResult, StanAdmin } from '../../admin/index.js';
 import { errorText } from '../../core/errors/describe.js';
-import { getDeadLetterSubject } from '../../core/options/service.js';
+import { printWarnings, withAdmin } from '../shared/admin.js';
 import type { CliIo } from '../shared/cli-io.js';
-import { CommandError, printLine, UsageError } from '../shared/cli-io.js';
-import type { BrokerConnection, ConnectionFlags } from '../shared/connection.js';
-import { currentUser, withBrokerConnection } from '../shared/connection.js';
+import { CommandError, interruptedBy, printLine, printMessage, toMessage, UsageError } from '../shared/cli-io.js';
+import type { ConnectionFlags } from '../shared/connection.js';
+import { isJetStream } from '../shared/connection.js';
 import { printJson, printJsonList, printTable } from '../shared/output.js';
 import { Progress } from '../shared/progress.js';
-import type { DeadLetterEntry } from './dead-letter-entry.js';
-import { describeEntry, describeStep, entryAsJson, entryColumns, entryRow, toTaken } from './entry-view.js';
-import type { TakenStep } from './entry-view.js';
-import { DeadLetterChannel } from './dead-letter-channel.js';
-import type { EntrySummary } from './dead-letter-channel.js';
 import { editPayload } from './edit-payload.js';
 import type { EditedPayload } from './edit-payload.js';
-import { lockingClientId, whileLocked } from './replay-lock.js';
-import { getChannelSource } from './resolve-subject.js';
-import type { Selection } from './select-entries.js';
-import { findEntry, assertClearSelection, selectEntries } from './select-entries.js';
-import type { Step } from './settle-entries.js';
-import { dropStep, replayStep, takeSteps } from './settle-entries.js';
+import { describeEntry, describeStep, entryAsJson, entryColumns, entryRow } from './entry-view.js';
 
 export interface CommonOptions extends ConnectionFlags {
-  readonly subject: string;
-  /** On a subject that several services share, selects the entries of this one. */
+  readonly subject?: string;
   readonly service?: string;
-  /** True if the subject was derived from `--service`, so that a missing channel is not a typo. */
-  readonly isKnown: boolean;
   readonly json?: boolean;
-  /** The STAN monitoring URL, used to check that the subject exists. */
-  readonly monitoring?: string;
 }
 
 export interface ListOptions extends CommonOptions {
@@ -38,7 +22,16 @@ export interface ListOptions extends CommonOptions {
   readonly all?: boolean;
 }
 
-export interface SettleOptions extends CommonOptions, Omit<Selection, 'sequences'> {
+export interface ShowOptions extends CommonOptions {
+  /** False with `--no-state`. */
+  readonly state: boolean;
+}
+
+export interface SettleOptions extends CommonOptions {
+  readonly all?: boolean;
+  readonly from?: number;
+  readonly to?: number;
+  readonly again?: boolean;
   readonly dryRun?: boolean;
 }
 
@@ -50,41 +43,53 @@ export interface ReplayOptions extends SettleOptions {
   readonly contract?: string;
 }
 
+export interface AddOptions extends ConnectionFlags {
+  readonly service: string;
+  readonly sequence: readonly number[];
+  readonly control?: string;
+  readonly json?: boolean;
+}
+
 /** Prints the open dead letters, oldest first. With `all`, also prints replayed and dropped ones. */
-export async function listDeadLetters(options: ListOptions, io: CliIo): Promise<void> {
-  const { subject, all = false, json = false } = options;
-  await withBrokerConnection(options, io, async ({ driver }) => {
-    const channel = await openChannel(driver, options);
-    const { entries } = channel;
-    const open = entries.filter(({ done }) => done === undefined);
-    const shown = channel.read(all ? entries : open);
+export function listDeadLetters(options: ListOptions, io: CliIo): Promise<void> {
+  return withQueue(options, io, async ({ deadLetters }) => {
+    const { service, subject, all } = options;
+    const { queue, open, done, entries } = await deadLetters.export({ service, queue: subject, all });
     const now = io.now();
-    if (json)
-      await printJsonList(
-        io,
-        each(shown, (entry) => entryAsJson(entry, now)),
-      );
+    let unreadable = 0;
+    async function* convert<Row>(
+      toRow: (entry: Parameters<typeof entryRow>[0], now: Date) => Row,
+    ): AsyncGenerator<Row> {
+      for await (const entry of entries) {
+        if (entry.deadLetter === undefined) unreadable += 1;
+        yield toRow(entry, now);
+      }
+    }
+    if (options.json === true) await printJsonList(io, convert(entryAsJson));
     else {
       const rows: string[][] = [];
-      for await (const entry of shown) rows.push(entryRow(entry, now));
+      for await (const row of convert(entryRow)) rows.push(row);
       if (rows.length > 0) printTable(io, entryColumns, rows);
     }
-    printLine(io.stderr, `${open.length} open, ${entries.length - open.length} done on "${subject}"`);
-    const unreadable = (all ? entries : open).filter(({ isReadable }) => !isReadable).length;
+    printLine(io.stderr, `${open} open, ${done} done on "${queue}"`);
     if (unreadable > 0) printLine(io.stderr, `${unreadable} of the listed entries cannot be read as dead letters`);
-    if (entries.length === 0 && getChannelSource(driver, options) === undefined) printLine(io.stderr, emptyChannel);
+    if (open + done === 0 && isUnmonitored(options)) printLine(io.stderr, emptyChannel);
   });
 }
 
+/** A misspelled subject also appears empty. */
+const emptyChannel =
+  'The channel is empty; if it did not exist before, it does now. With --monitoring <url>, subjects that the server does not have are refused.';
+
 /** Prints one dead letter with payload and stack. */
-export async function showDeadLetter(sequence: number, options: CommonOptions, io: CliIo): Promise<void> {
-  await withBrokerConnection(options, io, async ({ driver }) => {
-    const channel = await openChannel(driver, options);
-    for await (const entry of channel.read([findEntry(channel.entries, sequence)])) {
-      if (options.json === true) printJson(io, entryAsJson(entry, io.now()));
-      else printLine(io.stdout, describeEntry(entry, io.now()));
-    }
-  });
+export async function showDeadLetter(sequence: number, options: ShowOptions, io: CliIo): Promise<void> {
+  const { service, subject: queue, state: withState } = options;
+  const entry = await withQueue(options, io, ({ deadLetters }) =>
+    deadLetters.exportEntry({ service, queue, sequence, withState }),
+  );
+  if (options.json === true)
+    printJson(io, { ...entryAsJson(entry, io.now()), ...(!withState && { state: undefined }) });
+  else printLine(io.stdout, describeEntry(entry, io.now(), withState));
 }
 
 /** Sends dead letters back and marks them as done. */
@@ -92,151 +97,98 @@ export async function replayDeadLetters(
   sequences: readonly number[],
   options: ReplayOptions,
   io: CliIo,
-): Promise<void> {
-  const { subject, handler = false, edit = false, dryRun = false } = options;
-  if (options.contract !== undefined && !edit) throw new UsageError('--contract checks what --edit has changed');
-  if (edit && (sequences.length !== 1 || handler || dryRun))
-    throw new UsageError('--edit takes one dead letter, and neither --handler nor --dry-run');
+): Promise<number | undefined> {
+  const { handler = false, edit: isEdited = false, dryRun = false } = options;
+  if (options.contract !== undefined && !isEdited) throw new UsageError('--contract checks what --edit has changed');
+  if (isEdited && (sequences.length !== 1 || dryRun))
+    throw new UsageError('--edit takes one dead letter, and no --dry-run');
   const contract =
     options.contract === undefined ? undefined : await (await import('./contract.js')).Contract.open(options.contract);
-  const edits: EditedPayload[] = [];
-  const toStep = async (entry: DeadLetterEntry): Promise<Step> => {
-    const step = replayStep(entry, subject, handler);
-    if (!edit || step.send === undefined) return step;
-    const check = contract?.for(step.send.subject);
-    const edited = await editPayload(step.send.data, io);
-    edits.push(edited);
+  let edited: EditedPayload | undefined;
+  const edit = async (payload: Buffer, event: { subject: string; maxBytes: number }): Promise<Buffer> => {
+    const check = contract?.for(event.subject);
+    edited = await editPayload(payload, io, event.maxBytes);
     const data = edited.toBytes();
     check?.(data);
-    return { ...step, isEdited: true, send: { ...step.send, data } };
+    return data;
   };
-  try {
-    await settle(sequences, options, io, toStep);
-  } catch (error) {
-    const [edited] = edits;
-    if (edited === undefined) throw error;
-    throw new CommandError(`${errorText(error)}. What you have saved is in ${edited.file}`, { cause: error });
-  }
-  for (const edited of edits) await edited.discard();
+  const exitCode = await settle(sequences, options, io, ({ deadLetters }, request) =>
+    deadLetters.replay({ ...request, target: handler ? 'handler' : 'subject', ...(isEdited && { edit }) }),
+  ).catch((cause: unknown) => {
+    if (edited === undefined) throw cause;
+    const reason = cause instanceof Error ? toMessage(cause) : errorText(cause);
+    throw new CommandError(`${reason}. What you have saved is in ${edited.file}`, { cause });
+  });
+  await edited?.discard();
+  return exitCode;
 }
 
 /** Marks dead letters as done without sending them anywhere. */
-export function dropDeadLetters(sequences: readonly number[], options: SettleOptions, io: CliIo): Promise<void> {
-  return settle(sequences, options, io, dropStep);
+export function dropDeadLetters(
+  sequences: readonly number[],
+  options: SettleOptions,
+  io: CliIo,
+): Promise<number | undefined> {
+  return settle(sequences, options, io, ({ deadLetters }, request) => deadLetters.drop(request));
 }
 
+export async function addDeadLetters(subject: string, options: AddOptions, io: CliIo): Promise<void> {
+  const { service, control } = options;
+  const sequences = [...new Set(options.sequence)];
+  await withQueue(options, io, ({ deadLetters }) => deadLetters.add({ service, subject, sequences, control }));
+  if (options.json === true) printJson(io, { service, subject, sequences });
+  else
+    for (const sequence of sequences)
+      printMessage(io.stdout, `"${service}" dead-letters ${subject} #${sequence} at its next delivery`);
+}
+
+/** Resolves with an exit code if a signal has stopped it. */
 async function settle(
   sequences: readonly number[],
   options: SettleOptions,
   io: CliIo,
-  toStep: (entry: DeadLetterEntry) => Step | Promise<Step>,
-): Promise<void> {
-  const { subject, dryRun = false } = options;
-  const selection = { ...options, sequences };
-  assertClearSelection(selection);
-  // A dry run changes nothing, so it needs no lock.
-  const clientId = options.clientId ?? (dryRun ? undefined : lockingClientId(subject));
-  await withBrokerConnection(
-    { ...options, ...(clientId === undefined ? {} : { clientId }) },
-    io,
-    async (connection) => {
-      const taken: TakenStep[] = [];
-      const onStep = (step: Step): void => void taken.push(toTaken(step));
-      const take = async (): Promise<void> => {
-        const channel = await openChannel(connection.driver, options);
-        const entries = selectEntries(channel.entries, selection);
-        // Validate unreadable entries and edited payloads before anything is sent.
-        const doubtful = entries.length === 1 ? entries : entries.filter(({ isReadable }) => !isReadable);
-        const checked: Step[] = [];
-        for await (const entry of channel.read(doubtful)) checked.push(await toStep(entry));
-        const steps = entries.length === 1 ? checked : each(channel.read(entries), toStep);
-        if (dryRun) for await (const step of steps) onStep(step);
-        else await takeWithProgress(entries, steps, { connection, subject, io, onStep });
-      };
-      await (dryRun ? take() : whileLocked({ ...options, io }, connection.driver, subject, take));
-      printSteps(taken, options, io);
-    },
-  ).catch((error: unknown) => {
-    // The original error suggests another client id, which would bypass the lock.
-    if (!(error instanceof DuplicateClientIdError) || options.clientId !== undefined) throw error;
-    throw new CommandError(
-      `another command is changing the dead letters of "${subject}": wait until it is done, then check the list again`,
-      { cause: error },
-    );
-  });
-}
-
-async function* each<Item, Result>(
-  items: AsyncIterable<Item>,
-  work: (item: Item) => Result | Promise<Result>,
-): AsyncGenerator<Result> {
-  for await (const item of items) yield await work(item);
-}
-
-/** A misspelled subject also appears empty. */
-const emptyChannel =
-  'The channel is empty; if it did not exist before, it does now. With --monitoring <url>, subjects that the server does not have are refused.';
-
-interface Taking {
-  readonly connection: BrokerConnection;
-  readonly subject: string;
-  readonly io: CliIo;
-  readonly onStep: (step: Step) => void;
-}
-
-async function takeWithProgress(
-  entries: readonly EntrySummary[],
-  steps: Iterable<Step> | AsyncIterable<Step>,
-  { connection, subject, io, onStep }: Taking,
-): Promise<void> {
+  act: (admin: StanAdmin, request: DeadLetterActionRequest) => Promise<DeadLetterActionResult>,
+): Promise<number | undefined> {
+  const { service, subject: queue, all = false, from, to: upTo, again = false, dryRun = false } = options;
+  if ([sequences.length > 0, all, from !== undefined || upTo !== undefined].filter(Boolean).length !== 1)
+    throw new UsageError('select entries with exactly one of: <sequence...>, --all, --from/--to');
   const progress = new Progress(io.stderr);
-  let doneCount = 0;
-  try {
-    await takeSteps(steps, connection, {
-      deadLetterSubject: subject,
-      by: currentUser(),
-      now: () => io.now(),
-      onStep: (step) => {
-        onStep(step);
-        doneCount += 1;
-        progress.show(doneCount, entries.length);
-      },
-    });
-  } catch (error) {
-    const reason = errorText(error);
-    const at = String(entries[doneCount]?.sequence);
-    throw new CommandError(
-      `stopped at ${at}, after ${doneCount} of ${entries.length}: ${reason}; ${at} and later entries stay open`,
-      { cause: error },
-    );
-  } finally {
-    progress.stop();
-  }
+  const stop = new AbortController();
+  let stopped: Promise<void> | undefined;
+  const onProgress = (done: number, total: number): void => {
+    // Until something is sent, a signal may end the process at once.
+    stopped ??= io.untilStopped().then((signal) => stop.abort(signal));
+    progress.show(done, total);
+  };
+  const request: DeadLetterActionRequest = {
+    ...{ service, queue, all, from, upTo, dryRun, onProgress, signal: stop.signal },
+    ...(sequences.length > 0 && { sequences }),
+    ifDone: again ? 'repeat' : 'reject',
+  };
+  const result = await withQueue(options, io, (admin) => act(admin, request)).finally(() => progress.stop());
+  printSteps(result, options, io);
+  return stop.signal.aborted ? interruptedBy(String(stop.signal.reason)) : undefined;
 }
 
-function printSteps(steps: readonly TakenStep[], { json, dryRun = false }: SettleOptions, io: CliIo): void {
-  if (json === true) {
-    const rows = steps.map(({ sequence, action, to }) => ({ sequence, action, ...(to !== undefined && { to }) }));
-    printJson(io, { dryRun, steps: rows });
-    return;
+function printSteps({ steps, remaining, warnings }: DeadLetterActionResult, options: SettleOptions, io: CliIo): void {
+  const { json, dryRun = false } = options;
+  printWarnings(io, warnings);
+  if (json === true)
+    printJson(io, { dryRun, steps: steps.map(({ sequence, action, to }) => ({ sequence, action, to })) });
+  else {
+    for (const step of steps) printLine(io.stdout, `${dryRun ? 'would be: ' : ''}${describeStep(step)}`);
+    printLine(io.stderr, `${steps.length} ${dryRun ? 'would be done (dry run)' : 'done'}`);
   }
-  for (const step of steps) printLine(io.stdout, `${dryRun ? 'would be: ' : ''}${describeStep(step)}`);
-  printLine(io.stderr, `${steps.length} ${dryRun ? 'would be done (dry run)' : 'done'}`);
+  if (remaining > 0) printLine(io.stderr, `interrupted, with ${remaining} left`);
 }
 
-async function openChannel(driver: BrokerConnection['driver'], options: CommonOptions): Promise<DeadLetterChannel> {
-  const { subject, service } = options;
-  const channels = getChannelSource(driver, options);
-  const exists = async (name: string): Promise<boolean> =>
-    (await channels?.channel(name, () => undefined)) !== undefined;
-  if (channels === undefined || (await exists(subject))) {
-    // A service's own subject also holds the dead letters of its handlers that are in other queue groups.
-    const isOwn = service === undefined || subject === getDeadLetterSubject(service);
-    return DeadLetterChannel.open(driver, subject, isOwn ? {} : { service });
-  }
-  // A service opens its replay channel at startup, and its dead-letter channel only with the first dead letter.
-  if (options.isKnown || (await exists(replaySubject(subject)))) return DeadLetterChannel.empty(driver, subject);
-  throw new CommandError(
-    `the server has no channel "${subject}": nothing has been dead-lettered there yet, or the name is misspelled`,
-  );
+/** These commands do not need STAN's monitoring port, so they do not guess its address. */
+function isUnmonitored(flags: ConnectionFlags): boolean {
+  return !isJetStream(flags) && flags.monitoring === undefined;
+}
+
+function withQueue<T>(options: CommonOptions, io: CliIo, work: (admin: StanAdmin) => Promise<T>): Promise<T> {
+  if (options.subject === undefined && options.service === undefined)
+    throw new UsageError('name the dead letters with --service <name> or --subject <subject>');
+  return withAdmin(options, io, work, isUnmonitored(options) ? { monitoring: undefined, mayCreateChannels: true } : {});
 }

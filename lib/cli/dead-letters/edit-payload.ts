@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { readVariable } from '../../core/environment/environment.js';
@@ -8,8 +8,8 @@ import { errorText } from '../../core/errors/describe.js';
 import { decodeUtf8 } from '../../core/payload/codec.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { CommandError, UsageError } from '../shared/cli-io.js';
-import { isTooDeepToPrint, replaceWhitespace, stringifyExactly } from '../shared/exact-json.js';
-import { readPayload } from '../shared/payload.js';
+import { isTooDeepToPrint, replaceWhitespace, stringifyExactly } from '../../admin/shared/exact-json.js';
+import { readPayload } from '../../admin/shared/payload.js';
 import { decodeTextFile } from '../shared/text-file.js';
 
 /** The result of an edit. Its file is kept until `discard()`, so that a failed replay does not lose the user's work. */
@@ -26,9 +26,14 @@ export interface EditedPayload {
 /**
  * Opens a payload in the user's editor and resolves when the editor exits. JSON is indented for editing, must still be
  * JSON afterwards, and is sent compact.
+ * @param maxBytes - the largest payload that the server accepts
  * @throws CommandError if nothing was changed
  */
-export async function editPayload(bytes: Buffer, { env }: Pick<CliIo, 'env'>): Promise<EditedPayload> {
+export async function editPayload(
+  bytes: Buffer,
+  { env }: Pick<CliIo, 'env'>,
+  maxBytes = Infinity,
+): Promise<EditedPayload> {
   const editor = readVariable(env, 'VISUAL') ?? readVariable(env, 'EDITOR');
   if (editor === undefined || editor.trim() === '')
     throw new UsageError('--edit needs an editor: set EDITOR, for example to "vi"');
@@ -44,10 +49,16 @@ export async function editPayload(bytes: Buffer, { env }: Pick<CliIo, 'env'>): P
     const file = join(folder, isJson ? 'payload.json' : 'payload.txt');
     await writeFile(file, shown, { mode: 0o600 });
     await runEditor(editor, file);
-    const saved = await readFile(file);
-    const text = decodeSaved(saved);
+    const { size } = await stat(file);
+    // The file may be indented, and in UTF-16.
+    const isTooLarge = size > 2 * (Buffer.byteLength(shown) + maxBytes);
+    const text = isTooLarge ? undefined : decodeSaved(await readFile(file));
     if (text === shown) throw new CommandError('nothing was changed, so nothing was sent; replay it without --edit');
     const toBytes = (): Buffer => {
+      if (isTooLarge)
+        throw new CommandError(
+          `the edited file has ${size} bytes, but the server accepts ${maxBytes}; nothing was sent`,
+        );
       if (text === undefined)
         throw new CommandError(
           'the edited file is not valid UTF-8: set the encoding of your editor to UTF-8; nothing was sent',

@@ -2,11 +2,10 @@ import type { DeadLetter } from '../../core/delivery/dead-letter.js';
 import { causePrefix, decodePayload } from '../../core/delivery/dead-letter.js';
 import { printable, printableLines, printableStack } from '../../core/errors/printable.js';
 import type { Column } from '../shared/output.js';
-import { formatAge } from '../shared/output.js';
-import { formatPayload } from '../shared/payload.js';
-import { describeUnreadable } from './dead-letter-entry.js';
-import type { DeadLetterEntry } from './dead-letter-entry.js';
-import type { Step } from './settle-entries.js';
+import { formatAge, plural } from '../../admin/shared/format.js';
+import { formatPayload } from '../../admin/shared/payload.js';
+import { describeUnreadable, toCause } from '../../admin/dead-letters/dead-letter-entry.js';
+import type { DeadLetterStep, StoredDeadLetter } from '../../admin/index.js';
 
 export const entryColumns: readonly Column[] = [
   ...['SEQ', 'AGE', 'STATE', 'EVENT', 'SERVICE', 'HANDLER', 'TRIES'].map((title) => ({ title })),
@@ -15,7 +14,7 @@ export const entryColumns: readonly Column[] = [
 const maxCauseLength = 60;
 
 /** The `--json` form of an entry: the whole dead letter and its state. */
-export function entryAsJson(entry: DeadLetterEntry, now: Date): Record<string, unknown> {
+export function entryAsJson(entry: StoredDeadLetter, now: Date): Record<string, unknown> {
   const { sequence, storedAt, deadLetter, done, bytes } = entry;
   return {
     sequence,
@@ -28,14 +27,16 @@ export function entryAsJson(entry: DeadLetterEntry, now: Date): Record<string, u
 }
 
 /** Formats an entry in full, including stack and payload. */
-export function describeEntry(entry: DeadLetterEntry, now: Date): string {
+export function describeEntry(entry: StoredDeadLetter, now: Date, withState = true): string {
   const { sequence, storedAt, deadLetter, done, bytes } = entry;
   const rows: [string, string][] = [
     ['dead letter', String(sequence)],
     [
       'state',
       done === undefined
-        ? 'open'
+        ? withState
+          ? 'open'
+          : 'not checked'
         : `${done.action}${done.isEdited === true ? ' with an edited payload' : ''} at ${done.at} by ${done.by}${done.to === undefined ? '' : ` to ${done.to}`}`,
     ],
     ['stored', `${storedAt.toISOString()} (${formatAge(now.getTime() - storedAt.getTime())} ago)`],
@@ -60,34 +61,24 @@ function headerRows({ headers = {} }: DeadLetter): [string, string][] {
   return Object.entries(headers).map(([name, value]) => [`header ${name}`, value]);
 }
 
-/** A completed step, without its payload. */
-export interface TakenStep extends Pick<Step, 'sequence' | 'action'> {
-  readonly to: string | undefined;
-  readonly bytes: number;
-}
-
-export function toTaken({ sequence, action, send }: Step): TakenStep {
-  return { sequence, action, to: send?.subject, bytes: send?.data.length ?? 0 };
-}
-
-export function describeStep({ sequence, action, to, bytes }: TakenStep): string {
-  const sent = to === undefined ? '' : ` to ${printable(to)} (${bytes} bytes)`;
+export function describeStep({ sequence, action, to, bytes }: DeadLetterStep): string {
+  const sent = to === undefined ? '' : ` to ${printable(to)} (${plural(bytes, 'byte')})`;
   return `${sequence} ${action}${sent}`;
 }
 
 /** One row of the `list` table. */
-export function entryRow({ sequence, storedAt, deadLetter, done, bytes }: DeadLetterEntry, now: Date): string[] {
+export function entryRow({ sequence, storedAt, deadLetter, done, bytes }: StoredDeadLetter, now: Date): string[] {
   const start = [String(sequence), formatAge(now.getTime() - storedAt.getTime()), done?.action ?? 'open'];
   if (deadLetter === undefined)
     return [...start, '?', '?', '?', '?', `${describeUnreadable(bytes)} (${bytes.length} bytes)`];
-  const cause = oneLine(`${deadLetter.error.name}: ${deadLetter.error.message}`);
+  const { name, message, cause = `${name}: ${message}` } = toCause(deadLetter.error);
   return [
     ...start,
     `${deadLetter.subject} #${deadLetter.sequence}`,
     deadLetter.service,
     deadLetter.handler,
     String(deadLetter.deliveries),
-    cause,
+    oneLine(cause),
   ];
 }
 

@@ -2,12 +2,14 @@ import type { Command } from 'commander';
 import type { CliIo } from '../shared/cli-io.js';
 import { addConnectionFlags } from '../shared/connection.js';
 import { createProgram, onRun, runProgram, toSequence, toSubject } from '../shared/program.js';
-import { addDeadLetters } from './add-dead-letters.js';
-import type { AddOptions } from './add-dead-letters.js';
-import type { CommonOptions, ListOptions, ReplayOptions, SettleOptions } from './dead-letters-actions.js';
-import { dropDeadLetters, listDeadLetters, replayDeadLetters, showDeadLetter } from './dead-letters-actions.js';
-import { resolveSubject } from './resolve-subject.js';
-import type { TargetFlags } from './resolve-subject.js';
+import type { AddOptions, ListOptions, ReplayOptions, SettleOptions, ShowOptions } from './dead-letters-actions.js';
+import {
+  addDeadLetters,
+  dropDeadLetters,
+  listDeadLetters,
+  replayDeadLetters,
+  showDeadLetter,
+} from './dead-letters-actions.js';
 
 /** The exit code on failure. Scripts rely on it. */
 const failed = 1;
@@ -28,13 +30,12 @@ function addReading(program: Command, io: CliIo): void {
   const list = withConnection(program.command('list'), io)
     .description('the open dead letters, oldest first, with age and cause')
     .option('--all', 'include replayed and dropped entries');
-  onRun(list, async (options: Unresolved<ListOptions>) => listDeadLetters(await resolve(options, io), io));
+  onRun(list, (options: ListOptions) => listDeadLetters(options, io));
   const show = withConnection(program.command('show'), io)
     .description('one dead letter with payload and stack')
-    .argument('<sequence>', 'its sequence in the list', toSequence);
-  onRun(show, async (sequence: number, options: Unresolved<CommonOptions>) =>
-    showDeadLetter(sequence, await resolve(options, io), io),
-  );
+    .argument('<sequence>', 'its sequence in the list', toSequence)
+    .option('--no-state', 'skip reading all later entries to learn whether it is still open');
+  onRun(show, (sequence: number, options: ShowOptions) => showDeadLetter(sequence, options, io));
 }
 
 function addSettling(program: Command, io: CliIo): void {
@@ -45,15 +46,11 @@ function addSettling(program: Command, io: CliIo): void {
     .option('--handler', 'only to the handler that failed')
     .option('--edit', 'open a single payload in $EDITOR first; the dead letter keeps the original')
     .option('--contract <file>', 'an AsyncAPI document, as JSON or YAML, that the edited payload must match');
-  onRun(replay, async (sequences: number[], options: Unresolved<ReplayOptions>) =>
-    replayDeadLetters(sequences, await resolve(options, io), io),
-  );
+  onRun(replay, (sequences: number[], options: ReplayOptions) => replayDeadLetters(sequences, options, io));
   const drop = withSelection(withConnection(program.command('drop'), io)).description(
     'marks dead letters as done without sending them',
   );
-  onRun(drop, async (sequences: number[], options: Unresolved<SettleOptions>) =>
-    dropDeadLetters(sequences, await resolve(options, io), io),
-  );
+  onRun(drop, (sequences: number[], options: SettleOptions) => dropDeadLetters(sequences, options, io));
 }
 
 function addRequesting(program: Command, io: CliIo): void {
@@ -72,15 +69,6 @@ function withConnection(command: Command, io: CliIo): Command {
     .option('--service <name>', 'the service whose dead letters to use')
     .option('--subject <subject>', 'the dead-letter subject itself, such as orders:dead', toSubject);
   return addConnectionFlags(command, io).option('--json', 'print JSON');
-}
-
-type Unresolved<Options> = Omit<Options, 'subject' | 'isKnown'> & TargetFlags;
-
-async function resolve<Flags extends TargetFlags>(
-  flags: Flags,
-  io: CliIo,
-): Promise<Flags & { subject: string; isKnown: boolean }> {
-  return { ...flags, subject: await resolveSubject(flags, io), isKnown: flags.subject === undefined };
 }
 
 function withSelection(command: Command): Command {

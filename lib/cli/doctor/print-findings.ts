@@ -1,6 +1,6 @@
 import type { CliIo } from '../shared/cli-io.js';
 import { printLine } from '../shared/cli-io.js';
-import type { Finding } from './finding.js';
+import type { Finding } from '../../admin/index.js';
 
 /** Prints findings as text. A rule with many findings shows only its worst, so that other rules stay visible. */
 export function printFindings(findings: readonly Finding[], io: Pick<CliIo, 'stdout'>): void {

@@ -6,11 +6,12 @@ import { printJson, printJsonLine } from '../shared/output.js';
 import { exitCodes, createProgram, onRun, runProgram, toInterval } from '../shared/program.js';
 import { watch } from '../shared/watch.js';
 import { Option } from 'commander';
-import { takeSnapshot } from './snapshot.js';
-import { examineOutbox } from './outbox.js';
+import type { Finding, StanAdmin } from '../../admin/index.js';
+import { formatShellOption } from '../../core/errors/shell-command.js';
+import { printUnavailable, withAdmin } from '../shared/admin.js';
+import { CommandError, printMessage } from '../shared/cli-io.js';
+import { describeMissingOutbox } from '../shared/database.js';
 import { printFindings } from './print-findings.js';
-import { examine } from './rules.js';
-import type { Finding } from './finding.js';
 
 interface DoctorOptions extends ConnectionFlags {
   readonly database?: string;
@@ -27,7 +28,11 @@ export function runDoctor(argv: readonly string[], io: CliIo): Promise<number> {
     createProgram('doctor', 'Reports problems on the server, each with a remedy.', io),
     io,
   )
-    .option('--database <url>', 'also check the outbox in this Postgres or MongoDB database', parseText)
+    .option(
+      '--database <url>',
+      'also check the outbox and parked events in this Postgres or MongoDB database',
+      parseText,
+    )
     .option('--schema <name>', 'the schema of its tables, or the prefix of its collections', parseText, 'nestjs_stan')
     .option('--watch <duration>', 'repeat at this interval, such as 30s', toInterval)
     .option('--json', 'print JSON; with --watch, one line per refresh')
@@ -37,17 +42,26 @@ export function runDoctor(argv: readonly string[], io: CliIo): Promise<number> {
         .default('warn'),
     );
   onRun(program, (options: DoctorOptions, command: typeof program) =>
-    watch(io, options.watch, async () => {
-      const ofBroker = examine({ ...(await takeSnapshot(options, io)), typedFlags: typedFlags(command) });
-      const findings = [...(await examineOutbox(options, io)), ...ofBroker];
-      show(findings, options, io);
-      const isBad = findings.some(
-        ({ severity }) => severity === 'error' || (severity === 'warning' && options.failOn !== 'error'),
-      );
-      return isBad ? exitCodes.found : exitCodes.fine;
-    }),
+    withAdmin(options, io, (admin) => watch(io, options.watch, () => check(admin, options, typedFlags(command), io))),
   );
   return runProgram(program, argv, io);
+}
+
+async function check(admin: StanAdmin, options: DoctorOptions, commandFlags: string[], io: CliIo): Promise<number> {
+  const { database, schema, failOn } = options;
+  // The URL is left out because it may contain a password.
+  const databaseFlags = ['--database URL', formatShellOption('schema', schema)];
+  const { findings, waiting, unavailable } = await admin.overview({ withOldest: false, commandFlags, databaseFlags });
+  const [failure, ...others] = unavailable.filter(({ source }) => source !== 'stream');
+  if (failure?.source === 'broker' && others.length + findings.length === 0) throw new CommandError(failure.message);
+  // A stream that is down is a finding.
+  const isIncomplete = printUnavailable(io, failure === undefined ? [] : [failure, ...others]);
+  if (database !== undefined && waiting.outbox === undefined && unavailable.every(({ source }) => source !== 'store'))
+    printMessage(io.stderr, describeMissingOutbox(schema));
+  if (!isIncomplete || findings.length > 0) show(findings, options, io);
+  if (isIncomplete) return exitCodes.failed;
+  const isBad = findings.some(({ severity }) => severity === 'error' || (severity === 'warning' && failOn !== 'error'));
+  return isBad ? exitCodes.found : exitCodes.fine;
 }
 
 function show(findings: readonly Finding[], { json, watch: everyMs }: DoctorOptions, io: CliIo): void {

@@ -6,10 +6,11 @@ import type { ChannelInfo, ChannelSource, LagOf } from '../../core/channel-info.
 import { findListedChannel, findSubscription } from '../../core/channel-info.js';
 import { StanError } from '../../core/errors/base.js';
 import { parseText } from '../../core/options/parse-settings.js';
+import { readChannels } from '../../admin/shared/session.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { CommandError, printMessage, UsageError } from '../shared/cli-io.js';
 import type { ConnectionFlags } from '../shared/connection.js';
-import { addConnectionFlags, isJetStream, createMonitoring, readChannels, withChannels } from '../shared/connection.js';
+import { addConnectionFlags, isJetStream, createMonitoring, withChannels } from '../shared/connection.js';
 import { createProgram, onRun, runProgram } from '../shared/program.js';
 import { MetricsPage } from './metrics-page.js';
 

@@ -1,5 +1,5 @@
 import type { StanBroker } from '../../broker/index.js';
-import { formatBytes } from '../shared/output.js';
+import { formatBytes } from '../../admin/shared/format.js';
 import { formatCount, formatDuration } from '../shared/go-values.js';
 import { serverFlags, spell, valueName } from './server-flags.js';
 import type { ServerSettings } from './server-settings.js';

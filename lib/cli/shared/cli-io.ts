@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { constants } from 'node:os';
 import { createInterface } from 'node:readline/promises';
 import { ReadError } from '../../drivers/shared/read-events.js';
+import { AdminError } from '../../core/errors/admin.js';
 import { StanError } from '../../core/errors/base.js';
 import { printable, printableLines } from '../../core/errors/printable.js';
 
@@ -67,6 +68,11 @@ export const interruptedBy = (signal: string): number => 128 + constants.signals
 /** Whether the error's message is all that the user needs. Any other error is a bug and is printed with its stack. */
 export function isUserFacing(error: unknown): error is Error {
   return error instanceof StanError || error instanceof CommandError || error instanceof ReadError;
+}
+
+/** The message of an error, with flags where that of `StanAdmin` names parameters. */
+export function toMessage(error: Error): string {
+  return error instanceof AdminError ? error.commandMessage : error.message;
 }
 
 /** Writes one or more lines. Names and payloads come from events, so terminal escape sequences are escaped. */

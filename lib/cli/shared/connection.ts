@@ -1,13 +1,18 @@
 import { readFile } from 'node:fs/promises';
-import { hostname, userInfo } from 'node:os';
-import type { Command } from 'commander';
-import { Option } from 'commander';
-import { driverFor } from '../../drivers/choose-driver.js';
-import type { ChannelInfo, ChannelSource } from '../../core/channel-info.js';
-import type { Driver } from '../../core/driver/driver.js';
-import { MonitoredChannels, StanMonitoring } from '../../monitoring/index.js';
+import { Command, Option } from 'commander';
+import { describeLeftOut } from '../../admin/shared/failures.js';
+import { toolPrefix } from '../../admin/shared/internal-subscriptions.js';
+import { Session } from '../../admin/shared/session.js';
+import type { BrokerConnection } from '../../admin/shared/session.js';
+import {
+  jetStreamAccessSettings,
+  readJetStreamAccess,
+  withJetStreamAccess,
+} from '../../core/environment/connection-variables.js';
+import type { JetStreamAccess } from '../../core/environment/connection-variables.js';
+import type { ChannelSource } from '../../core/channel-info.js';
+import { StanMonitoring } from '../../monitoring/index.js';
 import { isHttpUrls } from '../../monitoring/monitoring-options.js';
-import { DuplicateClientIdError } from '../../core/errors/connection.js';
 import { formatShellOption } from '../../core/errors/shell-command.js';
 import {
   describeFileError,
@@ -16,7 +21,7 @@ import {
   redactSecrets,
   redactServerUrl,
 } from '../../core/errors/redact.js';
-import { resolveConnectionOptions, resolvePublishOptions } from '../../core/options/resolve-server.js';
+import { resolveConnectionOptions } from '../../core/options/resolve-server.js';
 import { parseServerUrls, uniqueClientId, StanConnectionOptions } from '../../core/options/connection.js';
 import {
   parsePath,
@@ -26,8 +31,6 @@ import {
   parseList,
   splitBeforeSchemes,
 } from '../../core/options/parse-settings.js';
-import type { PublishOutcome } from '../../core/publishing/publish-queue.js';
-import { PublishLedger } from '../../core/publishing/publish-ledger.js';
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
 import { readDriverName, parseMonitoringUrls, readVariable } from '../../core/environment/environment.js';
 import { readLoginVariables, loginVariables, toClientOptions } from '../../drivers/login.js';
@@ -37,7 +40,7 @@ import { printMessage, UsageError } from './cli-io.js';
 import { toMilliseconds } from './program.js';
 
 /** The server address and credentials, from the flags of {@link addConnectionFlags} and the environment. */
-export interface ConnectionFlags {
+export interface ConnectionFlags extends JetStreamAccess {
   readonly driver: string;
   readonly servers: string;
   readonly cluster: string;
@@ -56,13 +59,6 @@ export interface ConnectionFlags {
   readonly timeout: number;
   /** For long-running commands: once connected, reconnect indefinitely. */
   readonly staysOn?: boolean;
-}
-
-/** A session that lasts for one command. */
-export interface BrokerConnection {
-  readonly driver: Driver;
-  /** Resolves once the server has stored the bytes; rejects with a StanError. */
-  publish(subject: string, data: Buffer, headerText?: string): Promise<void>;
 }
 
 /** The credential flags: syntax, `Login` key, help text and parser. */
@@ -86,9 +82,21 @@ export function addConnectionFlags(command: Command, io: Pick<CliIo, 'env'>): Co
     .default(readDriverName(io.env), redactSecrets(readDriverName(io.env)));
   const parseChoice = driver.parseArg;
   driver.argParser((text) => parseChoice?.(parseKeyword(text), undefined));
-  return addServerFlags(command, io)
-    .addOption(driver)
-    .option('--client-id <id>', 'client id to connect with', parseText);
+  addServerFlags(command, io).addOption(driver).addOption(toAccessOption('jsDomain', io.env));
+  return command.option('--client-id <id>', 'client id to connect with', parseText);
+}
+
+/** For a command that needs no broker, so that a script can pass the same flags to every command. */
+export function acceptConnectionFlags(command: Command): Command {
+  for (const { flags } of addConnectionFlags(new Command(), { env: {} }).options)
+    command.addOption(new Option(flags).hideHelp());
+  return command;
+}
+
+function toAccessOption(name: keyof JetStreamAccess, env: CliIo['env']): Option {
+  const { flag, help, variable } = jetStreamAccessSettings[name];
+  const option = new Option(flag, `${help} (${variable})`).default(readJetStreamAccess(env)[name] || undefined);
+  return option.required ? option.argParser((text) => parseText(text)) : option;
 }
 
 const urlFlags: readonly string[] = ['servers', 'monitoring', 'to'];
@@ -111,11 +119,13 @@ export function typedFlags(command: Command, others: readonly string[] = []): st
     'cluster',
     'monitoring',
     ...loginFlags.map(([flags]) => new Option(flags).name()),
+    ...Object.values(jetStreamAccessSettings).map(({ flag }) => new Option(flag).name()),
   ];
   return command.options.flatMap((option) => {
     const [name, key] = [option.name(), option.attributeName()];
     const isSelected = [...names, ...others].includes(name) && command.getOptionValueSource(key) === 'cli';
-    return isSelected ? [typedFlag(name, String(command.getOptionValue(key)))] : [];
+    if (!isSelected) return [];
+    return option.isBoolean() ? `--${name}` : typedFlag(name, String(command.getOptionValue(key)));
   });
 }
 
@@ -148,6 +158,7 @@ export function addServerFlags(command: Command, { env }: Pick<CliIo, 'env'>): C
     const option = new Option(flags, `${help} (${loginVariables[part]})`).default(login[part], shownDefault);
     command.addOption(option.argParser((text) => read(text)));
   }
+  command.addOption(toAccessOption('inboxPrefix', env)).addOption(toAccessOption('tlsFirst', env));
   return command.option('--timeout <ms>', 'how long to wait for the server, in milliseconds', toMilliseconds, 10_000);
 }
 
@@ -184,14 +195,15 @@ const readMonitoring = (text: string): string => parseMonitoringUrls(text).join(
  * @throws UsageError for a file that cannot be read
  */
 export async function toConnectionOptions(flags: ConnectionFlags): Promise<StanConnectionOptions> {
-  const { servers, cluster, clientId = uniqueClientId('nestjs-stan-cli'), timeout, staysOn = false } = flags;
+  const { servers, cluster, clientId = uniqueClientId(`${toolPrefix}cli`), timeout, staysOn = false } = flags;
+  const connection = await readClientOptions(flags);
   return {
     clusterId: cluster,
     clientId,
     servers,
-    driver: isJetStream(flags) ? jetstream() : undefined,
+    driver: isJetStream(flags) ? jetstream(flags.jsDomain ? { domain: flags.jsDomain } : {}) : undefined,
     reconnect: { firstConnectTimeoutMs: timeout, giveUpAfterMs: staysOn ? undefined : timeout },
-    connection: await readClientOptions(flags),
+    connection: isJetStream(flags) ? withJetStreamAccess(connection, flags) : connection,
   };
 }
 
@@ -215,120 +227,36 @@ export async function readFlagFile(flag: string, path: string | undefined): Prom
   });
 }
 
-/** Opens a session for `work` and always closes it. Failed connection attempts are reported on stderr. */
-export function withBrokerConnection<T>(
-  flags: ConnectionFlags,
-  io: CliIo,
-  work: (connection: BrokerConnection) => Promise<T>,
-): Promise<T> {
-  return withSession(flags, io, async (connect) => work(await connect()));
-}
-
 /**
  * Gives `work` read-only access to the server's channels, through the monitoring port or the JetStream API. `connect`
- * opens a session on first use.
+ * opens a session on first use. Failed connection attempts are reported on stderr.
  */
-export function withChannels<T>(
+export async function withChannels<T>(
   flags: ConnectionFlags,
   io: CliIo,
-  work: (channels: ChannelSource, connect: Connect) => Promise<T>,
+  work: (channels: ChannelSource, connect: () => Promise<BrokerConnection>) => Promise<T>,
 ): Promise<T> {
-  return withSession(flags, io, async (connect) => {
-    if (!isJetStream(flags)) return work(new MonitoredChannels(createMonitoring(flags)), connect);
-    return work((await connect()).driver.channels as ChannelSource, connect);
+  const session = new Session({
+    options: resolveConnectionOptions(await toConnectionOptions(flags), stanOptionNames),
+    monitoring: isJetStream(flags) ? undefined : createMonitoring(flags),
+    log: (message) => printMessage(io.stderr, message),
   });
-}
-
-/** Opens the command's session on the first call, and returns the same session afterwards. */
-export type Connect = () => Promise<BrokerConnection>;
-
-async function withSession<T>(flags: ConnectionFlags, io: CliIo, work: (connect: Connect) => Promise<T>): Promise<T> {
-  let driver: Driver | undefined;
-  let connection: Promise<BrokerConnection> | undefined;
-  const open = async (): Promise<BrokerConnection> => {
-    const options = resolveConnectionOptions(await toConnectionOptions(flags), stanOptionNames);
-    const opened = (driver = driverFor(options));
-    reportConnection(opened, flags, io);
-    await opened.connect();
-    const ledger = new PublishLedger({ driver: opened, options: resolvePublishOptions(), isRepeated: true });
-    return {
-      driver: opened,
-      publish: (subject, data, headerText) => publishWith(ledger, { subject, data, headerText }),
-    };
-  };
   try {
-    return await work(() => (connection ??= open()));
+    return await work(await session.channels(), () => session.connect());
   } finally {
-    await driver?.close();
+    await session.close();
   }
-}
-
-function reportConnection(driver: Driver, { timeout, staysOn }: ConnectionFlags, io: CliIo): void {
-  let wasOpen = false;
-  let last = '';
-  driver.on((event) => {
-    if (event.type === 'transportLost') {
-      wasOpen = true;
-      printMessage(io.stderr, 'the connection to the server is lost; connecting again');
-    }
-    if (event.type === 'transportRestored' || event.type === 'sessionRestored')
-      printMessage(io.stderr, 'connected again');
-    if (event.type !== 'connectAttemptFailed') return;
-    const { error } = event;
-    // If the command gives up, its final error gives the reason.
-    const why =
-      wasOpen && staysOn === true ? error.message : `no session with the server yet; trying for ${timeout} ms`;
-    // This error advises another client id, which would bypass the command's lock.
-    const text = error instanceof DuplicateClientIdError ? 'another command is running; waiting for it to finish' : why;
-    if (text !== last) printMessage(io.stderr, text);
-    last = text;
-  });
-}
-
-/** Lists all channels, sorted by name. `onUnavailable` is called for those whose servers are down. */
-export async function readChannels(
-  source: ChannelSource,
-  onUnavailable: (what: string) => void,
-): Promise<ChannelInfo[]> {
-  const found: ChannelInfo[] = [];
-  for await (const channel of source.channels(onUnavailable)) found.push(channel);
-  return found.sort((one, other) => (one.subject < other.subject ? -1 : 1));
 }
 
 /** Returns a function that reports each unavailable item once on stderr. */
 export function createUnavailableReporter(io: CliIo): (what: string) => void {
   const reported = new Set<string>();
   return (what) => {
-    if (!reported.has(what)) printMessage(io.stderr, `left out: ${what}, whose servers are down`);
+    if (!reported.has(what)) printMessage(io.stderr, describeLeftOut(what));
     reported.add(what);
   };
 }
 
 export function createMonitoring(flags: ConnectionFlags): StanMonitoring {
   return new StanMonitoring({ url: resolveMonitoringUrl(flags), timeoutMs: flags.timeout });
-}
-
-export function currentUser(): string {
-  try {
-    return `${userInfo().username}@${hostname()}`;
-  } catch {
-    // A container may run under a user id that has no name.
-    return `unknown@${hostname()}`;
-  }
-}
-
-interface ToPublish {
-  readonly subject: string;
-  readonly data: Buffer;
-  readonly headerText: string | undefined;
-}
-
-function publishWith(ledger: PublishLedger, { subject, data, headerText }: ToPublish): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const settle: PublishOutcome['settle'] = (error) => {
-      if (error === undefined) resolve();
-      else reject(error);
-    };
-    ledger.publish(subject, data, { settle }, headerText);
-  });
 }

@@ -1,105 +1,141 @@
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import type { Client } from 'pg';
-import { errorText } from '../../core/errors/describe.js';
+import type { Pool, PoolClient } from 'pg';
+import { AdminError } from '../../core/errors/admin.js';
 import { redactServerUrl } from '../../core/errors/redact.js';
+import type { StoreAdmin } from '../../core/store-admin.js';
+import { fromMongo } from '../../stores/mongodb/adapters.js';
 import type { MongoClientLike } from '../../stores/mongodb/adapters.js';
 import type { MongoDatabase } from '../../stores/mongodb/driver.js';
 import { isPrefix } from '../../stores/mongodb/mongo-event-store.options.js';
+import { createMongoAdmin } from '../../stores/mongodb/store-admin.js';
+import { fromPg } from '../../stores/postgres/adapters.js';
+import type { ReadRows } from '../../stores/postgres/event-records.js';
 import { isSchemaName } from '../../stores/postgres/postgres-event-store.options.js';
+import { createPostgresAdmin } from '../../stores/postgres/store-admin.js';
 import { CommandError, UsageError } from './cli-io.js';
 
-export interface EventStoreLocation {
-  readonly url: string;
+export interface DatabaseFlags {
+  readonly database: string;
   /** The Postgres schema, or the MongoDB collection prefix. */
   readonly schema: string;
+  /** Lifts the time limit of queries, since deleting millions of rows takes minutes. */
+  readonly hasSlowQueries?: boolean | undefined;
 }
 
-type Access = 'read' | 'write';
-
-export function isMongoUrl(url: string): boolean {
-  return /^mongodb(\+srv)?:/i.test(url);
+interface DatabaseLocation extends Omit<DatabaseFlags, 'database'> {
+  readonly url: string;
 }
 
-/**
- * Lets `work` query the event store in Postgres, and disconnects afterwards.
- * @throws CommandError if the database has no event store, or a query fails
- */
-export async function withPostgres<T>(
-  { url, schema }: EventStoreLocation,
-  access: Access,
-  work: (query: (text: string, values: unknown[]) => Promise<Record<string, unknown>[]>) => Promise<T>,
+/** An event store for the option `stores` of `StanAdmin`. It connects on first use, and again after an outage. */
+export interface Database {
+  openAdmin(): StoreAdmin;
+  close(): Promise<void>;
+}
+
+/** @throws UsageError for an invalid URL or schema, CommandError if the driver is not installed */
+export async function openDatabase(location: DatabaseLocation): Promise<Database> {
+  return /^mongodb(\+srv)?:/i.test(location.url) ? openMongo(location) : openPostgres(location);
+}
+
+/** Gives `work` the store of `--database`, if there is one, and closes it afterwards. */
+export async function withStores<T>(
+  { database: url, schema = '', hasSlowQueries }: Partial<DatabaseFlags>,
+  work: (stores: readonly Database[]) => Promise<T>,
 ): Promise<T> {
-  if (!isSchemaName(schema))
-    throw new UsageError('--schema takes the name that the event store was given: letters, digits, "_" and "-"');
-  const client = await createPgClient(url, access);
-  // Without a listener a connection error would end the process. The running query rejects as well.
-  client.on('error', () => undefined);
+  const database = url === undefined ? undefined : await openDatabase({ url, schema, hasSlowQueries });
   try {
-    await client.connect();
-    if (access === 'read') await client.query('BEGIN TRANSACTION READ ONLY');
-    return await work(async (text, values) => (await client.query<Record<string, unknown>>(text, values)).rows);
-  } catch (error) {
-    if ((error as { readonly code?: unknown }).code === undefinedTable)
-      throw new CommandError(`the database has no event store in the schema "${schema}"; name it with --schema`);
-    throw toCommandError(error, access);
+    return await work(database === undefined ? [] : [database]);
   } finally {
-    await client.end().catch(() => undefined);
+    await database?.close();
   }
 }
 
-/** Like {@link withPostgres}, for MongoDB. */
-export async function withMongo<T>(
-  { url, schema }: EventStoreLocation,
-  access: Access,
-  work: (database: unknown) => Promise<T>,
-): Promise<T> {
-  if (!isPrefix(schema)) throw new UsageError('--schema takes the option "prefix" that the event store was given');
+export function describeMissingOutbox(schema: string): string {
+  return `the database has no outbox in the schema or with the prefix "${schema}"; check the URL and --schema`;
+}
+
+const name = '--database';
+
+/** The timeout for connecting, and for each query. */
+const timeoutMs = 10_000;
+
+const undefinedTable = '42P01';
+
+async function openPostgres(location: DatabaseLocation): Promise<Database> {
+  const { schema } = location;
+  if (!isSchemaName(schema))
+    throw new UsageError('--schema takes the name that the event store was given: letters, digits, "_" and "-"');
+  const pool = await createPool(location);
+  const busy = new Set<PoolClient>();
+  // Without a listener a connection error would end the process. The running query rejects as well.
+  pool.on('error', () => undefined);
+  pool.on('acquire', (client) => busy.add(client)).on('release', (_error, client) => busy.delete(client));
+  const query: ReadRows = async (text, values) => {
+    try {
+      return (await pool.query<Record<string, unknown>>(text, values)).rows;
+    } catch (cause) {
+      if ((cause as { readonly code?: unknown }).code !== undefinedTable) throw cause;
+      const message = `the database has no event store in the schema "${schema}"; name it with --schema`;
+      throw new AdminError('STAN_NOT_FOUND', message, { cause });
+    }
+  };
+  const getStore = async () =>
+    new (await import('../../stores/postgres/postgres-event-store.js')).PostgresEventStore(fromPg(pool), { schema });
+  return {
+    openAdmin: () => ({ ...createPostgresAdmin(query, schema, getStore), name }),
+    close: async () => {
+      // `end()` would wait for a query that has no response.
+      for (const client of busy) void client.end().catch(() => undefined);
+      await pool.end().catch(() => undefined);
+    },
+  };
+}
+
+function openMongo({ url, schema: prefix }: DatabaseLocation): Database {
+  if (!isPrefix(prefix)) throw new UsageError('--schema takes the option "prefix" that the event store was given');
   const Client = findMongoClient();
   const client = createClient(
     url,
     () => new Client(url, { serverSelectionTimeoutMS: timeoutMs, connectTimeoutMS: timeoutMs }),
   );
-  try {
-    await client.connect();
-    const database = client.db() as MongoDatabase;
-    if ((await database.collection(`${schema}.migrations`, {}).findOne({})) === null)
-      throw new CommandError(
-        `the database has no event store whose collections begin with "${schema}"; name the database at the end of the URL, ` +
-          'and the prefix with --schema',
-      );
-    return await work(database);
-  } catch (error) {
-    throw toCommandError(error, access);
-  } finally {
-    await client.close().catch(() => undefined);
-  }
+  const mongo = fromMongo(client);
+  let hasStore = false;
+  const getDatabase = async (): Promise<unknown> => {
+    const database = (await mongo.connect()).database as MongoDatabase;
+    hasStore ||= (await database.collection(`${prefix}.migrations`, {}).findOne({})) !== null;
+    if (hasStore) return database;
+    throw new AdminError(
+      'STAN_NOT_FOUND',
+      `the database has no event store whose collections begin with "${prefix}"; name the database at the end of the URL, ` +
+        'and the prefix with --schema',
+    );
+  };
+  // Loaded on demand, because it imports Nest.
+  const getStore = async () =>
+    new (await import('../../stores/mongodb/mongo-event-store.js')).MongoEventStore(mongo, { prefix });
+  return {
+    openAdmin: () => ({ ...createMongoAdmin(getDatabase, prefix, getStore), name }),
+    close: () => client.close().catch(() => undefined),
+  };
 }
 
-/** The timeout for connecting, and for each read. */
-const timeoutMs = 10_000;
-
-const undefinedTable = '42P01';
-
-async function createPgClient(url: string, access: Access): Promise<Client> {
+async function createPool({ url, hasSlowQueries = false }: DatabaseLocation): Promise<Pool> {
   const { default: pg } = await import('pg').catch((cause: unknown) => {
     throw new CommandError('--database needs the package pg; run: npm install pg', { cause });
   });
   // The password may contain a comma too.
   const [, authority = ''] = /^[a-z]+:\/\/([^/?]*)/i.exec(url) ?? [];
   if (authority.slice(authority.lastIndexOf('@') + 1).includes(','))
-    throw new UsageError(
-      `--database takes one host (${access === 'read' ? 'the primary or a replica' : 'the primary'}); leave the others out`,
-    );
+    throw new UsageError('--database takes one host (the primary, or a replica for reading); leave the others out');
   // A path names a Unix socket. pg would try to resolve any other string as a host name.
   if (!URL.canParse(url) && !url.startsWith('/'))
     throw new UsageError('--database takes a URL such as postgres://user@host:5432/orders');
-  // Deleting millions of rows takes minutes.
-  const queryTimeout = access === 'read' ? { query_timeout: timeoutMs } : {};
-  return createClient(
-    url,
-    () => new pg.Client({ connectionString: url, connectionTimeoutMillis: timeoutMs, ...queryTimeout }),
-  );
+  const queryTimeout = hasSlowQueries ? {} : { query_timeout: timeoutMs };
+  const config = { connectionString: url, connectionTimeoutMillis: timeoutMs, ...queryTimeout };
+  // A pool would parse the URL only when it connects.
+  createClient(url, () => new pg.Client(config));
+  return new pg.Pool({ ...config, max: 3 });
 }
 
 /**
@@ -142,9 +178,4 @@ function findMongoClient(): MongoClientClass {
   }
   const remedy = 'run it in the folder of an app that has one of them, or run: npm install mongodb';
   throw new CommandError(`--database needs the package mongodb or mongoose; ${remedy}`, { cause });
-}
-
-function toCommandError(error: unknown, access: Access): CommandError {
-  if (error instanceof CommandError) return error;
-  return new CommandError(`--database cannot be ${access === 'read' ? 'read' : 'changed'}: ${errorText(error)}`);
 }

@@ -3,13 +3,13 @@ import type { ChannelInfo, ChannelSource } from '../../core/channel-info.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { isPattern } from '../../core/options/subject-patterns.js';
 import { decodeHeaders } from '../../core/payload/headers.js';
-import type { StoredMessage } from './channel-reader.js';
+import type { StoredMessage } from '../../admin/shared/channel-reader.js';
 import type { CliIo } from './cli-io.js';
-import { CommandError } from './cli-io.js';
+import { requireChannel } from '../../admin/shared/session.js';
 import type { ConnectionFlags } from './connection.js';
 import { addConnectionFlags, withChannels } from './connection.js';
-import { isTooDeepToPrint } from './exact-json.js';
-import { readPayload } from './payload.js';
+import { isTooDeepToPrint } from '../../admin/shared/exact-json.js';
+import { readPayload } from '../../admin/shared/payload.js';
 import { toHandledSubject } from './program.js';
 
 /** Adds the channel argument and the connection flags. */
@@ -22,22 +22,8 @@ export function addChannelFlags(command: Command, io: Pick<CliIo, 'env'>): Comma
 }
 
 /**
- * Looks up a channel by the name that the user gave.
- * @throws CommandError if it does not exist
- */
-export async function requireChannel(
-  channels: ChannelSource,
-  subject: string,
-  onUnavailable?: (what: string) => void,
-): Promise<ChannelInfo> {
-  const channel = await channels.channel(subject, onUnavailable);
-  if (channel !== undefined) return channel;
-  throw new CommandError(`the server has no channel "${subject}"; "nestjs-stan channels" lists those that it has`);
-}
-
-/**
  * Opens a session to read an existing channel. Subscribing to an unknown name would create it.
- * @throws CommandError if the channel does not exist
+ * @throws AdminError if the channel does not exist
  */
 export function withExistingChannel<T>(
   flags: ConnectionFlags,
@@ -63,10 +49,13 @@ export interface EventJson {
 
 export function toEventJson({ sequence, storedAt, data, headerText }: StoredMessage): EventJson {
   const headers = Object.fromEntries(decodeHeaders(headerText));
-  const event = { sequence, storedAt: storedAt.toISOString(), headers };
+  return { sequence, storedAt: storedAt.toISOString(), headers, ...toPayloadJson(data) };
+}
+
+export function toPayloadJson(data: Buffer): Pick<EventJson, 'data' | 'base64'> {
   const payload = readPayload(data);
-  if (payload.kind === 'binary') return { ...event, base64: data.toString('base64') };
-  return { ...event, data: payload.kind === 'json' && !isTooDeepToPrint(payload.value) ? payload.value : payload.text };
+  if (payload.kind === 'binary') return { base64: data.toString('base64') };
+  return { data: payload.kind === 'json' && !isTooDeepToPrint(payload.value) ? payload.value : payload.text };
 }
 
 /** Returns the JSON formatter for a channel. For a wildcard it adds each event's subject. */

@@ -6,7 +6,7 @@ import { redactSecrets } from '../../core/errors/redact.js';
 import { maxTimerMs } from '../../core/options/rules.js';
 import { assertSubject, handledSubjectProblem } from '../../core/options/subscription.js';
 import type { CliIo } from './cli-io.js';
-import { isUserFacing, printMessage, UsageError } from './cli-io.js';
+import { isUserFacing, printMessage, toMessage, UsageError } from './cli-io.js';
 import { parseCount, parseDuration } from './go-values.js';
 
 /**
@@ -80,7 +80,7 @@ export async function runProgram(
     }
     const isUsage = error instanceof InvalidOptionError || error instanceof UsageError;
     if (!isUsage && !isUserFacing(error)) throw error;
-    printMessage(io.stderr, `error: ${error.message}`);
+    printMessage(io.stderr, `error: ${toMessage(error)}`);
     return failed;
   }
 }

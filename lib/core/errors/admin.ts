@@ -15,10 +15,7 @@ export type AdminErrorCode = 'STAN_NOT_FOUND' | 'STAN_LOCKED' | 'STAN_REJECTED' 
  */
 export class AdminError extends StanError {
   override readonly retryable: boolean;
-  /**
-   * The message for the command line, which has flags instead of parameters.
-   * @internal
-   */
+  /** The message for the command line, which has flags instead of parameters. */
   readonly commandMessage: string;
 
   constructor(

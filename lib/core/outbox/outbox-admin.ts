@@ -26,6 +26,8 @@ export interface OutboxFilter {
   readonly service?: string | undefined;
   readonly subject?: string | undefined;
   readonly id?: string | undefined;
+  /** For `list()`: only events in the state `later`. */
+  readonly isDelayed?: boolean | undefined;
 }
 
 export interface OutboxEntry {

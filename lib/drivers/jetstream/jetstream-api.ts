@@ -160,6 +160,10 @@ export class JetStreamApi {
     this.prefix = domain === undefined ? '$JS.API' : `$JS.${domain}.API`;
   }
 
+  withTimeout(timeoutMs: number): JetStreamApi {
+    return new JetStreamApi(this.connection, timeoutMs, this.domain);
+  }
+
   /** The subject for pull requests. */
   nextSubject(stream: string, consumer: string): string {
     return `${this.prefix}.CONSUMER.MSG.NEXT.${stream}.${consumer}`;

@@ -18,7 +18,7 @@ import {
   unlessMissing,
 } from './jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, StreamInfo } from './jetstream-api.js';
-import { copiedChannelKey, toStreamName } from './jetstream-streams.js';
+import { copiedChannelKey, stageKey, toStreamName } from './jetstream-streams.js';
 import { consumerMetadata, getConsumerOwner } from './reading/service-consumer.js';
 
 const hourMs = 3_600_000;
@@ -261,6 +261,8 @@ function toChannelInfo(subject: string, stream: StreamInfo, consumers: readonly 
       maxAgeMs: (config.max_age ?? 0) / nsPerMs,
     },
     ...estimateGrowth(stream),
+    ...(config.storage === 'memory' && { isInMemory: true }),
+    ...(stream.cluster?.name !== undefined && { replicas: config.num_replicas ?? 1 }),
   };
 }
 
@@ -292,6 +294,9 @@ function toSubscription(subject: string, consumer: ConsumerInfo, dropped: number
     isDurable: durableName !== undefined,
     ...(ackFloor !== undefined && { handledUpTo: ackFloor.stream_seq }),
     isStalled: !isOffline && maxInFlight > 0 && unacked >= maxInFlight,
+    sinceAckMs: getServerTimeMs(consumer) - Date.parse(ackFloor?.last_active ?? consumer.created),
+    redelivered: consumer.num_redelivered ?? 0,
+    ...getStart(consumer),
     readers: [
       {
         clientId: clientId ?? '',
@@ -305,6 +310,15 @@ function toSubscription(subject: string, consumer: ConsumerInfo, dropped: number
     ],
     ...(paused && config.pause_until !== undefined && { pausedUntil: config.pause_until }),
   };
+}
+
+/** Unknown for a consumer that continues a deleted or migrated one, which got the earlier events. */
+function getStart({ config, created }: ConsumerInfo): Pick<SubscriptionFacts, 'startedAt'> {
+  const { deliver_policy: policy, opt_start_seq: sequence, opt_start_time: time, metadata = {} } = config;
+  if (consumerMetadata.after in metadata || stageKey in metadata) return {};
+  if (policy === 'new') return { startedAt: { timeMs: Date.parse(created) } };
+  if (policy === 'by_start_time' && time !== undefined) return { startedAt: { timeMs: Date.parse(time) } };
+  return policy === 'by_start_sequence' && sequence !== undefined ? { startedAt: { sequence } } : {};
 }
 
 /**

@@ -76,7 +76,7 @@ export class JetStreamDriver implements Driver {
   private readonly reconnector: Reconnector;
   private readonly id = randomUUID().replaceAll('-', '');
   private readonly inboxPrefix: string;
-  private readonly api: JetStreamApi;
+  readonly api: JetStreamApi;
   private readonly streams: JetStreamStreams;
   private readonly consumersByStream: StreamIndex;
   private readonly formerSubjects: StreamIndex;

@@ -51,7 +51,7 @@ export type ConsumerInfo = Fields<
     config: ConsumerConfig;
     /** The package declares `last_active` as a number, but the server sends a timestamp. */
     delivered: Fields<Js.SequenceInfo, 'stream_seq' | 'consumer_seq', { last_active?: string }>;
-    ack_floor?: Fields<Js.SequenceInfo, 'stream_seq'>;
+    ack_floor?: Fields<Js.SequenceInfo, 'stream_seq', { last_active?: string }>;
     priority_groups?: readonly { readonly pinned_client_id?: string }[];
   }
 >;

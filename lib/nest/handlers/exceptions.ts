@@ -50,9 +50,13 @@ export class NonRetriableException extends RpcException {
     setBrand(this, 'NonRetriableException');
   }
 
-  /** @param error - a message or an object; the dead letter shows it as the cause */
-  constructor(error: string | object) {
+  /**
+   * @param error - a message or an object, which the dead letter shows
+   * @param options - `cause` is the error that made the event fail; the dead letter shows it too
+   */
+  constructor(error: string | object, options?: ErrorOptions) {
     super(error);
+    if (options?.cause !== undefined) this.cause = options.cause;
     this.name = new.target.name;
   }
 }

@@ -19,6 +19,7 @@ import {
 import { getControlSubject, isServiceName, serviceNameExpected } from '../../core/options/service.js';
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
 import { readDriverName, parseMonitoringUrls, readVariable } from '../../core/environment/environment.js';
+import { readJetStreamAccess, withJetStreamAccess } from '../../core/environment/connection-variables.js';
 import type { Environment } from '../../core/environment/environment.js';
 import { readLoginVariables, loginVariables, toClientOptions } from '../../drivers/login.js';
 import { testEnvironment } from './test-environment.js';
@@ -76,11 +77,15 @@ export async function resolveSettings(options: Partial<StanServiceOptions>): Pro
   await test?.onControl?.(own.control ?? getControlSubject(service));
   const driver = own.driver ?? (await loadDriver(env));
   const servers = own.servers ?? readVariable(env, 'NATS_URL');
+  const login = await readLogin(env);
   const address = {
     clusterId: (own.clusterId as string | undefined) ?? readVariable(env, 'NATS_CLUSTER_ID') ?? 'test-cluster',
     ...(servers !== undefined && { servers }),
     driver,
-    connection: { ...(await readLogin(env)), ...own.connection },
+    connection: {
+      ...(driver === undefined ? login : withJetStreamAccess(login, readJetStreamAccess(env))),
+      ...own.connection,
+    },
   };
   const clientId = own.clientId ?? defaultClientId(service, env);
   const id = typeof clientId === 'function' ? once(clientId) : clientId;
@@ -135,7 +140,8 @@ async function loadDriver(env: Environment): Promise<StanDriverChoice | undefine
     throw new InvalidOptionError('NATS_DRIVER', 'stan or jetstream', name, { owner: 'the environment' });
   // Imported lazily, since it needs an optional peer dependency.
   const { jetstream } = await import('../../jetstream/jetstream.js');
-  return jetstream();
+  const { jsDomain: domain } = readJetStreamAccess(env);
+  return jetstream(domain === undefined ? {} : { domain });
 }
 
 function readLogin(env: Environment): Promise<Readonly<Record<string, unknown>>> {

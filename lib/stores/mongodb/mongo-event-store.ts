@@ -14,6 +14,7 @@ import type {
 } from '../../core/event-store.js';
 import { getDefaults, readOptionGroup } from '../../core/options/rules.js';
 import type { OutboxStore } from '../../core/outbox-store.js';
+import type { StoreAdmin } from '../../core/store-admin.js';
 import { CommitListeners } from '../../core/outbox/commit-listeners.js';
 import type { StanMongo } from './adapters.js';
 import { entityId, foundDocument, toDocument, toKey, toParkedEvent, toVersionFilter } from './documents.js';
@@ -21,6 +22,7 @@ import { duplicateKey, hasCode, ignoreCode, loseRace, namespaceExists, readAs } 
 import type { MongoCollection, MongoDatabase, MongoDocument } from './driver.js';
 import { MongoEventStoreOptions } from './mongo-event-store.options.js';
 import { MongoOutbox } from './outbox.js';
+import { createMongoAdmin } from './store-admin.js';
 import { Transactions } from './transactions.js';
 
 /**
@@ -97,6 +99,11 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     const { mongo, transactions, options } = this;
     const onAdded = (session: Session): void => this.commitListeners.add(session, onCommit);
     return new MongoOutbox({ mongo, transactions, prefix: options.prefix, service, onAdded });
+  }
+
+  override openAdmin(): StoreAdmin {
+    const getDatabase = async (): Promise<unknown> => (await this.mongo.connect()).database;
+    return createMongoAdmin(getDatabase, this.options.prefix, () => Promise.resolve(this));
   }
 
   override recordInbox(session: Session, consumer: string, messageId: string, now: number): Promise<boolean> {

@@ -34,7 +34,7 @@ export class MongoOutboxAdmin implements OutboxAdmin {
   async list(filter: OutboxFilter, now: number, limit: number): Promise<OutboxEntry[]> {
     const found = await this.events
       .aggregate([
-        { $match: toMatch(filter) },
+        { $match: { ...toMatch(filter), ...(filter.isDelayed === true && { refusals: 0, dueAtMs: { $gt: now } }) } },
         { $project: { payload: 0 } },
         { $set: { isRefused: { $gt: ['$refusals', 0] } } },
         { $sort: { isRefused: -1, addedAtMs: 1, position: 1 } },

@@ -1,7 +1,7 @@
 import type { EventRecords, RecordedEvent } from '../../core/event-records.js';
 import type { SqlRow } from './adapters.js';
 import { quoted } from './migrations.js';
-import { getCells } from './rows.js';
+import { getCells, toTextList } from './rows.js';
 
 /** Reads the records of one event from the tables of a `PostgresEventStore`. */
 export async function readEventRecords(read: ReadRows, schema: string, event: RecordedEvent): Promise<EventRecords> {
@@ -26,8 +26,8 @@ async function readInbox(read: ReadRows, tables: string, { ids }: RecordedEvent)
        SELECT next.consumer FROM names CROSS JOIN LATERAL (
          SELECT consumer FROM ${tables}.inbox WHERE consumer > names.consumer ORDER BY consumer LIMIT 1) AS next)
      SELECT i.consumer, i.message_id, i.handled_at FROM names JOIN ${tables}.inbox AS i ON i.consumer = names.consumer
-      WHERE i.message_id = ANY($1) ORDER BY i.consumer, i.handled_at`,
-    [ids],
+      WHERE i.message_id IN ${toTextList(1)} ORDER BY i.consumer, i.handled_at`,
+    [JSON.stringify(ids)],
   );
   return rows.map((row) => {
     const [consumer, id, handledAt] = getCells(row) as [string, string, unknown];
@@ -74,8 +74,8 @@ async function readVersions(
           ORDER BY consumer, stream LIMIT 1) AS next)
      SELECT v.consumer, v.stream, v.version
        FROM names JOIN ${tables}.versions AS v ON v.consumer = names.consumer AND v.stream = names.stream
-      WHERE v.key = $1 AND v.consumer = ANY($2) ORDER BY v.consumer, v.stream`,
-    [entity.key, services],
+      WHERE v.key = $1 AND v.consumer IN ${toTextList(2)} ORDER BY v.consumer, v.stream`,
+    [entity.key, JSON.stringify(services)],
   );
   return rows.map((row) => {
     const [consumer, stream, version] = getCells(row) as [string, string, unknown];

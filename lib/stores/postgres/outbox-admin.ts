@@ -4,9 +4,9 @@ import type { OutboxStats } from '../../core/outbox-store.js';
 import type { ReadRows } from './event-records.js';
 import { quoted } from './migrations.js';
 import { stateColumn, statsColumns, toStats } from './outbox.js';
-import { getCells } from './rows.js';
+import { getCells, toBuffer } from './rows.js';
 
-/** Runs on a plain client of pg, so unlike the store it can read cells by name. */
+/** Cells are read by name, so column names must have no underscore, which Kysely's `CamelCasePlugin` removes. */
 export class PostgresOutboxAdmin implements OutboxAdmin {
   private readonly table: string;
 
@@ -18,7 +18,10 @@ export class PostgresOutboxAdmin implements OutboxAdmin {
   }
 
   async exists(): Promise<boolean> {
-    return (await this.query('SELECT 1 WHERE to_regclass($1) IS NOT NULL', [`${this.table}_relays`])).length > 0;
+    return (
+      (await this.query('SELECT 1 AS there WHERE to_regclass(CAST($1 AS text)) IS NOT NULL', [`${this.table}_relays`]))
+        .length > 0
+    );
   }
 
   async stats(now: number, { service, subject, id }: OutboxFilter = {}): Promise<Map<string, OutboxStats>> {
@@ -36,11 +39,12 @@ export class PostgresOutboxAdmin implements OutboxAdmin {
     );
   }
 
-  async list({ service, subject, id }: OutboxFilter, now: number, limit: number): Promise<OutboxEntry[]> {
+  async list({ service, subject, id, isDelayed }: OutboxFilter, now: number, limit: number): Promise<OutboxEntry[]> {
+    const ofState = isDelayed === true ? ` AND ${stateColumn} = 'later'` : '';
     const rows = await this.query(
-      `SELECT position, service, subject, id, ${stateColumn} AS state, headers, octet_length(payload) AS bytes, added_at,
-              due_at, refusals, error
-         FROM ${this.table} WHERE ${matchFilter(3)} ORDER BY error IS NULL, added_at, position LIMIT $2`,
+      `SELECT position, service, subject, id, ${stateColumn} AS state, headers, octet_length(payload) AS bytes,
+              added_at AS added, due_at AS due, refusals, error
+         FROM ${this.table} WHERE ${matchFilter(3)}${ofState} ORDER BY error IS NULL, added_at, position LIMIT $2`,
       [now, limit, service, subject, id],
     );
     return rows.map((row) => ({
@@ -51,21 +55,21 @@ export class PostgresOutboxAdmin implements OutboxAdmin {
       state: row['state'] as OutboxEntry['state'],
       headerText: String(row['headers']),
       bytes: Number(row['bytes']),
-      addedAtMs: Number(row['added_at']),
-      dueAtMs: row['due_at'] === null ? undefined : Number(row['due_at']),
+      addedAtMs: Number(row['added']),
+      dueAtMs: row['due'] === null ? undefined : Number(row['due']),
       refusals: Number(row['refusals']),
       error: (row['error'] as string | null) ?? undefined,
     }));
   }
 
   async retry({ service, subject, id }: OutboxFilter): Promise<number> {
-    const text = `UPDATE ${this.table} SET due_at = NULL WHERE error IS NOT NULL AND ${matchFilter(1)} RETURNING 1`;
+    const text = `UPDATE ${this.table} SET due_at = NULL WHERE error IS NOT NULL AND ${matchFilter(1)} RETURNING id`;
     return (await this.query(text, [service, subject, id])).length;
   }
 
   async discard({ id, ref }: OutboxEntry): Promise<boolean> {
     return (
-      (await this.query(`DELETE FROM ${this.table} WHERE id = $1 AND position = $2 RETURNING 1`, [id, ref])).length > 0
+      (await this.query(`DELETE FROM ${this.table} WHERE id = $1 AND position = $2 RETURNING id`, [id, ref])).length > 0
     );
   }
 
@@ -79,7 +83,7 @@ export class PostgresOutboxAdmin implements OutboxAdmin {
 
   async readPayload({ id, ref }: OutboxEntry): Promise<Buffer | undefined> {
     const [row] = await this.query(`SELECT payload FROM ${this.table} WHERE id = $1 AND position = $2`, [id, ref]);
-    return row?.['payload'] as Buffer | undefined;
+    return row === undefined ? undefined : toBuffer(row['payload']);
   }
 }
 

@@ -13,6 +13,7 @@ import type {
 } from '../../core/event-store.js';
 import { getDefaults, readOptionGroup } from '../../core/options/rules.js';
 import type { OutboxStore } from '../../core/outbox-store.js';
+import type { StoreAdmin } from '../../core/store-admin.js';
 import { CommitListeners } from '../../core/outbox/commit-listeners.js';
 import { startTimeoutMs, storeTimeoutMs, withStoreTimeout } from '../../core/store-timeout.js';
 import { BackgroundSql } from './background-sql.js';
@@ -24,6 +25,9 @@ import { MigrationSqlOptions, PostgresEventStoreOptions } from './postgres-event
 import { UndoLog } from './undo-log.js';
 import type { Statement } from './undo-log.js';
 import { getCells, parkedColumns, toEntity, toGap, toParkedEvent, toStream } from './rows.js';
+import type { ReadRows } from './event-records.js';
+import { getServiceRecords } from './service-records.js';
+import { createPostgresAdmin } from './store-admin.js';
 import { Tables } from './tables.js';
 import { isConnectionGone, readTransactionLimits, detectTimeout } from './transaction-timeouts.js';
 import type { SqlRow, StanSql } from './adapters.js';
@@ -406,6 +410,24 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     return new PostgresOutbox(this.sql, this.background, this.options, service, (tx) =>
       this.commitListeners.add(tx, onCommit),
     );
+  }
+
+  override openAdmin(): StoreAdmin {
+    const query: ReadRows = (text, values) => {
+      const bound = values.map((value) => value ?? null);
+      return withStoreTimeout(({ signal }) => this.background.transaction((send) => send(text, bound), { signal }));
+    };
+    const { schema } = this.options;
+    return {
+      ...createPostgresAdmin(query, schema, () => Promise.resolve(this)),
+      // Counting or deleting millions of rows takes longer than a background transaction may.
+      getServiceRecords: (selector) =>
+        getServiceRecords(
+          (text, values) => this.transaction((tx) => this.sql.query(tx, text, values)),
+          schema,
+          selector,
+        ),
+    };
   }
 
   override isConflict(error: unknown): boolean {

@@ -57,7 +57,7 @@ export function toStream(row: SqlRow): ParkedStream {
 }
 
 /** Kysely's `ParseJSONResultsPlugin` parses any text that looks like JSON, including a key such as `["a",1]`. */
-function toText(cell: unknown): string {
+export function toText(cell: unknown): string {
   return typeof cell === 'string' ? cell : JSON.stringify(cell);
 }
 
@@ -70,4 +70,9 @@ export function toBuffer(cell: unknown): Buffer {
     );
   const bytes = cell as Uint8Array;
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+}
+
+/** The strings of a parameter that holds a JSON array. The adapters' libraries disagree on how to bind an array. */
+export function toTextList(parameter: number): string {
+  return `(SELECT json_array_elements_text(CAST(CAST($${parameter} AS text) AS json)))`;
 }

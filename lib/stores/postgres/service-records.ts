@@ -3,6 +3,7 @@ import { recordKinds } from '../../core/service-records.js';
 import type { ServiceRecords, ServiceSelector } from '../../core/service-records.js';
 import type { SqlRow } from './adapters.js';
 import { quoted } from './migrations.js';
+import { toTextList } from './rows.js';
 
 /** The rows of one service in the tables of a `PostgresEventStore`. */
 export function getServiceRecords(
@@ -11,11 +12,11 @@ export function getServiceRecords(
   { service, consumers }: ServiceSelector,
 ): ServiceRecords {
   // A subject has no "/", so the consumer "a/b/c" belongs to the service "a/b", not to "a".
-  const isInboxOfService = `(consumer = ANY($2) OR regexp_replace(consumer, '/[^/]*$', '') = $1)`;
+  const isInboxOfService = `(consumer IN ${toTextList(2)} OR regexp_replace(consumer, '/[^/]*$', '') = $1)`;
   const rows = recordKinds.map(
     (table) => `${quoted(schema)}.${table} WHERE ${table === 'inbox' ? isInboxOfService : 'consumer = $1'}`,
   );
-  const values = [service, consumers];
+  const values = [service, JSON.stringify(consumers)];
   return {
     count: async () => {
       const runRows = `${quoted(schema)}.inbox WHERE ${isInboxOfService} AND consumer LIKE '%${runsSuffix}'`;
@@ -27,7 +28,7 @@ export function getServiceRecords(
     delete: async () => {
       // One statement, so that it is atomic.
       const deletes = rows.map((from, index) => `d${index} AS (DELETE FROM ${from})`);
-      await query(`WITH ${deletes.join(', ')} SELECT 1`, values);
+      await query(`WITH ${deletes.join(', ')} SELECT 1 AS done`, values);
     },
   };
 }

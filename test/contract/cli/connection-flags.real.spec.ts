@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { runCli } from '../../../lib/cli/run-cli.js';
-import { withBrokerConnection } from '../../../lib/cli/shared/connection.js';
+import { withChannels } from '../../../lib/cli/shared/connection.js';
 import { makeCertificate } from '../../support/certificate.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { makeOperatorMode } from '../../support/operator-jwt.js';
@@ -52,8 +52,8 @@ describe.each(['stan', 'jetstream'] as const)('flags for a real server: %s', (ki
     const server = await startRealServer({ kind, args });
     const { url: servers, clusterId: cluster, monitoringUrl: monitoring } = server;
     const place = { driver: kind, servers, cluster, monitoring, timeout: 3_000 };
-    await withBrokerConnection({ ...place, ...flags }, testIo(), ({ publish }) =>
-      publish('ticket:created', Buffer.from('{"id":1}')),
+    await withChannels({ ...place, ...flags }, testIo(), async (_channels, connect) =>
+      (await connect()).publish('ticket:created', Buffer.from('{"id":1}')),
     );
 
     const peek = async (given: object) => {

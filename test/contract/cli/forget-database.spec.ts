@@ -36,7 +36,7 @@ contract('forget --database', (t) => {
     const forgotten = await forget('--yes');
     expect(forgotten).toMatchObject({
       exitCode: 0,
-      out: expect.stringContaining('1 versions, 1 inbox ids, 1 parked events, 1 run records'),
+      out: expect.stringContaining('1 version, 1 inbox id, 1 parked event, 1 run record'),
     });
     expect(await w.parked.list()).toEqual([]);
     // The durables are gone already.

@@ -43,7 +43,7 @@ contract('nestjs-stan forget', (t) => {
     expect(await t.broker.facts.subscriptions(service.second)).toEqual([]);
     const all = await forget(t, [service.name], 'y');
     expect(all, all.text).toMatchObject({ code: 0 });
-    expect(all.text).toContain('never handle 1 events');
+    expect(all.text).toContain('never handle 1 event?');
     expect(await service.durables()).toHaveLength(1);
     expect(await forget(t, [service.name, '--yes'])).toMatchObject({ code: 2 });
     await other.close();

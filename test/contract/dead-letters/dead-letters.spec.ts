@@ -9,10 +9,11 @@ import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
 import { runDeadLetters } from '../../../lib/cli/dead-letters/run-dead-letters.js';
 import type { DeadLetter } from '../../../lib/core/delivery/dead-letter.js';
-import { encodeDeadLetter, encodePayload, replaySubject } from '../../../lib/core/delivery/dead-letter.js';
+import { encodePayload, replaySubject } from '../../../lib/core/delivery/dead-letter.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import type { Contract } from '../../support/contract.js';
 import { contract } from '../../support/contract.js';
+import { createDeadLetterBytes } from '../../support/dead-letters.js';
 import { fresh } from '../../support/fresh.js';
 import type { RawClient } from '../../support/raw-client.js';
 import { testIo } from '../../support/test-io.js';
@@ -51,7 +52,7 @@ contract('the dead-letters command', (t) => {
     it('shows bytes that are no dead letter, and reads on after them', async () => {
       const { dead, client } = await shopWith(t, 1);
       await client.publish(dead, 'not \u001b[31mours');
-      await client.publish(dead, letterBytes({ sequence: 3 }));
+      await client.publish(dead, createDeadLetterBytes({ sequence: 3 }));
       const entries = await list(t, dead);
       expect(entries.map(({ letter }) => letter?.sequence)).toEqual([1, undefined, 3]);
       expect(Buffer.from(entries[1]?.unreadable ?? '', 'base64').toString()).toContain('ours');
@@ -115,7 +116,7 @@ contract('the dead-letters command', (t) => {
     it('keeps bytes that are no text', async () => {
       const { dead, event, client } = await shopWith(t, 0);
       const bytes = Buffer.from([0, 255, 128]);
-      await client.publish(dead, letterBytes({ subject: event, payload: encodePayload(bytes) }));
+      await client.publish(dead, createDeadLetterBytes({ subject: event, payload: encodePayload(bytes) }));
       await run(t, ['replay', '1', '--subject', dead]);
       const stored = await client.readAll(event, 1);
       expect(stored).toHaveLength(1);
@@ -159,7 +160,10 @@ contract('the dead-letters command', (t) => {
       const error = { name: hostile, message: hostile, stack: `${hostile}\n    at Tickets.created` };
       const payload = encodePayload(Buffer.from(hostile.replace('\n', '')));
       const facts = { subject: fresh('ticket'), service: hostile, handler: hostile, clientId: hostile };
-      await client.publish(dead, letterBytes({ ...facts, error, payload, headers: { id: 'a\u009b31m\u202e' } }));
+      await client.publish(
+        dead,
+        createDeadLetterBytes({ ...facts, error, payload, headers: { id: 'a\u009b31m\u202e' } }),
+      );
       const { out, err } = await run(t, [...command, '--subject', dead]);
       const printed = out + err;
       // eslint-disable-next-line no-control-regex -- control characters are what it looks for
@@ -307,31 +311,10 @@ async function shopWith(t: Contract, count: number) {
   for (let sequence = 1; sequence <= count; sequence += 1) {
     await client.publish(
       dead,
-      letterBytes({ subject: event, sequence, payload: encodePayload(Buffer.from(`{"id":${sequence}}`)) }),
+      createDeadLetterBytes({ subject: event, sequence, payload: encodePayload(Buffer.from(`{"id":${sequence}}`)) }),
     );
   }
   return { dead, event, client };
-}
-
-function letterBytes(facts: Partial<DeadLetter>): Buffer {
-  return encodeDeadLetter({
-    version: 1,
-    subject: 'ticket:created',
-    sequence: 1,
-    timestamp: '2026-01-01T00:00:00.000Z',
-    deliveries: 5,
-    failedAt: '2026-01-01T00:01:00.000Z',
-    error: {
-      name: 'TypeError',
-      message: 'price is missing',
-      stack: 'TypeError: price is missing\n    at Tickets.created',
-    },
-    handler: 'Tickets.created',
-    service: 'orders',
-    clientId: 'orders-0',
-    payload: encodePayload(Buffer.from('{}')),
-    ...facts,
-  });
 }
 
 /** The first messages of a channel, once so many are there. */

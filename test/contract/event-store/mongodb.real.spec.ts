@@ -399,7 +399,7 @@ describeWithMongo('MongoEventStore', () => {
       await server.close();
       await t.eventually(async () => {
         const { out, err } = await runCommand(t.broker, 'forget', service, '--database', url, '--yes');
-        expect(out + err).toMatch(/1 versions, 2 inbox ids, 1 parked events, \d+ run records/);
+        expect(out + err).toMatch(/1 version, 2 inbox ids, 1 parked event, \d+ run record/);
       });
       const left = async (name: string) => connection.collection(`nestjs_stan.${name}`).distinct('_id.consumer');
       expect([await left('inbox'), await left('versions'), await parked.list()]).toEqual([others, [], []]);

@@ -82,7 +82,7 @@ contract(
       const found = await runCommand(t.broker, 'find', `${root}.de.created`, '--sequence', '1');
       expect(found.out).toContain(`dead letter 2 of ${dead}: `);
       const { out } = await runCommand(t.broker, 'doctor');
-      expect(out).toContain(`${dead}: 1 open dead letters`);
+      expect(out).toContain(`${dead}: 1 open dead letter\n`);
       expect(out).toContain(`${dead}: their stream deletes these dead letters`);
       const told = out.split('\n').filter((line) => line.includes(`${root}.`) && line.includes('several subjects'));
       expect(told).toHaveLength(1);

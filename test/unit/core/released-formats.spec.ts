@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, vi } from 'vitest';
-import { describeUnreadable, toEntries } from '../../../lib/cli/dead-letters/dead-letter-entry.js';
 import { encodeCronEvent, parseCronEvent } from '../../../lib/core/cron/cron-event.js';
+import { describeUnreadable, readMarker, toEntry } from '../../../lib/admin/dead-letters/dead-letter-entry.js';
 import type { DeadLetter } from '../../../lib/core/delivery/dead-letter.js';
 import { decodePayload, originalHeaderText, parseDeadLetter } from '../../../lib/core/delivery/dead-letter.js';
 import { newerPausesVersion, parsePauses } from '../../../lib/core/delivery/pauses.js';
@@ -33,7 +33,7 @@ describe('dead letters that a release left', () => {
 
   it('are named, and left as they are, if a newer release wrote them', () => {
     const data = bytesOf({ ...letters1[0], version: 2 });
-    const [entry] = toEntries([{ sequence: 1, storedAt: new Date(0), data }]);
+    const entry = toEntry({ sequence: 1, storedAt: new Date(0), data }, undefined);
     expect(entry).toMatchObject({ deadLetter: undefined, bytes: data });
     expect(describeUnreadable(data)).toBe('a dead letter of a newer release (version 2, this one reads 1)');
     expect(describeUnreadable(Buffer.from('{"version":2}'))).toBe('not a readable dead letter');
@@ -45,8 +45,8 @@ describe('marks of dead letters that a release left', () => {
     const messages = [...letters1.slice(0, 4), ...marks1].map((value, index) => ({
       ...{ sequence: index + 1, storedAt: new Date(0), data: bytesOf(value) },
     }));
-    const actions = toEntries(messages).map(({ sequence, done }) => [sequence, done?.action]);
-    expect(actions).toEqual([[1, undefined], [2, undefined], [3, 'replayed'], [4, 'dropped']]); // prettier-ignore
+    const markers = messages.map(({ data }) => readMarker(data)).map((done) => done && [done.sequence, done.action]);
+    expect(markers).toEqual([undefined, undefined, undefined, undefined, [3, 'replayed'], [4, 'dropped']]);
   });
 });
 

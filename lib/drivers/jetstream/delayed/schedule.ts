@@ -1,5 +1,5 @@
 import { escapeName } from '../escape-name.js';
-import { decodeHeaders, holds, isForbidden, isMissing, unlessMissing } from '../jetstream-api.js';
+import { decodeHeaders, holds, unlessMissing } from '../jetstream-api.js';
 import type { JetStreamApi, StoredEvent, StreamConfig } from '../jetstream-api.js';
 
 /** A delayed event is stored as a schedule on `_later.<subject>.<id>`. */
@@ -45,20 +45,11 @@ export interface Schedule {
 export async function getSchedule(api: JetStreamApi, stream: string, subject: string): Promise<Schedule | undefined> {
   const event = await unlessMissing(api.request<StoredEvent>(`STREAM.MSG.GET.${stream}`, { last_by_subj: subject }));
   if (event === undefined) return undefined;
-  const { seq: sequence, time } = event.message;
-  return { sequence, dueAt: /^Nats-Schedule: @at (\S+)/m.exec(decodeHeaders(event))?.[1] ?? time };
+  return { sequence: event.message.seq, dueAt: getDueTime(event) };
 }
 
-/** When the delayed event with this id is due; `undefined` if there is none, or if the user may not read it. */
-export async function findDueTime(api: JetStreamApi, subject: string, id: string): Promise<string | undefined> {
-  const scheduleSubject = toScheduleSubject(subject, id);
-  try {
-    const stream = await api.findStreamName(scheduleSubject);
-    return stream === undefined ? undefined : (await getSchedule(api, stream, scheduleSubject))?.dueAt;
-  } catch (error) {
-    if (isMissing(error) || isForbidden(error)) return undefined;
-    throw error;
-  }
+export function getDueTime(event: StoredEvent): string {
+  return /^Nats-Schedule: @at (\S+)/m.exec(decodeHeaders(event))?.[1] ?? event.message.time;
 }
 
 /** Whether this is the stream that stores delayed events. No service reads from it. */

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { DeadLetterEntry } from '../../../../lib/cli/dead-letters/dead-letter-entry.js';
+import type { StoredDeadLetter } from '../../../../lib/admin/index.js';
 import { describeEntry, entryColumns, entryRow } from '../../../../lib/cli/dead-letters/entry-view.js';
 import { formatTable } from '../../../../lib/cli/shared/output.js';
 
@@ -18,14 +18,14 @@ describe('what came in an event', () => {
     clientId: hostile,
     payload: { encoding: 'utf8', data: `${hostile}\n\tsecond line` },
   } as const;
-  const readable: DeadLetterEntry = {
+  const readable: StoredDeadLetter = {
     sequence: 1,
     storedAt: new Date(0),
     bytes: Buffer.alloc(0),
     deadLetter: letter,
     done: undefined,
   };
-  const unreadable: DeadLetterEntry = { ...readable, deadLetter: undefined, bytes: Buffer.from(hostile) };
+  const unreadable: StoredDeadLetter = { ...readable, deadLetter: undefined, bytes: Buffer.from(hostile) };
 
   it.each([readable, unreadable])('never steers the terminal', (entry) => {
     for (const text of [

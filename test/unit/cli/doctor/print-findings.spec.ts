@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { printFindings } from '../../../../lib/cli/doctor/print-findings.js';
-import type { Finding } from '../../../../lib/cli/doctor/finding.js';
+import type { Finding } from '../../../../lib/admin/index.js';
 import { testIo } from '../../../support/test-io.js';
 
 it('shows the worst findings of a rule that has thousands, and all of the others', () => {

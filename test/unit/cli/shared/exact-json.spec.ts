@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { toEventJson } from '../../../../lib/cli/shared/events.js';
-import { ExactNumber, parseExactly, stringifyExactly } from '../../../../lib/cli/shared/exact-json.js';
+import { ExactNumber, parseExactly, stringifyExactly } from '../../../../lib/admin/shared/exact-json.js';
 
 describe('JSON with numbers of 64 bits', () => {
   it('is printed as it was read', () => {

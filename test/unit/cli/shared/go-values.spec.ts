@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { formatBytes } from '../../../../lib/cli/shared/output.js';
+import { formatBytes } from '../../../../lib/admin/shared/format.js';
 import { formatCount, formatDuration, parseSize } from '../../../../lib/cli/shared/go-values.js';
 
 describe("Go's durations", () => {

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { formatAge, formatTable, printTable } from '../../../../lib/cli/shared/output.js';
+import { formatAge } from '../../../../lib/admin/shared/format.js';
+import { formatTable, printTable } from '../../../../lib/cli/shared/output.js';
 import { testIo } from '../../../support/test-io.js';
 
 describe('formatAge', () => {

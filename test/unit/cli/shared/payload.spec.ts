@@ -1,10 +1,10 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { parseExactly, stringifyExactly } from '../../../../lib/cli/shared/exact-json.js';
+import { parseExactly, stringifyExactly } from '../../../../lib/admin/shared/exact-json.js';
 import { printJsonList } from '../../../../lib/cli/shared/output.js';
-import { createFieldMatcher, getField } from '../../../../lib/cli/shared/payload-fields.js';
-import { isUnreadable, readPayload } from '../../../../lib/cli/shared/payload.js';
+import { createFieldMatcher, getField } from '../../../../lib/admin/shared/payload-fields.js';
+import { isUnreadable, readPayload } from '../../../../lib/admin/shared/payload.js';
 import { decodeJson } from '../../../../lib/core/payload/codec.js';
 import { testIo } from '../../../support/test-io.js';
 

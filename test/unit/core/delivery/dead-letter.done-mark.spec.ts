@@ -1,5 +1,4 @@
 import { describe, expect, it } from 'vitest';
-import { toEntries } from '../../../../lib/cli/dead-letters/dead-letter-entry.js';
 import type { DoneMarker } from '../../../../lib/core/delivery/dead-letter.js';
 import { encodeDoneMarker, parseDoneMarker, parseDeadLetter } from '../../../../lib/core/delivery/dead-letter.js';
 
@@ -29,21 +28,5 @@ describe('a done marker', () => {
     ['nobody', { ...marker, by: undefined }],
   ])('is not read from %s', (_what, value) => {
     expect(parseDoneMarker(Buffer.from(typeof value === 'string' ? value : JSON.stringify(value)))).toBeUndefined();
-  });
-});
-
-describe('toEntries', () => {
-  it('puts the last marker to its entry, and leaves the markers out', () => {
-    const again: DoneMarker = { ...marker, action: 'replayed', to: 'ticket:created' };
-    const messages = [Buffer.from('a'), Buffer.from('b'), encodeDoneMarker(marker), encodeDoneMarker(again)];
-    const entries = toEntries(messages.map((data, index) => ({ sequence: index + 1, storedAt, data })));
-    expect(entries.map(({ sequence, done }) => [sequence, done?.action])).toEqual([
-      [1, undefined],
-      [2, 'replayed'],
-    ]);
-  });
-
-  it('ignores a marker for what is no longer there', () => {
-    expect(toEntries([{ sequence: 9, storedAt, data: encodeDoneMarker(marker) }])).toEqual([]);
   });
 });

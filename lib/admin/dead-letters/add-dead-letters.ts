@@ -1,0 +1,94 @@
+import { getServiceName } from '../../core/channel-info.js';
+import type { ChannelSource } from '../../core/channel-info.js';
+import { maxDeadLetterRequests, withRequests } from '../../core/delivery/dead-letter-requests.js';
+import type { DeadLetterRequest } from '../../core/delivery/dead-letter-requests.js';
+import { parsePauses } from '../../core/delivery/pauses.js';
+import type { StanPause } from '../../core/delivery/pauses.js';
+import type { Driver } from '../../core/driver/driver.js';
+import { AdminError } from '../../core/errors/admin.js';
+import { inParallel } from '../../core/in-parallel.js';
+import type { ActionResult } from '../api/common.js';
+import type { DeadLetterAddRequest } from '../api/dead-letters.js';
+import { findControl, toMissingControlError } from '../pauses/control-channel.js';
+import { storePauses } from '../pauses/store-pauses.js';
+import { readConcurrency, readFirst, readLast } from '../shared/channel-reader.js';
+import type { StoredMessage } from '../shared/channel-reader.js';
+import { currentUser } from '../shared/context.js';
+import type { AdminContext } from '../shared/context.js';
+import { isAcked } from '../shared/is-acked.js';
+import { ignoreUnavailable, requireChannel } from '../shared/session.js';
+
+/** Asks a service to dead-letter events at their next delivery, without running their handler. */
+export async function addDeadLetters(context: AdminContext, request: DeadLetterAddRequest): Promise<ActionResult> {
+  const { session, instances, mayCreateChannels } = context;
+  const { service, subject, by = currentUser() } = request;
+  const sequences = [...new Set(request.sequences)];
+  if (sequences.length > maxDeadLetterRequests) {
+    const problem = `takes at most ${maxDeadLetterRequests} events at a time, got ${sequences.length}`;
+    throw new AdminError('STAN_REJECTED', `sequences ${problem}`, { commandMessage: `--sequence ${problem}` });
+  }
+  const connection = await session.connect();
+  const { driver } = connection;
+  const channels = !session.hasChannels && mayCreateChannels ? undefined : await session.channels();
+  if (channels !== undefined) await assertPending(channels, subject, service, sequences);
+  const [events, reports] = await Promise.all([
+    inParallel(sequences, readConcurrency, (sequence) => readEvent(driver, subject, sequence)),
+    instances.query({ subject, sequences }),
+  ]);
+  const control = request.control ?? findControl(reports, service);
+  const paused = await readControl(driver, channels, control, service);
+  if (reports.events.some((event) => event.service === service && !event.canDeadLetter))
+    throw new AdminError(
+      'STAN_REJECTED',
+      `the handler of "${subject}" in "${service}" has no option deadLetter; nothing was changed`,
+    );
+  const at = new Date().toISOString();
+  const requests = events.map(({ sequence, timestampNs }): DeadLetterRequest => ({
+    ...{ service, subject, sequence, timestampNs },
+    ...{ by, at },
+  }));
+  await storePauses(connection, control, paused, '', (current) => withRequests(current, requests));
+  return { done: sequences.length, remaining: 0, warnings: [] };
+}
+
+async function assertPending(
+  channels: ChannelSource,
+  subject: string,
+  service: string,
+  sequences: readonly number[],
+): Promise<void> {
+  const { subscriptions } = await requireChannel(channels, subject, ignoreUnavailable);
+  const own = subscriptions.filter((one) => getServiceName(one) === service);
+  if (own.length === 0)
+    throw new AdminError(
+      'STAN_NOT_FOUND',
+      `no service "${service}" reads "${subject}"; "nestjs-stan lag" lists those that do`,
+    );
+  const acked = sequences.find((sequence) => own.every((one) => isAcked(one, sequence)));
+  if (acked !== undefined)
+    throw new AdminError('STAN_REJECTED', `"${service}" has already acked ${subject} #${acked}; nothing was changed`);
+}
+
+/** A service that follows a control channel has published to it at its first start. */
+async function readControl(
+  driver: Driver,
+  channels: ChannelSource | undefined,
+  control: string,
+  service: string,
+): Promise<readonly StanPause[]> {
+  const isMissing = channels !== undefined && (await channels.channel(control, ignoreUnavailable)) === undefined;
+  const last = isMissing ? undefined : await readLast(driver, control);
+  if (last === undefined) throw toMissingControlError(service, control);
+  const paused = parsePauses(last.data);
+  if (paused !== undefined) return paused;
+  throw new AdminError(
+    'STAN_REJECTED',
+    `"${control}" is not a control channel, or belongs to a newer release; nothing was changed`,
+  );
+}
+
+async function readEvent(driver: Driver, subject: string, sequence: number): Promise<StoredMessage> {
+  const event = await readFirst(driver, subject, sequence);
+  if (event?.sequence === sequence) return event;
+  throw new AdminError('STAN_NOT_FOUND', `"${subject}" has no event ${sequence}; nothing was changed`);
+}

@@ -1,0 +1,60 @@
+import { createHash } from 'node:crypto';
+import { causePrefix, newerDeadLetterVersion, parseDeadLetter } from '../../core/delivery/dead-letter.js';
+import { parseDoneMarker } from '../../core/delivery/dead-letter.js';
+import type { DeadLetter, DoneMarker } from '../../core/delivery/dead-letter.js';
+import type { DeadLetterCause, DeadLetterGroup, StoredDeadLetter } from '../api/dead-letters.js';
+import type { StoredMessage } from '../shared/channel-reader.js';
+
+export function toEntry({ sequence, storedAt, data }: StoredMessage, done: DoneMarker | undefined): StoredDeadLetter {
+  return { sequence, storedAt, bytes: data, deadLetter: parseDeadLetter(data), done };
+}
+
+/** Like `parseDoneMarker()`, but rejects most dead letters without parsing them. */
+export function readMarker(data: Buffer): DoneMarker | undefined {
+  return data.includes(markerKind) ? parseDoneMarker(data) : undefined;
+}
+
+const markerKind = Buffer.from('"done"');
+
+/** Describes a message that this release cannot parse as a dead letter. */
+export function describeUnreadable(bytes: Buffer): string {
+  const version = newerDeadLetterVersion(bytes);
+  return version === undefined
+    ? 'not a readable dead letter'
+    : `a dead letter of a newer release (version ${version}, this one reads 1)`;
+}
+
+/** The causes of an error are stored at the end of its stack, outermost first. */
+export function toCause({ name, message, stack = '' }: DeadLetter['error']): DeadLetterCause {
+  const at = stack.lastIndexOf(causePrefix);
+  return at < 0 ? { name, message } : { name, message, cause: stack.slice(at + causePrefix.length) };
+}
+
+export type GroupLabel = Pick<DeadLetterGroup, 'subject' | 'handler' | 'error'>;
+
+export function toGroupLabel(deadLetter: DeadLetter | undefined): GroupLabel {
+  if (deadLetter === undefined) return { subject: '', handler: '', error: { name: 'Unreadable', message: '' } };
+  const { name, message, cause } = toCause(deadLetter.error);
+  const error = { name, message: mask(message), ...(cause !== undefined && { cause: mask(cause) }) };
+  return { subject: deadLetter.subject, handler: deadLetter.handler, error };
+}
+
+/** The root cause replaces the message, because a wrapper such as Drizzle's quotes the parameters of the query. */
+export function getGroupId({ subject, handler, error }: GroupLabel): string {
+  const key = JSON.stringify([subject, handler, error.name, error.cause ?? error.message]);
+  if (ids.size >= maxCachedIds) ids.clear();
+  const id = ids.get(key) ?? createHash('sha256').update(key).digest('hex').slice(0, 12);
+  ids.set(key, id);
+  return id;
+}
+
+/** Saves the hash, and lets the entries of a group share one string. */
+const ids = new Map<string, string>();
+const maxCachedIds = 1_000;
+
+function mask(text: string): string {
+  return text
+    .slice(0, 2_000)
+    .replace(/\S+/g, (word) => (/[\d@]/.test(word) ? '*' : word))
+    .slice(0, 200);
+}

@@ -1,0 +1,251 @@
+import type { ChannelInfo } from '../../core/channel-info.js';
+import { newerDeadLetterVersion, parseDeadLetter } from '../../core/delivery/dead-letter.js';
+import type { DoneMarker } from '../../core/delivery/dead-letter.js';
+import type { Driver } from '../../core/driver/driver.js';
+import { inParallel } from '../../core/in-parallel.js';
+import { Mutex } from '../../core/synchronization.js';
+import type { StoredDeadLetter } from '../api/dead-letters.js';
+import { readLast, readMessages } from '../shared/channel-reader.js';
+import type { StoredMessage } from '../shared/channel-reader.js';
+import { ReadError } from '../../drivers/shared/read-events.js';
+import { getGroupId, readMarker, toEntry, toGroupLabel } from './dead-letter-entry.js';
+
+/** The dead letters of a queue without their payloads. Each refresh reads only the messages that are new. */
+export class DeadLetterIndex {
+  private readonly bySequence = new Map<number, IndexEntry>();
+  private readonly mutex = new Mutex();
+  private queuedRefresh: Promise<void> | undefined;
+  /** The arguments of the latest call to `refresh()`. */
+  private latest: { readonly driver: Driver; readonly channel: ChannelCounters | undefined } | undefined;
+  /** The last message read. If it has changed, the channel was recreated. */
+  private anchor: Pick<StoredMessage, 'sequence' | 'timestampNs'> | undefined;
+  /** The channel's counters at the last refresh. */
+  private counters: string | undefined;
+  /** The first dead letter for which there was no room. */
+  private skippedFrom: number | undefined;
+  private doneCount = 0;
+
+  constructor(
+    readonly subject: string,
+    private readonly maxEntries: number,
+  ) {}
+
+  /** In sequence order. */
+  get entries(): IndexEntry[] {
+    return [...this.bySequence.values()];
+  }
+
+  get openCount(): number {
+    return this.bySequence.size - this.doneCount;
+  }
+
+  get isFull(): boolean {
+    return this.skippedFrom !== undefined;
+  }
+
+  get(sequence: number): IndexEntry | undefined {
+    return this.bySequence.get(sequence);
+  }
+
+  /**
+   * Reads everything that was stored before this call. Callers that wait for a running refresh share the next one.
+   * @param channel - its current counters, if the broker reports them
+   */
+  refresh(driver: Driver, channel: ChannelCounters | undefined): Promise<void> {
+    this.latest = { driver, channel };
+    this.queuedRefresh ??= this.mutex.run(() => {
+      this.queuedRefresh = undefined;
+      return this.catchUp(this.latest?.driver ?? driver, this.latest?.channel);
+    });
+    return this.queuedRefresh;
+  }
+
+  /** Loads entries, which must be in sequence order. Those that the server has deleted meanwhile are left out. */
+  async *load(driver: Driver, entries: readonly IndexEntry[]): AsyncGenerator<StoredDeadLetter> {
+    for (const chunk of splitBySize(entries)) {
+      const runs = await inParallel(splitAtGaps(chunk), 8, (run) => this.readRun(driver, run));
+      const messages = new Map(runs.flat().map((message) => [message.sequence, message]));
+      for (const entry of chunk) {
+        const message = messages.get(entry.sequence);
+        if (message?.storedAt.getTime() === entry.storedAtMs) yield toEntry(message, entry.done);
+        else this.remove(entry);
+      }
+    }
+  }
+
+  private readRun(driver: Driver, run: readonly number[]): Promise<StoredMessage[]> {
+    const wanted = new Set(run);
+    const [first = 0, last = first] = [run[0], run.at(-1)];
+    return readMessages(driver, this.subject, {
+      startAt: { sequence: first },
+      isWanted: ({ sequence }) => wanted.has(sequence),
+      isLast: ({ sequence }) => sequence >= last,
+      // The entries are known to exist, so silence means a slow server. It must not be taken for their deletion.
+      whenEmpty: () => new ReadError(`the server sent no message of "${this.subject}" from ${first} on; try again`),
+    });
+  }
+
+  private async catchUp(driver: Driver, channel: ChannelCounters | undefined): Promise<void> {
+    const counters = channel && `${channel.firstSequence}/${channel.lastSequence}/${channel.bytes}`;
+    if (counters !== undefined && counters === this.counters) return;
+    this.counters = undefined;
+    for (const entry of this.bySequence.values()) {
+      if (entry.sequence >= (channel?.firstSequence ?? 0)) break;
+      this.remove(entry);
+    }
+    const last = channel?.events === 0 ? undefined : await readLast(driver, this.subject);
+    if (last === undefined && channel !== undefined && channel.events > 0 && channel.isShared !== true)
+      throw new ReadError(`"${this.subject}" has messages, but the server sends none of them`);
+    if (last === undefined || last.sequence < (this.anchor?.sequence ?? 0)) this.clear();
+    if (last !== undefined) await this.readUpTo(driver, last);
+    this.counters = counters;
+  }
+
+  private async readUpTo(driver: Driver, last: StoredMessage): Promise<void> {
+    if (last.timestampNs !== this.anchor?.timestampNs || last.sequence !== this.anchor.sequence) {
+      if (!(await this.readFromAnchor(driver, last))) {
+        this.clear();
+        await this.readFromAnchor(driver, last);
+      }
+    }
+    while (this.skippedFrom !== undefined && this.openCount < this.maxEntries * refillBelow) {
+      const sequence = this.skippedFrom;
+      this.skippedFrom = undefined;
+      await this.scan(driver, { sequence }, last, () => true).catch((error: unknown) => {
+        this.clear();
+        throw error;
+      });
+    }
+  }
+
+  /** Returns false if the anchor has changed or expired, which invalidates all entries. */
+  private async readFromAnchor(driver: Driver, last: StoredMessage): Promise<boolean> {
+    const { anchor } = this;
+    let isValid: boolean | undefined;
+    await this.scan(driver, anchor === undefined ? 'first' : { sequence: anchor.sequence }, last, (message) => {
+      isValid ??=
+        anchor === undefined || (message.sequence === anchor.sequence && message.timestampNs === anchor.timestampNs);
+      return isValid;
+    });
+    return isValid === true;
+  }
+
+  private async scan(
+    driver: Driver,
+    startAt: 'first' | { readonly sequence: number },
+    last: StoredMessage,
+    isValid: (message: StoredMessage) => boolean,
+  ): Promise<void> {
+    await readMessages(driver, this.subject, {
+      startAt,
+      isWanted: (message) => {
+        if (isValid(message)) this.add(message);
+        return false;
+      },
+      isLast: (message) => message.sequence >= last.sequence || !isValid(message),
+      whenEmpty: () => new ReadError(`"${this.subject}" has messages, but the server sends none of them`),
+    });
+  }
+
+  private add({ sequence, timestampNs, storedAt, data }: StoredMessage): void {
+    this.anchor = { sequence, timestampNs };
+    const marker = readMarker(data);
+    if (marker !== undefined) {
+      const entry = this.bySequence.get(marker.sequence);
+      if (entry === undefined) return;
+      if (entry.done === undefined) this.doneCount += 1;
+      entry.done = marker;
+      return;
+    }
+    if (this.skippedFrom !== undefined || this.bySequence.has(sequence)) return;
+    // Making room takes a pass over all entries, so it has to gain more than a few.
+    if (this.bySequence.size >= this.maxEntries && this.doneCount >= this.maxEntries / 100)
+      for (const entry of this.entries) if (entry.done !== undefined) this.remove(entry);
+    if (this.bySequence.size >= this.maxEntries) {
+      this.skippedFrom = sequence;
+      return;
+    }
+    const deadLetter = parseDeadLetter(data);
+    this.bySequence.set(sequence, {
+      sequence,
+      storedAtMs: storedAt.getTime(),
+      bytes: data.length,
+      kind: deadLetter !== undefined ? 'readable' : newerDeadLetterVersion(data) === undefined ? 'foreign' : 'newer',
+      service: deadLetter?.service,
+      subject: deadLetter?.subject,
+      eventSequence: deadLetter?.sequence,
+      group: getGroupId(toGroupLabel(deadLetter)),
+      done: undefined,
+    });
+  }
+
+  private remove({ sequence, done }: IndexEntry): void {
+    if (this.bySequence.delete(sequence) && done !== undefined) this.doneCount -= 1;
+  }
+
+  private clear(): void {
+    this.bySequence.clear();
+    this.doneCount = 0;
+    this.anchor = this.skippedFrom = undefined;
+  }
+}
+
+export interface IndexEntry {
+  readonly sequence: number;
+  readonly storedAtMs: number;
+  readonly bytes: number;
+  /** `newer`: a dead letter of a newer release. `foreign`: any other message. */
+  readonly kind: 'readable' | 'newer' | 'foreign';
+  readonly service: string | undefined;
+  /** The subject and sequence of the event. */
+  readonly subject: string | undefined;
+  readonly eventSequence: number | undefined;
+  readonly group: string;
+  /** The latest done marker; `undefined` while the entry is open. */
+  done: DoneMarker | undefined;
+}
+
+type ChannelCounters = Pick<ChannelInfo, 'events' | 'bytes' | 'firstSequence' | 'lastSequence' | 'isShared'>;
+
+/** A full index reads the skipped messages again only when that gains enough entries. */
+const refillBelow = 0.5;
+const maxChunkBytes = 16_000_000;
+/** Reading this many unwanted messages costs about as much as another subscription. */
+const maxGap = 200;
+
+function* splitBySize(entries: readonly IndexEntry[]): Generator<IndexEntry[]> {
+  let chunk: IndexEntry[] = [];
+  let bytes = 0;
+  for (const entry of entries) {
+    chunk.push(entry);
+    bytes += entry.bytes;
+    if (bytes < maxChunkBytes) continue;
+    yield chunk;
+    chunk = [];
+    bytes = 0;
+  }
+  yield chunk;
+}
+
+function splitAtGaps(entries: readonly IndexEntry[]): number[][] {
+  const runs: number[][] = [];
+  for (const { sequence } of entries) {
+    const run = runs.at(-1);
+    if (run !== undefined && sequence - (run.at(-1) ?? 0) <= maxGap) run.push(sequence);
+    else runs.push([sequence]);
+  }
+  return runs;
+}
+
+/** The indexes of all queues that were read. */
+export class DeadLetterIndexes {
+  private readonly bySubject = new Map<string, DeadLetterIndex>();
+
+  constructor(private readonly maxEntries: number) {}
+
+  get(subject: string): DeadLetterIndex {
+    const index = this.bySubject.get(subject) ?? new DeadLetterIndex(subject, this.maxEntries);
+    this.bySubject.set(subject, index);
+    return index;
+  }
+}

@@ -1,0 +1,52 @@
+import { decodePayload } from '../../core/delivery/dead-letter.js';
+import type { DeadLetterDetails, DeadLetterSummary, StoredDeadLetter } from '../api/dead-letters.js';
+import type { EventView } from '../shared/event-view.js';
+import { describeUnreadable, getGroupId, toCause, toGroupLabel } from './dead-letter-entry.js';
+
+export function toSummary(entry: StoredDeadLetter, view: EventView): DeadLetterSummary {
+  const { sequence, storedAt, bytes, deadLetter, done } = entry;
+  const label = toGroupLabel(deadLetter);
+  const common = { sequence, state: done?.action ?? 'open', group: getGroupId(label) } as const;
+  if (deadLetter === undefined) {
+    const error = { ...label.error, message: describeUnreadable(bytes) };
+    const failedAt = storedAt.toISOString();
+    return { ...common, ...label, error, failedAt, service: '', eventSequence: 0, deliveries: 0, bytes: bytes.length };
+  }
+  const { service, handler, subject, deliveries, failedAt, headers = {}, payload } = deadLetter;
+  return {
+    ...common,
+    ...{ service, handler, subject, deliveries, failedAt },
+    eventSequence: deadLetter.sequence,
+    eventId: view.headers(headers)['id'],
+    bytes: Buffer.byteLength(payload.data, payload.encoding),
+    error: toCause(deadLetter.error),
+  };
+}
+
+export function toDetails(entry: StoredDeadLetter, view: EventView): DeadLetterDetails {
+  const { storedAt, deadLetter, done } = entry;
+  return {
+    ...toSummary(entry, view),
+    publishedAt: deadLetter?.timestamp ?? storedAt.toISOString(),
+    stack: deadLetter?.error.stack,
+    headers: view.headers(deadLetter?.headers ?? {}),
+    payload: view.payload(getPayload(entry)),
+    done: done && { at: done.at, by: done.by, to: done.to },
+  };
+}
+
+/** @param text - in lower case */
+export function contains(entry: StoredDeadLetter, text: string, view: EventView): boolean {
+  const { deadLetter } = entry;
+  const { name = '', message = '', cause = '' } = deadLetter === undefined ? {} : toCause(deadLetter.error);
+  const has = (field = ''): boolean => field.toLowerCase().includes(text);
+  return (
+    [deadLetter?.subject, deadLetter?.handler, `${name}: ${message}`, cause].some((field) => has(field)) ||
+    Object.values(view.headers(deadLetter?.headers ?? {})).some((value) => has(value)) ||
+    has(view.data(getPayload(entry))?.toString())
+  );
+}
+
+function getPayload({ deadLetter, bytes }: StoredDeadLetter): Buffer {
+  return deadLetter === undefined ? bytes : decodePayload(deadLetter.payload);
+}

@@ -1,0 +1,95 @@
+import { randomUUID } from 'node:crypto';
+import { nsPerMs } from '../../core/clock.js';
+import { errorText } from '../../core/errors/describe.js';
+import { AdminError } from '../../core/errors/admin.js';
+import { DuplicateClientIdError } from '../../core/errors/connection.js';
+import { isAlreadyExists } from '../../drivers/jetstream/jetstream-api.js';
+import { consumerMetadata } from '../../drivers/jetstream/reading/service-consumer.js';
+import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-internals.js';
+import type { AdminContext } from '../shared/context.js';
+import { toolPrefix } from '../shared/internal-subscriptions.js';
+import type { BrokerConnection } from '../shared/session.js';
+
+/** How long the lock outlives a killed process. */
+const leaseMs = 10_000;
+const renewEveryMs = 2_000;
+
+/**
+ * The client id shared by every command that modifies dead letters. NATS Streaming rejects a second live client with
+ * the same id, so the id acts as a lock per subject.
+ */
+function lockingClientId(subject: string): string {
+  return `${toolPrefix}dead-letters-${subject.replace(/[^a-zA-Z0-9_-]/g, '_')}`;
+}
+
+/**
+ * Runs `work` under an exclusive lock on the dead letters of a subject. JetStream does not enforce unique client ids,
+ * so there the lock is a consumer that only one process can create. It expires with its process.
+ * @throws AdminError (STAN_LOCKED) if another process holds the lock
+ */
+export async function whileLocked<T>(
+  { session, hasOwnClientId }: AdminContext,
+  { subject, owner, warn }: LockRequest,
+  work: (connection: BrokerConnection) => Promise<T>,
+): Promise<T> {
+  const api = await session.jetStreamApi();
+  if (api === undefined && !hasOwnClientId) {
+    return session.withClientId(lockingClientId(subject), work).catch((cause: unknown) => {
+      // The original error suggests another client id, which would bypass the lock.
+      throw cause instanceof DuplicateClientIdError ? toLockedError(subject, undefined, cause) : cause;
+    });
+  }
+  const connection = await session.connect();
+  const stream = await api?.findStreamName(subject);
+  if (api === undefined || stream === undefined) return work(connection);
+  const name = lockingClientId(subject);
+  const config = {
+    ...({ durable_name: name, ack_policy: 'explicit', deliver_policy: 'new', filter_subject: subject } as const),
+    // The consumer receives at most one message and never acks it.
+    max_ack_pending: 1,
+    max_deliver: 1,
+    ack_wait: 3_600_000 * nsPerMs,
+    inactive_threshold: leaseMs * nsPerMs,
+    metadata: { [consumerMetadata.lock]: owner, 'nestjs-stan.lock-id': randomUUID() },
+  };
+  try {
+    await api.putConsumer(stream, config, 'create');
+  } catch (error) {
+    if (!isAlreadyExists(error)) {
+      // The stream may have reached its consumer limit, or the user may lack the permission.
+      warn(`not locked (${errorText(error)}): make sure that no other command changes these dead letters now`);
+      return work(connection);
+    }
+    // The holder may have just finished.
+    const holder = await api.consumerInfo(stream, name).catch(() => undefined);
+    throw toLockedError(subject, holder?.config.metadata?.[consumerMetadata.lock], error);
+  }
+  const native = connection.driver.native() as NatsConnection;
+  const renewing = setInterval(() => renew(native, api.nextSubject(stream, name)), renewEveryMs);
+  try {
+    return await work(connection);
+  } finally {
+    clearInterval(renewing);
+    await api.deleteConsumer(stream, name).catch(() => undefined);
+  }
+}
+
+interface LockRequest {
+  readonly subject: string;
+  readonly owner: string;
+  readonly warn: (message: string) => void;
+}
+
+function toLockedError(subject: string, owner: string | undefined, cause: unknown): AdminError {
+  return new AdminError(
+    'STAN_LOCKED',
+    `${owner ?? 'another command'} is changing the dead letters of "${subject}": wait until it is done, then check the list again`,
+    { cause },
+  );
+}
+
+/** A pull request resets the consumer's inactivity timer. */
+function renew(connection: NatsConnection, subject: string): void {
+  const request = JSON.stringify({ batch: 1, expires: renewEveryMs * nsPerMs });
+  connection.request(subject, request, { timeout: renewEveryMs * 2 }).catch(() => undefined);
+}

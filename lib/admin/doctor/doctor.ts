@@ -1,0 +1,162 @@
+import { getServiceName } from '../../core/channel-info.js';
+import type { ChannelInfo } from '../../core/channel-info.js';
+import { replaySubject } from '../../core/delivery/dead-letter.js';
+import { inParallel } from '../../core/in-parallel.js';
+import { getDeadLetterSubject } from '../../core/options/service.js';
+import type { DeadLetterQueueOverview, Overview, OverviewQuery } from '../api/overview.js';
+import type { DeadLetterIndexes } from '../dead-letters/dead-letter-index.js';
+import { findDeadLetterChannels } from '../dead-letters/find-dead-letter-channels.js';
+import * as is from '../shared/arguments.js';
+import { readConcurrency } from '../shared/channel-reader.js';
+import type { AdminContext } from '../shared/context.js';
+import { Deadline } from '../shared/deadline.js';
+import { Failures } from '../shared/failures.js';
+import { isInternal } from '../shared/internal-subscriptions.js';
+import { ProgressMonitor } from './progress.js';
+import { examine } from './rules.js';
+import type { Snapshot } from './snapshot.js';
+import { describeSubscriptions } from './subscriptions.js';
+import { readBroker, readDelayed, readInstances, readPausesOfOffline, readStore } from './take-snapshot.js';
+import type { DelayedState, InstanceState, StoreState } from './take-snapshot.js';
+
+/** Reads all sources, each on its own, and applies the rules. */
+export class Doctor {
+  private readonly progress = new ProgressMonitor();
+  private readonly instanceState = new Reusable<InstanceState>();
+  private readonly delayedState = new Reusable<DelayedState>();
+  private readonly storeState = new Reusable<{ readonly states: StoreState[]; readonly failures: Failures }>();
+
+  constructor(
+    private readonly context: AdminContext,
+    private readonly indexes: DeadLetterIndexes,
+  ) {}
+
+  async overview(query: OverviewQuery): Promise<Overview> {
+    const flags = is.listOf(is.text);
+    is.assertArguments('overview', query, { reuseMs: is.wholeNumber(0), commandFlags: flags, databaseFlags: flags });
+    const { reuseMs = 0, withOldest = true, commandFlags: typedFlags, databaseFlags } = query;
+    const { session, stores } = this.context;
+    const failures = new Failures();
+    const [{ queues, delayedCount, isConnected, ...broker }, { states, failures: ofStores }] = await Promise.all([
+      this.readBrokerSide(reuseMs, failures),
+      this.storeState.get(reuseMs, async () => {
+        const own = new Failures();
+        return { states: await own.readStores(stores, (store) => readStore(store, own)), failures: own };
+      }),
+    ]);
+    const outboxes = states.flatMap((state) => state.outboxes ?? []);
+    const snapshot: Snapshot = {
+      ...broker,
+      ...{ typedFlags, databaseFlags, outboxes },
+      unavailable: failures.list.filter(({ source }) => source === 'stream').map(({ name }) => name),
+      deadLetters: new Map(queues.map(({ queue, open }) => [queue, open])),
+      parked: states.flatMap(({ parked }) => parked),
+    };
+    const isComplete = states.length === stores.length;
+    const hasOutbox = isComplete && states.some((state) => state.outboxes !== undefined);
+    const hasParked = isComplete && states.length > 0 && states.every(({ parkedCount }) => parkedCount !== undefined);
+    const hasDelayed = isComplete && (session.isJetStream ? delayedCount !== undefined : hasOutbox);
+    return {
+      at: new Date().toISOString(),
+      findings: examine(snapshot),
+      subscriptions: await describeSubscriptions(snapshot, isConnected && withOldest ? session : undefined),
+      deadLetters: queues,
+      waiting: {
+        ...(hasOutbox && { outbox: sum(outboxes.map(({ waiting, refused }) => waiting + refused)) }),
+        ...(hasParked && { parked: sum(states.map(({ parkedCount = 0 }) => parkedCount)) }),
+        ...(hasDelayed && { delayed: (delayedCount ?? 0) + sum(outboxes.map(({ later }) => later)) }),
+      },
+      unavailable: [...failures.list, ...ofStores.list],
+    };
+  }
+
+  private async readBrokerSide(reuseMs: number, failures: Failures): Promise<BrokerSide> {
+    const { session, limits } = this.context;
+    const deadline = new Deadline(limits.timeMs);
+    const ofBroker = <T>(work: () => Promise<T>): Promise<T | undefined> =>
+      failures.attempt('broker', 'the broker', work);
+    const { server, channels = [], isServing = false } = (await ofBroker(() => readBroker(session, failures))) ?? {};
+    const isNeeded = isServing && (session.isJetStream || channels.length > 0);
+    if (!isNeeded || (await ofBroker(() => session.connect())) === undefined)
+      return { server, channels, pauses: new Map(), queues: [], isConnected: false };
+    const readServices = async (): Promise<InstanceState & Pick<Snapshot, 'pauses' | 'stuck'>> => {
+      const state = await this.instanceState.get(reuseMs, () => readInstances(this.context, channels));
+      const reporting = new Set(state.instances?.flatMap(({ services }) => services));
+      const silent = channels
+        .flatMap(({ subscriptions }) => subscriptions)
+        .filter((one) => !isInternal(one) && !reporting.has(getServiceName(one)));
+      const [pauses, stuck] = await Promise.all([
+        readPausesOfOffline(session, channels, state),
+        this.progress.findStuck(await session.channels(), silent),
+      ]);
+      return { ...state, pauses, stuck };
+    };
+    const [services, queues, { delayed, count: delayedCount } = {}] = await Promise.all([
+      ofBroker(readServices),
+      inParallel(findDeadLetterChannels(channels), readConcurrency, (channel) =>
+        failures.attempt('dead-letters', channel.subject, () => this.readQueue(channel, channels, deadline)),
+      ),
+      failures.attempt('delayed', 'delayed events', () => this.delayedState.get(reuseMs, () => readDelayed(session))),
+    ]);
+    return {
+      ...{ server, channels, pauses: new Map(), delayed, delayedCount, isConnected: true },
+      ...services,
+      queues: queues.filter((queue) => queue !== undefined),
+    };
+  }
+
+  private async readQueue(
+    channel: ChannelInfo,
+    channels: readonly ChannelInfo[],
+    deadline: Deadline,
+  ): Promise<DeadLetterQueueOverview | undefined> {
+    const { subject: queue, events } = channel;
+    if (events === 0) return undefined;
+    const index = this.indexes.get(queue);
+    const isIndexed = await deadline.waitFor(index.refresh((await this.context.session.connect()).driver, channel));
+    const bySubject = new Map<string, number>();
+    for (const { subject, done } of index.entries) {
+      if (subject === undefined || done !== undefined) continue;
+      if (bySubject.size < maxSubjects || bySubject.has(subject))
+        bySubject.set(subject, (bySubject.get(subject) ?? 0) + 1);
+    }
+    return {
+      service: findOwner(queue, channels),
+      queue,
+      open: index.openCount,
+      bySubject: Object.fromEntries(bySubject),
+      partial: !isIndexed || index.isFull,
+    };
+  }
+}
+
+interface BrokerSide extends Omit<Snapshot, 'unavailable' | 'deadLetters'> {
+  readonly queues: DeadLetterQueueOverview[];
+  readonly delayedCount?: number | undefined;
+  readonly isConnected: boolean;
+}
+
+const maxSubjects = 200;
+
+/** The service that a queue is named after, or else the first that reads its replays. */
+function findOwner(queue: string, channels: readonly ChannelInfo[]): string {
+  const suffix = getDeadLetterSubject('');
+  if (queue.endsWith(suffix)) return queue.slice(0, -suffix.length);
+  const replays = channels.find(({ subject }) => subject === replaySubject(queue));
+  return replays?.subscriptions.map(getServiceName).sort()[0] ?? '';
+}
+
+function sum(counts: readonly number[]): number {
+  return counts.reduce((total, count) => total + count, 0);
+}
+
+/** A result that later calls may reuse while it is young enough. A rejection is not kept. */
+class Reusable<T> {
+  private last: { readonly atMs: number; readonly value: T } | undefined;
+
+  async get(maxAgeMs: number, read: () => Promise<T>): Promise<T> {
+    const atMs = performance.now();
+    if (this.last === undefined || atMs - this.last.atMs >= maxAgeMs) this.last = { atMs, value: await read() };
+    return this.last.value;
+  }
+}

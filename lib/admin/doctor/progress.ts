@@ -1,0 +1,61 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { getServiceName } from '../../core/channel-info.js';
+import type { ChannelSource, SubscriptionFacts } from '../../core/channel-info.js';
+import { inParallel } from '../../core/in-parallel.js';
+import { stallLimitMs } from '../../core/problems.js';
+import { readConcurrency } from '../shared/channel-reader.js';
+import { ignoreUnavailable } from '../shared/session.js';
+
+/**
+ * Finds stalls from the broker's counters alone, for services that do not report their own: other clients, earlier
+ * releases, and processes whose event loop is blocked.
+ */
+export class ProgressMonitor {
+  /** Kept between calls, so that only the first has to wait. */
+  private positions = new Map<string, { readonly position: string; readonly sinceMs: number }>();
+
+  constructor(private readonly observeMs = 3_000) {}
+
+  /** Returns the blocked subscriptions that do not move while they are observed. */
+  async findStuck(source: ChannelSource, subscriptions: readonly SubscriptionFacts[]): Promise<Set<SubscriptionFacts>> {
+    const stuck = new Set(subscriptions.filter(isBlocked));
+    const now = performance.now();
+    this.positions = new Map(
+      [...stuck].map((one) => {
+        const known = this.positions.get(toKey(one));
+        const position = toPosition(one);
+        return [toKey(one), known?.position === position ? known : { position, sinceMs: now }];
+      }),
+    );
+    const isUndecided = (one: SubscriptionFacts): boolean =>
+      performance.now() - (this.positions.get(toKey(one))?.sinceMs ?? now) < this.observeMs;
+    for (let open = [...stuck].filter(isUndecided); open.length > 0; open = [...stuck].filter(isUndecided)) {
+      await sleep(this.observeMs / 6);
+      await inParallel(open, readConcurrency, async (before) => {
+        const channel = await source.channel(before.subject, ignoreUnavailable);
+        const after = channel?.subscriptions.find((one) => toKey(one) === toKey(before));
+        if (after !== undefined && (!isBlocked(after) || toPosition(after) !== toPosition(before)))
+          stuck.delete(before);
+      });
+    }
+    return stuck;
+  }
+}
+
+/** A full window alone is normal for a service that is catching up, and a queue group on JetStream has no window. */
+function isBlocked(subscription: SubscriptionFacts): boolean {
+  const { isStalled, isOffline, pausedUntil, behind, redelivered = 0, sinceAckMs = Infinity, readers } = subscription;
+  if (isOffline || pausedUntil !== undefined) return false;
+  const limitMs = stallLimitMs(Math.max(...readers.map(({ ackWaitMs }) => ackWaitMs)));
+  return (isStalled || (behind > 0 && redelivered > 0)) && sinceAckMs >= limitMs;
+}
+
+/** JetStream also sends new events when an ack wait expires, so only acks count there. */
+function toPosition({ handledUpTo, lastSent, unacked }: SubscriptionFacts): string {
+  return handledUpTo === undefined ? `${lastSent}/${unacked}` : String(handledUpTo);
+}
+
+function toKey(subscription: SubscriptionFacts): string {
+  const { subject, durableName, clientId } = subscription;
+  return JSON.stringify([subject, getServiceName(subscription), durableName, clientId]);
+}

@@ -1,0 +1,471 @@
+import { getServiceName } from '../../core/channel-info.js';
+import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-info.js';
+import { formatShellCommand, formatShellOption, resumeCommand } from '../../core/errors/shell-command.js';
+import type { DelayedEventsProblem } from '../../drivers/jetstream/delayed/inspect-delayed-events.js';
+import type { Finding } from '../api/overview.js';
+import { formatBytes, formatTime, plural } from '../shared/format.js';
+import { isControlSubject, isToolReader } from '../shared/internal-subscriptions.js';
+import { checkFailing, checkHanging, checkRetrying, findStall, getServiceFlags } from './failing-events.js';
+import { checkNameClashes } from './name-clashes.js';
+import { findPause } from './snapshot.js';
+import type { LimitedChannel, Observation, Snapshot } from './snapshot.js';
+import { checkFailingParked, checkMissingVersions, checkRefusedOutbox, checkStalledOutbox } from './stores.js';
+
+/** All findings: errors first, and the worst of each rule first. */
+export function examine(snapshot: Snapshot): Finding[] {
+  const found = Object.entries(doctorRules).flatMap(([rule, { severity, check }]) =>
+    check(snapshot)
+      .sort((one, other) => (other.weight ?? 0) - (one.weight ?? 0))
+      .map(({ weight: _, ...finding }) => ({ severity, rule, ...finding })),
+  );
+  return (['error', 'warning', 'info'] as const).flatMap((wanted) =>
+    found.filter(({ severity }) => severity === wanted),
+  );
+}
+
+interface Rule {
+  readonly severity: Finding['severity'];
+  /** One line for docs/doctor-rules.md, which `npm run docs:options` generates. */
+  readonly description: string;
+  readonly check: (snapshot: Snapshot) => Observation[];
+}
+
+/** The fraction of a limit at which a finding is reported. */
+const nearLimit = 0.8;
+const fewFilesLeft = 0.9;
+
+/** Scripts rely on the names and severities. */
+export const doctorRules: Readonly<Record<string, Rule>> = {
+  'outbox-refused': {
+    severity: 'error',
+    description: 'The broker refuses an event in an outbox, which blocks later events of its key.',
+    check: checkRefusedOutbox,
+  },
+
+  'outbox-stalled': {
+    severity: 'error',
+    description: 'An event has waited in an outbox for too long.',
+    check: checkStalledOutbox,
+  },
+
+  'not-the-leader': {
+    severity: 'warning',
+    description: 'The monitored STAN server is not the leader of its cluster.',
+    check: ({ server }) =>
+      when(server?.role !== undefined && server.role !== 'Leader', {
+        finding: `this server is a ${server?.role ?? ''} of its cluster`,
+        remedy: 'only the leader has reliable figures: point --monitoring at it; without a leader nothing is served',
+      }),
+  },
+
+  away: {
+    severity: 'error',
+    description: 'All servers that hold a JetStream stream or consumer are down.',
+    check: ({ unavailable }) =>
+      unavailable.map((what) => ({
+        finding: `no server that has ${what} is available`,
+        remedy: 'its events are not handled until that server is back; use more replicas',
+      })),
+  },
+
+  'delayed-events-undelivered': {
+    severity: 'error',
+    description: 'Delayed events do not reach their stream when they are due.',
+    check: checkDelayed('undelivered'),
+  },
+
+  'delayed-events-unprotected': {
+    severity: 'warning',
+    description: 'A server failure could lose delayed events that are due.',
+    check: checkDelayed('unprotected'),
+  },
+
+  'delayed-events-full': {
+    severity: 'warning',
+    description: 'The stream of delayed events is nearly full, so new ones are rejected.',
+    check: checkDelayed('full'),
+  },
+
+  standby: {
+    severity: 'warning',
+    description: 'The monitored STAN server is the standby of its fault-tolerance group.',
+    check: ({ server }) =>
+      when(server?.state === 'FT_STANDBY', {
+        finding: 'this server is the standby of its group',
+        remedy: 'point --monitoring at the active server',
+      }),
+  },
+
+  'memory-store': {
+    severity: 'warning',
+    description: 'The STAN server keeps all events in memory.',
+    check: ({ server }) =>
+      when(server?.storeType === 'MEMORY', {
+        finding: 'the server keeps all events in memory',
+        remedy: 'a restart loses them: start it with -st FILE --dir <folder on a volume>',
+      }),
+  },
+
+  'few-files-left': {
+    severity: 'error',
+    description: 'The STAN server uses 90 % of its file descriptors.',
+    check: ({ server: { open_fds: open = 0, max_fds: max = 0 } = {} }) =>
+      when(max > 0 && open >= max * fewFilesLeft, {
+        finding: `${open} of ${max} files are open`,
+        remedy: 'raise the limit of open files (ulimit -n): without a free one the server can store nothing',
+      }),
+  },
+
+  'many-channels': {
+    severity: 'warning',
+    description: 'The STAN server uses 80 % of its channel limit.',
+    check: ({ server: { channels = 0, maxChannels = 0 } = {} }) =>
+      when(maxChannels > 0 && channels >= maxChannels * nearLimit, {
+        finding: `${channels} of ${maxChannels} channels are in use`,
+        remedy: 'the next new subject may be refused: raise -mc',
+      }),
+  },
+
+  'events-lost': {
+    severity: 'error',
+    description: 'Retention limits dropped events before a service got them.',
+    check: perSubscription(({ lost }) =>
+      lost > 0
+        ? {
+            finding:
+              lost === 1 ? '1 event was dropped before it was sent' : `${lost} events were dropped before it got them`,
+            weight: lost,
+            remedy: 'the channel exceeded its limits: raise max_msgs, max_bytes or max_age, or handle faster',
+          }
+        : undefined,
+    ),
+  },
+
+  'events-about-to-be-lost': {
+    severity: 'error',
+    description: 'A channel is near its limit, and a service has not got its oldest events.',
+    check: perSubscription(({ behind, isDurable, lastSent }, channel) => {
+      const { share } = getUsage(channel);
+      // The oldest tenth of the channel is dropped next.
+      const oldest = channel.firstSequence + channel.events * (1 - nearLimit) * 0.5;
+      if (!isDurable || behind === 0 || share < nearLimit || lastSent >= oldest) return undefined;
+      return {
+        weight: behind,
+        finding: `it is ${plural(behind, 'event')} behind, and the channel is at ${percent(share)} of its limit`,
+        remedy: 'raise the limit now, then let the service catch up',
+      };
+    }),
+  },
+
+  'channel-near-limit': {
+    severity: 'warning',
+    description: 'A channel uses 80 % of its limit of events or bytes.',
+    check: ({ channels }) =>
+      channels.flatMap((channel) => {
+        const { share, what } = getUsage(channel);
+        return when(share >= nearLimit, {
+          subject: channel.subject,
+          weight: share,
+          finding: `${what}: ${percent(share)} of the limit`,
+          remedy: 'beyond it the oldest events are dropped, handled or not: raise the limit',
+        });
+      }),
+  },
+
+  'memory-stream': {
+    severity: 'info',
+    description: 'A JetStream stream keeps its events in memory.',
+    check: ({ channels }) =>
+      oncePerStream(channels).flatMap(({ subject, stream = subject, isInMemory = false, replicas = 1 }) =>
+        when(isInMemory, {
+          subject,
+          finding: `its stream "${stream}" keeps events in memory`,
+          remedy: `a restart of ${replicas > 1 ? 'all its servers' : 'the server'} loses them: recreate it with file storage`,
+        }),
+      ),
+  },
+
+  'single-replica': {
+    severity: 'info',
+    description: 'A stream in a JetStream cluster has one replica.',
+    check: ({ channels }) =>
+      oncePerStream(channels).flatMap(({ subject, stream = subject, replicas }) =>
+        when(replicas === 1, {
+          subject,
+          finding: `its stream "${stream}" has one replica in a cluster`,
+          remedy: `it is unavailable while that server is down: ${formatShellCommand('nats stream edit', [stream], ['--replicas 3'])}`,
+        }),
+      ),
+  },
+
+  'no-limits': {
+    severity: 'info',
+    description: 'A JetStream stream keeps every event, so it grows until the disk is full.',
+    check: ({ server, channels, deadLetters }) =>
+      oncePerStream(channels).flatMap((channel) => {
+        const { subject, isView, bytesPerDay } = channel;
+        const isKeptForever = deadLetters.has(subject) || isControlSubject(subject);
+        const growth = bytesPerDay === undefined ? '' : `, and grows by ${formatBytes(bytesPerDay)} a day`;
+        return when(server === undefined && isView !== true && !isKeptForever && !hasLimits(channel), {
+          subject,
+          weight: bytesPerDay ?? 0,
+          finding: `its stream keeps every event${growth}`,
+          remedy: 'if old events may be dropped, give it a max_age or max_bytes before the disk is full',
+        });
+      }),
+  },
+
+  'loss-unknown': {
+    severity: 'info',
+    description: 'A stream has limits and several subjects, so lost events cannot be counted.',
+    check: ({ channels }) =>
+      oncePerStream(channels).flatMap((channel) =>
+        when(channel.isShared === true && hasLimits(channel) && channel.subscriptions.some((one) => one.isDurable), {
+          subject: channel.subject,
+          finding: 'its stream has limits and several subjects, so events that are dropped unread are not reported',
+          remedy: 'watch the lag, or give the subject a stream of its own',
+        }),
+      ),
+  },
+
+  offline: {
+    severity: 'error',
+    description: 'A durable has events to handle, and no instance reads it.',
+    check: perSubscription((subscription, channel, service, snapshot) => {
+      if (!isAbandoned(snapshot, subscription) || renamedTo(channel, service) !== undefined) return undefined;
+      const moved = ' if it has moved to JetStream ("nestjs-stan migrate status"), start nothing here;';
+      return {
+        weight: subscription.total,
+        finding: `it is offline, with ${plural(subscription.total, 'event')} to handle`,
+        remedy:
+          `if it is paused ("nestjs-stan paused"), it waits for a resume;${snapshot.server === undefined ? '' : moved} ` +
+          `otherwise ${adviseOnOffline(snapshot, service, channel.subject)}`,
+      };
+    }),
+  },
+
+  renamed: {
+    severity: 'warning',
+    description: 'Like `offline`, but the same name with a version suffix, such as `orders-v2`, reads the subject.',
+    check: perSubscription((subscription, channel, service, snapshot) => {
+      const { total } = subscription;
+      const newName = renamedTo(channel, service);
+      if (!isAbandoned(snapshot, subscription) || newName === undefined) return undefined;
+      return {
+        weight: total,
+        finding: `its ${plural(total, 'event')} ${total === 1 ? 'is' : 'are'} not handled by "${newName}"`,
+        remedy:
+          'a new queue group or durable name starts a position of its own: go back to the old name until it is empty',
+      };
+    }),
+  },
+
+  paused: {
+    severity: 'info',
+    description: 'A paused subject has events to handle.',
+    check: perSubscription((subscription, { subject }, service, snapshot) => {
+      const { total, pausedUntil } = subscription;
+      const pause = findPause(snapshot, subscription);
+      if (total === 0 || (pause === undefined && pausedUntil === undefined)) return undefined;
+      const by = pause === undefined ? '' : ` by ${pause.by}`;
+      const until = pause?.until === undefined ? '' : ` until ${formatTime(pause.until)}`;
+      return {
+        weight: total,
+        finding: `it is paused${by}${until}, with ${plural(total, 'event')} to handle`,
+        remedy: resumeCommand(subject, service, getServiceFlags(snapshot, service)),
+      };
+    }),
+  },
+
+  'group-without-durable': {
+    severity: 'warning',
+    description: 'A queue group has no durable name, so it misses events while no member runs.',
+    check: perSubscription(({ isDurable, queueGroup }) =>
+      !isDurable && queueGroup !== undefined
+        ? {
+            finding: 'the queue group has no durable name',
+            remedy: 'events published while no member runs are never delivered: use durableQueue()',
+          }
+        : undefined,
+    ),
+  },
+
+  'members-differ': {
+    severity: 'warning',
+    description: 'The members of a queue group differ in `maxInFlight` or `ackWaitMs`.',
+    check: perSubscription(({ readers }) => {
+      const online = readers.filter(({ isOffline }) => !isOffline);
+      const limits = new Set(online.map(({ maxInFlight, ackWaitMs }) => `${maxInFlight} and ${ackWaitMs} ms`));
+      if (limits.size < 2) return undefined;
+      return {
+        finding: `members have different maxInFlight and ackWaitMs: ${[...limits].join('; ')}`,
+        remedy: 'deploy the same options everywhere',
+      };
+    }),
+  },
+
+  'one-name-for-two': {
+    severity: 'warning',
+    description: "Two different services share a queue group, and take each other's events.",
+    check: checkNameClashes,
+  },
+
+  'forgets-too-early': {
+    severity: 'warning',
+    description: 'An age limit deletes dead letters or pauses.',
+    check: ({ server, channels, deadLetters }) =>
+      channels.flatMap(({ subject, limits: { maxAgeMs }, maxIdleMs = 0 }) => {
+        if (!(isControlSubject(subject) || deadLetters.has(subject)) || (maxAgeMs <= 0 && maxIdleMs <= 0)) return [];
+        const what = deadLetters.has(subject) ? 'dead letters' : 'pauses';
+        return server === undefined
+          ? {
+              subject,
+              finding: `their stream deletes these ${what} after some time`,
+              remedy: 'give them a stream of their own, without max_age',
+            }
+          : {
+              subject,
+              finding: `the server deletes these ${what} after ${maxAgeMs > 0 ? 'some time (-ma)' : 'a time without use (-mi)'}`,
+              remedy: 'exempt the channel: max_age and max_inactivity "0s" in store_limits of the server',
+            };
+      }),
+  },
+
+  stalled: {
+    severity: 'error',
+    description: 'A running service has events to handle, and acks none.',
+    check: perSubscription((subscription, _channel, _service, snapshot) => findStall(snapshot, subscription)),
+  },
+
+  hanging: {
+    severity: 'warning',
+    description: 'A handler has been running for three ack waits, while other events are handled.',
+    check: checkHanging,
+  },
+
+  failing: {
+    severity: 'warning',
+    description: 'An event is past `maxDeliveries` and still unacked.',
+    check: checkFailing,
+  },
+
+  retrying: {
+    severity: 'info',
+    description: 'An event has been failing for two minutes, and is still being retried.',
+    check: checkRetrying,
+  },
+
+  'missing-version': {
+    severity: 'warning',
+    description: 'Events have been parked for a minute, because an earlier version has not arrived.',
+    check: checkMissingVersions,
+  },
+
+  'parked-failing': {
+    severity: 'warning',
+    description: 'The next version of an entity has been parked for a minute, and its handler fails.',
+    check: checkFailingParked,
+  },
+
+  'dead-letters': {
+    severity: 'warning',
+    description: 'A queue has dead letters that were neither replayed nor dropped.',
+    check: ({ deadLetters, typedFlags = [] }) =>
+      [...deadLetters].flatMap(([subject, open]) =>
+        when(open > 0, {
+          subject,
+          weight: open,
+          finding: plural(open, 'open dead letter'),
+          remedy: ['nestjs-stan dead-letters list', formatShellOption('subject', subject), ...typedFlags].join(' '),
+        }),
+      ),
+  },
+};
+
+function when(condition: boolean, observation: Observation): Observation[] {
+  return condition ? [observation] : [];
+}
+
+function checkDelayed(wanted: DelayedEventsProblem['kind']): Rule['check'] {
+  return ({ delayed = [] }) =>
+    delayed.flatMap(({ kind, subject, error }) =>
+      when(kind === wanted, {
+        ...(subject !== undefined && { subject }),
+        finding: `delayed events: ${error.message}`,
+        remedy: error.classification.advice ?? "check the server's log",
+      }),
+    );
+}
+
+/** Picks one channel per stream, preferring one with subscriptions, for findings that apply to the whole stream. */
+function oncePerStream(channels: readonly LimitedChannel[]): LimitedChannel[] {
+  const first = new Map<string, LimitedChannel>();
+  for (const channel of channels) {
+    const { subject, stream = subject, subscriptions } = channel;
+    const known = first.get(stream);
+    if (known === undefined || (known.subscriptions.length === 0 && subscriptions.length > 0))
+      first.set(stream, channel);
+  }
+  return [...first.values()];
+}
+
+type SubscriptionCheck = (
+  subscription: SubscriptionFacts,
+  channel: LimitedChannel,
+  service: string,
+  snapshot: Snapshot,
+) => Observation | undefined;
+
+function perSubscription(check: SubscriptionCheck): Rule['check'] {
+  return (snapshot) =>
+    snapshot.channels.flatMap((channel) =>
+      channel.subscriptions.flatMap((subscription) => {
+        const service = getServiceName(subscription);
+        const found = isToolReader(subscription) ? undefined : check(subscription, channel, service, snapshot);
+        return found === undefined ? [] : { ...found, subject: channel.subject, service };
+      }),
+    );
+}
+
+/** True for an offline durable with a backlog, unless a running service has paused the subject. */
+function isAbandoned(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
+  const { isDurable, isOffline, total } = subscription;
+  return isDurable && isOffline && total > 0 && findPause(snapshot, subscription) === undefined;
+}
+
+/** `forget` rejects a whole service while it reads anything. */
+function adviseOnOffline({ channels, typedFlags = [] }: Snapshot, service: string, subject: string): string {
+  const isRunning = channels.some(({ subscriptions }) =>
+    subscriptions.some((one) => !one.isOffline && getServiceName(one) === service),
+  );
+  const flags = isRunning ? [formatShellOption('channel', subject), ...typedFlags] : typedFlags;
+  const forget = formatShellCommand('nestjs-stan forget', [service], flags);
+  return isRunning
+    ? `restore its handler, or if it no longer needs the subject: ${forget}`
+    : `start the service, or if it is retired: ${forget}`;
+}
+
+/** Finds an online service on this channel whose name differs only by a version suffix, such as `orders-v2`. */
+function renamedTo({ subscriptions }: ChannelInfo, service: string): string | undefined {
+  const online = subscriptions.filter(({ isOffline }) => !isOffline).map(getServiceName);
+  const hasSuffix = (name: string, base: string): boolean =>
+    name.startsWith(base) && /^[-_.]?(v?\d+|new|old)$/i.test(name.slice(base.length));
+  return online.find((other) => hasSuffix(other, service) || hasSuffix(service, other));
+}
+
+function hasLimits({ limits }: LimitedChannel): boolean {
+  return Object.values(limits).some((limit) => limit > 0);
+}
+
+/** A channel's usage of the limit that it is closest to. */
+function getUsage({ events, bytes, limits }: LimitedChannel): { readonly share: number; readonly what: string } {
+  const byCount = limits.maxEvents > 0 ? events / limits.maxEvents : 0;
+  const bySize = limits.maxBytes > 0 ? bytes / limits.maxBytes : 0;
+  return byCount >= bySize
+    ? { share: byCount, what: plural(events, 'event') }
+    : { share: bySize, what: formatBytes(bytes) };
+}
+
+function percent(share: number): string {
+  return `${Math.round(share * 100)} %`;
+}

@@ -1,0 +1,62 @@
+import { getServiceName } from '../../core/channel-info.js';
+import type { ChannelInfo, ChannelLimitInfo, SubscriptionFacts } from '../../core/channel-info.js';
+import type { StanPause } from '../../core/delivery/pauses.js';
+import type { FailingEvent } from '../../core/failing-events.js';
+import type { GroupHandlers } from '../../core/group-members.js';
+import type { OutboxStats } from '../../core/outbox-store.js';
+import type { ParkedEntity } from '../../core/store-admin.js';
+import type { DelayedEventsProblem } from '../../drivers/jetstream/delayed/inspect-delayed-events.js';
+import type { Serverz } from '../../monitoring/index.js';
+import type { Finding } from '../api/overview.js';
+import type { InstanceReports } from '../shared/instances.js';
+
+/** The input of the doctor's rules. */
+export interface Snapshot {
+  /** STAN only. */
+  readonly server?: ServerSnapshot | undefined;
+  readonly channels: readonly LimitedChannel[];
+  /** Streams and consumers that are missing from `channels` because their servers are down. */
+  readonly unavailable: readonly string[];
+  /** Open dead letters by subject. */
+  readonly deadLetters: ReadonlyMap<string, number>;
+  /** Pauses of running services that have an offline durable. */
+  readonly pauses: ReadonlyMap<string, readonly StanPause[]>;
+  /** The flags for the commands that remedies suggest. */
+  readonly typedFlags?: readonly string[] | undefined;
+  readonly databaseFlags?: readonly string[] | undefined;
+  /** The handlers that each running instance announces. */
+  readonly members?: readonly GroupHandlers[] | undefined;
+  /** What running instances report. */
+  readonly failing?: readonly FailingEvent[] | undefined;
+  readonly instances?: InstanceReports['instances'] | undefined;
+  /** Subscriptions whose instances do not report, and that the broker shows as blocked and not moving. */
+  readonly stuck?: ReadonlySet<SubscriptionFacts> | undefined;
+  readonly delayed?: readonly DelayedEventsProblem[] | undefined;
+  readonly outboxes?: readonly OutboxSnapshot[] | undefined;
+  /** The entities whose events have been parked for long, oldest first. */
+  readonly parked?: readonly (ParkedEntity & { readonly ageMs: number })[] | undefined;
+}
+
+export interface ServerSnapshot extends Pick<Serverz, 'state' | 'role' | 'open_fds' | 'max_fds' | 'channels'> {
+  readonly storeType: string;
+  readonly maxChannels: number;
+}
+
+export type LimitedChannel = ChannelInfo & {
+  readonly limits: ChannelLimitInfo;
+  /** The inactivity period after which the server deletes the channel; 0 or absent for never. */
+  readonly maxIdleMs?: number;
+};
+
+export interface OutboxSnapshot extends OutboxStats {
+  readonly service: string;
+  /** Of the oldest refused event. */
+  readonly error: string | undefined;
+}
+
+/** What a rule has found. `weight` ranks the findings of a rule: a number of events, or a fraction of a limit. */
+export type Observation = Omit<Finding, 'severity' | 'rule'> & { readonly weight?: number };
+
+export function findPause({ pauses }: Snapshot, subscription: SubscriptionFacts): StanPause | undefined {
+  return pauses.get(getServiceName(subscription))?.find(({ subject }) => subject === subscription.subject);
+}

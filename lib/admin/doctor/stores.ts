@@ -1,0 +1,76 @@
+import { formatShellOption } from '../../core/errors/shell-command.js';
+import { maxOutboxAgeMs } from '../../core/outbox/outbox-monitor.js';
+import { formatAge, plural } from '../shared/format.js';
+import type { Observation, Snapshot } from './snapshot.js';
+
+export function checkRefusedOutbox(snapshot: Snapshot): Observation[] {
+  const { outboxes = [] } = snapshot;
+  return outboxes
+    .filter(({ refused }) => refused > 0)
+    .map(({ service, refused, waiting, error = 'none' }) => ({
+      service,
+      finding: `the outbox has ${refused} refused and ${waiting} waiting events; the oldest refusal: ${error}`,
+      remedy: `fix the cause, or discard the event; to list them: ${toListCommand(snapshot, service)}`,
+    }));
+}
+
+export function checkStalledOutbox(snapshot: Snapshot): Observation[] {
+  const { outboxes = [] } = snapshot;
+  return outboxes
+    .filter(({ refused, oldestMs }) => refused === 0 && oldestMs > maxOutboxAgeMs)
+    .map(({ service, waiting, oldestMs }) => ({
+      service,
+      finding: `${waiting === 1 ? 'an event' : `the oldest of ${waiting} events`} in the outbox has waited for ${formatAge(oldestMs)}`,
+      remedy: `check that the service is running and can reach the broker; to list them: ${toListCommand(snapshot, service)}`,
+    }));
+}
+
+/** The URL is left out because it may contain a password. */
+function toListCommand({ databaseFlags = ['--database URL'] }: Snapshot, service: string): string {
+  return ['nestjs-stan outbox list', ...databaseFlags, formatShellOption('service', service)].join(' ');
+}
+
+export function checkMissingVersions({ parked = [] }: Snapshot): Observation[] {
+  return oldestPerStream(parked.filter(({ version, expected }) => version > expected)).map(
+    ([{ consumer, subject, stream, key, expected, version, parked: count, ageMs }, others]) => ({
+      service: consumer,
+      subject,
+      weight: ageMs,
+      finding: `version ${expected} of ${stream} ${key} has been missing for ${formatAge(ageMs)}, with ${plural(count, 'event')} parked behind it${others}`,
+      remedy:
+        'publish it again, or replay its dead letter; if it will never come, skip it in the dashboard or with ' +
+        `StanAdmin: parked.skip(${JSON.stringify({ service: consumer, stream, key, upTo: version - 1 })})`,
+    }),
+  );
+}
+
+export function checkFailingParked({ parked = [] }: Snapshot): Observation[] {
+  return oldestPerStream(parked.filter(({ version, expected, attempts }) => version <= expected && attempts > 0)).map(
+    ([{ consumer, subject, stream, key, version, attempts, lastError = '', ageMs }, others]) => ({
+      service: consumer,
+      subject,
+      weight: ageMs,
+      finding: `parked version ${version} of ${stream} ${key} has failed ${plural(attempts, 'time')} (${lastError})${others}`,
+      remedy:
+        'fix the handler; if the event itself is bad, skip it in the dashboard or with ' +
+        `StanAdmin: parked.skip(${JSON.stringify({ service: consumer, stream, key, upTo: version })})`,
+    }),
+  );
+}
+
+type Entity = NonNullable<Snapshot['parked']>[number];
+
+/** The oldest entity of each service and stream, with a remark about the others. */
+function oldestPerStream(entities: readonly Entity[]): [Entity, string][] {
+  const groups = new Map<string, { readonly oldest: Entity; others: number }>();
+  for (const entity of entities) {
+    const key = JSON.stringify([entity.consumer, entity.stream]);
+    const group = groups.get(key);
+    if (group === undefined) groups.set(key, { oldest: entity, others: 0 });
+    else group.others += 1;
+  }
+  return [...groups.values()].map(({ oldest, others }) => [
+    oldest,
+    others === 0 ? '' : `; the same for at least ${plural(others, 'other key')}`,
+  ]);
+}

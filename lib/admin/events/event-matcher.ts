@@ -1,0 +1,53 @@
+import { InvalidOptionError } from '../../core/errors/options.js';
+import type { EventQuery } from '../api/events.js';
+import type { EventView } from '../shared/event-view.js';
+import { isUnreadable, readPayload } from '../shared/payload.js';
+import { createFieldMatcher, getField } from '../shared/payload-fields.js';
+
+/** Tests events against the `id`, `key` or `where` of a query, after redaction. */
+export class EventMatcher {
+  /** How many payloads were not JSON. */
+  unreadable = 0;
+  private readonly header: readonly [name: string, value: string] | undefined;
+  private readonly field: { readonly path: string; readonly matches: (field: unknown) => boolean } | undefined;
+
+  /** @throws InvalidOptionError unless the query selects in exactly one way */
+  constructor(
+    { id, key, where, sequence }: EventQuery,
+    private readonly view: EventView,
+  ) {
+    const owner = 'StanAdmin.events()';
+    const given = Object.entries({ id, key, where, sequence }).filter(([, value]) => value !== undefined);
+    if (given.length !== 1)
+      throw new InvalidOptionError('query', 'exactly one of id, key, where and sequence', Object.fromEntries(given), {
+        owner,
+      });
+    const [, path = 'id', value = id] = fieldQuery.exec(where ?? '') ?? [];
+    if (where !== undefined && value === undefined)
+      throw new InvalidOptionError('where', 'field=value', where, { owner });
+    this.header = id !== undefined ? ['id', id] : key !== undefined ? ['key', key] : undefined;
+    this.field = value === undefined ? undefined : { path, matches: createFieldMatcher(value) };
+  }
+
+  get needsPayload(): boolean {
+    return this.field !== undefined;
+  }
+
+  matches({ data, headerText }: { readonly data: Buffer; readonly headerText: string }): boolean {
+    return this.matchesHeaders(headerText) || this.matchesPayload(data);
+  }
+
+  matchesHeaders(headerText: string): boolean {
+    return this.header !== undefined && this.view.headers(headerText)[this.header[0]] === this.header[1];
+  }
+
+  matchesPayload(stored: Buffer): boolean {
+    const data = this.field === undefined ? undefined : this.view.data(stored);
+    if (this.field === undefined || data === undefined) return false;
+    const payload = readPayload(data);
+    if (isUnreadable(payload)) this.unreadable += 1;
+    return payload.kind === 'json' && this.field.matches(getField(payload.value, this.field.path));
+  }
+}
+
+export const fieldQuery = /^([^=]+)=(.*)$/s;

@@ -1,0 +1,206 @@
+import { getServiceName, ownSubscriptions } from '../../core/channel-info.js';
+import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-info.js';
+import { isFromSubscription, replaySubject } from '../../core/delivery/dead-letter.js';
+import type { DeadLetter, DoneMarker } from '../../core/delivery/dead-letter.js';
+import { AdminError } from '../../core/errors/admin.js';
+import type { FailingEvent } from '../../core/failing-events.js';
+import { inParallel } from '../../core/in-parallel.js';
+import { decodeHeaders } from '../../core/payload/headers.js';
+import type { EventAtService, EventDeadLetter, EventState, FoundEvent } from '../api/events.js';
+import { toCause } from '../dead-letters/dead-letter-entry.js';
+import type { DeadLetterIndexes } from '../dead-letters/dead-letter-index.js';
+import { findDeadLetterChannels } from '../dead-letters/find-dead-letter-channels.js';
+import { isSubscriptionFor } from '../doctor/failing-events.js';
+import { readChannel, readConcurrency } from '../shared/channel-reader.js';
+import type { StoredMessage } from '../shared/channel-reader.js';
+import type { AdminContext } from '../shared/context.js';
+import type { Deadline } from '../shared/deadline.js';
+import type { Failures } from '../shared/failures.js';
+import { isToolReader } from '../shared/internal-subscriptions.js';
+import { isAcked } from '../shared/is-acked.js';
+import { ignoreUnavailable, readChannels, requireChannel } from '../shared/session.js';
+
+interface TraceSetup {
+  readonly channel: ChannelInfo;
+  /** The only dead-letter subject to check. */
+  readonly queue: string | undefined;
+  readonly failures: Failures;
+  readonly deadline: Deadline;
+}
+
+interface FoundDeadLetter {
+  readonly queue: string;
+  readonly sequence: number;
+  readonly storedAt: Date;
+  readonly deadLetter: DeadLetter;
+  readonly done: DoneMarker | undefined;
+}
+
+/** Works out the state of a channel's events at each service. */
+export class EventTracer {
+  private queues: readonly string[] = [];
+  private failing: readonly FailingEvent[] = [];
+
+  constructor(
+    private readonly context: AdminContext,
+    private readonly indexes: DeadLetterIndexes,
+    private readonly setup: TraceSetup,
+  ) {}
+
+  async trace(events: readonly StoredMessage[]): Promise<FoundEvent[]> {
+    const { view } = this.context;
+    const { subject, subscriptions } = this.setup.channel;
+    [this.queues, this.failing] = await Promise.all([this.indexQueues(), this.findFailing(events)]);
+    const all = await this.findDeadLetters(events);
+    return inParallel(events, 8, async (event) => {
+      const dead = all.filter(({ deadLetter }) => deadLetter.sequence === event.sequence);
+      const services: EventAtService[] = [];
+      for (const one of subscriptions) if (!isToolReader(one)) services.push(await this.describeAt(one, event, dead));
+      return {
+        ...{ subject, sequence: event.sequence, storedAt: event.storedAt.toISOString() },
+        ...{ headers: view.headers(event.headerText), payload: view.payload(event.data) },
+        ...{ services, deadLetters: dead.map(toEventDeadLetter) },
+      };
+    });
+  }
+
+  private async indexQueues(): Promise<string[]> {
+    const { queue, failures, deadline } = this.setup;
+    const source = await this.context.session.channels();
+    const { driver } = await this.context.session.connect();
+    const channels =
+      queue === undefined
+        ? findDeadLetterChannels(await readChannels(source, failures.onUnavailable), /dead/i)
+        : [await requireChannel(source, queue, ignoreUnavailable)];
+    const indexed = await inParallel(channels, readConcurrency, (channel) =>
+      failures.attempt('dead-letters', channel.subject, async () => {
+        if (await deadline.waitFor(this.indexes.get(channel.subject).refresh(driver, channel), graceMs))
+          return channel.subject;
+        throw new AdminError('STAN_UNAVAILABLE', `"${channel.subject}" is still being indexed; try again`);
+      }),
+    );
+    return indexed.filter((subject) => subject !== undefined);
+  }
+
+  /** In the order in which they were stored. */
+  private async findDeadLetters(events: readonly StoredMessage[]): Promise<FoundDeadLetter[]> {
+    const { driver } = await this.context.session.connect();
+    const sequences = new Set<number | undefined>(events.map(({ sequence }) => sequence));
+    const found: FoundDeadLetter[] = [];
+    for (const queue of this.queues) {
+      const index = this.indexes.get(queue);
+      const entries = index.entries.filter(
+        ({ subject, eventSequence }) => subject === this.setup.channel.subject && sequences.has(eventSequence),
+      );
+      for await (const { deadLetter, ...entry } of index.load(driver, entries))
+        if (deadLetter !== undefined) found.push({ queue, deadLetter, ...entry });
+    }
+    return found.sort((one, other) => one.storedAt.getTime() - other.storedAt.getTime());
+  }
+
+  /** Asks the running instances, but only about events that may be unacked, since waiting for replies takes a second. */
+  private async findFailing(events: readonly StoredMessage[]): Promise<readonly FailingEvent[]> {
+    const { subject, subscriptions } = this.setup.channel;
+    const sequences = events
+      .map(({ sequence }) => sequence)
+      .filter((sequence) => subscriptions.some((one) => sequence <= one.lastSent && !isAcked(one, sequence)))
+      .slice(0, maxQueriedEvents);
+    return sequences.length === 0 ? [] : (await this.context.instances.query({ subject, sequences })).events;
+  }
+
+  private async describeAt(
+    subscription: SubscriptionFacts,
+    event: StoredMessage,
+    dead: readonly FoundDeadLetter[],
+  ): Promise<EventAtService> {
+    const { pattern, lastSent, unacked, isOffline: offline } = subscription;
+    const service = getServiceName(subscription);
+    const position = { service, ...(pattern !== undefined && { pattern }), lastSent, unacked, offline };
+    const state = await this.getState(subscription, event, dead);
+    const report = this.failing.find((one) => one.sequence === event.sequence && isSubscriptionFor(subscription, one));
+    if (state !== 'sent' || report === undefined) return { ...position, state };
+    const { deliveries, error } = report;
+    return {
+      ...position,
+      state: 'failing',
+      failure: { deliveries, error: report.state === 'hanging' ? 'its handler does not return' : error },
+    };
+  }
+
+  /** The broker reports the last sequence sent and the number of unacked events. STAN does not report which are unacked. */
+  private async getState(
+    subscription: SubscriptionFacts,
+    event: StoredMessage,
+    dead: readonly FoundDeadLetter[],
+  ): Promise<EventState> {
+    // A replay to the handler that fails again adds a later dead letter of the same event.
+    const last = dead.findLast(({ deadLetter }) => isFrom(deadLetter, subscription));
+    if (last?.done?.action === 'replayed')
+      return (await this.isReplayHandled(subscription, event, last)) ? 'handled-after-replay' : 'replayed';
+    if (last !== undefined) return 'dead-lettered';
+    if (isBeforeStart(subscription, event)) return 'never-sent';
+    if (event.sequence > subscription.lastSent) return 'not-sent';
+    return isAcked(subscription, event.sequence) ? 'handled' : 'sent';
+  }
+
+  private async isReplayHandled(
+    subscription: SubscriptionFacts,
+    event: StoredMessage,
+    { queue, done }: FoundDeadLetter,
+  ): Promise<boolean> {
+    if (done?.to === replaySubject(queue)) {
+      const replays = await (await this.context.session.channels()).channel(done.to, ignoreUnavailable);
+      const inboxes = replays === undefined ? [] : ownSubscriptions(replays, getServiceName(subscription));
+      return inboxes.length > 0 && inboxes.every(({ total }) => total === 0);
+    }
+    const copy = await this.findCopy(event, Date.parse(done?.at ?? ''));
+    if (copy === undefined) return false;
+    const state = await this.getState(subscription, copy, await this.findDeadLetters([copy]));
+    return state === 'handled' || state === 'handled-after-replay';
+  }
+
+  /** A replay to the subject stores a new event with the same id and bytes, at about the time of its done marker. */
+  private async findCopy(event: StoredMessage, replayedAtMs: number): Promise<StoredMessage | undefined> {
+    if (Number.isNaN(replayedAtMs)) return undefined;
+    const getId = ({ headerText }: StoredMessage): string | undefined => decodeHeaders(headerText).get('id');
+    const id = getId(event);
+    const isCopy = (other: StoredMessage): boolean =>
+      other.sequence > event.sequence && (id === undefined ? other.data.equals(event.data) : getId(other) === id);
+    let searched = 0;
+    const [copy] = await readChannel((await this.context.session.connect()).driver, event.subject, {
+      startAt: { time: new Date(Math.max(replayedAtMs - clockSkewMs, event.storedAt.getTime())) },
+      isWanted: isCopy,
+      isEnough: (other) => isCopy(other) || (searched += 1) >= maxSearchedForCopy,
+    });
+    return copy;
+  }
+}
+
+/** Keeps the query below the server's maximum payload. */
+const maxQueriedEvents = 1_000;
+const maxSearchedForCopy = 10_000;
+const clockSkewMs = 10_000;
+/** The search itself may have used up the time. */
+const graceMs = 1_000;
+
+function toEventDeadLetter({ queue, sequence, deadLetter, done }: FoundDeadLetter): EventDeadLetter {
+  return {
+    queue,
+    sequence,
+    service: deadLetter.service,
+    state: done?.action ?? 'open',
+    error: toCause(deadLetter.error),
+  };
+}
+
+/** A service may have several handlers for a subject. Dead letters of earlier releases name only the service. */
+function isFrom(deadLetter: DeadLetter, one: SubscriptionFacts): boolean {
+  if (deadLetter.service !== getServiceName(one)) return false;
+  const { subscription } = deadLetter;
+  return subscription === undefined || (isFromSubscription(deadLetter, one) && subscription.pattern === one.pattern);
+}
+
+function isBeforeStart({ startedAt }: SubscriptionFacts, { sequence, storedAt }: StoredMessage): boolean {
+  if (startedAt === undefined) return false;
+  return 'sequence' in startedAt ? sequence < startedAt.sequence : storedAt.getTime() < startedAt.timeMs;
+}

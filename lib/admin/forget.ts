@@ -1,0 +1,223 @@
+import { ownSubscriptions, findServicePattern } from '../core/channel-info.js';
+import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-info.js';
+import { parseDeadLetter, replayedSubject } from '../core/delivery/dead-letter.js';
+import { parseDeadLetterRequests } from '../core/delivery/dead-letter-requests.js';
+import type { DeadLetterRequest } from '../core/delivery/dead-letter-requests.js';
+import { activePauses, parsePauses } from '../core/delivery/pauses.js';
+import { AdminError } from '../core/errors/admin.js';
+import { listed } from '../core/errors/describe.js';
+import { formatShellOption, resumeCommand } from '../core/errors/shell-command.js';
+import { covers } from '../core/options/subject-patterns.js';
+import type { RecordCounts } from '../core/service-records.js';
+import { removeDurable } from '../drivers/stan/remove-durable.js';
+import type { ForgetRequest, ForgetResult } from './api/forget.js';
+import { isFollowed, lookUpControl, readPauses } from './pauses/control-channel.js';
+import { storePauses } from './pauses/store-pauses.js';
+import * as is from './shared/arguments.js';
+import { readLast } from './shared/channel-reader.js';
+import type { AdminContext } from './shared/context.js';
+import { readChannels, requireChannel } from './shared/session.js';
+import type { BrokerConnection, Session } from './shared/session.js';
+
+/** Removes the durables of a stopped service, and optionally its records in the event stores. */
+export async function forget(context: AdminContext, request: ForgetRequest): Promise<ForgetResult> {
+  is.assertArguments('forget', request, {
+    ...{ service: is.required(is.text), subject: is.pattern, records: is.flag },
+    ...{ consumers: is.listOf(is.text), confirm: is.callback, commandFlags: is.listOf(is.text) },
+  });
+  const { session, stores } = context;
+  const { service, subject: channel, records: withRecords = false, consumers = [], commandFlags: flags = [] } = request;
+  if (withRecords && (channel !== undefined || stores.length === 0))
+    throw new AdminError(
+      'STAN_REJECTED',
+      'records needs the option stores, and clears the whole service: omit subject',
+    );
+  const selector = { service, consumers };
+  const records = withRecords ? await countRecords(context, selector) : undefined;
+  const hasRecords = Object.values(records ?? {}).some((count) => count !== 0);
+  const source = await session.channels();
+  const control = await lookUpControl(context, source, service);
+  const wanted = { service, channel, control, flags, hasRecords };
+  const toResult = ({ durables, keptReplays }: RemovalPlan): ForgetResult => ({
+    durables: durables.map(({ subject, durableName = '', total }) => ({ subject, durableName, total })),
+    keptReplays: keptReplays.map(({ subject }) => subject),
+    records,
+  });
+  await request.confirm?.(toResult(await planRemoval(session, wanted)));
+
+  // Plan again: the service may have been started during the confirmation.
+  const plan = await planRemoval(session, wanted);
+  await dropDeadLetterRequests(session, wanted);
+  await removeDurables(session, service, plan.durables);
+  // Last, because a service that kept its positions but lost its versions would park every later event.
+  for (const store of withRecords ? stores : [])
+    await store.write((admin) => admin.getServiceRecords(selector).delete(), bulkTimeoutMs);
+  return toResult(plan);
+}
+
+/** Counting or deleting millions of rows takes minutes. */
+const bulkTimeoutMs = 3_600_000;
+
+async function countRecords(
+  { stores }: AdminContext,
+  selector: { readonly service: string; readonly consumers: readonly string[] },
+): Promise<RecordCounts> {
+  const total = { versions: 0, inbox: 0, parked: 0, runs: 0 };
+  for (const store of stores) {
+    const counts = await store.read((admin) => admin.getServiceRecords(selector).count(), bulkTimeoutMs);
+    for (const kind of ['versions', 'inbox', 'parked', 'runs'] as const) total[kind] += counts[kind];
+  }
+  return total;
+}
+
+export function describeKeptReplay(subject: string): string {
+  return (
+    `the durable on "${subject}" is kept, so that old replays do not run again; if the service will not come back, ` +
+    `remove it with ${formatShellOption('channel', subject)}`
+  );
+}
+
+interface Wanted {
+  readonly service: string;
+  /** Undefined for all channels. */
+  readonly channel: string | undefined;
+  /** The connection flags, for suggested commands. */
+  readonly flags: readonly string[];
+  readonly control: string;
+  /** Whether there are records to delete, so that a service without durables is not an error. */
+  readonly hasRecords: boolean;
+}
+
+interface RemovalPlan {
+  readonly durables: readonly SubscriptionFacts[];
+  /** A new durable on a replay channel would start from its first message. */
+  readonly keptReplays: readonly SubscriptionFacts[];
+}
+
+/** @throws AdminError if there is nothing to forget, a stream is down, or the service is connected or paused */
+async function planRemoval(session: Session, wanted: Wanted): Promise<RemovalPlan> {
+  const { service, channel, control, hasRecords } = wanted;
+  const source = await session.channels();
+  const channels =
+    channel === undefined ? await readAllChannels(source, service) : [await requireChannel(source, channel)];
+  const own = channels.flatMap((one) => ownSubscriptions(one, service));
+  const durables: SubscriptionFacts[] = [];
+  const keptReplays: SubscriptionFacts[] = [];
+  for (const one of channels) {
+    const found = ownSubscriptions(one, service).filter(({ isDurable }) => isDurable);
+    const isKept = found.length > 0 && channel === undefined && (await hasReplays(session, one));
+    (isKept ? keptReplays : durables).push(...found);
+  }
+  if (durables.length === 0 && !hasRecords) throw nothingToForget(wanted, channels, keptReplays);
+  assertOffline(service, own);
+  await assertNotPaused(await source.channel(control), session, wanted, durables);
+  return { durables, keptReplays };
+}
+
+/** A durable on a stream that is down would survive, and the service would skip the events before its position. */
+async function readAllChannels(source: ChannelSource, service: string): Promise<ChannelInfo[]> {
+  const unavailable: string[] = [];
+  const channels = await readChannels(source, (what) => unavailable.push(what));
+  if (unavailable.length === 0) return channels;
+  throw new AdminError(
+    'STAN_UNAVAILABLE',
+    `no server that has ${listed(unavailable)} is available, and "${service}" may have a durable there; nothing was ` +
+      'changed. Try again when that server is back, or forget one channel at a time',
+  );
+}
+
+/** Checks the content as well, since an ordinary subject may end with `.replay`. */
+async function hasReplays(session: Session, { subject, events }: ChannelInfo): Promise<boolean> {
+  if (events === 0 || replayedSubject(subject) === undefined) return false;
+  const last = await readLast((await session.connect()).driver, subject);
+  return last !== undefined && parseDeadLetter(last.data) !== undefined;
+}
+
+function nothingToForget(
+  { service, channel }: Wanted,
+  [first]: readonly ChannelInfo[],
+  [kept]: readonly SubscriptionFacts[],
+): AdminError {
+  if (kept !== undefined)
+    return new AdminError('STAN_NOT_FOUND', `"${service}" is already forgotten: ${describeKeptReplay(kept.subject)}`);
+  const pattern = channel === undefined || first === undefined ? undefined : findServicePattern(first, service);
+  if (pattern !== undefined)
+    return new AdminError(
+      'STAN_REJECTED',
+      `"${service}" reads "${channel}" by the pattern "${pattern}", and has one position for all of it: ` +
+        `--channel '${pattern}'`,
+    );
+  const where = channel === undefined ? '' : ` on "${channel}"`;
+  return new AdminError(
+    'STAN_NOT_FOUND',
+    `"${service}" has no durable${where}; "nestjs-stan lag" lists the services that have one`,
+  );
+}
+
+/** A service that starts over should try the events of `dead-letters add` again. */
+async function dropDeadLetterRequests(session: Session, { service, channel, control: subject }: Wanted): Promise<void> {
+  const control = await (await session.channels()).channel(subject);
+  if (control === undefined || control.events === 0) return;
+  const connection = await session.connect();
+  const last = await readLast(connection.driver, control.subject);
+  const paused = last === undefined ? undefined : parsePauses(last.data);
+  const isDropped = (request: DeadLetterRequest): boolean =>
+    request.service === service && (channel === undefined || covers(channel, request.subject));
+  if (last === undefined || paused === undefined || !parseDeadLetterRequests(last.data).some(isDropped)) return;
+  await storePauses(connection, control.subject, paused, '', (requests) => requests.filter((one) => !isDropped(one)));
+}
+
+function assertOffline(service: string, subscriptions: readonly SubscriptionFacts[]): void {
+  const online = subscriptions.filter(({ isOffline }) => !isOffline);
+  if (online.length === 0) return;
+  const readers = online.flatMap((one) => one.readers.filter(({ isOffline }) => !isOffline));
+  const clients = new Set(readers.map(({ clientId }) => clientId).filter((clientId) => clientId !== ''));
+  const who = clients.size === 0 ? 'an unknown client' : listed(clients);
+  const where = listed(online.map(({ subject }) => `"${subject}"`));
+  throw new AdminError(
+    'STAN_REJECTED',
+    `"${service}" still reads ${where}, connected as ${who}: stop it first; a killed process counts as ` +
+      'connected until its heartbeats time out',
+  );
+}
+
+/** A running service unsubscribes from a paused subject but needs its durable to resume. */
+async function assertNotPaused(
+  control: ChannelInfo | undefined,
+  session: Session,
+  { service, flags }: Pick<Wanted, 'service' | 'flags'>,
+  durables: readonly SubscriptionFacts[],
+): Promise<void> {
+  const isRunning = control !== undefined && isFollowed(control);
+  const paused = isRunning ? activePauses((await readPauses(session, control)) ?? []) : [];
+  const held = durables.find(
+    ({ subject, pausedUntil }) => pausedUntil !== undefined || paused.some((pause) => pause.subject === subject),
+  );
+  if (held === undefined) return;
+  throw new AdminError(
+    'STAN_REJECTED',
+    `"${service}" has paused "${held.subject}" and needs its position to resume: ` +
+      resumeCommand(held.subject, service, flags),
+  );
+}
+
+async function removeDurables(
+  session: Session,
+  service: string,
+  durables: readonly SubscriptionFacts[],
+): Promise<void> {
+  const source = await session.channels();
+  if (source.removeService !== undefined) {
+    for (const { subject } of durables) await source.removeService(subject, service);
+    return;
+  }
+  // On STAN, a durable without a queue group can only be removed under the client id that owns it.
+  const getOwner = ({ queueGroup, clientId }: SubscriptionFacts): string | undefined =>
+    queueGroup === undefined ? clientId : undefined;
+  for (const owner of new Set(durables.map(getOwner))) {
+    const remove = async ({ driver }: BrokerConnection): Promise<void> => {
+      for (const durable of durables) if (getOwner(durable) === owner) await removeDurable(driver.native(), durable);
+    };
+    await (owner === undefined ? remove(await session.connect()) : session.withClientId(owner, remove));
+  }
+}

@@ -1,0 +1,62 @@
+import type { ChannelInfo, ChannelSource } from '../../core/channel-info.js';
+import { newerPausesVersion, parsePauses, pausesVersion } from '../../core/delivery/pauses.js';
+import type { StanPause } from '../../core/delivery/pauses.js';
+import { AdminError } from '../../core/errors/admin.js';
+import { getControlSubject } from '../../core/options/service.js';
+import { readLast } from '../shared/channel-reader.js';
+import type { AdminContext } from '../shared/context.js';
+import type { InstanceReports } from '../shared/instances.js';
+import { isToolReader } from '../shared/internal-subscriptions.js';
+import { ignoreUnavailable } from '../shared/session.js';
+import type { Session } from '../shared/session.js';
+
+/** A control channel is named after the option `service`, which may differ from the queue group. */
+export function findControl({ instances }: Pick<InstanceReports, 'instances'>, service: string): string {
+  const usual = getControlSubject(service);
+  const reported = instances.flatMap(({ services, control }) => (services.includes(service) ? (control ?? []) : []));
+  return reported.includes(usual) ? usual : (reported[0] ?? usual);
+}
+
+/** Like {@link findControl}, but asks the instances only if none follows the channel of the usual name. */
+export async function lookUpControl(
+  { instances }: AdminContext,
+  channels: ChannelSource,
+  service: string,
+): Promise<string> {
+  const usual = await channels.channel(getControlSubject(service), ignoreUnavailable);
+  return usual !== undefined && isFollowed(usual) ? usual.subject : findControl(await instances.query(), service);
+}
+
+/** Every running instance subscribes to its control channel. */
+export function isFollowed({ subscriptions }: ChannelInfo): boolean {
+  return subscriptions.some((one) => !one.isOffline && !isToolReader(one));
+}
+
+export function toMissingControlError(service: string, control: string): AdminError {
+  const problem = `"${service}" has no control channel "${control}"; give its ServerStan the option control: '${control}'`;
+  return new AdminError('STAN_NOT_FOUND', problem, {
+    commandMessage: `${problem}, or name the channel with --control`,
+  });
+}
+
+/**
+ * Reads the pauses from the last message of a control channel; `undefined` if it has another format. Empty channels are
+ * not read, because that would wait for a timeout.
+ */
+export async function readPauses(
+  session: Session,
+  { subject, events }: ChannelInfo,
+): Promise<readonly StanPause[] | undefined> {
+  if (events === 0) return [];
+  const { driver } = await session.connect();
+  const last = await readLast(driver, subject);
+  if (last === undefined) return [];
+  const newer = newerPausesVersion(last.data);
+  if (newer !== undefined)
+    throw new AdminError(
+      'STAN_REJECTED',
+      `the pauses on "${subject}" are of a newer release (version ${newer}, this one reads ` +
+        `${pausesVersion}): use the command of that release`,
+    );
+  return parsePauses(last.data);
+}

@@ -1,0 +1,49 @@
+import { isDeepStrictEqual } from 'node:util';
+import { parseDeadLetterRequests } from '../../core/delivery/dead-letter-requests.js';
+import type { DeadLetterRequest } from '../../core/delivery/dead-letter-requests.js';
+import { PauseHistory, encodeChangeHeader, encodePauses, parsePauses } from '../../core/delivery/pauses.js';
+import type { StanPause } from '../../core/delivery/pauses.js';
+import { readChannel, readLast } from '../shared/channel-reader.js';
+import type { StoredMessage } from '../shared/channel-reader.js';
+import type { BrokerConnection } from '../shared/session.js';
+
+/**
+ * Publishes a service's pauses after one subject has changed, along with its dead-letter requests. Then reads the channel
+ * back and republishes if a concurrent change was overwritten.
+ * @param editRequests - must be idempotent
+ */
+export async function storePauses(
+  connection: BrokerConnection,
+  control: string,
+  paused: readonly StanPause[],
+  changed: string,
+  editRequests: (current: DeadLetterRequest[]) => DeadLetterRequest[] = (current) => current,
+): Promise<void> {
+  const store = (list: readonly StanPause[], requests: DeadLetterRequest[], subject: string): Promise<void> =>
+    connection.publish(control, encodePauses(list, editRequests(requests)), encodeChangeHeader(control, subject));
+  await store(paused, readRequests(await readLast(connection.driver, control)), changed);
+  for (;;) {
+    const messages = await readChannel(connection.driver, control);
+    const last = messages.at(-1);
+    const requests = readRequests(last);
+    const missing = undone(messages);
+    if (missing === undefined && isDeepStrictEqual(editRequests(requests), requests)) return;
+    await store(missing ?? (last === undefined ? undefined : parsePauses(last.data)) ?? paused, requests, '');
+  }
+}
+
+function readRequests(message: StoredMessage | undefined): DeadLetterRequest[] {
+  return message === undefined ? [] : parseDeadLetterRequests(message.data);
+}
+
+/** See {@link PauseHistory.undone}. */
+export function undone(
+  events: readonly Pick<StoredMessage, 'data' | 'headerText'>[],
+): readonly StanPause[] | undefined {
+  const history = new PauseHistory();
+  for (const { data, headerText } of events) {
+    const paused = parsePauses(data);
+    if (paused !== undefined) history.add(paused, headerText);
+  }
+  return history.undone();
+}

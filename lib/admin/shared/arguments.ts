@@ -1,0 +1,81 @@
+import { InvalidOptionError } from '../../core/errors/options.js';
+import { isObject } from '../../core/options/rules.js';
+import { handledSubjectProblem, subjectProblem } from '../../core/options/subscription.js';
+import type { PageQuery } from '../api/common.js';
+
+/** What an argument must be. Arguments often come straight from an HTTP request, whatever their declared types. */
+export interface Rule {
+  readonly expected: string;
+  readonly accepts: (value: unknown) => boolean;
+  readonly isRequired?: boolean;
+}
+
+/** @throws InvalidOptionError for the first field that breaks its rule */
+export function assertArguments(method: string, given: unknown, rules: Readonly<Record<string, Rule>>): void {
+  const owner = `StanAdmin${method === '' ? '' : `.${method}()`}`;
+  if (!isObject(given)) throw new InvalidOptionError('argument', 'an object', given, { owner });
+  for (const [name, { expected, accepts, isRequired = false }] of Object.entries(rules)) {
+    const value = (given as Readonly<Record<string, unknown>>)[name];
+    if (value === undefined ? isRequired : !accepts(value))
+      throw new InvalidOptionError(name, expected, value, { owner });
+  }
+}
+
+export const required = (rule: Rule): Rule => ({ ...rule, isRequired: true });
+
+export const text: Rule = {
+  expected: 'a string in well-formed Unicode without NUL',
+  accepts: (value) => typeof value === 'string' && value.isWellFormed() && !value.includes('\0'),
+};
+export const subject: Rule = { expected: 'a legal subject', accepts: (value) => subjectProblem(value) === undefined };
+export const pattern: Rule = {
+  expected: 'a legal subject or pattern',
+  accepts: (value) => handledSubjectProblem(value, true) === undefined,
+};
+export const flag: Rule = { expected: 'true or false', accepts: (value) => typeof value === 'boolean' };
+export const callback: Rule = { expected: 'a function', accepts: (value) => typeof value === 'function' };
+
+export function wholeNumber(min: number, max = Number.MAX_SAFE_INTEGER): Rule {
+  return {
+    expected: `a whole number from ${min}${max === Number.MAX_SAFE_INTEGER ? '' : ` to ${max}`}`,
+    accepts: (value) => Number.isInteger(value) && (value as number) >= min && (value as number) <= max,
+  };
+}
+
+export const sequence = wholeNumber(1);
+/** Up to about three hundred years; times further out cannot be represented. */
+export const durationMs = wholeNumber(1, 1e13);
+
+export function oneOf(...values: readonly string[]): Rule {
+  return { expected: `one of ${values.join(', ')}`, accepts: (value) => values.includes(value as string) };
+}
+
+export function listOf({ expected, accepts }: Rule): Rule {
+  return {
+    expected: `an array, each item ${expected}`,
+    accepts: (value) => Array.isArray(value) && value.every(accepts),
+  };
+}
+
+export const paging = {
+  limit: wholeNumber(1),
+  cursor: {
+    expected: 'the "next" of a page',
+    accepts: (value) => typeof value === 'string' && /^\d{1,15}$/.test(value),
+  },
+} satisfies Record<keyof PageQuery, Rule>;
+
+export const defaultLimit = 50;
+
+/** For a list whose cursor is an offset: how many items to read, including one that shows whether there are more. */
+export function countNeeded({ limit = defaultLimit, cursor = '0' }: PageQuery): number {
+  return Math.min(Number(cursor) + limit + 1, 2 ** 31 - 1);
+}
+
+export function slicePage<Item>(
+  all: readonly Item[],
+  { limit = defaultLimit, cursor = '0' }: PageQuery,
+): { readonly items: Item[]; readonly next?: string } {
+  const end = Number(cursor) + limit;
+  return { items: all.slice(Number(cursor), end), ...(all.length > end && { next: String(end) }) };
+}

@@ -1,0 +1,28 @@
+import { hostname, userInfo } from 'node:os';
+import type { StanAdminLimits } from '../api/options.js';
+import type { EventView } from './event-view.js';
+import type { Instances } from './instances.js';
+import type { Session } from './session.js';
+import type { Store } from './store.js';
+
+/** What the operations of one `StanAdmin` share. */
+export interface AdminContext {
+  readonly session: Session;
+  readonly instances: Instances;
+  readonly stores: readonly Store[];
+  readonly view: EventView;
+  readonly limits: Readonly<Record<keyof StanAdminLimits, number>>;
+  /** True if the caller chose the client id. On STAN it then serves as the lock on dead letters. */
+  readonly hasOwnClientId: boolean;
+  /** See `StanAdminOptions.mayCreateChannels`. */
+  readonly mayCreateChannels: boolean;
+}
+
+export function currentUser(): string {
+  try {
+    return `${userInfo().username}@${hostname()}`;
+  } catch {
+    // A container may run under a user id that has no name.
+    return `unknown@${hostname()}`;
+  }
+}

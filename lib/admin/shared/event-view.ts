@@ -1,0 +1,47 @@
+import { isUtf8 } from 'node:buffer';
+import { StringDecoder } from 'node:string_decoder';
+import { decodePayload, encodeDeadLetter, encodePayload, parseDeadLetter } from '../../core/delivery/dead-letter.js';
+import { newerDeadLetterVersion } from '../../core/delivery/dead-letter.js';
+import { decodeHeaders } from '../../core/payload/headers.js';
+import type { PayloadView } from '../api/common.js';
+import type { StanAdminRedaction } from '../api/options.js';
+
+type Headers = Readonly<Record<string, string>>;
+
+/** Applies the options `redact` and `limits.payloadBytes`. Everything that is searched or returned passes through it. */
+export class EventView {
+  constructor(
+    private readonly redact: StanAdminRedaction | undefined,
+    private readonly maxBytes: number,
+  ) {}
+
+  headers(stored: Headers | string): Headers {
+    const headers = typeof stored === 'string' ? Object.fromEntries(decodeHeaders(stored)) : stored;
+    return this.redact?.headers(headers) ?? headers;
+  }
+
+  /** The whole payload after redaction; `undefined` if it is hidden. */
+  data(stored: Buffer): Buffer | undefined {
+    if (this.redact === undefined) return stored;
+    // A dead letter holds its event as a string, in which the hook would find no fields.
+    const deadLetter = parseDeadLetter(stored);
+    if (deadLetter === undefined)
+      return newerDeadLetterVersion(stored) === undefined ? this.redact.payload(stored) : undefined;
+    const inner = this.data(decodePayload(deadLetter.payload));
+    if (inner === undefined) return undefined;
+    const headers = this.headers(deadLetter.headers ?? {});
+    return this.redact.payload(encodeDeadLetter({ ...deadLetter, headers, payload: encodePayload(inner) }));
+  }
+
+  payload(stored: Buffer): PayloadView {
+    const data = this.data(stored);
+    const bytes = stored.length;
+    if (data === undefined) return { text: '', encoding: 'hidden', bytes, truncated: false };
+    const truncated = data.length > this.maxBytes;
+    const shown = truncated ? data.subarray(0, this.maxBytes) : data;
+    // The decoder holds back a character that the cut has split.
+    return isUtf8(data)
+      ? { text: new StringDecoder('utf8').write(shown), encoding: 'utf8', bytes, truncated }
+      : { text: shown.toString('base64'), encoding: 'base64', bytes, truncated };
+  }
+}

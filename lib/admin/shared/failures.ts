@@ -1,0 +1,45 @@
+import { errorText } from '../../core/errors/describe.js';
+import { InvalidOptionError } from '../../core/errors/options.js';
+import type { UnavailableSource } from '../api/common.js';
+import type { Store } from './store.js';
+
+/** Collects the sources that fail during one call, so that the others can still be read. */
+export class Failures {
+  readonly list: UnavailableSource[] = [];
+  private firstError: unknown;
+
+  /** For the `onUnavailable` of a `ChannelSource`. */
+  readonly onUnavailable = (name: string): void => {
+    this.add({ source: 'stream', name, message: `no server that has ${name} is available` });
+  };
+
+  /** Resolves with `undefined` if `work` fails. */
+  async attempt<T>(source: UnavailableSource['source'], name: string, work: () => Promise<T>): Promise<T | undefined> {
+    try {
+      return await work();
+    } catch (error) {
+      if (error instanceof InvalidOptionError) throw error;
+      this.firstError ??= error;
+      this.add({ source, name, message: errorText(error) });
+      return undefined;
+    }
+  }
+
+  /** The results of the stores that respond, except `undefined`. */
+  async readStores<T>(stores: readonly Store[], work: (store: Store) => Promise<T>): Promise<NonNullable<T>[]> {
+    const results = await Promise.all(stores.map((store) => this.attempt('store', store.name, () => work(store))));
+    return results.filter((result) => result !== undefined) as NonNullable<T>[];
+  }
+
+  throwIfAny(): void {
+    if (this.firstError !== undefined) throw this.firstError as Error;
+  }
+
+  private add(failure: UnavailableSource): void {
+    if (!this.list.some(({ message }) => message === failure.message)) this.list.push(failure);
+  }
+}
+
+export function describeLeftOut(name: string): string {
+  return `left out: ${name}, whose servers are down`;
+}

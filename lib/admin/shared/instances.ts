@@ -1,0 +1,56 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Driver } from '../../core/driver/driver.js';
+import { queryInstances } from '../../core/failing-events.js';
+import { discoverySubject, MemberDiscovery } from '../../core/group-members.js';
+import type { GroupHandlers } from '../../core/group-members.js';
+import type { Session } from './session.js';
+
+export type InstanceReports = Awaited<ReturnType<typeof queryInstances>>;
+
+/** Asks the running instances of all services. Each query collects replies for a second. */
+export class Instances {
+  private readonly listeners = new Set<(data: Uint8Array) => void>();
+  /** A driver cannot close a discovery subscription, so all queries share one. */
+  private readonly senders = new WeakMap<Driver, (data: Buffer) => void>();
+
+  constructor(private readonly session: Session) {}
+
+  query(filter?: Parameters<typeof queryInstances>[2]): Promise<InstanceReports> {
+    return this.withDiscovery((driver) => queryInstances(driver, this.session.cluster, filter));
+  }
+
+  /** The handlers that each member of a queue group announces. */
+  discoverMembers(): Promise<GroupHandlers[]> {
+    return this.withDiscovery(async (driver) => {
+      const members: GroupHandlers[] = [];
+      new MemberDiscovery(driver, this.session.cluster, new Map(), (groups) => members.push(groups)).ask();
+      await sleep(discoveryTimeoutMs);
+      return members;
+    });
+  }
+
+  private async withDiscovery<T>(
+    work: (driver: Pick<Driver, 'openDiscovery' | 'maxDataBytes'>) => Promise<T>,
+  ): Promise<T> {
+    const { driver } = await this.session.connect();
+    const send =
+      this.senders.get(driver) ??
+      driver.openDiscovery(discoverySubject, (data) => this.listeners.forEach((listener) => listener(data)));
+    this.senders.set(driver, send);
+    const own: ((data: Uint8Array) => void)[] = [];
+    try {
+      return await work({
+        maxDataBytes: (subject, headerBytes) => driver.maxDataBytes(subject, headerBytes),
+        openDiscovery: (_subject, listener) => {
+          own.push(listener);
+          this.listeners.add(listener);
+          return send;
+        },
+      });
+    } finally {
+      for (const listener of own) this.listeners.delete(listener);
+    }
+  }
+}
+
+const discoveryTimeoutMs = 1_000;

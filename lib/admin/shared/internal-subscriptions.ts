@@ -1,0 +1,21 @@
+import type { SubscriptionFacts } from '../../core/channel-info.js';
+import { replayedSubject } from '../../core/delivery/dead-letter.js';
+import { getControlSubject } from '../../core/options/service.js';
+
+/** The start of the client ids that the commands and `StanAdmin` generate. */
+export const toolPrefix = 'nestjs-stan-';
+
+export function isToolReader({ isDurable, clientId = '' }: SubscriptionFacts): boolean {
+  return !isDurable && clientId.startsWith(toolPrefix);
+}
+
+export function isControlSubject(subject: string): boolean {
+  return subject.endsWith(getControlSubject(''));
+}
+
+/** True for a subscription that this package opens for itself. One that has replays to handle is worth showing. */
+export function isInternal(subscription: SubscriptionFacts): boolean {
+  const { subject, isDurable, total } = subscription;
+  if (isToolReader(subscription) || (!isDurable && isControlSubject(subject))) return true;
+  return total === 0 && replayedSubject(subject) !== undefined;
+}

@@ -1,0 +1,94 @@
+import { AdminError } from '../../core/errors/admin.js';
+import type { OutboxEntry, OutboxFilter } from '../../core/outbox/outbox-admin.js';
+import type { ActionResult } from '../api/common.js';
+import type * as Api from '../api/waiting.js';
+import * as is from '../shared/arguments.js';
+import type { AdminContext } from '../shared/context.js';
+import type { EventView } from '../shared/event-view.js';
+import { Failures } from '../shared/failures.js';
+import { toIsoTime } from '../shared/format.js';
+import type { Store } from '../shared/store.js';
+
+export class Outbox implements Api.StanAdminOutbox {
+  constructor(private readonly context: AdminContext) {}
+
+  async list(query: Api.WaitingQuery = {}): Promise<Api.WaitingPage<Api.OutboxItem>> {
+    is.assertArguments('outbox.list', query, waitingRules);
+    const { stores, view } = this.context;
+    const { service, subject } = query;
+    const failures = new Failures();
+    const found = await failures.readStores(stores, (store) =>
+      listOutbox(store, { service, subject }, is.countNeeded(query)),
+    );
+    if (found.length === 0) failures.throwIfAny();
+    const isRefused = ({ state }: OutboxEntry): number => Number(state === 'refused');
+    const entries = found
+      .flat()
+      .sort((one, other) => isRefused(other) - isRefused(one) || one.addedAtMs - other.addedAtMs);
+    const page = is.slicePage(entries, query);
+    const items = page.items.map((entry) => toOutboxItem(entry, view));
+    return { ...page, items, sources: found.length, unavailable: failures.list };
+  }
+
+  async retry(request: Api.OutboxRequest = {}): Promise<ActionResult> {
+    is.assertArguments('outbox.retry', request, filterRules);
+    const { service, subject, id } = request;
+    let done = 0;
+    for (const store of this.context.stores)
+      done += await store.write(async ({ outbox }) =>
+        (await outbox.exists()) ? outbox.retry({ service, subject, id }) : 0,
+      );
+    if (done === 0 && id !== undefined)
+      throw new AdminError('STAN_NOT_FOUND', `the outbox has no refused event with the id "${id}"`);
+    return { done, remaining: 0, warnings: [] };
+  }
+
+  async discard(request: Api.OutboxDiscardRequest): Promise<ActionResult> {
+    is.assertArguments('outbox.discard', request, { ...filterRules, id: is.required(is.text), confirm: is.callback });
+    const { service, subject, id, confirm } = request;
+    const matches: { readonly store: Store; readonly entry: OutboxEntry }[] = [];
+    for (const store of this.context.stores)
+      for (const entry of (await listOutbox(store, { service, subject, id }, 100)) ?? [])
+        matches.push({ store, entry });
+    const missing = new AdminError(
+      'STAN_NOT_FOUND',
+      `the outbox has no event with the id "${id}"; it may have been published`,
+    );
+    if (matches[0] === undefined) throw missing;
+    const { store, entry } = matches[0];
+    if (matches.some((other) => other.entry.service !== entry.service || other.entry.subject !== entry.subject)) {
+      const describe = (names: string): string =>
+        `several events have the id "${id}": choose one with ${names}; nothing was changed`;
+      throw new AdminError('STAN_REJECTED', describe('service and subject'), {
+        commandMessage: describe('--service and --subject'),
+      });
+    }
+    if (confirm !== undefined) {
+      const payload = await store.read(({ outbox }) => outbox.readPayload(entry));
+      if (payload === undefined) throw missing;
+      await confirm(toOutboxItem(entry, this.context.view), payload);
+    }
+    if (!(await store.write(({ outbox }) => outbox.discard(entry)))) throw missing;
+    return { done: 1, remaining: 0, warnings: matches.length > 1 ? ['more events have this id'] : [] };
+  }
+}
+
+export const waitingRules = { service: is.text, subject: is.subject, ...is.paging };
+const filterRules = { service: is.text, subject: is.subject, id: is.text };
+
+/** `undefined` if the store has no outbox. */
+export function listOutbox(store: Store, filter: OutboxFilter, limit: number): Promise<OutboxEntry[] | undefined> {
+  return store.read(async ({ outbox }) =>
+    (await outbox.exists()) ? outbox.list(filter, Date.now(), limit) : undefined,
+  );
+}
+
+export function toOutboxItem(entry: OutboxEntry, view: EventView): Api.OutboxItem {
+  const { service, subject, id, state, headerText, bytes, addedAtMs, dueAtMs, refusals, error } = entry;
+  return {
+    ...{ service, subject, id, state, bytes, refusals, error },
+    headers: view.headers(headerText),
+    ...(state === 'later' ? { dueAt: toIsoTime(dueAtMs ?? addedAtMs) } : { waitingSince: toIsoTime(addedAtMs) }),
+    ...(state === 'refused' && dueAtMs !== undefined && { retryAt: toIsoTime(dueAtMs) }),
+  };
+}

@@ -1,0 +1,64 @@
+import { AdminError } from '../../core/errors/admin.js';
+import type { EntityName, ParkedEntity } from '../../core/store-admin.js';
+import type { ActionResult } from '../api/common.js';
+import type * as Api from '../api/waiting.js';
+import * as is from '../shared/arguments.js';
+import { Failures } from '../shared/failures.js';
+import { toIsoTime } from '../shared/format.js';
+import type { Store } from '../shared/store.js';
+import { waitingRules } from './outbox.js';
+
+export class Parked implements Api.StanAdminParked {
+  constructor(private readonly stores: readonly Store[]) {}
+
+  async list(query: Api.WaitingQuery = {}): Promise<Api.WaitingPage<Api.ParkedItem>> {
+    is.assertArguments('parked.list', query, waitingRules);
+    const filter = { consumer: query.service, subject: query.subject };
+    const failures = new Failures();
+    const lists = await failures.readStores(this.stores, (store) =>
+      store.read((admin) => admin.listParked(filter, is.countNeeded(query))),
+    );
+    if (lists.length === 0) failures.throwIfAny();
+    const entities = lists.flat().sort((one, other) => one.sinceMs - other.sinceMs);
+    return { ...is.slicePage(entities.map(toItem), query), sources: lists.length, unavailable: failures.list };
+  }
+
+  async retry(request: Api.ParkedRequest): Promise<ActionResult> {
+    is.assertArguments('parked.retry', request, entityRules);
+    const { store, entity } = await this.find(request);
+    return { done: await store.write((admin) => admin.retryParked(entity)), remaining: 0, warnings: [] };
+  }
+
+  async skip(request: Api.ParkedRequest & { readonly upTo: number }): Promise<ActionResult> {
+    is.assertArguments('parked.skip', request, { ...entityRules, upTo: is.required(is.wholeNumber(0)) });
+    const { store, entity, expected } = await this.find(request);
+    await store.write((admin) => admin.skipVersions(entity, request.upTo));
+    return { done: Math.max(0, request.upTo - expected + 1), remaining: 0, warnings: [] };
+  }
+
+  /** Skipping an unknown entity would create it, in a store that may belong to another service. */
+  private async find({ service, stream, key }: Api.ParkedRequest): Promise<FoundEntity> {
+    const entity = { consumer: service, stream, key };
+    const failures = new Failures();
+    const [found] = await failures.readStores(this.stores, async (store) => {
+      const [parked] = await store.read((admin) => admin.listParked(entity, 1));
+      return parked && { store, entity, expected: parked.expected };
+    });
+    if (found !== undefined) return found;
+    failures.throwIfAny();
+    throw new AdminError('STAN_NOT_FOUND', `"${service}" has no parked events of ${stream} ${key}`);
+  }
+}
+
+interface FoundEntity {
+  readonly store: Store;
+  readonly entity: EntityName;
+  readonly expected: number;
+}
+
+const entityRules = { service: is.required(is.text), stream: is.required(is.text), key: is.required(is.text) };
+
+function toItem({ consumer, lastError, sinceMs, ...entity }: ParkedEntity): Api.ParkedItem {
+  const state = entity.version > entity.expected ? 'missing' : entity.attempts > 0 ? 'failing' : 'due';
+  return { service: consumer, ...entity, state, error: lastError, since: toIsoTime(sinceMs) };
+}

@@ -1,0 +1,118 @@
+import type {
+  EventAtService,
+  EventDeadLetter,
+  EventPage,
+  EventRecord,
+  FoundEvent,
+  OutboxItem,
+} from '../../admin/index.js';
+import { formatAge, formatTime, plural } from '../../admin/shared/format.js';
+import { formatPayload } from '../../admin/shared/payload.js';
+import type { CliIo } from '../shared/cli-io.js';
+import { printMessage } from '../shared/cli-io.js';
+import { toPayloadJson } from '../shared/events.js';
+
+/** Stored events come first. Scripts rely on the sentences in `state`. */
+export function toMatchesJson({ items, outbox, delayed }: EventPage): object[] {
+  const unpublished = { services: [], deadLetters: [] };
+  return [
+    ...items.map(toFoundJson),
+    ...outbox.map((item) => ({ subject: item.subject, id: item.id, outbox: item, ...unpublished })),
+    ...delayed.map(({ subject, id, dueAt }) => ({ subject, id, dueAt, ...unpublished })),
+  ];
+}
+
+function toFoundJson(event: FoundEvent): object {
+  const { subject, sequence, storedAt, headers, services, deadLetters, records } = event;
+  return {
+    ...{ subject, sequence, storedAt, headers },
+    ...toPayloadJson(getBytes(event)),
+    services: services.map((one) => ({ service: one.service, pattern: one.pattern, state: describeState(one) })),
+    deadLetters: deadLetters.map((one) => ({
+      ...{ channel: one.queue, sequence: one.sequence, service: one.service, state: one.state },
+      cause: `${one.error.name}: ${one.error.message}`,
+      rootCause: one.error.cause,
+    })),
+    eventStore: records?.map((record) => ({ service: record.service, state: describeRecord(record) })),
+  };
+}
+
+export function printMatches({ items, outbox, delayed }: EventPage, io: CliIo): void {
+  const now = io.now().getTime();
+  const lines = [
+    ...items.flatMap((event) => describeEvent(event, now)),
+    ...outbox.map((one) => `${one.subject} "${one.id}" is in the outbox of ${one.service}: ${describeWait(one, now)}`),
+    ...delayed.map(
+      (one) => `${one.subject} "${one.id}" is delayed: it waits, and goes out at ${formatTime(one.dueAt)}`,
+    ),
+  ];
+  for (const line of lines) printMessage(io.stdout, line);
+}
+
+function describeEvent(event: FoundEvent, now: number): string[] {
+  const { subject, sequence, storedAt, services, deadLetters, records } = event;
+  const details = [
+    formatPayload(getBytes(event)),
+    ...services.map(
+      (one) => `${one.service}: ${describeState(one)}${one.pattern === undefined ? '' : ` (by ${one.pattern})`}`,
+    ),
+    ...deadLetters.map(describeDeadLetter),
+    ...(records ?? []).map((record) => `event store: ${record.service}: ${describeRecord(record)}`),
+    ...(records?.length === 0 ? ['event store: nothing about this event'] : []),
+    ...(services.length === 0 ? ['no service reads this channel'] : []),
+  ];
+  const age = formatAge(now - Date.parse(storedAt));
+  return [
+    `${subject} #${sequence}, stored ${formatTime(storedAt)} (${age} ago)`,
+    ...details.map((line) => `  ${line}`),
+  ];
+}
+
+function getBytes({ payload: { text, encoding } }: FoundEvent): Buffer {
+  return Buffer.from(text, encoding === 'base64' ? 'base64' : 'utf8');
+}
+
+function describeState({ state, lastSent, unacked, offline, failure }: EventAtService): string {
+  switch (state) {
+    case 'not-sent':
+      return `not sent yet: it is at ${lastSent}${offline ? ', and offline' : ''}`;
+    case 'never-sent':
+      return 'never sent: its subscription started after this event';
+    case 'sent':
+      return `sent; handled, or one of the ${unacked} that it has not acked`;
+    case 'failing':
+      return `failing, ${failure?.deliveries ?? 0} ${failure?.deliveries === 1 ? 'delivery' : 'deliveries'} so far: ${failure?.error ?? ''}`;
+    case 'handled':
+      return 'handled';
+    case 'dead-lettered':
+      return 'gave up on it';
+    case 'replayed':
+      return 'replayed; not known to be handled yet';
+    case 'handled-after-replay':
+      return 'handled after a replay';
+  }
+}
+
+function describeDeadLetter({ queue, sequence, service, state, error }: EventDeadLetter): string {
+  const cause = error.cause === undefined ? '' : `; caused by ${error.cause}`;
+  return `dead letter ${sequence} of ${queue}: ${service}, ${state}: ${error.name}: ${error.message}${cause}`;
+}
+
+function describeRecord(record: EventRecord): string {
+  if (record.kind === 'inbox') return `handled ${record.handledAt}, recorded as ${record.id}`;
+  const { version } = record;
+  const name = `${record.stream} ${record.key}`;
+  if (record.kind === 'parked') {
+    const failed = record.attempts === 0 ? '' : `; failed ${plural(record.attempts, 'time')}: ${record.error ?? ''}`;
+    return `parked since ${record.since}, as version ${version} of ${name}${failed}`;
+  }
+  const { storedVersion: stored } = record;
+  if (stored === version) return `handled as version ${stored} of ${name}`;
+  // A later stored version does not prove that this one ran: mode "latest" skips late events.
+  return `version ${version} ${stored > version ? 'is counted' : 'is not handled yet'}: ${name} is at ${stored}`;
+}
+
+function describeWait({ state, dueAt, waitingSince = '', error = '' }: OutboxItem, now: number): string {
+  if (dueAt !== undefined) return `delayed until ${formatTime(dueAt)}`;
+  return `${state} for ${formatAge(now - Date.parse(waitingSince))}${state === 'refused' ? `: ${error}` : ''}`;
+}

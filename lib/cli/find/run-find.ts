@@ -1,0 +1,78 @@
+import { fieldQuery } from '../../admin/events/event-matcher.js';
+import type { EventQuery, StanAdmin } from '../../admin/index.js';
+import { describeUnreadableEvents } from '../../admin/shared/payload.js';
+import { parseText } from '../../core/options/parse-settings.js';
+import { printUnavailable, printWarnings, withAdmin } from '../shared/admin.js';
+import type { CliIo } from '../shared/cli-io.js';
+import { CommandError, printMessage, UsageError } from '../shared/cli-io.js';
+import type { ConnectionFlags } from '../shared/connection.js';
+import { addConnectionFlags } from '../shared/connection.js';
+import { printJson } from '../shared/output.js';
+import { exitCodes, createProgram, onRun, runProgram, toDuration, toSequence, toSubject } from '../shared/program.js';
+import { printMatches, toMatchesJson } from './print-matches.js';
+
+interface FindOptions extends ConnectionFlags {
+  readonly id?: string;
+  readonly key?: string;
+  readonly sequence?: number;
+  readonly where?: string;
+  readonly since?: number;
+  readonly deadLetters?: string;
+  readonly database?: string;
+  readonly schema: string;
+  readonly entity: string;
+  readonly json?: boolean;
+}
+
+/** Runs `nestjs-stan find`: shows an event and its state at each service. */
+export function runFind(argv: readonly string[], io: CliIo): Promise<number> {
+  const program = addConnectionFlags(
+    createProgram('find', 'Finds events and shows their state at each service.', io),
+    io,
+  )
+    .argument('<channel>', 'the subject of the event', toSubject)
+    .option('--id <id>', 'its id: the header, or the field "id" of the payload')
+    .option('--key <key>', 'its ordering key')
+    .option('--sequence <number>', 'its sequence', toSequence)
+    .option('--where <field=value>', 'a field of the payload, such as ticketId=42 or user.name=Ann')
+    .option('--since <duration>', 'search only this recent period, such as 1h', toDuration)
+    .option('--dead-letters <subject>', 'the dead-letter subject to check (default: all)')
+    .option('--database <url>', 'also show the records of the event store in this Postgres or MongoDB', parseText)
+    .option('--schema <name>', 'the schema of its tables, or the prefix of its collections', parseText, 'nestjs_stan')
+    .option('--entity <key,version>', 'the payload fields that hold the entity key and version', 'id,version')
+    .option('--json', 'print JSON');
+  onRun(program, (subject: string, options: FindOptions) => {
+    const query = toQuery(subject, options);
+    return withAdmin(options, io, (admin) => find(admin, query, options.json === true, io));
+  });
+  return runProgram(program, argv, io);
+}
+
+function toQuery(subject: string, options: FindOptions): EventQuery {
+  const { id, key, sequence, where, since: sinceMs, deadLetters: queue } = options;
+  if ([id, key, sequence, where].filter((one) => one !== undefined).length !== 1)
+    throw new UsageError('select the event with exactly one of: --id, --key, --sequence, --where');
+  if (where !== undefined && !fieldQuery.test(where)) throw new UsageError(`--where takes field=value, got "${where}"`);
+  const [keyField = '', version = ''] = options.entity.split(',');
+  const entity = { key: keyField, version };
+  return { subject, id, key, sequence, where, sinceMs, queue, entity, limit: Number.MAX_SAFE_INTEGER };
+}
+
+async function find(admin: StanAdmin, query: EventQuery, isJson: boolean, io: CliIo): Promise<number> {
+  const found = await admin.events(query);
+  const { items, outbox, delayed, searched, unreadable } = found;
+  const isEmpty = items.length + outbox.length + delayed.length === 0;
+  if (!isEmpty && isJson) printJson(io, toMatchesJson(found));
+  else printMatches(found, io);
+  printWarnings(io, found.warnings);
+  const notSearched = `${describeUnreadableEvents(unreadable, searched)} and could not be searched`;
+  if (unreadable > 0 && !isEmpty) printMessage(io.stderr, notSearched);
+  if (printUnavailable(io, found.unavailable)) return exitCodes.failed;
+  // A waiting event is a finding. It is not 0, which scripts take to mean that the event is in its stream.
+  if (!isEmpty) return items.length > 0 ? exitCodes.fine : exitCodes.found;
+  throw new CommandError(
+    unreadable === 0
+      ? `"${query.subject}" has no such event: it was never stored, or is gone`
+      : `no readable event of "${query.subject}" matches: ${notSearched}; see them with peek or --sequence`,
+  );
+}

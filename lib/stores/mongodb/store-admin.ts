@@ -1,0 +1,90 @@
+import type { StanEventStore } from '../../core/event-store.js';
+import type { OutboxAdmin } from '../../core/outbox/outbox-admin.js';
+import type { EntityName, ParkedEntity, ParkedFilter, StoreAdmin } from '../../core/store-admin.js';
+import { readAs } from './driver.js';
+import type { MongoCollection, MongoDatabase } from './driver.js';
+import { readEventRecords } from './event-records.js';
+import { MongoOutboxAdmin } from './outbox-admin.js';
+import { getServiceRecords } from './service-records.js';
+
+/** @param getStore - returns the store that makes the changes that need a transaction */
+export function createMongoAdmin<Session>(
+  getDatabase: () => Promise<unknown>,
+  prefix: string,
+  getStore: () => Promise<StanEventStore<Session>>,
+): StoreAdmin {
+  const getParked = async (): Promise<MongoCollection> =>
+    ((await getDatabase()) as MongoDatabase).collection(`${prefix}.parked`, readAs);
+  const getOutbox = async (): Promise<OutboxAdmin> => new MongoOutboxAdmin(await getDatabase(), prefix);
+  return {
+    outbox: {
+      exists: async () => (await getOutbox()).exists(),
+      stats: async (...args) => (await getOutbox()).stats(...args),
+      relays: async () => (await getOutbox()).relays(),
+      discardAll: async (...args) => (await getOutbox()).discardAll(...args),
+      list: async (...args) => (await getOutbox()).list(...args),
+      retry: async (...args) => (await getOutbox()).retry(...args),
+      discard: async (...args) => (await getOutbox()).discard(...args),
+      readPayload: async (...args) => (await getOutbox()).readPayload(...args),
+    },
+    readEventRecords: async (event) => readEventRecords(await getDatabase(), prefix, event),
+    getServiceRecords: (selector) => ({
+      count: async () => getServiceRecords(await getDatabase(), prefix, selector).count(),
+      delete: async () => getServiceRecords(await getDatabase(), prefix, selector).delete(),
+    }),
+    countParked: async () => {
+      const [result] = await (await getParked()).aggregate([{ $count: 'total' }]).toArray();
+      return Number(result?.['total'] ?? 0);
+    },
+    listParked: async (filter, limit) => listParked(await getParked(), `${prefix}.versions`, filter, limit),
+    retryParked: async (entity) => {
+      const store = await getStore();
+      return store.transaction((session) => store.retryParked(session, entity));
+    },
+    skipVersions: async (entity, version) => {
+      const store = await getStore();
+      return store.transaction((session) => store.skip(session, { ...entity, version }));
+    },
+  };
+}
+
+interface GroupedEntity extends Omit<ParkedEntity, keyof EntityName | 'lastError'> {
+  readonly _id: EntityName;
+  readonly lastError: string | null;
+}
+
+async function listParked(
+  parked: MongoCollection,
+  versions: string,
+  { subject, ...entity }: ParkedFilter,
+  limit: number,
+): Promise<ParkedEntity[]> {
+  const found = await parked
+    .aggregate([
+      { $match: Object.fromEntries(Object.entries(entity).filter(([, value]) => value !== undefined)) },
+      { $sort: { consumer: 1, stream: 1, key: 1, version: 1 } },
+      {
+        $group: {
+          _id: { consumer: '$consumer', stream: '$stream', key: '$key' },
+          parked: { $sum: 1 },
+          sinceMs: { $min: '$parkedAtMs' },
+          version: { $first: '$version' },
+          subject: { $first: '$subject' },
+          attempts: { $first: '$attempts' },
+          lastError: { $first: '$lastError' },
+        },
+      },
+      { $match: subject === undefined ? {} : { subject } },
+      { $sort: { sinceMs: 1, _id: 1 } },
+      { $limit: limit },
+      { $lookup: { from: versions, localField: '_id', foreignField: '_id', as: 'stored' } },
+      { $set: { expected: { $add: [{ $first: '$stored.version' }, 1] } } },
+      { $project: { stored: 0 } },
+    ])
+    .toArray();
+  return (found as unknown as GroupedEntity[]).map(({ _id, lastError, ...rest }) => ({
+    ..._id,
+    ...rest,
+    lastError: lastError ?? undefined,
+  }));
+}

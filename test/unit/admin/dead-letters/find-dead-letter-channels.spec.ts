@@ -1,0 +1,11 @@
+import { expect, it } from 'vitest';
+import { findDeadLetterChannels } from '../../../../lib/admin/dead-letters/find-dead-letter-channels.js';
+import type { ChannelInfo } from '../../../../lib/core/channel-info.js';
+
+it('dead letters are where a service listens for replays, or by a name that is asked for', () => {
+  const names = ['deadlines', 'orders:failed', 'orders:failed.replay', 'old:dead', 'ticket:created'];
+  const channels = names.map((subject) => ({ subject }) as ChannelInfo);
+  expect(findDeadLetterChannels(channels).map(({ subject }) => subject)).toEqual(['orders:failed']);
+  const named = findDeadLetterChannels(channels, /dead/i).map(({ subject }) => subject);
+  expect(named).toEqual(['deadlines', 'orders:failed', 'old:dead']);
+});

@@ -1,0 +1,114 @@
+import { describe, expect, it } from 'vitest';
+import { examine } from '../../../../lib/admin/doctor/rules.js';
+
+const healthy = { state: 'STANDALONE', storeType: 'FILE', channels: 1, maxChannels: 100, open_fds: 10, max_fds: 1_000 };
+const rulesFor = (server) =>
+  examine({
+    server: { ...healthy, ...server },
+    channels: [],
+    unavailable: [],
+    deadLetters: new Map(),
+    pauses: new Map(),
+  }).map(({ rule }) => rule);
+
+describe('the doctor, of the server itself', () => {
+  it.each([
+    ['few files that are left', { open_fds: 900 }, { open_fds: 899 }, 'few-files-left'],
+    ['a follower of a cluster', { role: 'Follower' }, { role: 'Leader' }, 'not-the-leader'],
+    ['a cluster without a leader', { role: 'Candidate' }, { role: 'Leader' }, 'not-the-leader'],
+  ])('names %s, and is silent near it', (_what, sick, near, rule) => {
+    expect(rulesFor(sick)).toEqual([rule]);
+    expect(rulesFor(near)).toEqual([]);
+  });
+});
+
+it('has the worst findings of a rule first', () => {
+  const deadLetters = new Map([
+    ['a:dead', 1],
+    ['b:dead', 9],
+    ['c:dead', 4],
+  ]);
+  const found = examine({ server: healthy, channels: [], unavailable: [], deadLetters, pauses: new Map() });
+  expect(found.map(({ subject }) => subject)).toEqual(['b:dead', 'c:dead', 'a:dead']);
+});
+
+it('names commands that reach the same server', () => {
+  const facts = { channels: [], unavailable: [], deadLetters: new Map([['-dead', 1]]), pauses: new Map() };
+  const [found] = examine({ ...facts, typedFlags: ['--driver jetstream'] });
+  expect(found?.remedy).toBe('nestjs-stan dead-letters list --subject=-dead --driver jetstream');
+});
+
+it('says where nobody hears of events that limits drop', () => {
+  const noLimits = { maxEvents: 0, maxBytes: 0, maxAgeMs: 0 };
+  const reader = { isDurable: true, isOffline: false, total: 0, behind: 0, lost: 0, readers: [] };
+  const channel = {
+    subject: 'orders.de',
+    events: 0,
+    bytes: 0,
+    firstSequence: 1,
+    lastSequence: 0,
+    subscriptions: [reader],
+  };
+  const rulesOf = (facts) =>
+    examine({
+      ...{ channels: [{ ...channel, ...facts }] as never, unavailable: [] },
+      ...{ deadLetters: new Map<string, number>(), pauses: new Map() },
+    }).map(({ severity, rule }) => `${severity} ${rule}`);
+  expect(rulesOf({ isShared: true, limits: { ...noLimits, maxAgeMs: 1_000 } })).toEqual(['info loss-unknown']);
+  expect(rulesOf({ isShared: true, limits: noLimits })).toEqual(['info no-limits']);
+  expect(rulesOf({ limits: { ...noLimits, maxAgeMs: 1_000 } })).toEqual([]);
+});
+
+it('names streams of JetStream without any limit, with their growth, and not those that must keep all', () => {
+  const noLimits = { maxEvents: 0, maxBytes: 0, maxAgeMs: 0 };
+  const channel = { events: 1, bytes: 1, firstSequence: 1, lastSequence: 1, subscriptions: [], limits: noLimits };
+  const channels = [
+    ...['orders', 'orders:control', 'orders:dead'].map((subject) => ({ ...channel, subject })),
+    { ...channel, subject: 'tickets', bytesPerDay: 2_500_000 },
+    { ...channel, subject: 'limited', limits: { ...noLimits, maxAgeMs: 1 } },
+  ];
+  const facts = { channels, unavailable: [], deadLetters: new Map([['orders:dead', 0]]), pauses: new Map() };
+  expect(examine(facts)).toMatchObject([
+    { severity: 'info', rule: 'no-limits', subject: 'tickets', finding: expect.stringContaining('by 2.5 MB a day') },
+    { severity: 'info', rule: 'no-limits', subject: 'orders', finding: 'its stream keeps every event' },
+  ]);
+  expect(examine({ ...facts, server: healthy })).toEqual([]);
+});
+
+describe('the doctor, of services by their names', () => {
+  const noLimits = { maxEvents: 0, maxBytes: 0, maxAgeMs: 0 };
+  const channel = (subject, clientIds = [], more = {}) => ({
+    ...{ subject, events: 1, bytes: 1, firstSequence: 1, lastSequence: 1, limits: noLimits },
+    subscriptions: clientIds.length === 0 ? [] : [group(clientIds)],
+    ...more,
+  });
+  const group = (clientIds) => ({
+    ...{ subject: '', queueGroup: 'orders', durableName: 'orders', members: 2, isOffline: false, isDurable: true },
+    ...{ behind: 0, unacked: 0, total: 0, lost: 0, lastSent: 1, isStalled: false },
+    readers: clientIds.map((clientId) => ({ clientId, isOffline: false, maxInFlight: 64, ackWaitMs: 30_000 })),
+  });
+  const find = (channels, deadLetters = new Map()) =>
+    examine({ server: healthy, channels, unavailable: [], deadLetters, pauses: new Map() });
+
+  it('finds two that share a name by their subjects', () => {
+    const found = find([channel('tickets', ['a', 'b']), channel('payments', ['a']), channel('mails', ['b'])]);
+    expect(found).toMatchObject([{ rule: 'one-name-for-two', service: 'orders' }]);
+    expect(found[0].finding).toContain('tickets, payments; tickets, mails');
+    // The next release of one service has a handler more.
+    expect(find([channel('tickets', ['a', 'b']), channel('payments', ['a'])])).toEqual([]);
+  });
+
+  it('finds pauses and dead letters that the server forgets', () => {
+    const old = { limits: { ...noLimits, maxAgeMs: 1_000 } };
+    const channels = [
+      channel('orders:control', [], { maxIdleMs: 1_000 }),
+      channel('orders:dead', [], old),
+      channel('tickets', [], old),
+    ];
+    const found = find(channels, new Map([['orders:dead', 0]]));
+    expect(found).toMatchObject([
+      { rule: 'forgets-too-early', subject: 'orders:control', finding: expect.stringContaining('pauses') },
+      { rule: 'forgets-too-early', subject: 'orders:dead', finding: expect.stringContaining('dead letters') },
+    ]);
+  });
+});
