@@ -8,6 +8,10 @@ export const storeTimeoutMs = 10_000;
 /** The same at the start, when a timeout fails the app, and a serverless database may have to wake up. */
 export const startTimeoutMs = 30_000;
 
+/** The same for periodic queries that slow down with the number of parked events or recorded ids. */
+export const pollTimeoutMs = 20_000;
+export const gapsTimeoutMs = 60_000;
+
 /**
  * Runs database work that must not hang.
  * @throws StoreTimeoutError (STAN_STORE_TIMEOUT) if `work` takes `timeoutMs` without finishing a step

@@ -7,15 +7,18 @@ import type { Contract } from '../support/contract.js';
 import { contract } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
 import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
-import { usePostgres } from '../support/postgres/use-postgres.js';
+import { query, startReplicatedPostgres } from '../support/postgres/replicated-postgres.js';
 import { bundleOf } from '../support/processes/bundle.js';
 import { startTcpProxy } from '../support/tcp-proxy.js';
 import { eventually, quietFor } from '../support/wait.js';
 
-/** `OUTBOX_LEDGER=full` injects twelve faults at a higher rate of events. */
+/** `OUTBOX_LEDGER=full` injects twelve faults, and four more on Postgres, at a higher rate of events. */
 const isFull = process.env['OUTBOX_LEDGER'] === 'full';
 const half = ['kill', 'killBroker', 'kill', 'freeze', 'kill', 'cutDatabase'] as const;
 const faults = isFull ? [...half, ...half] : (['kill', 'killBroker', 'freeze', 'cutDatabase'] as const);
+const postgresFaults = isFull ? (['crash', 'crash', 'failOver', 'crash'] as const) : (['crash', 'failOver'] as const);
+/** `OUTBOX_LEDGER_PEER=CHECKOUT` runs one instance from that built checkout of an earlier release, without `postgresFaults`. */
+const peer = process.env['OUTBOX_LEDGER_PEER'];
 const load = isFull ? { keys: 40, writers: 4, pauseMs: 20 } : { keys: 8, writers: 2, pauseMs: 50 };
 const patient = { timeoutMs: 120_000, intervalMs: 200 };
 
@@ -25,19 +28,37 @@ interface Database {
   /** By key, the ids of the committed events in commit order. */
   committed(): Promise<Map<string, string[]>>;
   countOutbox(): Promise<number>;
+  readonly cluster?: {
+    crash(): Promise<void>;
+    stopReplication(): Promise<void>;
+    /** Promotes the standby, and resolves with its port. */
+    promote(): Promise<number>;
+    /** The ids that were committed on the old primary. */
+    committedBeforeFailover(): Promise<string[]>;
+  };
 }
 
 describe('PostgresEventStore', () => {
-  const postgres = usePostgres();
   keepsTheLedger(async () => {
-    const schema = postgres.schema();
-    const query = async (text: string) => (await postgres.pool.query(text)).rows;
-    await query(`CREATE SCHEMA ${schema}; CREATE TABLE ${schema}.ledger (key text PRIMARY KEY, ids text[])`);
+    const postgres = await startReplicatedPostgres();
+    let url = postgres.primaryUrl;
+    await query(url, 'CREATE SCHEMA shop; CREATE TABLE shop.ledger (key text PRIMARY KEY, ids text[])');
     return {
-      url: postgres.url,
-      settings: { kind: 'postgres', schema },
-      committed: async () => new Map((await query(`TABLE ${schema}.ledger`)).map(({ key, ids }) => [key, ids])),
-      countOutbox: async () => (await query(`SELECT 1 FROM ${schema}.outbox`)).length,
+      url,
+      settings: { kind: 'postgres', schema: 'shop' },
+      committed: async () => new Map((await query(url, 'TABLE shop.ledger')).map(({ key, ids }) => [key, ids])),
+      countOutbox: async () => (await query(url, 'SELECT 1 FROM shop.outbox')).length,
+      cluster: {
+        crash: () => postgres.crash(url),
+        stopReplication: postgres.stopReplication,
+        promote: async () => {
+          const { port } = await postgres.promote();
+          url = postgres.standbyUrl;
+          return port;
+        },
+        committedBeforeFailover: async () =>
+          (await query(postgres.primaryUrl, 'TABLE shop.ledger')).flatMap(({ ids }) => ids),
+      },
     };
   });
 });
@@ -60,10 +81,11 @@ function keepsTheLedger(openDatabase: () => Promise<Database>): void {
   contract(
     'two instances with an outbox',
     (t) => {
-      const title = 'publish exactly the committed events in commit order, despite kills, freezes and cut connections';
+      const title =
+        'publish exactly the committed events in commit order, despite faults of processes, broker and database';
       it(title, { timeout: 900_000 }, async ({ annotate }) => {
-        const { events, duplicates, ...errors } = await run(t, await openDatabase());
-        await annotate(`${events} events, ${duplicates} duplicates, ${JSON.stringify(errors)}`);
+        const { events, duplicates, undoneByFailover, ...errors } = await run(t, await openDatabase());
+        await annotate(JSON.stringify({ events, duplicates, undoneByFailover, ...errors }));
         expect(errors).toEqual({ lost: 0, outOfOrder: 0, rolledBackButPublished: 0 });
       });
     },
@@ -74,13 +96,15 @@ function keepsTheLedger(openDatabase: () => Promise<Database>): void {
 async function run(t: Contract, database: Database) {
   const subject = fresh('order');
   const proxied = new URL(database.url);
-  const port = Number(proxied.port);
+  let port = Number(proxied.port);
   const proxy = await startTcpProxy(() => port);
   proxied.port = String(proxy.port);
   const { url, clusterId } = t.broker;
   const settings = { url, clusterId, broker: t.name, service: fresh('orders'), subject, ...load };
-  const start = () => startWriter({ ...settings, database: { ...database.settings, url: proxied.href } });
-  const instances = await Promise.all([start(), start()]);
+  const start = (index: number) =>
+    startWriter({ ...settings, database: { ...database.settings, url: proxied.href } }, index === 1 ? peer : undefined);
+  const instances = await Promise.all([start(0), start(1)]);
+  const cluster = peer === undefined ? database.cluster : undefined;
 
   const countCommitted = async () => [...(await database.committed()).values()].flat().length;
   /** Each fault meets writers and relays that are at work. */
@@ -91,22 +115,33 @@ async function run(t: Contract, database: Database) {
       what: 'more events',
     });
   };
+  const commitMore = async (count: number) => {
+    const target = (await countCommitted()) + count;
+    await eventually(async () => (await countCommitted()) >= target, { ...patient, what: `${count} more commits` });
+  };
+  /** The relay gets the acks for rows from before the fault only once their positions have been used again. */
+  const withAcksHeldBack = async (fault: () => Promise<void>) => {
+    await t.broker.freeze();
+    try {
+      await commitMore(10);
+      await fault();
+      await commitMore(isFull ? 500 : 100);
+    } finally {
+      t.broker.thaw();
+    }
+  };
   let victim = 0;
   const inject = {
     kill: async () => {
       const exited = once(instances[victim]!.child, 'close');
       instances[victim]!.child.kill('SIGKILL');
       await exited;
-      instances[victim] = await start();
+      instances[victim] = await start(victim);
       victim = 1 - victim;
     },
     killBroker: async () => {
       await t.broker.kill();
-      const target = (await countCommitted()) + (isFull ? 200 : 10);
-      await eventually(async () => (await countCommitted()) >= target, {
-        ...patient,
-        what: 'commits without a broker',
-      });
+      await commitMore(isFull ? 200 : 10);
       await t.broker.restart();
     },
     // For longer than the lease.
@@ -116,8 +151,18 @@ async function run(t: Contract, database: Database) {
       instances[victim]!.child.kill('SIGCONT');
     },
     cutDatabase: () => proxy.cut(),
+    crash: () => withAcksHeldBack(() => cluster!.crash()),
+    failOver: async () => {
+      await cluster!.stopReplication();
+      // A sequence is logged 32 values ahead, and the standby has to lack more than that.
+      await commitMore(30);
+      await withAcksHeldBack(async () => {
+        port = await cluster!.promote();
+        proxy.cut();
+      });
+    },
   };
-  for (const fault of faults) {
+  for (const fault of [...faults, ...(cluster === undefined ? [] : postgresFaults)]) {
     await makeProgress();
     if (isFull)
       process.stderr.write(
@@ -134,10 +179,16 @@ async function run(t: Contract, database: Database) {
   return compare(
     await database.committed(),
     messages.map((message) => JSON.parse(String(message.getData()))),
+    new Set(await cluster?.committedBeforeFailover()),
   );
 }
 
-function compare(committed: Map<string, string[]>, stored: readonly { id: string; key: string }[]) {
+/** A failover undoes the commits that the standby lacks. Their events may have been published, or not. */
+function compare(
+  committed: Map<string, string[]>,
+  stored: readonly { id: string; key: string }[],
+  beforeFailover: Set<string>,
+) {
   const firstCopies = [...new Map(stored.map(({ id, key }) => [id, key]))];
   const [storedIds, committedIds] = [new Set(stored.map(({ id }) => id)), new Set([...committed.values()].flat())];
   let outOfOrder = 0;
@@ -148,14 +199,17 @@ function compare(committed: Map<string, string[]>, stored: readonly { id: string
   return {
     events: committedIds.size,
     duplicates: stored.length - storedIds.size,
+    undoneByFailover: [...beforeFailover].filter((id) => !committedIds.has(id)).length,
     lost: [...committedIds].filter((id) => !storedIds.has(id)).length,
     outOfOrder,
-    rolledBackButPublished: [...storedIds].filter((id) => !committedIds.has(id)).length,
+    rolledBackButPublished: [...storedIds].filter((id) => !committedIds.has(id) && !beforeFailover.has(id)).length,
   };
 }
 
-async function startWriter(settings: object) {
-  const program = await bundleOf(join(import.meta.dirname, '..', 'support', 'processes', 'outbox-writer.mjs'));
+async function startWriter(settings: object, checkout?: string) {
+  const file = 'test/support/processes/outbox-writer.mjs';
+  const program =
+    checkout === undefined ? await bundleOf(join(import.meta.dirname, '../..', file)) : join(checkout, file);
   const child = spawn(process.execPath, [program, JSON.stringify(settings)], { stdio: ['pipe', 'pipe', 'inherit'] });
   cleanUpAfterTest(() => child.kill('SIGKILL'));
   const untilPrinted = (word: string) =>

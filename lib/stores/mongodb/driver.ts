@@ -11,7 +11,7 @@ export interface MongoSession {
 }
 
 export interface MongoDatabase {
-  admin(): { command(command: object): Promise<MongoDocument> };
+  admin(): { command(command: object, options?: object): Promise<MongoDocument> };
   command(command: object, options?: object): Promise<MongoDocument>;
   collection(name: string, options: object): MongoCollection;
   createCollection(name: string): Promise<unknown>;
@@ -60,6 +60,11 @@ export const readAs = {
   ignoreUndefined: false,
   readPreference: 'primary',
 };
+
+/** @param timeoutMs - makes drivers since 6.11 end an operation after this long, and close its connection */
+export function getCollectionOptions(timeoutMs?: number): object {
+  return timeoutMs === undefined ? readAs : { ...readAs, timeoutMS: timeoutMs };
+}
 
 /** Yields the error and its causes, since app code may have wrapped the driver's error. */
 function* walkCauses(error: unknown): Generator<object> {

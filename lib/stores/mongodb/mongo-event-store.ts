@@ -16,9 +16,10 @@ import { getDefaults, readOptionGroup } from '../../core/options/rules.js';
 import type { OutboxStore } from '../../core/outbox-store.js';
 import type { StoreAdmin } from '../../core/store-admin.js';
 import { CommitListeners } from '../../core/outbox/commit-listeners.js';
+import { gapsTimeoutMs, pollTimeoutMs, storeTimeoutMs } from '../../core/store-timeout.js';
 import type { StanMongo } from './adapters.js';
 import { entityId, foundDocument, toDocument, toKey, toParkedEvent, toVersionFilter } from './documents.js';
-import { duplicateKey, hasCode, ignoreCode, loseRace, namespaceExists, readAs } from './driver.js';
+import { duplicateKey, getCollectionOptions, hasCode, ignoreCode, loseRace, namespaceExists } from './driver.js';
 import type { MongoCollection, MongoDatabase, MongoDocument } from './driver.js';
 import { MongoEventStoreOptions } from './mongo-event-store.options.js';
 import { MongoOutbox } from './outbox.js';
@@ -70,7 +71,8 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
   /** @throws StoreReadOnlyError (STAN_STORE_READ_ONLY) on a secondary, or for a user who may not write */
   override async assertWritable(): Promise<void> {
     const { database } = await this.mongo.connect();
-    const { isWritablePrimary } = await (database as MongoDatabase).admin().command({ hello: 1 });
+    const timeout = { timeoutMS: storeTimeoutMs };
+    const { isWritablePrimary } = await (database as MongoDatabase).admin().command({ hello: 1 }, timeout);
     if (isWritablePrimary === false) throw new StoreReadOnlyError();
     // Explaining an update needs the same privilege as running it, and writes nothing.
     const update = {
@@ -78,7 +80,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
       updates: [{ q: { _id: null }, u: { $set: { by: null } } }],
     };
     await (database as MongoDatabase)
-      .command({ explain: update, verbosity: 'queryPlanner' })
+      .command({ explain: update, verbosity: 'queryPlanner' }, timeout)
       .catch((cause: unknown) => {
         if (hasCode(cause, unauthorized)) throw new StoreReadOnlyError({ missingGrant: 'the role readWrite', cause });
       });
@@ -216,7 +218,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     limit: number,
     exceptSubjects: readonly string[] = [],
   ): Promise<EntityVersion[]> {
-    const events = await this.collection('parked');
+    const events = await this.collection('parked', pollTimeoutMs);
     const filter = { consumer: { $in: consumers }, subject: { $nin: exceptSubjects }, notBeforeMs: { $lte: now } };
     const due = await events
       .find({ due: true, ...filter }, { projection: entityFields })
@@ -251,7 +253,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
   }
 
   override async gaps(consumers: readonly string[], parkedBefore: number): Promise<ParkedGap[]> {
-    const [events, versions] = [await this.collection('parked'), await this.collection('versions')];
+    const [events, versions] = [await this.collection('parked', gapsTimeoutMs), await this.collection('versions')];
     const ofConsumers = { consumer: { $in: consumers } };
     // There is usually no gap, so a cheap check avoids aggregating all parked events.
     if ((await events.findOne({ ...ofConsumers, due: false, parkedAtMs: { $lte: parkedBefore } })) === null) return [];
@@ -289,7 +291,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
   }
 
   override async parkedByStream(consumers: readonly string[]): Promise<ParkedStream[]> {
-    const events = await this.collection('parked');
+    const events = await this.collection('parked', pollTimeoutMs);
     const found = await events
       .aggregate([
         { $match: { consumer: { $in: consumers } } },
@@ -318,7 +320,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
   }
 
   override async prune(handledBefore: number): Promise<number> {
-    const inbox = await this.collection('inbox');
+    const inbox = await this.collection('inbox', pollTimeoutMs);
     const filter = { handledAt: { $lt: handledBefore } };
     const old = await inbox
       .find(filter, { projection: { _id: 1 } })
@@ -349,9 +351,10 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     await events.updateMany(following, { $set: { due: true } }, { session });
   }
 
-  private async collection(name: keyof typeof indexes): Promise<MongoCollection> {
+  /** @param timeoutMs - for periodic work, which must not hang on a silent connection */
+  private async collection(name: keyof typeof indexes, timeoutMs?: number): Promise<MongoCollection> {
     const { database } = await this.mongo.connect();
-    return (database as MongoDatabase).collection(`${this.options.prefix}.${name}`, readAs);
+    return (database as MongoDatabase).collection(`${this.options.prefix}.${name}`, getCollectionOptions(timeoutMs));
   }
 
   private async prepareOnce(): Promise<void> {

@@ -1,10 +1,9 @@
 import type { OutboxStats } from '../../core/outbox-store.js';
-import { readAs } from './driver.js';
+import { getCollectionOptions } from './driver.js';
 import type { MongoCollection, MongoDatabase } from './driver.js';
 
-/** @param timeoutMS - makes drivers since 6.11 end an operation after this long, and close its connection */
-export function getOutboxCollections(database: unknown, prefix: string, timeoutMS?: number): OutboxCollections {
-  const options = { ...readAs, ...(timeoutMS !== undefined && { timeoutMS }) };
+export function getOutboxCollections(database: unknown, prefix: string, timeoutMs?: number): OutboxCollections {
+  const options = getCollectionOptions(timeoutMs);
   const get = (name: string): MongoCollection => (database as MongoDatabase).collection(`${prefix}.${name}`, options);
   return { events: get('outbox'), keys: get('outbox_keys'), leases: get('outbox_relays') };
 }

@@ -15,8 +15,15 @@ import { getDefaults, readOptionGroup } from '../../core/options/rules.js';
 import type { OutboxStore } from '../../core/outbox-store.js';
 import type { StoreAdmin } from '../../core/store-admin.js';
 import { CommitListeners } from '../../core/outbox/commit-listeners.js';
-import { startTimeoutMs, storeTimeoutMs, withStoreTimeout } from '../../core/store-timeout.js';
+import {
+  gapsTimeoutMs,
+  pollTimeoutMs,
+  startTimeoutMs,
+  storeTimeoutMs,
+  withStoreTimeout,
+} from '../../core/store-timeout.js';
 import { BackgroundSql } from './background-sql.js';
+import type { Query } from './background-sql.js';
 import { DatabaseError, toDatabaseError, isConflict } from './database-error.js';
 import { migrationLock, migrationStatements, quoted } from './migrations.js';
 import { PostgresOutbox } from './outbox.js';
@@ -349,6 +356,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
                            WHERE ${ofEntity} AND (o.parked_at, o.version) < (p.parked_at, p.version))
         ORDER BY p.parked_at LIMIT 10000`,
       [Math.round(parkedBefore), ...consumers],
+      gapsTimeoutMs,
     );
     return rows.map(toGap);
   }
@@ -396,12 +404,14 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
 
   override async prune(handledBefore: number): Promise<number> {
     const { schema } = this;
-    const rows = await this.read(
-      // Deletes by ctid, because a join would scan the whole table for each batch.
-      `DELETE FROM ${schema}.inbox WHERE ctid = ANY(ARRAY(
+    const rows = await this.poll((query) =>
+      query(
+        // Deletes by ctid, because a join would scan the whole table for each batch.
+        `DELETE FROM ${schema}.inbox WHERE ctid = ANY(ARRAY(
          SELECT ctid FROM ${schema}.inbox WHERE handled_at < $1 LIMIT ${pruneLimit} FOR UPDATE SKIP LOCKED))
        RETURNING 1 AS removed`,
-      [Math.round(handledBefore)],
+        [Math.round(handledBefore)],
+      ),
     );
     return rows.length;
   }
@@ -451,12 +461,22 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     return this.transaction((tx) => this.sql.query(tx, text, values));
   }
 
+  /** Runs periodic work, which must neither queue behind handlers nor hang on a silent connection. */
+  private poll<T>(work: (query: Query) => Promise<T>, timeoutMs = pollTimeoutMs): Promise<T> {
+    const settings = { statement_timeout: String(timeoutMs) };
+    return withStoreTimeout(({ signal }) => this.background.transaction(work, { signal, settings }), { timeoutMs });
+  }
+
   /** Runs a query that is faster if the `due` marks exist. */
-  private queryParked(text: (isMarked: boolean) => string, values: readonly unknown[]): Promise<readonly SqlRow[]> {
-    return this.transaction(async (tx) => {
-      this.isMarked ||= await this.tables.hasMarks(tx);
-      return this.sql.query(tx, text(this.isMarked), values);
-    });
+  private queryParked(
+    text: (isMarked: boolean) => string,
+    values: readonly unknown[],
+    timeoutMs?: number,
+  ): Promise<readonly SqlRow[]> {
+    return this.poll(async (query) => {
+      this.isMarked ||= await this.tables.hasMarks(query);
+      return query(text(this.isMarked), values);
+    }, timeoutMs);
   }
 
   private advanceStatement({ version, first, mode }: VersionedEntity): string {

@@ -1,5 +1,6 @@
 import { StoreSchemaError } from '../../core/errors/stores-and-tools.js';
 import type { StanSql } from './adapters.js';
+import type { Query } from './background-sql.js';
 import { DatabaseError } from './database-error.js';
 import {
   indexNames,
@@ -31,8 +32,8 @@ export class Tables<Tx> {
   }
 
   /** Whether the `due` marks on parked events exist. */
-  hasMarks(tx: Tx): Promise<boolean> {
-    return this.hasIndexes(tx, [marksIndex]);
+  hasMarks(query: Query): Promise<boolean> {
+    return this.hasIndexes(query, [marksIndex]);
   }
 
   private explain(error: unknown): never {
@@ -42,7 +43,12 @@ export class Tables<Tx> {
 
   /** Also restores dropped indexes. After a failure, the next start tries again. */
   private async createMarks(): Promise<void> {
-    if (await this.sql.transaction((tx) => this.hasIndexes(tx, indexNames))) return;
+    if (
+      await this.sql.transaction((tx) =>
+        this.hasIndexes((text, values) => this.sql.query(tx, text, values), indexNames),
+      )
+    )
+      return;
     for (const statement of markStatements(this.schema)) {
       // One short transaction per statement, with a lock timeout, because older instances are using the tables.
       const isDone = this.sql.transaction(async (tx) => {
@@ -88,9 +94,8 @@ export class Tables<Tx> {
     return found;
   }
 
-  private async hasIndexes(tx: Tx, names: readonly string[]): Promise<boolean> {
-    const found = await this.sql.query(
-      tx,
+  private async hasIndexes(query: Query, names: readonly string[]): Promise<boolean> {
+    const found = await query(
       `SELECT 1 AS there FROM pg_catalog.pg_indexes WHERE schemaname = $1 AND indexname IN (${names.map((_, index) => `$${index + 2}`).join(', ')})`,
       [this.schema, ...names],
     );
