@@ -29,7 +29,7 @@ export default tseslint.config(
   },
   js.configs.recommended,
   {
-    files: ['**/*.ts'],
+    files: ['**/*.{ts,tsx}'],
     extends: [...tseslint.configs.strictTypeChecked],
     languageOptions: { parserOptions: { project: './tsconfig.json', tsconfigRootDir: import.meta.dirname } },
     rules: {
@@ -50,6 +50,11 @@ export default tseslint.config(
       // Groups of options are declared as classes; what users give, and what is spread, are plain objects.
       '@typescript-eslint/no-misused-spread': 'off',
     },
+  },
+  {
+    // The dashboard's page runs in a browser, and has a project of its own.
+    files: ['lib/dashboard/page/*.{ts,tsx}'],
+    languageOptions: { parserOptions: { project: './lib/dashboard/page/tsconfig.json' } },
   },
   {
     files: ['lib/**/*.ts'],

@@ -24,7 +24,8 @@ const brokerModule = join(built, 'broker', 'index.js');
 const serverModule = join(built, 'broker', 'stan-broker.js');
 const commandModule = join(built, 'cli', 'main.js');
 const serverCommandModule = join(built, 'cli', 'server', 'run-server.js');
-const inlined = new Set();
+// Preact is inside the strings of the dashboard's page, where the bundler does not see it.
+const inlined = new Set([join(root, 'node_modules', 'preact')]);
 
 /**
  * The bundler takes these for functions that only compute something, and drops a call whose result is not used. They

@@ -91,6 +91,11 @@ const commands: readonly CliCommand[] = [
     run: async (argv, io) => (await import('./doctor/run-doctor.js')).runDoctor(argv, io),
   },
   {
+    name: 'dashboard',
+    help: 'a web page with findings, dead letters and waiting events',
+    run: async (argv, io) => (await import('./dashboard.js')).runDashboard(argv, io),
+  },
+  {
     name: 'pause',
     help: 'stop a service from handling a subject',
     run: async (argv, io) => (await import('./pause.js')).runPause(argv, io),

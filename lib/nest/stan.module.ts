@@ -144,7 +144,7 @@ function serviceModule(
     module: StanModule,
     global: true,
     providers: [settings, ...createServiceProviders(), name, contract],
-    exports: [ServerStan, ClientStan, StanOutbox, StanHealthIndicator, StanLag],
+    exports: [ServerStan, ClientStan, StanOutbox, StanHealthIndicator, StanLag, settingsToken],
   };
 }
 

@@ -10,7 +10,7 @@ export const project = join(dirname(fileURLToPath(import.meta.url)), '..', '..')
 const sources = ['lib', 'sample-app', 'package.json', 'nest-cli.json', 'tsconfig.json', 'tsconfig.build.json'];
 
 /**
- * Builds with `nest build` if a source is newer than the last build; false if that failed. Its messages go to the
+ * Builds as `npm run build` does if a source is newer than the last build; false if that failed. Its messages go to the
  * terminal. Two programs that see the same change take turns, and the second one finds that nothing is left to do.
  */
 export function buildWhenNeeded() {
@@ -20,7 +20,8 @@ export function buildWhenNeeded() {
     if (!buildIsNeeded()) return true;
     console.log('Building ...');
     const nest = createRequire(import.meta.url).resolve('@nestjs/cli/bin/nest.js');
-    return spawnSync(process.execPath, [nest, 'build'], { cwd: project, stdio: 'inherit' }).status === 0;
+    const steps = [[nest, 'build'], [join('scripts', 'build-page.mjs')]];
+    return steps.every((args) => spawnSync(process.execPath, args, { cwd: project, stdio: 'inherit' }).status === 0);
   } finally {
     release();
   }
@@ -62,7 +63,7 @@ function ownerIsAlive(lock) {
 function newest(path) {
   const found = statSync(path, { throwIfNoEntry: false });
   if (!found) return 0;
-  if (!found.isDirectory()) return /\.(ts|json)$/.test(path) ? found.mtimeMs : 0;
+  if (!found.isDirectory()) return /\.(tsx?|css|json)$/.test(path) ? found.mtimeMs : 0;
   return Math.max(
     0,
     ...readdirSync(path)

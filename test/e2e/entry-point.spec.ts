@@ -53,12 +53,25 @@ describe('the entry points', () => {
 describe('an app in one file, without node_modules', () => {
   const program = `
     import 'reflect-metadata';
+    import { Module } from '@nestjs/common';
+    import { NestFactory } from '@nestjs/core';
+    import { ExpressAdapter } from '@nestjs/platform-express';
     import { IsString } from 'class-validator';
     import { defineEvents } from 'nestjs-stan';
+    import { StanDashboardModule } from 'nestjs-stan/dashboard';
     class TicketCreated {}
     IsString()(TicketCreated.prototype, 'id');
     const events = defineEvents({ 'ticket:created': TicketCreated });
     console.log(events.toWire('ticket:created', { id: 'a' }).id);
+
+    class AppModule {}
+    Module({ imports: [StanDashboardModule.forRoot({ auth: 'none' })] })(AppModule);
+    NestFactory.create(AppModule, new ExpressAdapter(), { logger: false }).then(async (app) => {
+      await app.listen(0, '127.0.0.1');
+      const script = await fetch((await app.getUrl()) + '/stan/app.js');
+      console.log((await script.text()).includes('Dead letters'));
+      await app.close();
+    });
   `;
 
   // What Nest loads only if an app uses it.
@@ -89,7 +102,7 @@ describe('an app in one file, without node_modules', () => {
   it.each([
     ['rolldown', bundleWithRolldown],
     ['webpack', bundleWithWebpack],
-  ])('has what checks its payload classes, made by %s', async (_, bundle) => {
+  ])('has what checks its payload classes, and the page of the dashboard, made by %s', async (_, bundle) => {
     // In the project, where the bundler finds its packages; what it makes runs elsewhere.
     mkdirSync(join(project, '.cache'), { recursive: true });
     const sources = mkdtempSync(join(project, '.cache', 'one-file-'));
@@ -100,6 +113,6 @@ describe('an app in one file, without node_modules', () => {
     await bundle(join(sources, 'app.mjs'), file);
     // A path of the project in the bundle would find what is missing in it.
     writeFileSync(file, readFileSync(file, 'utf8').replaceAll(project, '/nowhere'));
-    expect(execFileSync(process.execPath, [file], { cwd: folder, encoding: 'utf8' })).toBe('a\n');
+    expect(execFileSync(process.execPath, [file], { cwd: folder, encoding: 'utf8' })).toBe('a\ntrue\n');
   });
 });

@@ -1,0 +1,36 @@
+import type { ActionResponse } from '../server/api-types.js';
+
+/** Query parameters. Those that are `undefined` or empty are left out. */
+export type Query = Readonly<Record<string, string | number | undefined>>;
+
+/** Derived from the script's URL, so that no base path has to be configured. */
+const base = new URL('api/', import.meta.url);
+// `fetch()` rejects a URL with credentials, which a page opened as `user:password@host` passes on.
+base.username = base.password = '';
+
+const timeoutMs = 30_000;
+
+export function toSearch(query: Query): string {
+  const pairs = Object.entries(query).flatMap(([name, value = '']) => (value === '' ? [] : [[name, String(value)]]));
+  return pairs.length === 0 ? '' : `?${new URLSearchParams(pairs).toString()}`;
+}
+
+export function get<Result>(path: string): Promise<Result> {
+  return request(path, {});
+}
+
+export function post(route: string, body: object): Promise<ActionResponse> {
+  const headers = { 'content-type': 'application/json' };
+  return request(route, { method: 'POST', headers, body: JSON.stringify(body) });
+}
+
+/** Rejects with a message for the user. */
+async function request<Result>(path: string, init: RequestInit): Promise<Result> {
+  const response = await fetch(new URL(path, base), { ...init, signal: AbortSignal.timeout(timeoutMs) }).catch(() => {
+    throw new Error("The dashboard's server does not respond.");
+  });
+  const body = (await response.json().catch(() => undefined)) as { message?: unknown } | null | undefined;
+  if (response.ok && body !== undefined) return body as Result;
+  if (typeof body?.message === 'string') throw new Error(body.message);
+  throw new Error(`Unexpected response with status ${response.status}. If your session has expired, reload the page.`);
+}

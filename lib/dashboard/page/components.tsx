@@ -1,0 +1,142 @@
+import type { ComponentChildren, VNode } from 'preact';
+import type { UnavailableSource } from '../../admin/api/common.js';
+import { capitalize } from './format.js';
+import { useSession } from './session.js';
+import type { Resource } from './use-resource.js';
+
+const icons = {
+  error: 'M2.5 2.5l7 7m0-7l-7 7',
+  warning: 'M6 2v5m0 2.8v.2',
+  ok: 'M2 6.5l2.8 2.8L10 3',
+  waiting: 'M6 1.2a4.8 4.8 0 100 9.6 4.8 4.8 0 000-9.6M6 3.8V6l1.5 1.2',
+  paused: 'M4 2.5v7m4-7v7',
+  info: 'M6 5.3V10M6 2.2v.2',
+};
+
+export type Tone = keyof typeof icons;
+
+/** A state as an icon and a word, so that it does not depend on color. */
+export function Tag({ tone, children }: { tone: Tone; children: ComponentChildren }): VNode {
+  return (
+    <span class={`tag ${tone}`}>
+      <svg viewBox="0 0 12 12" aria-hidden="true">
+        <path d={icons[tone]} />
+      </svg>
+      {children}
+    </span>
+  );
+}
+
+interface LoadedProps<Data> {
+  resource: Resource<Data>;
+  /** What is loaded, such as "Dead letters". */
+  name: string;
+  children: (data: Data) => ComponentChildren;
+}
+
+/** Shows a resource's loading and failed states. After a failed refresh the last data stays, marked as outdated. */
+export function Loaded<Data>({ resource: { data, error, reload }, name, children }: LoadedProps<Data>): VNode {
+  return (
+    <>
+      {error !== undefined && (
+        <div class="failure row" role="alert">
+          <Tag tone="error">Unavailable</Tag>
+          <p class="grow">
+            <b>{name} could not be loaded.</b> {capitalize(error)}
+            {data !== undefined && <span class="block small">The data below is outdated.</span>}
+          </p>
+          <button onClick={reload}>Try again</button>
+        </div>
+      )}
+      {data !== undefined && children(data)}
+      {data === undefined && error === undefined && (
+        <p class="empty dim" role="status">
+          Loading…
+        </p>
+      )}
+    </>
+  );
+}
+
+export function Unavailable({ sources }: { sources: readonly UnavailableSource[] }): VNode {
+  return (
+    <>
+      {sources.map(({ name, message }) => (
+        <div class="failure row" role="alert" key={name}>
+          <Tag tone="error">Unavailable</Tag>
+          <p class="grow">
+            <b>{capitalize(name)}</b>
+            <span class="block small">{capitalize(message)}</span>
+          </p>
+        </div>
+      ))}
+    </>
+  );
+}
+
+export function Empty({ title, children }: { title: string; children?: ComponentChildren }): VNode {
+  return (
+    <div class="empty">
+      <b>{title}</b>
+      <p class="dim">{children}</p>
+    </div>
+  );
+}
+
+interface TableProps {
+  label: string;
+  /** A leading `>` aligns a column to the right; a leading `_` shows its title only to screen readers. */
+  columns: readonly string[];
+  children: ComponentChildren;
+}
+
+/** The wrapper takes focus, so that the keyboard can scroll a table that is wider than the screen. */
+export function Table({ label, columns, children }: TableProps): VNode {
+  return (
+    <div class="scroll" tabIndex={0} role="group" aria-label={label}>
+      <table>
+        <thead>
+          <tr>
+            {columns.map((column) => (
+              <th scope="col" class={column.startsWith('>') ? 'num' : undefined} key={column}>
+                <span class={column.startsWith('_') ? 'sr' : undefined}>{column.replace(/^[>_]/, '')}</span>
+              </th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>{children}</tbody>
+      </table>
+    </div>
+  );
+}
+
+export function CopyButton({ text, children }: { text: string; children: ComponentChildren }): VNode {
+  const { notify } = useSession();
+  const copy = async (): Promise<void> => {
+    try {
+      await navigator.clipboard.writeText(text);
+      notify('Copied.');
+    } catch {
+      // Browsers offer the clipboard only over HTTPS and on loopback.
+      notify(`Copy this: ${text}`);
+    }
+  };
+  return (
+    <button class="quiet" onClick={() => void copy()}>
+      {children}
+    </button>
+  );
+}
+
+export function CopyLink({ to }: { to: string }): VNode {
+  return <CopyButton text={location.origin + location.pathname + to}>Copy link</CopyButton>;
+}
+
+/** Calls `onSubmit` with the form's trimmed fields. The content security policy forbids real submissions. */
+export function handleSubmit(onSubmit: (fields: Partial<Record<string, string>>) => void): (event: Event) => void {
+  return (event) => {
+    event.preventDefault();
+    const fields = [...new FormData(event.currentTarget as HTMLFormElement)] as [string, string][];
+    onSubmit(Object.fromEntries(fields.map(([name, value]) => [name, value.trim()])));
+  };
+}

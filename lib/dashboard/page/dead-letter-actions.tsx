@@ -1,0 +1,101 @@
+import type { VNode } from 'preact';
+import type { DeadLetterGroup, DeadLetterSummary } from '../../admin/api/dead-letters.js';
+import { formatAgo, formatCount, formatError, formatList, formatNumber, getAgeMs } from './format.js';
+import { getQueueName } from './queue.js';
+import type { Queue } from './queue.js';
+import type { Action } from './session.js';
+
+/** The dead letters that an action applies to. */
+export interface Selection {
+  readonly count: number;
+  readonly parameters: object;
+  readonly description: string;
+  readonly handlers: readonly string[];
+  readonly subjects: readonly string[];
+  /** When the error last occurred. */
+  readonly lastAt?: string;
+}
+
+export function selectGroup({ id, open, lastSequence, error, handler, subject, lastAt }: DeadLetterGroup): Selection {
+  return {
+    count: open,
+    parameters: { group: id, upTo: lastSequence },
+    description: `${formatError(error).slice(0, 200)}\nUp to dead letter ${lastSequence}. Later ones stay open.`,
+    handlers: [handler],
+    subjects: [subject],
+    lastAt,
+  };
+}
+
+export function selectEntries(entries: readonly DeadLetterSummary[]): Selection {
+  const sequences = entries.map(({ sequence }) => sequence).sort((a, b) => a - b);
+  return {
+    count: entries.length,
+    parameters: { sequences },
+    description: `Dead ${entries.length === 1 ? 'letter' : 'letters'} ${formatList(sequences.map(String))}.`,
+    handlers: [...new Set(entries.map(({ handler }) => handler))],
+    subjects: [...new Set(entries.map(({ subject }) => subject))],
+  };
+}
+
+const recentMs = 60_000;
+
+/** @param readers - the services that subscribe to the selection's subjects by name */
+export function createReplayAction(queue: Queue, selection: Selection, readers: readonly string[]): Action {
+  const { count, parameters, description, handlers, lastAt } = selection;
+  return {
+    title: `Replay ${formatCount(count, 'dead letter')} of ${getQueueName(queue)}?`,
+    content: (
+      <>
+        <p class="dim small lines">{description}</p>
+        {lastAt !== undefined && getAgeMs(lastAt) < recentMs && (
+          <p class="note warning small">
+            This error last occurred {formatAgo(lastAt)}, so the cause may not be fixed yet.
+          </p>
+        )}
+        <Target value="handler" title="Only to the handler that failed">
+          {`${handlers.length === 1 && handlers[0] ? handlers[0] : 'Each handler'} runs again. No other service sees the events.`}
+        </Target>
+        <Target value="subject" title="To the subject, as new events">
+          {`Every subscriber gets them again${readers.length === 0 ? '' : `, including ${formatList(readers)}`}.`}
+        </Target>
+      </>
+    ),
+    confirmLabel: `Replay ${formatNumber(count)}`,
+    route: 'dead-letters/replay',
+    body: (form) => ({ ...queue, ...parameters, target: form.get('target') }),
+    describeResult: (done) => `Replayed ${formatCount(done, 'dead letter')}.`,
+  };
+}
+
+function Target({ value, title, children }: { value: string; title: string; children: string }): VNode {
+  return (
+    <label class="choice">
+      <input type="radio" name="target" value={value} defaultChecked={value === 'handler'} />
+      <span>
+        <b class="block">{title}</b>
+        {children}
+      </span>
+    </label>
+  );
+}
+
+export function createDropAction(queue: Queue, { count, parameters, description }: Selection): Action {
+  return {
+    title: `Drop ${formatCount(count, 'dead letter')} of ${getQueueName(queue)}?`,
+    content: (
+      <>
+        <p class="dim small lines">{description}</p>
+        <p>
+          The service will not handle {count === 1 ? 'this event' : 'these events'}. Dropped dead letters stay readable
+          under the state “Dropped”.
+        </p>
+      </>
+    ),
+    confirmLabel: `Drop ${formatNumber(count)}`,
+    isDestructive: true,
+    route: 'dead-letters/drop',
+    body: () => ({ ...queue, ...parameters }),
+    describeResult: (done) => `Dropped ${formatCount(done, 'dead letter')}.`,
+  };
+}

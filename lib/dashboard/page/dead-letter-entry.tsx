@@ -1,0 +1,71 @@
+import type { VNode } from 'preact';
+import { useEffect, useRef } from 'preact/hooks';
+import type { DeadLetterDetails, DeadLetterState } from '../../admin/api/dead-letters.js';
+import { formatShellCommand, formatShellOption } from '../../core/errors/shell-command.js';
+import { CopyButton, CopyLink, Loaded, Tag } from './components.js';
+import { capitalize, formatError, formatTime } from './format.js';
+import { href } from './location.js';
+import { EventHeaders, Payload, Stack } from './payload.js';
+import { getQueueName } from './queue.js';
+import type { Queue } from './queue.js';
+import { useSession } from './session.js';
+import type { Resource } from './use-resource.js';
+
+interface DeadLetterEntryProps {
+  queue: Queue;
+  entry: Resource<DeadLetterDetails>;
+  /** Whether the user asked for this entry, in which case it is scrolled into view. */
+  isLinked: boolean;
+}
+
+export function DeadLetterEntry({ queue, entry, isLinked }: DeadLetterEntryProps): VNode {
+  const { info } = useSession();
+  const element = useRef<HTMLDivElement>(null);
+  useEffect(() => {
+    if (isLinked && entry.data !== undefined) element.current?.scrollIntoView({ block: 'nearest' });
+  }, [isLinked, entry.data?.sequence]);
+  const flags = [
+    formatShellOption(queue.queue === undefined ? 'service' : 'subject', queue.queue ?? getQueueName(queue)),
+    '--handler',
+    ...(info.driver === 'stan' ? [] : ['--driver jetstream']),
+  ];
+  return (
+    <div class="entry" ref={element}>
+      <Loaded resource={entry} name="The dead letter">
+        {({ sequence, state, done, payload, headers, stack, error, subject, eventSequence }) => (
+          <>
+            {done !== undefined && (
+              <p class="head row small">
+                <StateTag state={state} /> by {done.by} at {formatTime(done.at)}
+              </p>
+            )}
+            <div class="detail pad">
+              <div class="stack">
+                <Payload payload={payload} title={`Payload of ${sequence}`} />
+                <EventHeaders headers={headers} />
+              </div>
+              <Stack stack={stack ?? formatError(error)} />
+            </div>
+            <div class="foot row small">
+              <span class="grow title">
+                {subject !== '' && (
+                  <a href={href('find', { subject, sequence: eventSequence })}>
+                    What did the other services do with this event?
+                  </a>
+                )}
+              </span>
+              <CopyLink to={href('dead-letters', { ...queue, sequence })} />
+              <CopyButton text={formatShellCommand('npx nestjs-stan dead-letters replay', [String(sequence)], flags)}>
+                Copy replay command
+              </CopyButton>
+            </div>
+          </>
+        )}
+      </Loaded>
+    </div>
+  );
+}
+
+export function StateTag({ state }: { state: DeadLetterState }): VNode {
+  return <Tag tone={({ open: 'error', replayed: 'ok', dropped: 'info' } as const)[state]}>{capitalize(state)}</Tag>;
+}

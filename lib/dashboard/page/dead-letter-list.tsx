@@ -1,0 +1,241 @@
+import type { VNode } from 'preact';
+import { useContext, useEffect, useRef, useState } from 'preact/hooks';
+import type {
+  DeadLetterDetails,
+  DeadLetterGroup,
+  DeadLetterPage,
+  DeadLetterSummary,
+} from '../../admin/api/dead-letters.js';
+import { Empty, Loaded, Table } from './components.js';
+import { createDropAction, createReplayAction, selectEntries, selectGroup } from './dead-letter-actions.js';
+import type { Selection } from './dead-letter-actions.js';
+import { DeadLetterEntry, StateTag } from './dead-letter-entry.js';
+import { capitalize, formatBytes, formatError, formatNumber, formatTime } from './format.js';
+import { href } from './location.js';
+import type { Filters } from './location.js';
+import { getQueueName } from './queue.js';
+import type { Queue } from './queue.js';
+import { useSession } from './session.js';
+import { RefreshContext, useResource } from './use-resource.js';
+import type { Resource } from './use-resource.js';
+import { isInUse } from './use-stable-order.js';
+
+interface DeadLetterListProps {
+  queue: Queue;
+  /** Absent for a search, and for states other than open. */
+  group?: DeadLetterGroup | undefined;
+  filters: Filters;
+  /** The dead letter that the URL names. */
+  linked: Resource<DeadLetterDetails>;
+}
+
+const pageSize = 8;
+
+export function DeadLetterList({ queue, group, filters, linked }: DeadLetterListProps): VNode {
+  const { info } = useSession();
+  const { revision } = useContext(RefreshContext);
+  const { state, q } = filters;
+  // A cursor belongs to the group that it was made for.
+  const cursor = filters['group'] === group?.id ? filters['cursor'] : undefined;
+  const query = { ...queue, group: group?.id, state, q };
+  const [checked, setChecked] = useState<readonly DeadLetterSummary[]>([]);
+  const table = useRef<HTMLDivElement>(null);
+  const page = useResource<DeadLetterPage<DeadLetterSummary>>(
+    'dead-letters',
+    { ...query, cursor, limit: pageSize },
+    {
+      polls: q === undefined,
+      isHeld: () => isInUse(table.current) || table.current?.matches(':has(:checked)') === true,
+    },
+  );
+  const view = JSON.stringify([query, cursor, revision]);
+  useEffect(() => setChecked([]), [view]);
+
+  // Without a link, the newest entry is shown, and stays while newer ones arrive.
+  const first = useRef<{ page?: unknown; view?: string; sequence?: number | undefined }>({});
+  if (page.data !== undefined && first.current.view !== view && first.current.page !== page.data)
+    first.current = { view, sequence: page.data.items[0]?.sequence };
+  first.current.page = page.data;
+  first.current.sequence ??= page.data?.items[0]?.sequence;
+  const isLinked = filters['sequence'] !== undefined;
+  const shown = isLinked ? Number(filters['sequence']) : page.data && first.current.sequence;
+  const newest = useResource<DeadLetterDetails>(
+    isLinked || shown === undefined ? undefined : 'dead-letters/entry',
+    { ...queue, sequence: shown },
+    { polls: false },
+  );
+  const entry = isLinked ? linked : newest;
+
+  const columns = [
+    ...(info.readOnly ? [] : ['_Select']),
+    ...['Dead letter', 'Failed', 'Event'],
+    ...(group === undefined ? ['Error', 'State'] : ['Event id', '>Deliveries', '>Size']),
+  ];
+  const toggle = (item: DeadLetterSummary, isChecked: boolean): void =>
+    setChecked([...checked.filter(({ sequence }) => sequence !== item.sequence), ...(isChecked ? [item] : [])]);
+
+  return (
+    <section class="card" aria-labelledby="list-title">
+      <div class="pad stack">
+        <div class="row">
+          <div class="grow title">
+            <h2 id="list-title" class="clamp">
+              {group !== undefined && formatError(group.error)}
+              {group === undefined && `${capitalize(state ?? 'open')} dead letters${q ? ` that contain “${q}”` : ''}`}
+            </h2>
+            {group !== undefined && group.subject !== '' && (
+              <p class="dim small">
+                <code>{group.handler}</code> on <code>{group.subject}</code>
+              </p>
+            )}
+          </div>
+          {!info.readOnly && <Buttons queue={queue} group={group} checked={checked} shown={entry.data} />}
+        </div>
+        {group !== undefined && <Histogram group={group} />}
+      </div>
+      <Loaded resource={page} name="The list">
+        {({ items, next }) => (
+          <div ref={table}>
+            {items.length === 0 ? (
+              <Empty title={next === undefined ? 'No dead letters' : 'No match among the dead letters searched so far'}>
+                {q === undefined && state === undefined && `${getQueueName(queue)} has none that are open.`}
+              </Empty>
+            ) : (
+              <Table label="Table of dead letters" columns={columns}>
+                {items.map((item) => (
+                  <tr class={item.sequence === shown ? 'picked' : undefined} key={item.sequence}>
+                    {!info.readOnly && (
+                      <td class="check">
+                        <input
+                          type="checkbox"
+                          aria-label={`Select dead letter ${item.sequence}`}
+                          disabled={item.state !== 'open'}
+                          checked={checked.some(({ sequence }) => sequence === item.sequence)}
+                          onChange={(event) => toggle(item, event.currentTarget.checked)}
+                        />
+                      </td>
+                    )}
+                    <th scope="row">
+                      <a href={href('dead-letters', { ...query, cursor, sequence: item.sequence })}>{item.sequence}</a>
+                    </th>
+                    <Cells item={item} queue={queue} isInGroup={group !== undefined} />
+                  </tr>
+                ))}
+              </Table>
+            )}
+            {(items.length > 0 || (next ?? cursor) !== undefined) && (
+              <div class="foot row small">
+                <span class="grow dim">
+                  {cursor === undefined ? `Newest ${items.length}` : `${items.length} older`}
+                  {group !== undefined && ` of ${formatNumber(Math.max(group.open, items.length))}`}
+                </span>
+                {cursor !== undefined && <PageLink to={href('dead-letters', query)} label="Newest" />}
+                {next !== undefined && (
+                  <PageLink
+                    to={href('dead-letters', { ...query, cursor: next })}
+                    label={q ? 'Search older' : 'Older'}
+                  />
+                )}
+              </div>
+            )}
+          </div>
+        )}
+      </Loaded>
+      {shown !== undefined && <DeadLetterEntry queue={queue} entry={entry} isLinked={isLinked} />}
+    </section>
+  );
+}
+
+function PageLink({ to, label }: { to: string; label: string }): VNode {
+  return (
+    <a class="button quiet" href={to}>
+      {label}
+    </a>
+  );
+}
+
+function Cells({ item, queue, isInGroup }: { item: DeadLetterSummary; queue: Queue; isInGroup: boolean }): VNode {
+  const error = formatError(item.error);
+  return (
+    <>
+      <td>{formatTime(item.failedAt)}</td>
+      <td class="mono">{item.subject === '' ? '–' : `${item.subject} #${item.eventSequence}`}</td>
+      {isInGroup ? (
+        <>
+          <td class="mono cut id">{item.eventId ?? '–'}</td>
+          <td class="num">{formatNumber(item.deliveries)}</td>
+          <td class="num">{formatBytes(item.bytes)}</td>
+        </>
+      ) : (
+        <>
+          <td class="cut fill" title={error}>
+            {item.state === 'open' ? (
+              <a href={href('dead-letters', { ...queue, group: item.group, sequence: item.sequence })}>{error}</a>
+            ) : (
+              error
+            )}
+          </td>
+          <td>
+            <StateTag state={item.state} />
+          </td>
+        </>
+      )}
+    </>
+  );
+}
+
+interface ButtonsProps {
+  queue: Queue;
+  group: DeadLetterGroup | undefined;
+  checked: readonly DeadLetterSummary[];
+  shown: DeadLetterSummary | undefined;
+}
+
+/** The buttons apply to the checked rows, or else to the group, or else to the entry that is shown. */
+function Buttons({ queue, group, checked, shown }: ButtonsProps): VNode | null {
+  const { confirm, overview } = useSession();
+  const one = shown?.state === 'open' ? selectEntries([shown]) : undefined;
+  const selection = checked.length > 0 ? selectEntries(checked) : group === undefined ? one : selectGroup(group);
+  if (selection === undefined) return null;
+  const replay = (selected: Selection): void => {
+    const readers = (overview.data?.subscriptions ?? []).filter(({ subject }) => selected.subjects.includes(subject));
+    confirm(createReplayAction(queue, selected, [...new Set(readers.map(({ service }) => service))].sort()));
+  };
+  const count = `${formatNumber(selection.count)}${checked.length > 0 ? ' selected' : ''}…`;
+  return (
+    <div class="row">
+      <button onClick={() => confirm(createDropAction(queue, selection))}>Drop {count}</button>
+      {one !== undefined && checked.length === 0 && selection.count > 1 && (
+        <button onClick={() => replay(one)}>Replay one…</button>
+      )}
+      <button class="primary" onClick={() => replay(selection)}>
+        Replay {count}
+      </button>
+    </div>
+  );
+}
+
+function Histogram({ group: { perMinute, firstAt } }: { group: DeadLetterGroup }): VNode {
+  const max = Math.max(1, ...perMinute);
+  const active = perMinute.filter((count) => count > 0);
+  const average = Math.round(active.reduce((sum, count) => sum + count, 0) / active.length);
+  const rate = active.length > 1 ? `, about ${formatNumber(average)} a minute` : '';
+  return (
+    <div>
+      <svg class="bars" viewBox={`0 0 ${perMinute.length * 10} 44`} preserveAspectRatio="none" aria-hidden="true">
+        {perMinute.map((count, index) => {
+          const height = count === 0 ? 0.7 : Math.max(3, (44 * count) / max);
+          return <rect x={index * 10} y={44 - height} width={8} height={height} key={index} />;
+        })}
+      </svg>
+      <p class="axis dim small">
+        <span>{formatTime(Date.now() - perMinute.length * 60_000, 'minutes')}</span>
+        <span>
+          first at {formatTime(firstAt, 'minutes')}
+          {active.length === 0 ? ', none in the last hour' : rate}
+        </span>
+        <span>{formatTime(Date.now(), 'minutes')}</span>
+      </p>
+    </div>
+  );
+}

@@ -1,0 +1,171 @@
+import type { VNode } from 'preact';
+import { useRef } from 'preact/hooks';
+import type { DeadLetterDetails, DeadLetterGroup, DeadLetterPage } from '../../admin/api/dead-letters.js';
+import type { DeadLetterQueueOverview, Overview } from '../../admin/api/overview.js';
+import { Empty, handleSubmit, Loaded, Unavailable } from './components.js';
+import { DeadLetterList } from './dead-letter-list.js';
+import { capitalize, formatAgo, formatCount, formatNumber } from './format.js';
+import { href, navigate } from './location.js';
+import type { Filters } from './location.js';
+import { getQueueName, toQueue } from './queue.js';
+import type { Queue } from './queue.js';
+import { useSession } from './session.js';
+import { useResource } from './use-resource.js';
+import { useStableOrder } from './use-stable-order.js';
+
+export function DeadLettersScreen({ filters }: { filters: Filters }): VNode {
+  const { overview, info } = useSession();
+  const queues = overview.data?.deadLetters ?? [];
+  const queue = useQueue(queues, filters);
+  const { state, q } = filters;
+  const show = (changes: Filters): void => navigate('dead-letters', { ...queue, state, q, ...changes });
+  const searchLabel = info.payloads ? 'Search errors and payloads' : 'Search errors';
+  const selected = queues.find((other) =>
+    queue?.queue === undefined ? other.service === queue?.service : other.queue === queue.queue,
+  );
+  return (
+    <>
+      <div class="row">
+        <h1>Dead letters</h1>
+        {queue !== undefined && (
+          <>
+            <select
+              aria-label="Service"
+              onChange={({ currentTarget }) => {
+                const chosen = queues[currentTarget.selectedIndex];
+                if (chosen !== undefined) navigate('dead-letters', { ...toQueue(chosen), state, q });
+              }}
+            >
+              {queues.map((other) => (
+                <option selected={other === selected} key={other.queue}>
+                  {getQueueName(toQueue(other))} ({formatNumber(other.open)})
+                </option>
+              ))}
+              {selected === undefined && <option selected>{getQueueName(queue)}</option>}
+            </select>
+            <select
+              aria-label="State"
+              value={state ?? 'open'}
+              onChange={({ currentTarget: { value } }) => show({ state: value === 'open' ? undefined : value })}
+            >
+              {['open', 'replayed', 'dropped', 'all'].map((value) => (
+                <option value={value} key={value}>
+                  {capitalize(value)}
+                </option>
+              ))}
+            </select>
+            <form class="end" role="search" onSubmit={handleSubmit(show)}>
+              <input
+                type="search"
+                name="q"
+                class="wide"
+                aria-label={searchLabel}
+                placeholder={searchLabel}
+                defaultValue={q ?? ''}
+                key={q === undefined}
+              />
+            </form>
+          </>
+        )}
+      </div>
+      {queue === undefined ? (
+        <Loaded resource={overview} name="Dead letters">
+          {(data) => <NoQueue overview={data} />}
+        </Loaded>
+      ) : (
+        <QueueView queue={queue} filters={filters} key={getQueueName(queue)} />
+      )}
+    </>
+  );
+}
+
+/** The queue that the URL names, or else the fullest. It stays selected when the counts change. */
+function useQueue(queues: readonly DeadLetterQueueOverview[], { service, queue }: Filters): Queue | undefined {
+  const fullest = useRef<DeadLetterQueueOverview | undefined>(undefined);
+  if ((service ?? queue) !== undefined) return { service, queue };
+  fullest.current ??= queues.toSorted((a, b) => b.open - a.open)[0];
+  return fullest.current && toQueue(fullest.current);
+}
+
+function NoQueue({ overview }: { overview: Overview }): VNode {
+  const sources = overview.unavailable.filter(({ source }) => ['broker', 'stream', 'dead-letters'].includes(source));
+  if (sources.length > 0) return <Unavailable sources={sources} />;
+  return (
+    <div class="card">
+      <Empty title="No dead letters">An event appears here when its handler has failed permanently.</Empty>
+    </div>
+  );
+}
+
+function QueueView({ queue, filters }: { queue: Queue; filters: Filters }): VNode {
+  const { state = 'open', q, sequence } = filters;
+  const groups = useResource<DeadLetterPage<DeadLetterGroup>>(state === 'open' ? 'dead-letters/groups' : undefined, {
+    ...queue,
+    limit: 200,
+  });
+  const linked = useResource<DeadLetterDetails>(
+    sequence === undefined ? undefined : 'dead-letters/entry',
+    { ...queue, sequence },
+    { polls: false },
+  );
+  const lastGroup = useRef<string | undefined>(undefined);
+  if (state !== 'open') return <DeadLetterList queue={queue} filters={filters} linked={linked} />;
+  return (
+    <Loaded resource={groups} name="Dead letters">
+      {({ items, partial }) => {
+        const wanted = [filters['group'], linked.data?.group, lastGroup.current];
+        const [selected = items[0]] = wanted.flatMap((id) => items.filter((group) => group.id === id));
+        const group = q === undefined ? selected : undefined;
+        lastGroup.current = selected?.id;
+        const list = <DeadLetterList queue={queue} group={group} filters={filters} linked={linked} />;
+        return (
+          <>
+            {partial && <p class="note warning">The queue is not fully indexed, so counts may be too low.</p>}
+            {items.length > 0 ? (
+              <div class="split">
+                <Causes queue={queue} groups={items} selected={group} />
+                {list}
+              </div>
+            ) : (
+              !partial && list
+            )}
+          </>
+        );
+      }}
+    </Loaded>
+  );
+}
+
+interface CausesProps {
+  queue: Queue;
+  groups: readonly DeadLetterGroup[];
+  selected: DeadLetterGroup | undefined;
+}
+
+function Causes({ queue, groups, selected }: CausesProps): VNode {
+  const list = useRef<HTMLUListElement>(null);
+  return (
+    <section class="card" aria-labelledby="causes">
+      <h2 id="causes" class="head">
+        {formatCount(groups.length, 'cause')}
+      </h2>
+      <ul class="groups" ref={list}>
+        {useStableOrder(list, groups, ({ id }) => id).map(({ id, error, open, subject, lastAt }) => (
+          <li key={id}>
+            <a href={href('dead-letters', { ...queue, group: id })} aria-current={id === selected?.id || undefined}>
+              <span class="row">
+                <b class="grow cut">{error.name}</b>
+                <b>{formatNumber(open)}</b>
+              </span>
+              <span class="cut small">{error.cause ?? error.message}</span>
+              <span class="row dim small">
+                <code class="grow cut">{subject}</code>
+                last {formatAgo(lastAt)}
+              </span>
+            </a>
+          </li>
+        ))}
+      </ul>
+    </section>
+  );
+}

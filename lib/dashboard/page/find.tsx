@@ -1,0 +1,182 @@
+import type { VNode } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import type { EventPage } from '../../admin/api/events.js';
+import { Empty, handleSubmit, Loaded, Tag, Unavailable } from './components.js';
+import type { Tone } from './components.js';
+import { capitalize, formatBytes, formatCount, formatList, formatTime } from './format.js';
+import { FoundEventCard } from './found-event.js';
+import { href, navigate } from './location.js';
+import type { Filters } from './location.js';
+import { useSession } from './session.js';
+import { useResource } from './use-resource.js';
+
+const selectors = {
+  id: ['Event id', 'ord_88412'],
+  key: ['Key', 'customer-5521'],
+  where: ['Payload field', 'customer.name=Ann'],
+  sequence: ['Sequence', '88412'],
+} as const;
+
+type Selector = keyof typeof selectors;
+
+const periods = { '': 'Any time', '1h': 'The last hour', '1d': 'The last day', '7d': 'The last week' };
+
+export function FindScreen({ filters }: { filters: Filters }): VNode {
+  const { info, overview } = useSession();
+  const names = (Object.keys(selectors) as Selector[]).filter((name) => info.payloads || name !== 'where');
+  const { subject, since, cursor } = filters;
+  const selector = names.find((name) => filters[name] !== undefined) ?? 'id';
+  const query = { subject, [selector]: filters[selector], since };
+  const isComplete = subject !== undefined && filters[selector] !== undefined;
+  const result = useResource<EventPage>(
+    isComplete ? 'events' : undefined,
+    { ...query, cursor, limit: 20 },
+    { polls: false },
+  );
+
+  // The fields follow the URL, and keep what the user types while the page refreshes.
+  const fromUrl = {
+    subject: subject ?? '',
+    by: selector as string,
+    value: filters[selector] ?? '',
+    since: since ?? '',
+  };
+  const [fields, setFields] = useState(fromUrl);
+  useEffect(() => setFields(fromUrl), [href('find', query)]);
+  const bind = (name: keyof typeof fields) => ({
+    name,
+    value: fields[name],
+    onInput: ({ currentTarget }: { currentTarget: { value: string } }) => {
+      const { value } = currentTarget;
+      setFields((last) => ({ ...last, [name]: value }));
+    },
+  });
+  const search = handleSubmit(({ by = 'id', value, ...given }) => {
+    const next = { subject: given['subject'], [by]: value, since: given['since'] };
+    if (href('find', next) === location.hash) result.reload();
+    else navigate('find', next);
+  });
+
+  return (
+    <>
+      <h1>Find an event</h1>
+      <form class="card pad row" role="search" onSubmit={search}>
+        <label>
+          Subject
+          <input {...bind('subject')} class="wide mono" list="subjects" autocomplete="off" required />
+        </label>
+        <datalist id="subjects">
+          {[...new Set(overview.data?.subscriptions.map((row) => row.subject))].sort().map((name) => (
+            <option value={name} key={name} />
+          ))}
+        </datalist>
+        <label>
+          By
+          <select {...bind('by')}>
+            {names.map((name) => (
+              <option value={name} key={name}>
+                {selectors[name][0]}
+              </option>
+            ))}
+          </select>
+        </label>
+        <label class="grow title">
+          Value
+          <input {...bind('value')} class="mono" placeholder={selectors[fields.by as Selector][1]} required />
+        </label>
+        <label>
+          Within
+          <select {...bind('since')}>
+            {Object.entries({ ...(since && { [since]: `The last ${since}` }), ...periods }).map(([value, label]) => (
+              <option value={value} key={value}>
+                {label}
+              </option>
+            ))}
+          </select>
+        </label>
+        <button class="primary">Find</button>
+      </form>
+      {isComplete ? (
+        <Loaded resource={result} name="The search result">
+          {(page) => <Results page={page} nextHref={href('find', { ...query, cursor: page.next })} />}
+        </Loaded>
+      ) : (
+        <Empty title="Follow one event across services">
+          See which services have handled it, which are failing on it, and whether it is still waiting to be published.
+        </Empty>
+      )}
+    </>
+  );
+}
+
+function Results({ page, nextHref }: { page: EventPage; nextHref: string }): VNode {
+  const { info } = useSession();
+  const { items, outbox, delayed, searched, unreadable, unavailable, warnings, next } = page;
+  const count = items.length + outbox.length + delayed.length;
+  const isAvailable = (...sources: string[]): boolean => !unavailable.some(({ source }) => sources.includes(source));
+  const sources = [
+    formatCount(searched, 'stored event') + (unreadable > 0 ? ` (${unreadable} not JSON)` : ''),
+    ...(info.stores > 0 && isAvailable('store') ? ['the outbox'] : []),
+    ...(info.driver === 'jetstream' && isAvailable('broker', 'delayed') ? ['delayed events'] : []),
+  ];
+  const isPartial = next !== undefined || unavailable.length > 0;
+  return (
+    <>
+      <p class="dim small" role="status">
+        {count === 0 ? 'No matches' : formatCount(count, 'match', 'matches')}
+        {isPartial && ' so far'}. Searched {formatList(sources)}.
+      </p>
+      <Unavailable sources={unavailable} />
+      {warnings.map((warning) => (
+        <p class="note warning" key={warning}>
+          {capitalize(warning)}
+        </p>
+      ))}
+      {items.map((event) => (
+        <FoundEventCard event={event} key={event.sequence} />
+      ))}
+      {outbox.map((item) => (
+        <Unpublished
+          item={item}
+          tone={item.state === 'refused' ? 'error' : 'waiting'}
+          label={`In the outbox of ${item.service}`}
+          key={item.id}
+        />
+      ))}
+      {delayed.map((item) => (
+        <Unpublished item={item} tone="waiting" label="Delayed" key={item.id} />
+      ))}
+      {next !== undefined && (
+        <p>
+          <a class="button" href={nextHref}>
+            Search later events
+          </a>
+        </p>
+      )}
+    </>
+  );
+}
+
+interface UnpublishedProps {
+  item: Pick<EventPage['outbox'][number], 'subject' | 'bytes' | 'dueAt' | 'error'> & { service?: string | undefined };
+  tone: Tone;
+  label: string;
+}
+
+function Unpublished({ item: { service, subject, bytes, dueAt, error }, tone, label }: UnpublishedProps): VNode {
+  return (
+    <div class="card pad row">
+      <h2>
+        <code>{subject}</code>
+      </h2>
+      <Tag tone={tone}>{label}</Tag>
+      <span class="grow title dim small">
+        not published yet{dueAt !== undefined && `, due at ${formatTime(dueAt)}`}
+        {error !== undefined && `: ${error}`} · {formatBytes(bytes)}
+      </span>
+      <a class="button quiet" href={href('waiting', { service, subject })}>
+        {dueAt === undefined ? 'Open outbox' : 'Open delayed events'}
+      </a>
+    </div>
+  );
+}

@@ -1,0 +1,40 @@
+import type { DeadLetterCause } from '../../admin/api/dead-letters.js';
+
+export const formatNumber = (value: number): string => value.toLocaleString('en-US');
+
+export const formatCount = (count: number, noun: string, plural = `${noun}s`): string =>
+  `${formatNumber(count)} ${count === 1 ? noun : plural}`;
+
+export const formatList = (items: readonly string[]): string => new Intl.ListFormat('en-GB').format(items);
+
+export function formatBytes(bytes: number): string {
+  if (bytes < 1_000) return `${bytes} B`;
+  return bytes < 999_950 ? `${(bytes / 1e3).toFixed(1)} kB` : `${(bytes / 1e6).toFixed(1)} MB`;
+}
+
+export function formatDuration(ms: number): string {
+  const seconds = Math.max(0, Math.round(ms / 1_000));
+  if (seconds < 90) return `${seconds} s`;
+  if (seconds < 90 * 60) return `${Math.round(seconds / 60)} min`;
+  return seconds < 48 * 3_600 ? `${Math.round(seconds / 3_600)} h` : `${Math.round(seconds / 86_400)} days`;
+}
+
+export const getAgeMs = (time: string): number => Date.now() - Date.parse(time);
+
+export const formatAgo = (time: string): string => `${formatDuration(getAgeMs(time))} ago`;
+
+/** In the browser's time zone, with the date unless it is today. */
+export function formatTime(time: string | number, precision: 'seconds' | 'minutes' = 'seconds'): string {
+  const date = new Date(time);
+  if (Number.isNaN(date.getTime())) return '–';
+  const clock = date.toTimeString().slice(0, precision === 'seconds' ? 8 : 5);
+  if (date.toDateString() === new Date().toDateString()) return clock;
+  return `${date.toLocaleDateString('en-GB', { dateStyle: 'medium' })} ${clock}`;
+}
+
+export const timeZone = new Date().toLocaleTimeString('en-US', { timeZoneName: 'short' }).split(/\s/).at(-1) ?? '';
+
+export const formatError = ({ name, message, cause }: DeadLetterCause): string =>
+  `${name}: ${message}${cause === undefined ? '' : ` (caused by ${cause})`}`;
+
+export const capitalize = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);

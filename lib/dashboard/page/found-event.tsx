@@ -1,0 +1,154 @@
+import type { VNode } from 'preact';
+import type { EventAtService, EventRecord, FoundEvent } from '../../admin/api/events.js';
+import { CopyLink, Empty, Table, Tag } from './components.js';
+import type { Tone } from './components.js';
+import { formatAgo, formatBytes, formatCount, formatError, formatTime } from './format.js';
+import { href } from './location.js';
+import { EventHeaders, Payload } from './payload.js';
+import { useSession } from './session.js';
+import type { Action } from './session.js';
+
+export function FoundEventCard({ event }: { event: FoundEvent }): VNode {
+  const { subject, sequence, storedAt, payload, headers, services } = event;
+  return (
+    <article class="card">
+      <div class="head row">
+        <h2>
+          <code>{subject}</code> #{sequence}
+        </h2>
+        <span class="grow title dim small">
+          stored at {formatTime(storedAt)}, {formatAgo(storedAt)} · {formatBytes(payload.bytes)}
+        </span>
+        <CopyLink to={href('find', { subject, sequence })} />
+      </div>
+      <div class="trace">
+        {services.length === 0 ? (
+          <Empty title="No subscriptions of this subject are known" />
+        ) : (
+          <Table label={`Services of event ${sequence}`} columns={['Service', 'State', 'Details', '_Actions']}>
+            {services.map((at, index) => (
+              <ServiceRow event={event} at={at} key={index} />
+            ))}
+          </Table>
+        )}
+        <div class="pad stack">
+          <Payload payload={payload} />
+          <EventHeaders headers={headers} />
+        </div>
+      </div>
+    </article>
+  );
+}
+
+function ServiceRow({ event, at }: { event: FoundEvent; at: EventAtService }): VNode {
+  const { info, confirm } = useSession();
+  const { service } = at;
+  const deadLetter = event.deadLetters.findLast((entry) => entry.service === service);
+  const [tone, label, details] = describeState(event, at, deadLetter);
+  return (
+    <tr>
+      <th scope="row">{service}</th>
+      <td>
+        <Tag tone={tone}>{label}</Tag>
+      </td>
+      <td class="wrap small">
+        <span class="clamp">
+          {details}
+          {at.offline && ' The service is offline.'}
+        </span>
+      </td>
+      <td class="num">
+        {deadLetter !== undefined && (
+          <a
+            class="button quiet"
+            href={href('dead-letters', { service, queue: deadLetter.queue, sequence: deadLetter.sequence })}
+          >
+            Open {deadLetter.sequence}
+          </a>
+        )}
+        {at.state === 'failing' && !info.readOnly && (
+          <button class="quiet" onClick={() => confirm(createAddAction(event, service))}>
+            Dead-letter…
+          </button>
+        )}
+      </td>
+    </tr>
+  );
+}
+
+type Description = readonly [Tone, label: string, details: string];
+
+function describeState(
+  { sequence, records = [] }: FoundEvent,
+  { service, state, lastSent, unacked, failure }: EventAtService,
+  deadLetter: FoundEvent['deadLetters'][number] | undefined,
+): Description {
+  const error = deadLetter === undefined ? '' : formatError(deadLetter.error);
+  const own = records.filter((record) => record.service === service);
+  const [recorded] = own.flatMap((record) => describeRecord(record));
+  switch (state) {
+    case 'not-sent':
+      return ['waiting', 'Not sent yet', `The subscription is at #${lastSent}, and this is #${sequence}.`];
+    case 'never-sent':
+      return ['info', 'Never sent', 'The subscription started after this event.'];
+    case 'failing':
+      return [
+        'warning',
+        'Failing',
+        `${formatCount(failure?.deliveries ?? 1, 'delivery', 'deliveries')} so far. ${failure?.error ?? ''}`,
+      ];
+    case 'dead-lettered':
+      return deadLetter?.state === 'dropped' ? ['info', 'Dropped', error] : ['error', 'Dead letter', error];
+    case 'replayed':
+      return ['waiting', 'Replayed', `The replay is not acked yet. The first attempt failed with ${error}`];
+    case 'handled-after-replay':
+      return ['ok', 'Handled', 'Its dead letter was replayed and acked.'];
+    case 'sent':
+      return (
+        recorded ?? [
+          'waiting',
+          'Sent',
+          `Handled, or among the ${formatCount(unacked, 'unacked event')} of the service.`,
+        ]
+      );
+    case 'handled':
+      return recorded ?? ['ok', 'Acked', 'Acked to the broker.'];
+  }
+}
+
+/** The event store knows more than the broker: a parked event is acked too. */
+function describeRecord(record: EventRecord): Description[] {
+  if (record.kind === 'inbox')
+    return [['ok', 'Applied', `Recorded in its event store at ${formatTime(record.handledAt)}.`]];
+  const entity = `${record.stream} ${record.key}`;
+  if (record.kind === 'parked')
+    return [
+      [
+        'warning',
+        'Parked',
+        `Version ${record.version} of ${entity}, since ${formatTime(record.since)}. ${record.error ?? ''}`,
+      ],
+    ];
+  // A later stored version does not prove that this one ran: the mode "latest" ignores late events.
+  if (record.storedVersion > record.version)
+    return [['ok', 'Acked', `${entity} is at version ${record.storedVersion}.`]];
+  return record.storedVersion === record.version
+    ? [['ok', 'Applied', `As version ${record.version} of ${entity}.`]]
+    : [];
+}
+
+function createAddAction({ subject, sequence }: FoundEvent, service: string): Action {
+  return {
+    title: `Dead-letter 1 event at ${service}?`,
+    content: (
+      <p>
+        At the next delivery of <code>{subject}</code> #{sequence}, {service} moves it to its dead letters without
+        running the handler, and continues with later events. You can replay it from there.
+      </p>
+    ),
+    confirmLabel: 'Dead-letter 1',
+    route: 'dead-letters/add',
+    body: () => ({ service, subject, sequences: [sequence] }),
+    describeResult: () => `${service} will dead-letter the event at its next delivery.`,
+  };
+}

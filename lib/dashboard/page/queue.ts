@@ -1,0 +1,14 @@
+import type { DeadLetterQueueOverview } from '../../admin/api/overview.js';
+
+/** Selects a dead-letter queue in the API and in the URL. At least one field is set. */
+export interface Queue {
+  readonly service?: string | undefined;
+  readonly queue?: string | undefined;
+}
+
+/** Services may share a queue that is not named after one, and `service` would leave out the entries of the others. */
+export function toQueue({ service, queue }: DeadLetterQueueOverview): Queue {
+  return queue === `${service}:dead` ? { service } : { queue };
+}
+
+export const getQueueName = ({ service, queue }: Queue): string => service ?? queue ?? '';

@@ -1,0 +1,32 @@
+import { createContext } from 'preact';
+import type { ComponentChildren } from 'preact';
+import { useContext } from 'preact/hooks';
+import type { Overview } from '../../admin/api/overview.js';
+import type { DashboardInfo } from '../server/api-types.js';
+import type { Resource } from './use-resource.js';
+
+/** An action that the user confirms in a dialog. */
+export interface Action {
+  readonly title: string;
+  /** Explains the effect, and may have form fields. */
+  readonly content: ComponentChildren;
+  readonly confirmLabel: string;
+  readonly isDestructive?: boolean;
+  readonly route: string;
+  readonly body: (form: FormData) => object;
+  readonly describeResult: (done: number) => string;
+}
+
+/** What all screens share. */
+export interface Session {
+  readonly info: DashboardInfo;
+  readonly overview: Resource<Overview>;
+  readonly confirm: (action: Action) => void;
+  /** Runs a harmless action without a dialog. */
+  readonly run: (route: string, body: object, describeResult: (done: number) => string) => void;
+  readonly notify: (message: string) => void;
+}
+
+export const SessionContext = createContext<Session | undefined>(undefined);
+
+export const useSession = (): Session => useContext(SessionContext) as Session;

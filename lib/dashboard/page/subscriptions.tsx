@@ -1,0 +1,172 @@
+import type { VNode } from 'preact';
+import { useRef, useState } from 'preact/hooks';
+import type { Overview, SubscriptionState } from '../../admin/api/overview.js';
+import { covers } from '../../core/options/subject-patterns.js';
+import { Empty, Table, Tag } from './components.js';
+import type { Tone } from './components.js';
+import { formatDuration, formatNumber, formatTime } from './format.js';
+import { href, navigate } from './location.js';
+import { toQueue } from './queue.js';
+import { useSession } from './session.js';
+import type { Action } from './session.js';
+import { toRows, Trend } from './trend.js';
+import type { SubscriptionRow } from './trend.js';
+import { useStableOrder } from './use-stable-order.js';
+
+const states: Readonly<Record<SubscriptionState, readonly [Tone, string]>> = {
+  losing: ['error', 'Losing events'],
+  stalled: ['error', 'Stalled'],
+  offline: ['error', 'Offline'],
+  failing: ['warning', 'Failing'],
+  paused: ['paused', 'Paused'],
+  behind: ['waiting', 'Catching up'],
+  ok: ['ok', 'Up to date'],
+};
+
+const columns = ['Service', 'Subject', 'State', '>Behind', '>Unacked', '>Oldest unsent', 'Trend', '>Dead letters'];
+
+/** Subscriptions that are up to date are folded away beyond this many rows. */
+const minShownRows = 10;
+
+export function Subscriptions({ overview, filter }: { overview: Overview; filter: string }): VNode {
+  const { info } = useSession();
+  const [isExpanded, setExpanded] = useState(false);
+  const table = useRef<HTMLDivElement>(null);
+  const rows = useStableOrder(table, toRows(overview), ({ key }) => key).filter(({ service, subject }) =>
+    `${service} ${subject}`.toLowerCase().includes(filter.trim().toLowerCase()),
+  );
+  const hasDeadLetters = ({ service }: SubscriptionRow): boolean =>
+    overview.deadLetters.some((queue) => queue.service === service && queue.open > 0);
+  const first = rows.filter((row, index) => row.state !== 'ok' || index < minShownRows || hasDeadLetters(row));
+  return (
+    <section class="card" aria-labelledby="subscriptions">
+      <div class="head row">
+        <h2 id="subscriptions">Subscriptions</h2>
+        <span class="grow dim small">worst first</span>
+        <input
+          type="search"
+          class="wide"
+          aria-label="Filter by service or subject"
+          placeholder="Filter by service or subject"
+          value={filter}
+          onInput={(event) => navigate('', { q: event.currentTarget.value }, true)}
+        />
+      </div>
+      <div ref={table}>
+        {rows.length === 0 ? (
+          <NoSubscriptions overview={overview} />
+        ) : (
+          <Table label="Table of subscriptions" columns={info.readOnly ? columns : [...columns, '_Actions']}>
+            {(isExpanded ? rows : first).map((row) => (
+              <Row row={row} overview={overview} key={row.key} />
+            ))}
+          </Table>
+        )}
+      </div>
+      {rows.length > first.length && (
+        <div class="foot">
+          <button class="quiet" aria-expanded={isExpanded} onClick={() => setExpanded(!isExpanded)}>
+            {isExpanded ? 'Hide' : 'Show'} {formatNumber(rows.length - first.length)} more, all up to date
+          </button>
+        </div>
+      )}
+    </section>
+  );
+}
+
+function NoSubscriptions({ overview: { subscriptions, unavailable } }: { overview: Overview }): VNode {
+  if (subscriptions.length > 0) return <Empty title="No subscription matches the filter" />;
+  if (unavailable.some(({ source }) => source === 'broker' || source === 'stream'))
+    return <Empty title="Subscriptions are unavailable">They appear as soon as the broker responds.</Empty>;
+  return <Empty title="No subscriptions yet">A service appears here once it has started with an event handler.</Empty>;
+}
+
+function Row({ row, overview }: { row: SubscriptionRow; overview: Overview }): VNode {
+  const { info, confirm, run } = useSession();
+  const { service, subject, behind, unacked, oldestAt, pause } = row;
+  const [tone, label] = states[row.state];
+  const isPaused = row.state === 'paused' || pause !== undefined;
+  const resume = (): void => run('resume', { service, subject }, () => `${service} has resumed ${subject}.`);
+  return (
+    <tr>
+      <th scope="row">{service}</th>
+      <td class="mono">{subject}</td>
+      <td>
+        <Tag tone={tone}>
+          {label}
+          {row.state !== 'paused' && isPaused && ', paused'}
+          {pause?.by !== undefined && ` by ${pause.by}`}
+          {pause?.until !== undefined && ` until ${formatTime(pause.until, 'minutes')}`}
+        </Tag>
+      </td>
+      <td class={`num ${behind === 0 ? 'dim' : tone === 'error' ? 'bad' : ''}`}>{formatNumber(behind)}</td>
+      <td class={`num ${unacked === 0 ? 'dim' : ''}`}>{formatNumber(unacked)}</td>
+      <td class={`num ${oldestAt === undefined ? 'dim' : ''}`}>
+        {oldestAt === undefined ? '–' : formatDuration(Date.parse(overview.at) - Date.parse(oldestAt))}
+      </td>
+      <td>
+        <Trend row={row} />
+      </td>
+      <td class="num">
+        <DeadLetterCount row={row} overview={overview} />
+      </td>
+      {!info.readOnly && (
+        <td class="num">
+          <button
+            class="quiet"
+            aria-label={`${isPaused ? 'Resume' : 'Pause'} ${service} on ${subject}`}
+            onClick={isPaused ? resume : () => confirm(createPauseAction(row))}
+          >
+            {isPaused ? 'Resume' : 'Pause…'}
+          </button>
+        </td>
+      )}
+    </tr>
+  );
+}
+
+function DeadLetterCount({ row, overview }: { row: SubscriptionRow; overview: Overview }): VNode {
+  const queues = overview.deadLetters.filter(({ service }) => service === row.service);
+  const counts = queues.map(({ bySubject }) =>
+    Object.entries(bySubject).reduce((sum, [subject, count]) => sum + (covers(row.subject, subject) ? count : 0), 0),
+  );
+  const open = counts.reduce((sum, count) => sum + count, 0);
+  const queue = queues[counts.findIndex((count) => count > 0)];
+  const isIncomplete =
+    queues.some(({ partial }) => partial) ||
+    (queues.length === 0 &&
+      overview.unavailable.some(({ source }) => source === 'broker' || source === 'dead-letters'));
+  if (queue === undefined) return <span class="dim">{isIncomplete ? 'unknown' : 0}</span>;
+  return <a href={href('dead-letters', { ...toQueue(queue) })}>{formatNumber(open) + (isIncomplete ? '+' : '')}</a>;
+}
+
+const pauseMinutes = { '15 minutes': 15, '1 hour': 60, '4 hours': 240, '1 day': 1_440 };
+
+function createPauseAction({ service, subject }: SubscriptionRow): Action {
+  return {
+    title: `Pause ${service} on ${subject}?`,
+    content: (
+      <>
+        <p class="dim">
+          All instances of {service} stop handling <code>{subject}</code>, even after a restart. New events wait in the
+          broker, within its retention limits. Other services are not affected.
+        </p>
+        <label>
+          Resume
+          <select name="minutes">
+            <option value="">Manually</option>
+            {Object.entries(pauseMinutes).map(([label, minutes]) => (
+              <option value={minutes} key={label}>
+                After {label}
+              </option>
+            ))}
+          </select>
+        </label>
+      </>
+    ),
+    confirmLabel: 'Pause',
+    route: 'pause',
+    body: (form) => ({ service, subject, forMs: Number(form.get('minutes')) * 60_000 || undefined }),
+    describeResult: () => `${service} is paused on ${subject}.`,
+  };
+}

@@ -1,0 +1,96 @@
+import pLimit from 'p-limit';
+import { StanAdmin } from '../../admin/index.js';
+import type { Overview, StanAdminOptions } from '../../admin/index.js';
+import { systemClock } from '../../core/clock.js';
+import type { Clock } from '../../core/clock.js';
+import type { ActionResponse, DashboardInfo } from './api-types.js';
+import { HttpError } from './http-error.js';
+import { invalidParameter, readParameters } from './parameters.js';
+import type { Input } from './parameters.js';
+import { Redactor } from './redactor.js';
+import { actions, reads } from './routes.js';
+import type { ActionRoute, ReadRoute } from './routes.js';
+import { SharedResults } from './shared-results.js';
+
+export interface DashboardApiOptions {
+  readonly admin: StanAdminOptions;
+  readonly redact: readonly string[];
+  readonly payloads: boolean;
+  readonly clock?: Clock;
+}
+
+const snapshotMs = 5_000;
+const instancesAndStoresMs = 15_000;
+const maxRunningSearches = 2;
+const maxWaitingSearches = 8;
+const limits = { timeMs: 5_000, actionEntries: 1_000, searchedEvents: 50_000, payloadBytes: 65_536 };
+
+/** Runs the routes on one `StanAdmin`, so that the cost for the broker does not grow with the number of viewers. */
+export class DashboardApi {
+  readonly info: Pick<DashboardInfo, 'driver' | 'payloads' | 'stores'>;
+  private readonly admin: StanAdmin;
+  private readonly shared: SharedResults;
+  private readonly searches = pLimit(maxRunningSearches);
+  private hasActed = false;
+
+  constructor({ admin, redact, payloads, clock = systemClock }: DashboardApiOptions) {
+    const redactor = new Redactor(redact);
+    // The admin's own `redact` runs first, and cannot turn the dashboard's off.
+    const own = admin.redact ?? { payload: (data) => data, headers: (headers) => headers };
+    this.shared = new SharedResults(clock);
+    this.admin = new StanAdmin({
+      ...admin,
+      timeoutMs: admin.timeoutMs ?? limits.timeMs,
+      limits: { ...limits, ...admin.limits },
+      redact: {
+        payload(data) {
+          const shown = payloads ? own.payload(data) : undefined;
+          return shown === undefined ? undefined : redactor.redactPayload(shown);
+        },
+        headers: (headers) => redactor.redactHeaders(own.headers(headers)),
+      },
+    });
+    this.info = { driver: this.admin.driver, payloads, stores: admin.stores?.length ?? 0 };
+  }
+
+  async read(route: ReadRoute, input: Input): Promise<object> {
+    if (route === 'overview') {
+      readParameters(input, {}, {});
+      return this.shared.get(route, snapshotMs, () => this.readOverview());
+    }
+    if (!this.info.payloads && 'where' in input)
+      throw invalidParameter('parameter "where": this dashboard does not show or search payloads');
+    const key = JSON.stringify([route, input]);
+    const read = async (): Promise<object> => reads[route](this.admin, input);
+    const isSearch = route === 'events' || 'q' in input;
+    return isSearch ? this.shared.get(key, 0, () => this.search(read)) : this.shared.get(key, snapshotMs, read);
+  }
+
+  async act(route: ActionRoute, input: Input, user: string): Promise<ActionResponse> {
+    const acting = actions[route](this.admin, input, user);
+    try {
+      const { done, remaining, warnings } = await acting;
+      return { done, remaining, ...(warnings.length > 0 && { warnings }) };
+    } finally {
+      // A failed action may have had an effect too.
+      this.shared.clear();
+      this.hasActed = true;
+    }
+  }
+
+  close(): Promise<void> {
+    return this.admin.close();
+  }
+
+  private readOverview(): Promise<Overview> {
+    const reuseMs = this.hasActed ? 0 : instancesAndStoresMs;
+    this.hasActed = false;
+    return this.admin.overview({ reuseMs, commandFlags: this.info.driver === 'stan' ? [] : ['--driver jetstream'] });
+  }
+
+  private async search(read: () => Promise<object>): Promise<object> {
+    if (this.searches.pendingCount >= maxWaitingSearches)
+      throw new HttpError(503, 'STAN_UNAVAILABLE', 'too many searches are running; try again in a few seconds');
+    return this.searches(read);
+  }
+}

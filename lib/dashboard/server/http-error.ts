@@ -1,0 +1,30 @@
+import { StanError } from '../../core/errors/base.js';
+
+/** A request that the dashboard rejects. It becomes the response `{ code, message }`. */
+export class HttpError extends Error {
+  override readonly name = 'HttpError';
+
+  constructor(
+    readonly status: number,
+    readonly code: string,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+const statusByCode: Readonly<Record<string, number>> = {
+  STAN_INVALID_OPTION: 400,
+  STAN_INVALID_SUBJECT: 400,
+  STAN_NOT_FOUND: 404,
+  STAN_LOCKED: 409,
+  STAN_REJECTED: 409,
+};
+
+/** Returns `undefined` for an unexpected error, whose text may hold anything and must not reach the client. */
+export function toHttpError(error: unknown): HttpError | undefined {
+  if (error instanceof HttpError) return error;
+  if (!(error instanceof StanError)) return undefined;
+  const status = statusByCode[error.code] ?? 503;
+  return new HttpError(status, status === 400 ? 'STAN_INVALID_PARAMETER' : error.code, error.message);
+}

@@ -1,0 +1,310 @@
+import { createServer, request } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import axe from 'axe-core';
+import { NonRetriableException, StanOutbox } from 'nestjs-stan';
+import { fromPg, PostgresEventStore } from 'nestjs-stan/postgres';
+import type { Browser, Page } from 'playwright-core';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import type { TestBroker } from '../../support/brokers.js';
+import { brokers } from '../../support/brokers.js';
+import { launchChromium, missingChromium, shows, withSkipReason } from '../../support/chromium.js';
+import { cleanUpAfterTest } from '../../support/cleanup.js';
+import { emitAll, listenerFor, upTo } from '../../support/contract.js';
+import { startDashboardCommand } from '../../support/dashboard.js';
+import { usePostgres } from '../../support/postgres/use-postgres.js';
+import { startServiceApp } from '../../support/service-app.js';
+import { eventually } from '../../support/wait.js';
+
+const patient = { timeoutMs: 30_000 };
+const html = '<img src=x onerror="document.title=1"><b>bold</b>';
+
+describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), () => {
+  const postgres = usePostgres();
+  let browser: Browser;
+  beforeAll(async () => {
+    browser = await launchChromium();
+  });
+  afterAll(() => browser.close());
+
+  /** Fails the test on a script error or a violation of the content security policy. */
+  async function open(url: string): Promise<Page> {
+    const context = await browser.newContext({ viewport: { width: 1360, height: 900 } });
+    cleanUpAfterTest(() => context.close());
+    const page = await context.newPage();
+    const errors: string[] = [];
+    page.on('pageerror', (error) => errors.push(error.message));
+    page.on('console', (message) => /Content Security|Trusted/.test(message.text()) && errors.push(message.text()));
+    cleanUpAfterTest(() => expect(errors).toEqual([]));
+    await page.clock.install();
+    await page.goto(url);
+    return page;
+  }
+
+  for (const row of brokers.filter(({ name }) => !name.startsWith('embedded'))) {
+    const title = row.missing === undefined ? row.title : `${row.title} (skipped: ${row.missing})`;
+    describe.skipIf(row.missing)(title, () => {
+      let broker: TestBroker;
+      beforeAll(async () => {
+        broker = await row.start();
+      });
+      afterAll(() => broker.close());
+
+      // The page is the same on both brokers, and axe-core is slow.
+      const checkLayout = (page: Page) => (row.name === 'jetstream' ? assertAccessible(page) : undefined);
+
+      it('finds, searches and replays the dead letters of a bad deploy as a group, by keyboard', async () => {
+        const handled: string[] = [];
+        let isFixed = false;
+        const handle = ({ id }: { id: string }) => {
+          if (id === 'html') throw new NonRetriableException(html);
+          if (!isFixed) throw new NonRetriableException(`order ${id} has no currency`);
+          handled.push(id);
+        };
+        const { client } = await startServiceApp(broker, {
+          options: { service: 'billing' },
+          controllers: [listenerFor('order.created', {}, handle)],
+        });
+        await startServiceApp(broker, {
+          options: { service: 'mail' },
+          controllers: [listenerFor('order.created', {}, () => 0)],
+        });
+        const orders = upTo(30).map((index) => ({ id: `ord_${index}`, paymentToken: 'hunter2' }));
+        await emitAll(client, 'order.created', [...orders, { id: 'html', note: html }]);
+        await eventually(async () => (await broker.facts.storedCount('billing:dead')) === 31, patient);
+        const dashboard = await startDashboardCommand(broker, ['--allow-writes', '--label', 'production']);
+        const page = await open(await startProxy(dashboard.url));
+        const main = page.getByRole('main');
+
+        await shows(page.getByRole('region', { name: 'Findings' }), /billing.*31 open dead letters/);
+        await checkLayout(page);
+        await pressByKeyboard(page, 'Open dead letters');
+        await shows(main, /2 causes .* 30 order \S+ has no currency.* "paymentToken": redacted/);
+        await checkLayout(page);
+
+        await page.getByRole('searchbox').fill('onerror');
+        await page.keyboard.press('Enter');
+        await shows(main, /Newest 1 .*"note": "<img src=x onerror=.*<b>bold<\/b>"/);
+        expect(await page.locator('img, main b:text-is("bold")').count()).toBe(0);
+        await page.getByRole('link', { name: 'What did the other services do' }).click();
+        await shows(main, /1 match.* billing Dead letter .*<b>bold<\/b>.* mail Acked/);
+        await checkLayout(page);
+
+        isFixed = true;
+        await page.getByRole('navigation').getByRole('link', { name: 'Dead letters' }).click();
+        await pressByKeyboard(page, 'Replay 30…');
+        await shows(page.getByRole('dialog'), /Replay 30 dead letters of billing\? production.*billing and mail/);
+        await checkLayout(page);
+        await page.keyboard.press('Escape');
+        await shows(page.locator(':focus'), /^Replay 30…$/);
+        await page.keyboard.press('Enter');
+        await pressByKeyboard(page, 'Replay 30');
+        await shows(main, /1 cause .*Replayed 30 dead letters\./);
+        await eventually(() => expect(handled.toSorted()).toEqual(orders.map(({ id }) => id).sort()), patient);
+        expect(dashboard.audit()).toMatchObject([{ action: 'dead-letters/replay', target: 'handler', done: 30 }]);
+      });
+
+      it('pauses and resumes a subscription, and offers no action when read-only', async () => {
+        const handled: unknown[] = [];
+        const { client, server } = await startServiceApp(broker, {
+          options: { service: 'shipping' },
+          controllers: [listenerFor('order.paid', {}, (data) => handled.push(data))],
+        });
+        const page = await open(`${(await startDashboardCommand(broker, ['--allow-writes'])).url}#/?q=shipping`);
+        const table = page.getByRole('table');
+        await page.getByRole('button', { name: 'Pause shipping on order.paid' }).click();
+        await page.getByLabel('Resume').selectOption('After 1 hour');
+        await page.getByRole('dialog').getByRole('button', { name: 'Pause' }).click();
+        await shows(table, /shipping order\.paid Paused by \S+ until .*\d\d:\d\d/);
+        await eventually(() => server.subscriptions().some(({ state }) => state === 'paused'), patient);
+        await client.emitAsync('order.paid', 1);
+
+        const readOnly = await open(`${(await startDashboardCommand(broker)).url}#/?q=shipping`);
+        await shows(readOnly.getByRole('table'), /Paused/);
+        expect(
+          await readOnly
+            .getByRole('main')
+            .getByRole('button', { name: /Pause|Resume/ })
+            .count(),
+        ).toBe(0);
+        expect(handled).toEqual([]);
+
+        await page.getByRole('button', { name: 'Resume shipping on order.paid' }).click();
+        await eventually(() => expect(handled).toEqual([1]), patient);
+        await shows(page.getByRole('main'), /shipping has resumed order\.paid/);
+      });
+
+      it('discards a stuck outbox event, so that the one behind it is published', async () => {
+        const schema = postgres.schema();
+        const store = new PostgresEventStore(fromPg(postgres.pool), { schema });
+        const handled: unknown[] = [];
+        const { app } = await startServiceApp(broker, {
+          options: { service: 'tickets', store, outbox: true },
+          controllers: [listenerFor('ticket.created', {}, (data) => handled.push(data))],
+        });
+        const outbox = app.get(StanOutbox);
+        await store.transaction(async (tx) => {
+          for (const id of ['large', 'behind']) await outbox.add(tx, 'ticket.created', id, { id, key: 'a' });
+          await outbox.add(tx, 'ticket.expired', {}, { id: 'later', delayMs: 3_600_000 });
+          // As if the broker's limit had been lowered after the commit.
+          await tx.query(`UPDATE ${schema}.outbox SET payload = $1 WHERE id = 'large'`, [Buffer.alloc(1_400_000, '1')]);
+        });
+        await eventually(async () => (await outbox.stats()).refused === 1, patient);
+        const flags = ['--allow-writes', '--database', postgres.url, '--schema', schema];
+        const page = await open((await startDashboardCommand(broker, flags)).url);
+
+        await page.getByRole('link', { name: 'Open outbox' }).first().click();
+        await shows(page.getByRole('region', { name: 'Outbox' }), /large Refused .* 1\.4 MB .* behind Waiting/);
+        await shows(
+          page.getByRole('region', { name: 'Delayed events' }),
+          /ticket\.expired later the outbox of tickets/,
+        );
+        await checkLayout(page);
+        await page.getByRole('button', { name: 'Discard large' }).click();
+        await page.getByRole('button', { name: 'Discard 1' }).click();
+        await eventually(() => expect(handled).toEqual(['behind']), patient);
+      });
+
+      it('shows the broker as unavailable while it is down, and recovers without a reload', async () => {
+        await startServiceApp(broker, {
+          options: { service: 'search' },
+          controllers: [listenerFor('ticket.sold', {}, () => 0)],
+        });
+        const page = await open((await startDashboardCommand(broker, ['--timeout', '2s'])).url);
+        const main = page.getByRole('main');
+        await shows(main, /search ticket\.sold Up to date/);
+
+        await broker.kill();
+        await shows(main, /^The broker is unavailable .*Subscriptions are unavailable/);
+        await shows(page.getByRole('navigation'), /Dead letters \?/);
+        await page.getByRole('navigation').getByRole('link', { name: 'Dead letters' }).click();
+        await shows(main, /^Dead letters Unavailable/);
+
+        await broker.restart();
+        await page.getByRole('navigation').getByRole('link', { name: 'Overview' }).click();
+        await shows(main, /search ticket\.sold/);
+      });
+    });
+  }
+
+  describe('with scripted responses', () => {
+    const at = new Date().toISOString();
+    const subscription = (service: string, behind: number) => ({
+      service,
+      subject: 'a',
+      state: 'behind',
+      behind,
+      unacked: 0,
+    });
+    const overview = (subscriptions: object[]) => ({
+      ...{ at, subscriptions, findings: [], waiting: {}, unavailable: [] },
+      deadLetters: [{ service: 'billing', queue: 'billing:dead', open: 2_500, bySubject: {}, partial: false }],
+    });
+
+    /** Serves the real page, and replies to its API requests with `replies`, by route. */
+    async function openScripted(hash: string, replies: Record<string, () => unknown>): Promise<Page> {
+      const broker = await brokers.find(({ name }) => name === 'embedded')!.start();
+      cleanUpAfterTest(() => broker.close());
+      const { url } = await startDashboardCommand(broker, ['--allow-writes']);
+      const page = await open('about:blank');
+      for (const [name, reply] of Object.entries(replies))
+        await page.route(
+          ({ pathname }) => pathname === `/api/${name}`,
+          async (route) => route.fulfill({ json: await reply() }),
+        );
+      await page.goto(url + hash);
+      return page;
+    }
+
+    it('keeps the order of rows under the pointer, and their values while refreshing is stopped', async () => {
+      let rows = [subscription('first', 9), subscription('second', 5)];
+      const page = await openScripted('', { overview: () => overview(rows) });
+      const table = page.getByRole('table');
+      await table.getByText('first').hover();
+      rows = [subscription('second', 77), subscription('first', 9)];
+      await page.clock.fastForward(5_000);
+      await shows(table, /first .* second .* 77/);
+
+      await page.getByRole('button', { name: 'Stop refreshing' }).click();
+      await shows(table, /second .* first/);
+      rows = [subscription('third', 1)];
+      for (const _ of upTo(3)) await page.clock.runFor(6_000);
+      await shows(table, /second .* first/);
+      await page.getByRole('button', { name: 'Resume refreshing' }).click();
+      await shows(table, /third/);
+    });
+
+    it('repeats a long replay with its progress until the user stops it', async () => {
+      const error = { name: 'Error', message: 'failed' };
+      const group = {
+        id: 'g',
+        subject: 'a',
+        handler: 'h',
+        error,
+        open: 2_500,
+        firstAt: at,
+        lastAt: at,
+        perMinute: [1],
+      };
+      let requests = 0;
+      const page: Page = await openScripted('#/dead-letters', {
+        overview: () => overview([]),
+        'dead-letters/groups': () => ({ items: [{ ...group, lastSequence: 2_500 }], partial: false }),
+        'dead-letters': () => ({ items: [], partial: false }),
+        'dead-letters/replay': async () => {
+          requests += 1;
+          if (requests === 2) {
+            await shows(page.getByRole('dialog'), /1,000 done, 1,500 remaining/);
+            await page.getByRole('button', { name: 'Stop', exact: true }).click();
+          }
+          return { done: 1_000, remaining: 2_500 - requests * 1_000 };
+        },
+      });
+      await page.getByRole('button', { name: 'Replay 2,500…' }).click();
+      await page.getByRole('dialog').getByRole('button', { name: 'Replay 2,500' }).click();
+      await shows(page.getByRole('main'), /Replayed 2,000 dead letters\. Stopped with 500 remaining\./);
+      expect(requests).toBe(2);
+    });
+  });
+});
+
+/** Reaches a link or button with the Tab key alone, and presses Enter. */
+async function pressByKeyboard(page: Page, text: string): Promise<void> {
+  await page.getByText(text, { exact: true }).waitFor();
+  const tab = async () => {
+    await page.keyboard.press('Tab');
+    expect(await page.evaluate('document.activeElement.textContent')).toBe(text);
+  };
+  await eventually(tab, { ...patient, intervalMs: 0 });
+  await page.keyboard.press('Enter');
+}
+
+/** Checks WCAG 2.2 AA on a light desktop and a dark phone, where the page must not scroll sideways. */
+async function assertAccessible(page: Page): Promise<void> {
+  if (await page.evaluate('typeof axe === "undefined"')) await page.evaluate(axe.source);
+  const run = `axe.run({ runOnly: ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa', 'wcag22aa'] })
+    .then(({ violations }) => violations.flatMap(({ id, nodes }) => nodes.map(({ html }) => id + ': ' + html)))`;
+  for (const [width, colorScheme] of [
+    [375, 'dark'],
+    [1360, 'light'],
+  ] as const) {
+    await page.setViewportSize({ width, height: 900 });
+    await page.emulateMedia({ colorScheme });
+    expect(await page.evaluate(run)).toEqual([]);
+    expect(await page.evaluate('document.documentElement.scrollWidth')).toBeLessThanOrEqual(width);
+  }
+}
+
+/** A reverse proxy that serves `target` under /ops/, and strips that path. */
+async function startProxy(target: string): Promise<string> {
+  const proxy = createServer((incoming, outgoing) => {
+    const { method, headers, url = '' } = incoming;
+    if (!url.startsWith('/ops/')) return void outgoing.writeHead(404).end();
+    const forwarded = request(target + url.slice('/ops/'.length), { method, headers, agent: false }, (response) =>
+      response.pipe(outgoing.writeHead(response.statusCode ?? 502, response.headers)),
+    );
+    incoming.pipe(forwarded.on('error', () => outgoing.destroy()));
+  });
+  await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve));
+  cleanUpAfterTest(() => proxy.close().closeAllConnections());
+  return `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/ops/`;
+}
