@@ -1,7 +1,7 @@
 /* global document, window, EventSource, localStorage, matchMedia */
 import { ask, forgetProblems } from './api.js';
 import { addEntry, clearLanes, drawInstances } from './lanes.js';
-import { drawCountdowns, drawDeadLetters, drawOrders, drawTickets } from './tables.js';
+import { drawCountdowns, drawOrders, drawTickets } from './tables.js';
 
 const examples = [
   ['Concert in the park', 20],
@@ -35,14 +35,12 @@ function follow() {
     showConnection('live');
     forgetProblems();
     void draw();
-    void drawDeadLetters();
   };
   stream.onerror = () => showConnection('lost');
   stream.addEventListener('instances', ({ data }) => {
     drawInstances(JSON.parse(data));
     void draw();
   });
-  stream.addEventListener('dead-letters', () => void drawDeadLetters());
   stream.addEventListener('flow', ({ data }) => {
     addEntry(JSON.parse(data));
     void draw();

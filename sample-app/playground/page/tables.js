@@ -3,7 +3,6 @@ import { ask } from './api.js';
 
 const money = new Intl.NumberFormat('en', { minimumFractionDigits: 2 });
 const titles = new Map();
-let lastDeadLettersRequest = 0;
 
 /** What a ticket is called, or the beginning of its id. */
 export function nameOf(id) {
@@ -23,16 +22,6 @@ export function drawOrders(orders) {
   drawRows('orders', 'order-row', [...orders].reverse(), fillOrder);
   drawCountdowns();
   document.getElementById('no-orders').hidden = orders.length > 0;
-}
-
-/** Draws the open dead letters; the panel is hidden while there are none. */
-export async function drawDeadLetters() {
-  const request = (lastDeadLettersRequest += 1);
-  const entries = await ask('GET', 'dead-letters');
-  if (request !== lastDeadLettersRequest) return;
-  const items = entries.map((entry) => ({ ...entry, id: `${entry.service}/${entry.sequence}` }));
-  drawRows('dead-letters', 'dead-letter-row', items, fillDeadLetter);
-  document.getElementById('dead-letters-panel').hidden = items.length === 0;
 }
 
 /** Shows how long each unpaid order has left. */
@@ -96,17 +85,6 @@ function fillOrder(row, order) {
   const cancel = row.querySelector('[data-cancel]');
   cancel.hidden = !isOpen;
   cancel.onclick = () => void ask('DELETE', `orders/${order.id}`);
-}
-
-function fillDeadLetter(row, entry) {
-  for (const name of ['event', 'service', 'handler', 'cause']) text(row, name, entry[name]);
-  const replay = row.querySelector('[data-replay]');
-  replay.onclick = () => {
-    replay.disabled = true;
-    void ask('POST', `dead-letters/${entry.id}/replay`)
-      .then(drawDeadLetters)
-      .finally(() => (replay.disabled = false));
-  };
 }
 
 function reprice(id, price) {

@@ -6,6 +6,7 @@ import { GatewayController } from './gateway.controller.js';
 import { Instances } from './instances.js';
 import { Lag } from './lag.js';
 import { PageController } from './page.controller.js';
+import { ShopDashboardModule } from './shop-dashboard.module.js';
 import type { Shop } from './shop.js';
 import { Surroundings } from './surroundings.js';
 import { withoutCredentials } from './without-credentials.js';
@@ -13,13 +14,15 @@ import { withoutCredentials } from './without-credentials.js';
 /** The page and what it needs from the server. */
 @Module({})
 export class PageModule {
-  static register({ bus, database, instances }: Shop): DynamicModule {
+  static register(shop: Shop): DynamicModule {
+    const { bus, database, instances } = shop;
     const surroundings = new Surroundings(
       { url: withoutCredentials(bus.url), note: bus.note, monitoringUrl: bus.monitoringUrl },
       { note: database.note },
     );
     return {
       module: PageModule,
+      imports: [ShopDashboardModule.register(shop)],
       controllers: [PageController, GatewayController],
       providers: [
         FlowFeed,

@@ -3,6 +3,7 @@ import { StanBroker } from 'nestjs-stan/broker';
 import { startKeptPostgres } from './kept-postgres.js';
 import { createServiceDatabases } from './service-databases.js';
 import { services } from '../../service/service-environment.js';
+import type { ServiceName } from '../../service/service-environment.js';
 import { isPortFree } from './is-port-free.js';
 import { startKeptNatsServer } from './kept-nats-server.js';
 import { findNatsServer } from './nats-server.js';
@@ -26,6 +27,7 @@ export interface BusPart extends Part {
 export interface Shop {
   readonly bus: BusPart;
   readonly database: Part;
+  readonly databaseUrls: Readonly<Record<ServiceName, string>>;
   readonly instances: Instances;
   /** Stops the instances, then the event bus, then the database. */
   stop(): Promise<void>;
@@ -45,13 +47,14 @@ export async function startShop(options: ShopOptions): Promise<Shop> {
     started.push(database);
     const bus = await startBus(options);
     started.push(bus);
-    const instances = await prepareInstances(options, database, bus);
+    const databaseUrls = await createServiceDatabases(services, { url: database.url, fresh: options.fresh });
+    const instances = await prepareInstances(options, databaseUrls, bus);
     const stop = async () => {
       await instances.stop();
       await bus.stop();
       await database.stop();
     };
-    return { bus, database, instances, stop };
+    return { bus, database, databaseUrls, instances, stop };
   } catch (error) {
     await stopParts();
     throw error;
@@ -97,14 +100,14 @@ async function startBus(options: ShopOptions): Promise<BusPart> {
   };
 }
 
-async function prepareInstances(options: ShopOptions, database: Part, bus: BusPart): Promise<Instances> {
+function prepareInstances(options: ShopOptions, databaseUrls: Shop['databaseUrls'], bus: BusPart): Promise<Instances> {
   const firstPorts = { tickets: options.port + 10, orders: options.port + 20 };
   return Instances.prepare({
     count: options.instances,
     natsUrl: bus.url,
     clusterId: options.clusterId,
     monitoringUrl: bus.monitoringUrl,
-    databaseUrls: await createServiceDatabases(services, { url: database.url, fresh: options.fresh }),
+    databaseUrls,
     portFor: (service, index) => usualPort(firstPorts[service] + index, options.port),
   });
 }

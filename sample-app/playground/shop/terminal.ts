@@ -19,6 +19,7 @@ export function sayFor(instance: string, line: string): void {
 export function describeShop({ bus, database, instances }: Shop, pageUrl: string): void {
   const rows: [string, string, string][] = [
     ['page', pageUrl, 'open this'],
+    ['dashboard', `${pageUrl}/stan`, 'findings, dead letters, waiting events'],
     ['event bus', withoutCredentials(bus.url), bus.note],
     ...(bus.monitoringUrl
       ? [['', `${bus.monitoringUrl}/streaming`, 'its monitoring'] as [string, string, string]]

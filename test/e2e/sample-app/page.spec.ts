@@ -1,39 +1,18 @@
-import { existsSync } from 'node:fs';
 import type { Browser, Locator, Page } from 'playwright-core';
-import { chromium } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { launchChromium, missingChromium, shows, withSkipReason } from '../../support/chromium.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
-import { retryStart } from '../../support/start-retries.js';
 import { eventually } from '../../support/wait.js';
 import type { RunningShop } from './npm-start.js';
 import { startShopProcess } from './npm-start.js';
 
-const executablePath = process.env['CHROMIUM'] ?? '/usr/bin/chromium';
-const missing = !existsSync(executablePath);
-if (missing && process.env['CI'] === 'true')
-  throw new Error(`no chromium at ${executablePath}: apt-get install chromium`);
-
-const flags = [
-  '--no-sandbox',
-  '--disable-gpu',
-  '--disable-quic',
-  '--no-first-run',
-  '--disable-background-networking',
-  '--disable-component-update',
-  '--disable-sync',
-];
-
-const title = missing ? `the page (skipped: no chromium at ${executablePath})` : 'the page';
-describe.skipIf(missing)(title, () => {
+describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
   let browser: Browser;
   /** What all cases use that need no shop of their own. */
   let shop: RunningShop;
 
   beforeAll(async () => {
-    [browser, shop] = await Promise.all([
-      retryStart('Chromium', () => chromium.launch({ executablePath, args: flags, headless: true })),
-      startShopProcess(),
-    ]);
+    [browser, shop] = await Promise.all([launchChromium(), startShopProcess()]);
   }, 120_000);
   afterAll(() => Promise.all([browser.close(), shop.remove()]));
 
@@ -107,25 +86,31 @@ describe.skipIf(missing)(title, () => {
     await shows(ticket, /reserved.*v3.*v3/);
   });
 
-  it('lists a poison event as a dead letter, and applies it and the parked event behind it on replay', async () => {
+  it('links to the dashboard, which lists a poison event as a dead letter, and applies it and the parked event behind it on replay', async () => {
     const page = await openPage();
     await create(page, 'Cinema', 10);
     const ticket = page.locator('#tickets tbody tr', { hasText: 'Cinema' });
-    const deadLetters = page.getByRole('region', { name: 'Dead letters' });
     await shows(ticket, /v0.*v0/);
 
     await fault(page, 'orders-1', 'Poison').click();
     await pressed(fault(page, 'orders-1', 'Poison'));
     await ticket.getByRole('button', { name: 'Reprice' }).click();
     await shows(lane(page, 'orders-1'), /v1 #\d+ Cinema \w+ dead letter/);
-    await shows(deadLetters, /ticket:updated #\d+ orders TicketsListener\.updated rejected on purpose/);
     await ticket.getByRole('button', { name: 'Reprice' }).click();
     await shows(lane(page, 'orders-1'), /v2 #\d+ Cinema parked/);
     await shows(ticket, /v2.*v0, 2 behind/);
 
-    await deadLetters.getByRole('button', { name: 'Replay' }).click();
+    const opened = page.context().waitForEvent('page');
+    await page.getByRole('link', { name: 'Dashboard', exact: true }).click();
+    const dashboard = await opened;
+    await dashboard.getByRole('navigation').getByRole('link', { name: 'Waiting' }).click();
+    await shows(dashboard.getByRole('region', { name: 'Parked events' }), /orders .* Missing version 1/);
+    await dashboard.getByRole('navigation').getByRole('link', { name: 'Dead letters' }).click();
+    await shows(dashboard.getByRole('main'), /rejected on purpose.* TicketsListener\.updated on ticket:updated/);
+    await dashboard.getByRole('button', { name: 'Replay 1…' }).click();
+    await dashboard.getByRole('dialog').getByRole('button', { name: 'Replay 1' }).click();
     await shows(ticket, /v2 v2/);
-    await deadLetters.waitFor({ state: 'hidden' });
+    await shows(dashboard.getByRole('main'), /No dead letters/);
     expect(await page.locator('#problem').isVisible()).toBe(false);
   });
 
@@ -248,11 +233,6 @@ async function create(page: Page, name: string, price: number): Promise<void> {
 
 const lane = (page: Page, instance: string) => page.locator(`[data-instance="${instance}"]`);
 const fault = (page: Page, instance: string, name: string) => lane(page, instance).getByRole('button', { name });
-
-async function shows(place: Locator, text: RegExp): Promise<void> {
-  const check = async () => expect((await place.innerText()).replace(/\s+/g, ' ')).toMatch(text);
-  await eventually(check, { what: `the page to show ${text.source}`, timeoutMs: 30_000, intervalMs: 50 });
-}
 
 async function pressed(button: Locator): Promise<void> {
   await eventually(async () => expect(await button.getAttribute('aria-pressed')).toBe('true'), {
