@@ -37,6 +37,7 @@ const sidebar = [
     '/nats-streaming': 'NATS Streaming in production',
     '/migrating-to-jetstream': 'Migrating to JetStream',
     '/observability': 'Health, metrics and tracing',
+    '/dashboard': 'Dashboard',
     '/cli': 'Command line',
     '/troubleshooting': 'Troubleshooting',
   }),

@@ -1,0 +1,141 @@
+// `npm run docs:screenshot`: stages an incident on a real nats-server and Postgres, and saves the dashboard's overview as
+// docs/dashboard.png. With `-- --all FOLDER` it saves every screen there instead: light, dark and 375 px wide.
+import 'reflect-metadata';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { parseArgs } from 'node:util';
+import { Controller, Module } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { ClientStan, NonRetriableException, StanEventPattern, StanModule, StanOutbox, startService } from 'nestjs-stan';
+import { StanAdmin } from 'nestjs-stan/admin';
+import { StanDashboardModule } from 'nestjs-stan/dashboard';
+import { fromPg, PostgresEventStore } from 'nestjs-stan/postgres';
+import pg from 'pg';
+import { chromium } from 'playwright-core';
+import { Environment } from '../bench/harness/environment.mjs';
+
+const { all: folder } = parseArgs({ options: { all: { type: 'string' } } }).values;
+const env = new Environment({});
+try {
+  const url = await stageIncident();
+  const executablePath = process.env.CHROMIUM ?? '/usr/bin/chromium';
+  const browser = await chromium.launch({ executablePath, args: ['--no-sandbox', '--disable-background-networking'] });
+  env.defer(() => browser.close());
+  const page = await browser.newPage({ viewport: { width: 1360, height: 600 }, timezoneId: 'UTC' });
+  await page.goto(url);
+  // Trends need a few samples.
+  await sleep(22_000);
+  if (folder === undefined) await save(page, join(import.meta.dirname, '..', 'docs', 'dashboard.png'));
+  else await saveEveryScreen(page, url);
+} finally {
+  await env.close();
+}
+process.exit();
+
+/** Starts a shop in which several things go wrong at once, and returns the URL of its dashboard. */
+async function stageIncident() {
+  const [{ connection }, postgres] = [await env.broker('jetstream'), await env.postgres()];
+  const pool = new pg.Pool({ connectionString: postgres.url }).on('error', () => undefined);
+  const store = new PostgresEventStore(fromPg(pool));
+  const start = (service, handlers, options, imports) =>
+    startApp({ ...connection, service, ...options }, handlers, imports);
+  const succeed = () => undefined;
+  const version = { stream: 'ticket', key: ({ id }) => id, version: (event) => event.version };
+
+  await start('billing', { 'order.created': [createInvoice, { maxDeliveries: 1, sparesOutages: false }] });
+  await start('fraud', { 'order.created': [checkFraud] });
+  await start('mail', { 'order.paid': [succeed] });
+  await start('search', { 'product.updated': [() => sleep(250), { concurrency: 1, maxInFlight: 16 }] });
+  await start('orders', { 'ticket.updated': [succeed, { version }], 'payment.received': [succeed] }, { store });
+  await (await start('shipping', { 'order.paid': [succeed] })).close();
+  const options = { auth: 'none', readOnly: false, label: 'production', user: () => 'on-call' };
+  const tickets = await start('tickets', {}, { store, outbox: true }, [StanDashboardModule.forRoot(options)]);
+
+  const admin = new StanAdmin(connection);
+  await admin.pause({ service: 'mail', subject: 'order.paid', forMs: 3_600_000, by: 'on-call' });
+  await admin.close();
+  await publishEvents(tickets.get(ClientStan));
+  const outbox = tickets.get(StanOutbox);
+  await store.transaction(async (tx) => {
+    for (const id of ['tkt_301', 'tkt_302']) await outbox.add(tx, 'ticket.created', { id }, { id, key: 'arena' });
+    await outbox.add(tx, 'ticket.expired', { id: 'tkt_17' }, { id: 'expire-tkt_17', delayMs: 900_000 });
+    // As if the broker's limit had been lowered after the commit.
+    await tx.query(`UPDATE nestjs_stan.outbox SET payload = $1 WHERE id = 'tkt_301'`, [Buffer.alloc(1_400_000, '1')]);
+  });
+  return `${await tickets.getUrl()}/stan`;
+}
+
+function createInvoice(order) {
+  if (order.total < 0) throw new NonRetriableException('amount must be a positive number');
+  if (order.address === undefined)
+    throw new NonRetriableException(`customer ${order.customerId} has no billing address`);
+  return order.price.currency;
+}
+
+function checkFraud({ id }) {
+  if (id === 'ord_88412') throw new Error('the scoring service rejected the request');
+}
+
+async function publishEvents(client) {
+  const repeat = (count, emit) => Promise.all(Array.from({ length: count }, (_, index) => emit(index)));
+  await repeat(1_248, (index) => {
+    const [id, customerId] = [`ord_${87_165 + index}`, 5_000 + index];
+    const order = { id, customerId, total: index % 300 === 9 ? -1 : 129.9, paymentToken: 'tok_1' };
+    const address = index % 43 === 7 ? undefined : '1 Main Street';
+    return client.emitAsync('order.created', { ...order, address }, { id, key: `customer-${customerId}` });
+  });
+  await repeat(1_900, (id) => client.emitAsync('product.updated', { id }));
+  await repeat(4_210, (id) => client.emitAsync('order.paid', { id }));
+  for (const version of [0, 2, 3, 4]) await client.emitAsync('ticket.updated', { id: 'tkt_17', version });
+  await client.emitAsync('order.expired', { id: 'ord_88412' }, { id: 'ord_88412', delayMs: 600_000 });
+  const timer = setInterval(() => client.emit('order.paid', {}), 400);
+  env.defer(() => clearInterval(timer));
+}
+
+/** @param handlers - `[handle, options]` by subject */
+async function startApp(options, handlers, imports = []) {
+  const name = `${options.service[0].toUpperCase()}${options.service.slice(1)}Listener`;
+  const Listener = { [name]: class {} }[name];
+  for (const [subject, [handle, subscription]] of Object.entries(handlers)) {
+    const method = subject.split('.')[1];
+    const descriptor = { value: { [method]: (data) => handle(data) }[method], configurable: true };
+    Object.defineProperty(Listener.prototype, method, descriptor);
+    StanEventPattern(subject, subscription)(Listener.prototype, method, descriptor);
+  }
+  Controller()(Listener);
+  class AppModule {}
+  Module({ imports: [StanModule.forRoot(options), ...imports], controllers: [Listener] })(AppModule);
+  const app = await NestFactory.create(AppModule, { logger: false, abortOnError: false });
+  await startService(app, { port: 0, hostname: '127.0.0.1', enableShutdownHooks: false });
+  return app;
+}
+
+async function saveEveryScreen(page, url) {
+  const screens = {
+    overview: '',
+    'dead-letters': 'dead-letters',
+    search: 'dead-letters?service=billing&q=address',
+    waiting: 'waiting',
+    find: 'find?subject=order.created&id=ord_88412',
+    replay: 'dead-letters',
+  };
+  for (const [name, hash] of Object.entries(screens)) {
+    await page.goto(`${url}#/${hash}`);
+    await sleep(3_000);
+    if (name === 'replay') await page.getByRole('button', { name: /^Replay \d/ }).click();
+    for (const [look, width, colorScheme] of [
+      ['dark', 1360, 'dark'],
+      ['phone', 375, 'light'],
+      ['light', 1360, 'light'],
+    ]) {
+      await page.setViewportSize({ width, height: 600 });
+      await page.emulateMedia({ colorScheme });
+      await save(page, join(folder, `${name}-${look}.png`));
+    }
+  }
+}
+
+async function save(page, path) {
+  await page.screenshot({ path, fullPage: true });
+  console.log(path);
+}
