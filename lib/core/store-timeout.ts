@@ -1,6 +1,7 @@
 import { afterRealTime, systemClock } from './clock.js';
 import type { Clock } from './clock.js';
 import { StoreTimeoutError } from './errors/stores-and-tools.js';
+import type { ProblemRegistry } from './problems.js';
 
 /** How long the library waits for a database connection, or for the response to one of its own statements. */
 export const storeTimeoutMs = 10_000;
@@ -42,6 +43,29 @@ export async function withStoreTimeout<T>(
     });
   } finally {
     cancel();
+  }
+}
+
+/** `prepare()` may run a migration, or wait for that of another instance. */
+const prepareTimeoutMs = 600_000;
+
+/**
+ * Waits for a store's `prepare()` at the start. Meanwhile health names the store, and a warning does if it takes long.
+ * @throws StoreTimeoutError (STAN_STORE_TIMEOUT) after ten minutes
+ */
+export async function waitForPrepare(
+  preparing: Promise<void>,
+  warn: (text: string) => void,
+  { problems, clock = systemClock }: { readonly problems?: ProblemRegistry; readonly clock?: Clock } = {},
+): Promise<void> {
+  const text = "the start is waiting for the event store's database to respond, or to finish a migration";
+  problems?.report(preparing, text);
+  const cancelWarning = afterRealTime(clock, storeTimeoutMs, () => warn(text));
+  try {
+    await withStoreTimeout(() => preparing, { clock, timeoutMs: prepareTimeoutMs });
+  } finally {
+    cancelWarning();
+    problems?.clear(preparing);
   }
 }
 

@@ -13,6 +13,7 @@ import { getServerAddress } from '../core/observe/telemetry.js';
 import type { ResolvedConnectionOptions, StanDriverChoice } from '../core/options/connection.js';
 import { resolveServerOptions } from '../core/options/resolve-server.js';
 import type { ResolvedServerOptions, StanLagSource, StanServerOptions } from '../core/options/server-and-client.js';
+import { waitForPrepare } from '../core/store-timeout.js';
 import { brokerNamesOf, driverFor } from '../drivers/choose-driver.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
 import { Diagnostics } from './diagnostics/diagnostics.js';
@@ -162,9 +163,12 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
       this.serverEvents.onConnectionEvent(event, driver);
     });
     await subscriptions.cronJobs.prepare(checked);
-    await checked.store?.prepare();
     if (checked.store === undefined)
       subscriptions.batchStore = await prepareBatchStore(this.diagnostics.app?.modules, options);
+    else
+      await waitForPrepare(checked.store.prepare(), (text) => events.log.warn(text), {
+        problems: subscriptions.problems,
+      });
     await driver.connect();
 
     const { clientId } = this.options.connection;

@@ -18,7 +18,7 @@ import type { StanEmitOptions } from '../core/payload/headers.js';
 import type { StanRecord } from '../core/publishing/outgoing-event.js';
 import type { EncodedEvent } from '../core/publishing/publisher.js';
 import { assertCancelable } from '../core/publishing/publish-timing.js';
-import { withStoreTimeout } from '../core/store-timeout.js';
+import { waitForPrepare, withStoreTimeout } from '../core/store-timeout.js';
 import type { ClientStan } from './client-stan.js';
 import type { PayloadOf, SubjectOf } from './event-contract.js';
 import { assertPattern } from './metadata/handler-metadata.js';
@@ -132,7 +132,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   /** Nest's hook: creates or checks the tables, and starts the relay. */
   async onApplicationBootstrap(): Promise<void> {
     if (!this.isEnabled) return;
-    await this.prepare();
+    await waitForPrepare(this.prepare(), (text) => this.logger.warn(text));
     const { relay, monitor } = this.open();
     if (this.stopping !== undefined || this.statusSubscription !== undefined || !this.setup.hasRelay) return;
     this.statusSubscription = this.setup.client.status.subscribe((status) => relay.setStatus(status));
