@@ -71,6 +71,7 @@ export class StanBatch<Item, Tx = unknown> {
         reject(error);
       };
       const entry = { item, run, record, maxSize, wasWritten: false, resolve, reject: fail };
+      if (run !== undefined) run.delivery.waitsFor = 'the write of its batch';
       (maxSize === Infinity ? this.queue : this.retries).push(entry);
       this.schedule();
     });
@@ -155,6 +156,7 @@ export class StanBatch<Item, Tx = unknown> {
       }
     }
     if (record !== undefined) record.hasFailed = failure !== undefined;
+    if (run !== undefined) run.delivery.waitsFor = undefined;
     if (failure !== undefined && isStale(entry)) run?.staleItems.set(item, failure.error);
     if (failure === undefined) resolve();
     else reject(failure.error);

@@ -8,8 +8,8 @@ import { retainShape } from '../core/kept-shapes.js';
 import type { HandlerDelivery } from '../core/delivery/delivery.js';
 import { hasBrand, setBrand } from '../core/errors/base.js';
 import { NoTransactionError } from '../core/errors/delivery.js';
-import type { BatchScope } from '../core/inbox/batch-inbox.js';
 import { BatchRun } from '../core/inbox/batch-run.js';
+import type { BatchScope } from '../core/inbox/batch-run.js';
 import { mergeHeaders } from '../core/payload/codec.js';
 
 /**

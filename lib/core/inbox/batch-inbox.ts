@@ -1,11 +1,7 @@
-import type { Clock } from '../clock.js';
 import type { HandlerDelivery } from '../delivery/delivery.js';
 import { EventStoreError, isStoreUnavailable } from '../errors/stores-and-tools.js';
 import type { StanEventStore } from '../event-store.js';
-import type { InboxOptions } from '../options/exactly-once.js';
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
-import type { ProblemRegistry } from '../problems.js';
-import type { BatchRun } from './batch-run.js';
 import { inTransaction } from './gated-handler.js';
 import type { Gates } from './gates.js';
 import { recordInboxIds } from './record-inbox-ids.js';
@@ -107,19 +103,4 @@ export interface InboxRecord {
   /** As of the latest attempt to write it. */
   isDuplicate: boolean;
   hasFailed: boolean;
-}
-
-/** What a `StanBatch` knows about the handler that adds to it. */
-export interface BatchScope {
-  readonly name: string;
-  readonly options: ResolvedSubscriptionOptions;
-  readonly clock: Clock;
-  readonly problems: ProblemRegistry;
-  /** Decodes the event again, since the payload may be the item, and runs the handler with a new context. */
-  rerun(previous: BatchRun): Promise<void>;
-  /**
-   * @returns undefined for a batch without `inbox`
-   * @throws InvalidOptionError (STAN_INVALID_OPTION), HandlerConflictError (STAN_HANDLER_CONFLICT)
-   */
-  resolveTarget(inbox: InboxOptions | undefined): InboxTarget | undefined;
 }

@@ -1,6 +1,10 @@
+import type { Clock } from '../clock.js';
 import type { HandlerDelivery } from '../delivery/delivery.js';
 import { BatchRerunError } from '../errors/delivery.js';
-import type { BatchScope, InboxRecord } from './batch-inbox.js';
+import type { InboxOptions } from '../options/exactly-once.js';
+import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
+import type { ProblemRegistry } from '../problems.js';
+import type { InboxRecord, InboxTarget } from './batch-inbox.js';
 
 /**
  * One run of a handler, as the batches that it adds to see it. If a write fails, an item that is not plain data cannot be
@@ -38,11 +42,12 @@ export class BatchRun {
 
   /** False once the handler has ended, or its event has been given up without it. */
   isWaiting(): boolean {
-    return this.context.isAwaited && (this.scope.options.ackMode === 'onDelivery' || !this.delivery.isSettled());
+    return this.context.isAwaited && this.delivery.isAbandoned !== true;
   }
 
-  /** Whether its items need no write, because the next run of the event adds them again. */
+  /** Whether its items need no write, because the next run or a replay of the event adds them again. */
   isSuperseded(): boolean {
+    if (this.delivery.isAbandoned === true) return true;
     return !this.context.isAwaited && (this.needsRerun || (this.hasFailed && !this.delivery.isSettled()));
   }
 
@@ -75,3 +80,18 @@ export class BatchRun {
 
 /** As often as a transaction is repeated after a conflict. */
 const maxRepeats = 5;
+
+/** What a `StanBatch` knows about the handler that adds to it. */
+export interface BatchScope {
+  readonly name: string;
+  readonly options: ResolvedSubscriptionOptions;
+  readonly clock: Clock;
+  readonly problems: ProblemRegistry;
+  /** Decodes the event again, since the payload may be the item, and runs the handler with a new context. */
+  rerun(previous: BatchRun): Promise<void>;
+  /**
+   * @returns undefined for a batch without `inbox`
+   * @throws InvalidOptionError (STAN_INVALID_OPTION), HandlerConflictError (STAN_HANDLER_CONFLICT)
+   */
+  resolveTarget(inbox: InboxOptions | undefined): InboxTarget | undefined;
+}

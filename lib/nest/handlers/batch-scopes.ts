@@ -1,5 +1,6 @@
 import { HandlerConflictError, InvalidOptionError } from '../../core/errors/options.js';
-import type { BatchInbox, BatchScope, InboxTarget } from '../../core/inbox/batch-inbox.js';
+import type { BatchInbox, InboxTarget } from '../../core/inbox/batch-inbox.js';
+import type { BatchScope } from '../../core/inbox/batch-run.js';
 import { getInboxConsumer } from '../../core/inbox/inbox-gate.js';
 import type { InboxOptions } from '../../core/options/exactly-once.js';
 import type { SubscribableHandler } from './handlers.js';

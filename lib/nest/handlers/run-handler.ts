@@ -1,7 +1,7 @@
 import type { HandlerDelivery } from '../../core/delivery/delivery.js';
 import { ignoreRejection } from '../../core/errors/describe.js';
-import type { BatchScope } from '../../core/inbox/batch-inbox.js';
 import { BatchRun } from '../../core/inbox/batch-run.js';
+import type { BatchScope } from '../../core/inbox/batch-run.js';
 import type { HandleObserver } from '../../core/observe/handle-observer.js';
 import { isPattern } from '../../core/options/subject-patterns.js';
 import type { HandleAbout } from '../../core/options/server-and-client.js';
