@@ -1,6 +1,9 @@
 /* What the code blocks of the docs take from the reader's own app; see scripts/check-doc-code.mjs. */
 import type { INestApplication, Type } from '@nestjs/common';
-import type { ClientStan, ServerStan, StanContext, StanServerOptions } from 'nestjs-stan';
+import type { ClientStan, EventContract, ServerStan, StanContext, StanServerOptions } from 'nestjs-stan';
+import type { StanTestHarness } from 'nestjs-stan/testing';
+
+type Payments = Record<'payment:received', { amount: number; currency: string }>;
 
 declare global {
   const AppModule: Type;
@@ -8,6 +11,12 @@ declare global {
   const OrdersModule: Type;
   const TicketsModule: Type;
   const MailModule: Type;
+  const ShippingModule: Type;
+  class Parcels {
+    ids: string[];
+  }
+  const harness: StanTestHarness;
+  const payments: EventContract<Payments, Payments>;
   class Database {
     isDown: boolean;
   }

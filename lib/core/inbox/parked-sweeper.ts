@@ -1,3 +1,4 @@
+import { realTimeOf } from '../clock.js';
 import { describeError } from '../errors/describe.js';
 import type { ParkedGap } from '../event-store.js';
 import { PeriodicTask } from '../periodic-task.js';
@@ -84,7 +85,7 @@ export class ParkedSweeper {
   }
 
   private startTimeout(ms: number): () => void {
-    return this.setup.clock.after(ms, () => {
+    return realTimeOf(this.setup.clock).after(ms, () => {
       this.isUnresponsive = true;
       this.reason ??= unresponsiveReason;
     });
@@ -113,9 +114,9 @@ export class ParkedSweeper {
     const isMoving = full.length > 0 && parked.count !== this.countAfterSweep;
     // Events that are already dispatched are still due, and must not crowd out the others.
     const limit = sweepLimit * 5 + parked.count;
-    const begunAtMs = clock.nowMs();
+    const begunAtMs = realTimeOf(clock).nowMs();
     const due = await store.dueParked(consumers, clock.epochMs(), limit, full);
-    const pauseMs = this.duePace.pauseAfter(clock.nowMs() - begunAtMs);
+    const pauseMs = this.duePace.pauseAfter(realTimeOf(clock).nowMs() - begunAtMs);
     this.pauseMs = Math.max(store.sweepMs, Math.min(pauseMs, maxPauseMs));
     const found = due.filter((entity) => !parked.has(entity));
     // Sweep again soon if more events are due, or a full queue is draining.
@@ -126,7 +127,7 @@ export class ParkedSweeper {
 
   /** Throttled: the query slows down with the number of parked events, and is not urgent. */
   private async checkGaps(): Promise<void> {
-    const { clock } = this.setup;
+    const clock = realTimeOf(this.setup.clock);
     const begunAtMs = clock.nowMs();
     if (begunAtMs < this.nextGapsAtMs) return;
     await this.reportGaps();

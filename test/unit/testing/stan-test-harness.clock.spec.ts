@@ -18,6 +18,7 @@ interface Reminder {
 interface Billing {
   readonly harness: StanTestHarness;
   readonly module: DynamicModule;
+  readonly store: MemoryEventStore;
   schedule(id: string, delayMs: number): Promise<unknown>;
   /** The id of each handled reminder, and the day on which it was handled. */
   handledDays(): [string, number][];
@@ -52,6 +53,7 @@ describe.each(['stan', 'jetstream'] as const)('advance() on %s', (broker) => {
     return {
       harness,
       module,
+      store,
       schedule: (id, delayMs) => store.transaction((tx) => outbox.add(tx, 'reminder', { id }, { delayMs })),
       handledDays: () =>
         harness
@@ -159,6 +161,19 @@ describe.each(['stan', 'jetstream'] as const)('advance() on %s', (broker) => {
       expect(counts.map(({ mock }) => mock.calls.length).sort()).toEqual([0, 6]);
       expect(billing.handledDays().map(([, day]) => day)).toEqual([30, 60, 90, 120, 150, 180]);
     });
+
+  it('does not report a database as unresponsive because the clock jumps during a query', async () => {
+    const { harness, store } = await startBilling({ inbox: { id: 'header' } });
+    const reply = latch();
+    const assertWritable = vi.fn(() => reply.promise);
+    Object.assign(store, { assertWritable });
+    await harness.advance('1d');
+    await harness.advance('1d');
+    const problems = harness.get(ServerStan).problems();
+    reply.open();
+    expect(assertWritable).toHaveBeenCalled();
+    expect(problems).toEqual([]);
+  });
 
   it('lets the ack wait of a blocked handler expire', async () => {
     const [started, released] = [latch(), latch()];
