@@ -1,8 +1,13 @@
-import { AsyncLocalStorage, createHook } from 'node:async_hooks';
+import { AsyncLocalStorage, createHook, executionAsyncResource } from 'node:async_hooks';
 import { join } from 'node:path';
 
-/** Follows async calls, so that a loop that restarts its timer is still attributed to the test that started it. */
-const origins = new AsyncLocalStorage<Origin>();
+/**
+ * Follows async calls, so that a loop that restarts its timer is still attributed to the test that started it. It is global
+ * because `vi.resetModules()` makes later files load this module again.
+ */
+const originsKey = Symbol.for('nestjs-stan.tests.leakOrigins');
+const shared = globalThis as { [originsKey]?: AsyncLocalStorage<Origin> };
+const origins = (shared[originsKey] ??= new AsyncLocalStorage());
 
 const projectFolder = join(import.meta.dirname, '..', '..');
 /** Resources count only if the library or a NATS client has created them. */
@@ -41,19 +46,17 @@ export class LeakTracker {
     return this.resources.flatMap((reference) => {
       const resource = reference.deref();
       const details = resource && this.details.get(resource);
-      const stack = details?.created.stack ?? '';
       // The timer of `AbortSignal.timeout()` cannot be cancelled, and does not keep the process alive.
-      if (details === undefined || stack.includes('node:internal/abort_controller')) return [];
-      const frames = stack
-        .replaceAll('\\', '/')
-        .replaceAll(`${projectFolder.replaceAll('\\', '/')}/`, './')
-        .split('\n')
-        .filter((line) => /^\s+at /.test(line) && !/node:|leak-tracker\.ts|\/@?vitest\//.test(line));
+      if (details === undefined || details.created.stack?.includes('node:internal/abort_controller')) return [];
+      const frames = getFrames(details.created);
       // A handler of a test is called by the library too, so the innermost frame decides for a timer.
       const deciding = details.type === 'Timeout' ? frames.slice(0, 1) : frames;
       if (!deciding.some(isOwnFrame)) return [];
       const delay = details.type === 'Timeout' ? ` of ${Math.round((resource as Timer)._idleTimeout)} ms` : '';
-      return [`a ${kinds[details.type]}${delay}, started by ${details.origin}\n${frames.slice(0, 8).join('\n')}`];
+      const first =
+        details.first === details.created ? [] : ['  after a first timer from', ...getFrames(details.first)];
+      const title = `a ${kinds[details.type]}${delay}, started by ${details.origin}`;
+      return [[title, ...frames.slice(0, 8), ...first.slice(0, 9)].join('\n')];
     });
   }
 
@@ -64,8 +67,11 @@ export class LeakTracker {
     if (this.resources.length >= this.pruneAt) this.prune();
     const { stackTraceLimit } = Error;
     Error.stackTraceLimit = 24;
-    this.details.set(resource, { type, origin: origin?.name ?? 'code outside of any test', created: new Error() });
+    const created = new Error();
     Error.stackTraceLimit = stackTraceLimit;
+    const parent = this.details.get(executionAsyncResource());
+    const first = parent?.type === 'Timeout' ? parent.first : created;
+    this.details.set(resource, { type, origin: origin?.name ?? 'code outside of any test', created, first });
     this.resources.push(new WeakRef(resource));
   }
 
@@ -87,6 +93,8 @@ interface Details {
   readonly type: string;
   readonly origin: string;
   readonly created: Error;
+  /** Where a chain of timers began. The stack of a restarted timer does not show who owns it. */
+  readonly first: Error;
 }
 
 /** Node has no public way to ask whether a timer or a handle is open. leak-tracker.spec.ts checks these fields. */
@@ -100,6 +108,14 @@ function isOpen(resource: object): boolean {
   const ownerKey = Object.getOwnPropertySymbols(resource).find(({ description }) => description === 'owner_symbol');
   const owner = ownerKey && (Reflect.get(resource, ownerKey) as { readonly _handle?: unknown } | undefined);
   return owner?._handle === resource;
+}
+
+function getFrames({ stack = '' }: Error): string[] {
+  return stack
+    .replaceAll('\\', '/')
+    .replaceAll(`${projectFolder.replaceAll('\\', '/')}/`, './')
+    .split('\n')
+    .filter((line) => /^\s+at /.test(line) && !/node:|leak-tracker\.ts|\/@?vitest\//.test(line));
 }
 
 function isOwnFrame(frame: string): boolean {

@@ -6,8 +6,7 @@ import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { LeakTracker } from '../../support/leak-tracker.js';
 import { eventually, latch } from '../../support/wait.js';
 
-function startTracker(): LeakTracker {
-  const tracker = new LeakTracker();
+function startTracker(tracker = new LeakTracker()): LeakTracker {
   tracker.start();
   cleanUpAfterTest(() => tracker.stop());
   return tracker;
@@ -33,13 +32,15 @@ describe('LeakTracker', () => {
     expect(tracker.findLeaks()).toEqual([]);
   });
 
-  it('does not blame a later file for a loop that an earlier one has started', async () => {
+  it('does not blame a later file for a loop that an earlier one has started, even if the tracker was loaded again', async () => {
+    const secondCopy = '../../support/leak-tracker.js?copy';
+    const reloaded = await import(secondCopy);
     const restarted = latch<() => void>();
     const earlier = startTracker();
     earlier.run('a loop', () => systemClock.after(1, () => restarted.open(systemClock.after(60_000, () => undefined))));
-    const later = startTracker();
+    const later = startTracker(new reloaded.LeakTracker());
     cleanUpAfterTest(await restarted.wait());
-    expect(earlier.findLeaks()).toEqual([expect.stringContaining('started by a loop')]);
+    expect(earlier.findLeaks()).toEqual([expect.stringMatching(/started by a loop\n[^]*after a first timer from/)]);
     expect(later.findLeaks()).toEqual([]);
   });
 

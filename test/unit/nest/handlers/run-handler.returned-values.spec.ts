@@ -13,6 +13,7 @@ import {
   SerializationFailedError,
   ServerStan,
 } from '../../../../lib/index.js';
+import { cleanUpAfterTest } from '../../../support/cleanup.js';
 import { settled } from '../../../support/fake-clock.js';
 import { FakeDriver } from '../../../support/fake-driver.js';
 import { eventually } from '../../../support/wait.js';
@@ -28,9 +29,10 @@ function serve(handler: (data: unknown) => unknown, maxInFlight = 8) {
 async function serveBare(handler: (data: unknown) => unknown, maxInFlight = 8) {
   const driver = new FakeDriver({ acksAtOnce: true });
   const server = new ServerStan(
-    { clusterId: 'test-cluster', clientId: 'svc', subscription: { maxInFlight } },
+    { clusterId: 'test-cluster', clientId: 'svc', subscription: { maxInFlight }, drainTimeoutMs: 1 },
     () => driver,
   );
+  cleanUpAfterTest(() => server.close());
   server.addHandler('orders', handler as MessageHandler, true);
   await server.listen(() => undefined);
   return { driver, deliver: (data = '{}') => driver.subscriptionOf('orders').deliver({ data })! };
