@@ -36,7 +36,7 @@ export class JetStreamApiError extends Error {
   }
 
   get isNoResponders(): boolean {
-    return hasName(this.cause, 'NoResponders');
+    return isNoResponders(this.cause);
   }
 
   /** Whether a retry may succeed without any change to the configuration. */
@@ -70,6 +70,9 @@ const permissionAdvice = "add it to the user's permissions to publish";
 function hasName(error: unknown, name: string): boolean {
   return error instanceof Error && (error.name === name || hasName(error.cause, name));
 }
+
+/** For an error of the client's `request()`: the subject has no subscriber. */
+export const isNoResponders = (error: unknown): boolean => hasName(error, 'NoResponders');
 
 export const isMissing = (error: unknown): boolean =>
   error instanceof JetStreamApiError && error.classification.kind === 'missing';
@@ -310,7 +313,7 @@ export class JetStreamApi {
     } catch (error) {
       // A timeout means that a subscriber exists and does not reply.
       if (hasName(error, 'TimeoutError')) return true;
-      return hasName(error, 'NoResponders') ? false : undefined;
+      return isNoResponders(error) ? false : undefined;
     }
   }
 

@@ -32,6 +32,7 @@ import { ReconnectDelay } from '../shared/reconnect-delay.js';
 import { Reconnector } from '../shared/reconnector.js';
 import type { DriverDependencies } from '../shared/reconnector.js';
 import { AttachedSubscriptions } from './reading/attached-subscriptions.js';
+import { GroupPresence } from './reading/group-presence.js';
 import { JetStreamApi, JetStreamApiError, parseJsonObject } from './jetstream-api.js';
 import { JetStreamChannels } from './jetstream-channels.js';
 import {
@@ -92,6 +93,7 @@ export class JetStreamDriver implements Driver {
   private cancelGiveUp: () => void = () => undefined;
   private nameCount = 0;
   private ackInbox: NatsSubscription | undefined;
+  private readonly groups = new Map<string, GroupPresence>();
   private readonly advisorySubscriptions = new Map<string, NatsSubscription>();
 
   constructor(
@@ -221,6 +223,7 @@ export class JetStreamDriver implements Driver {
       connection: () => this.connection,
       wire: () => this.wire,
       isReady: () => this.isUp,
+      getPresence: (queueGroup) => this.getPresence(queueGroup),
       newName: () => this.newName(),
       onLost: (lost) => this.subscriptions.attachAgain(lost),
       onClosed: (closed) => this.subscriptions.forget(closed),
@@ -373,6 +376,7 @@ export class JetStreamDriver implements Driver {
     this.reconnectDelay.connectionLost();
     this.wire?.transportLost();
     for (const subscription of this.subscriptions.all) subscription.detach();
+    for (const group of this.groups.values()) group.transportLost();
     this.publisher.failAll(new NotConnectedError('publish'));
     this.reconnector.emit({ type: 'transportLost' });
     this.reconnector.setStatus('reconnecting');
@@ -434,6 +438,21 @@ export class JetStreamDriver implements Driver {
     return this.connection;
   }
 
+  private getPresence(queueGroup: string): GroupPresence {
+    let group = this.groups.get(queueGroup);
+    if (group === undefined) {
+      const { id, inboxPrefix } = this;
+      group = new GroupPresence(queueGroup, {
+        id,
+        inboxPrefix,
+        connection: () => (this.isUp ? this.connection : undefined),
+      });
+      this.serverErrors.allow(group.subject);
+      this.groups.set(queueGroup, group);
+    }
+    return group;
+  }
+
   private newName(): string {
     this.nameCount += 1;
     return `${this.id}-${this.nameCount}`;
@@ -451,6 +470,7 @@ export class JetStreamDriver implements Driver {
     this.cancelGiveUp();
     const closing = Promise.all([...this.subscriptions.all].map((subscription) => subscription.close()));
     await isDoneWithin(stepMs * 3, closing, clock);
+    for (const group of this.groups.values()) group.leave();
     this.wire?.flush();
     if (this.isUp && connection !== undefined && !(await isDoneWithin(stepMs, connection.flush(), clock)))
       this.reconnector.emit({ type: 'warning', error: new CloseTimeoutError('the connection', stepMs) });

@@ -6,8 +6,9 @@ import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import { pinnedClientPolicy } from './pinned-client.js';
 import { startInCopy } from './copied-times.js';
 import type { AbsoluteStart } from './copied-times.js';
-import { holds, isMissing, isAlreadyExists, JetStreamApiError, configurationError } from '../jetstream-api.js';
+import { holds, isForbidden, isMissing, isAlreadyExists, JetStreamApiError, configurationError } from '../jetstream-api.js';
 import type { ConsumerConfig, ConsumerInfo, JetStreamApi, StreamConfig } from '../jetstream-api.js';
+import type { GroupPresence } from './group-presence.js';
 import { stageKey } from '../jetstream-streams.js';
 import { assertExternalConsumer } from './external-consumer.js';
 import {
@@ -36,14 +37,16 @@ export interface ConsumerTarget {
   readonly inbox: string;
   /** The creation time of the consumer whose position this one continues. */
   readonly after: string | undefined;
+  /** `undefined` outside of a queue group, and with `singleActive`, which hands over pending events by itself. */
+  readonly group: GroupPresence | undefined;
 }
 
 export interface OpenOptions {
   /** The existing consumer, if any. */
   readonly found: ConsumerInfo | undefined;
   readonly startAt: () => Promise<AbsoluteStart>;
-  /** Whether pending events should be redelivered immediately. Applies only outside of a queue group. */
-  readonly wantsPendingNow: boolean;
+  /** Whether pending events should be redelivered before new ones. They are not if another process may hold them. */
+  readonly wantsPendingNow: (consumer: ConsumerInfo) => boolean;
   /** Events are already being delivered, so only settings that would corrupt deliveries are restored. */
   readonly isReading: boolean;
   readonly clock: Clock;
@@ -78,8 +81,8 @@ export async function openConsumer(
   for (let isRetried = false; ; isRetried = true) {
     try {
       const info = isRetried ? await api.consumerInfo(target.stream.name, target.consumer) : found;
-      const isHurried = wantsPendingNow && request.queueGroup === undefined;
       if (info !== undefined) {
+        const isHurried = info.num_ack_pending > 0 && wantsPendingNow(info);
         const consumer = await reuseConsumer({ api, target, request, clock, isHurried, isReading }, info);
         return { consumer, isNew: false };
       }
@@ -199,7 +202,7 @@ async function reuseConsumer(
   { api, target, request, clock, isHurried, isReading }: ReuseOptions,
   info: ConsumerInfo,
 ): Promise<ConsumerInfo> {
-  const { config, num_ack_pending: pendingCount } = info;
+  const { config } = info;
   const stream = target.stream.name;
   assertNotMigrating(info);
   assertExplicitAck(target, config);
@@ -212,17 +215,37 @@ async function reuseConsumer(
   if (isReading) return restoreSettings(api, stream, info, { ...content, ack_wait: limits.ack_wait });
   const settings = { ...limits, ...content, ...getPinSettings(request) };
   const ownMetadata = { ...getAckWaitMetadata(settings), ...getReaderMetadata(target, request) };
-  const wanted = { ...settings, metadata: { ...config.metadata, ...ownMetadata } };
+  const metadata = { ...config.metadata, ...ownMetadata, ...getMembersMetadata(target) };
+  const wanted = { ...config, ...settings, metadata };
   // A missing ack-wait entry is no reason to update: this user may lack the permission.
   const recorded: Readonly<Record<string, string>> = { ...getAckWaitMetadata(settings), ...config.metadata };
   const isRecorded = Object.entries(ownMetadata).every(([name, value]) => recorded[name] === value);
-  if (isHurried && pendingCount > 0 && !(await hasOtherReader(api, info, target.inbox))) {
-    // As on STAN, a returning client gets its unacked events immediately.
-    return expireAckWait(api, stream, { ...config, ...wanted }, clock);
+  // As on STAN, a returning client gets its unacked events immediately.
+  const expire = (): Promise<ConsumerInfo> => expireAckWait(api, stream, wanted, clock);
+  if (isHurried && request.queueGroup === undefined && !(await hasOtherReader(api, info, target.inbox)))
+    return expire();
+  const { group } = target;
+  const areMembersKnown = config.metadata?.[consumerMetadata.members] === group?.subject;
+  if (isHurried && areMembersKnown && info.num_waiting === 0) {
+    const expired = await group?.runIfAlone(expire)?.catch(ignoreIfForbidden);
+    if (expired !== undefined) return expired;
   }
-  return hasAll(config, settings) && isRecorded
-    ? info
-    : putWithinLimits(api, stream, { ...config, ...wanted }, 'update');
+  const update = (): Promise<ConsumerInfo> => putWithinLimits(api, stream, wanted, 'update');
+  if (!hasAll(config, settings) || !isRecorded) return update();
+  if (areMembersKnown || group === undefined) return info;
+  return (await update().catch(ignoreIfForbidden)) ?? info;
+}
+
+/** A member of a queue group can read without the permission to update its consumer. */
+function ignoreIfForbidden(error: unknown): undefined {
+  if (!isForbidden(error)) throw error;
+}
+
+/** Keeps the next start from redelivering deferred events early. Rejects with a `JetStreamApiError`. */
+export async function keepPendingEventsDeferred(api: JetStreamApi, stream: string, consumer: string): Promise<void> {
+  const { config } = await api.consumerInfo(stream, consumer);
+  const { [consumerMetadata.members]: members, ...metadata } = config.metadata ?? {};
+  if (members !== undefined) await api.putConsumer(stream, { ...config, metadata }, 'update');
 }
 
 /** Reverts external changes to a consumer that is being read. */
@@ -321,6 +344,10 @@ function getReaderMetadata(
   return queueGroup === undefined ? { [consumerMetadata.reader]: inbox } : {};
 }
 
+function getMembersMetadata({ group }: ConsumerTarget): Record<string, string> {
+  return group === undefined ? {} : { [consumerMetadata.members]: group.subject };
+}
+
 function createConsumerConfig(
   target: ConsumerTarget,
   request: DriverSubscriptionRequest,
@@ -338,6 +365,7 @@ function createConsumerConfig(
     metadata: {
       ...config.metadata,
       ...getReaderMetadata(target, request),
+      ...getMembersMetadata(target),
       ...(after !== undefined && { [consumerMetadata.after]: after }),
     },
   };

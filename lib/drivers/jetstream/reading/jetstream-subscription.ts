@@ -12,12 +12,13 @@ import { PullRequests, heartbeatMs } from './pull-requests.js';
 import type { RequestHost } from './pull-requests.js';
 import { FollowedStream } from './followed-stream.js';
 import type { NewStart } from './followed-stream.js';
+import type { GroupPresence } from './group-presence.js';
 import { toInboundMessage } from '../connection/inbound-messages.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
 import { getServerTimeMs, hasEvents, JetStreamApiError } from '../jetstream-api.js';
-import type { StreamConfig } from '../jetstream-api.js';
+import type { ConsumerInfo, StreamConfig } from '../jetstream-api.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
-import { openConsumer, assertPinningSupported } from './jetstream-consumer.js';
+import { openConsumer, assertPinningSupported, keepPendingEventsDeferred } from './jetstream-consumer.js';
 import {
   AckSubject,
   ackText,
@@ -44,6 +45,7 @@ export interface SubscriptionHost extends RequestHost {
   /** The operator manages the consumers, and they are never changed. */
   readonly hasExternalConsumers: boolean;
   readonly closeTimeoutMs: number;
+  getPresence(queueGroup: string): GroupPresence;
   /** Returns a unique inbox token. */
   newName(): string;
   /** The consumer was deleted or does not respond, so the subscription has to be attached again. */
@@ -89,6 +91,13 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   private readonly inboxName: string;
   /** Only with `singleActive`. */
   private readonly pinned: PinnedClient | undefined;
+  /** Only in a queue group whose members all receive events, from a consumer that this driver manages. */
+  private readonly group: GroupPresence | undefined;
+  /** False if this process has read the consumer before, as after a pause. */
+  private readonly isFirstReader: boolean;
+  /** The consumer's number of deliveries, if every one since the last attach has arrived here. */
+  private expectedDeliveries = 0;
+  private mayHaveDeferred = false;
   private readonly Message: typeof JetStreamMessage;
   private readonly ackSubject = new AckSubject();
   private bufferedAcks: [string, Uint8Array][] = [];
@@ -111,6 +120,10 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     const identity = { ...request, clientId: host.clientId };
     const name = request.durableName === undefined ? undefined : host.consumerName?.(identity);
     this.consumer = name ?? toConsumerName(identity) ?? `${host.clientId}_7c__${host.newName()}`;
+    const { queueGroup, singleActive = false } = request;
+    if (queueGroup !== undefined && !singleActive && !host.hasExternalConsumers)
+      this.group = host.getPresence(queueGroup);
+    this.isFirstReader = this.group?.addReader(this.consumer) ?? true;
     this.filter = new DeliveryFilter(request.subject, {
       isWorkQueue: () => this.stream?.retention === 'workqueue',
       onChanged: (effect, setting) => this.checkAfterChange(effect, setting),
@@ -158,14 +171,17 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     return this.stopping !== undefined;
   }
 
-  /** Call it when the connection is lost, which ends all pull requests. */
+  /** Call it when the connection is lost. */
   detach(): void {
     this.requests.close();
+    // The client would resubscribe, and old pull requests would get new events ahead of those lost in transit.
+    if (this.pinned === undefined && !this.isClosed()) this.closeInbox();
   }
 
   /** Finds or creates the consumer and starts pulling. Rejects with a `JetStreamApiError`. */
   async attach(): Promise<void> {
     await this.checking;
+    await this.group?.join();
     await this.findConsumer();
     if (this.isClosed()) return;
     if (this.stopping === undefined) this.openInbox();
@@ -234,15 +250,14 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
       newStart = await followed.start(stream);
       return newStart.startAt;
     };
-    const target = { stream: stream.config, consumer: this.consumer, clientId, inbox: this.inboxName };
+    const target = { stream: stream.config, consumer: this.consumer, clientId, inbox: this.inboxName, group: this.group };
     const { consumer, isNew } = await openConsumer(api, { ...target, after: followed.consumerCreatedAt }, request, {
       found,
       startAt,
       isReading,
       clock,
       isExternal: this.host.hasExternalConsumers,
-      // Only a restarted process needs its pending events immediately; after a reconnect it still has them.
-      wantsPendingNow: isFirst,
+      wantsPendingNow: (info) => (isFirst ? this.isFirstReader : this.hasMissedDeliveries(info)),
     });
     assertPinningSupported(consumer, request);
     if (newStart !== undefined && isNew) this.notices.reportRecreated(newStart);
@@ -256,7 +271,19 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     followed.follow(stream, consumer, { isMadeHere: isNew, isReading });
     this.confirmations.follow(stream.config.name, consumer);
     this.hadEvents ??= hasEvents(consumer);
+    this.mayHaveDeferred ||= isFirst && consumer.num_ack_pending > 0;
+    if (!isReading) this.expectedDeliveries = consumer.delivered.consumer_seq;
     this.stream = stream.config;
+  }
+
+  /** After a reconnect this process still has its pending events, except those that were lost in transit. */
+  private hasMissedDeliveries({ delivered, num_waiting: waitingCount }: ConsumerInfo): boolean {
+    // An open pull request would get the same events over and over while the ack wait is shortened.
+    return delivered.consumer_seq > this.expectedDeliveries && waitingCount === 0 && this.isOnlyReaderHere();
+  }
+
+  private isOnlyReaderHere(): boolean {
+    return this.group === undefined || this.group.countReaders(this.consumer) === 1;
   }
 
   /** Checks that the stream and consumer can still deliver, and switches to another stream if the subject has moved. */
@@ -295,6 +322,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
 
   respond(message: JetStreamMessage, text: Uint8Array): boolean {
     if (this.isDraining) return false;
+    this.mayHaveDeferred ||= text !== ackText && text !== nakText;
     const isSent = this.send(message.reply, text);
     this.requests.settled(message);
     return isSent;
@@ -354,12 +382,9 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   }
 
   private openInbox(): void {
-    if (this.inbox !== undefined) {
-      if (!this.requests.isSilent()) return;
-      // The server may have rejected the inbox because of permissions or a limit that has changed since.
-      this.host.wire()?.stopReceiving(this.inbox);
-      this.inbox.unsubscribe();
-    }
+    if (this.inbox !== undefined && !this.requests.isSilent()) return;
+    // The server may have rejected the inbox because of permissions or a limit that has changed since.
+    this.closeInbox();
     const inbox = this.host.connection()?.subscribe(this.inboxName, {
       callback: (error, message) => {
         // An error is a permissions violation, which is reported when the pull requests get no reply.
@@ -369,6 +394,13 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     if (inbox === undefined) return;
     this.inbox = inbox;
     this.host.wire()?.receive(inbox, (message, nowMs) => this.receive(message, nowMs, undefined));
+  }
+
+  private closeInbox(): void {
+    if (this.inbox === undefined) return;
+    this.host.wire()?.stopReceiving(this.inbox);
+    this.inbox.unsubscribe();
+    this.inbox = undefined;
   }
 
   /** Receives what the client has parsed: status messages, and all deliveries if the fast path is unavailable. */
@@ -383,6 +415,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     const { ackSubject } = this;
     if (!ackSubject.read(inbound.bytes, inbound.replyFrom, inbound.replyTo)) return false;
     const message = new this.Message(inbound, ackSubject, this, nowMs, native);
+    this.expectedDeliveries += 1;
     this.requests.arrived(message, nowMs);
     if (!this.followed.arrived(message)) {
       message.retryAfter(tooEarlyPauseMs);
@@ -422,7 +455,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
 
   private lost(): void {
     if (!this.isReading() || this.isClosed()) return;
-    this.detach();
+    this.requests.close();
     this.host.streams.forget(this.subject);
     this.host.onLost(this);
   }
@@ -443,7 +476,16 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     this.requests.close();
     if (this.pinned?.isPinned === true) await this.unpin();
     if (this.request.durableName === undefined) await this.remove(unacked.length);
+    else await this.keepDeferred();
+    this.group?.removeReader(this.consumer);
     this.host.onClosed(this);
+  }
+
+  /** The last member has released its other events, so the next start has none to recover. */
+  private async keepDeferred(): Promise<void> {
+    const { stream, group, host } = this;
+    if (stream === undefined || !this.mayHaveDeferred || !this.isOnlyReaderHere() || !host.isReady()) return;
+    await group?.runIfAlone(() => keepPendingEventsDeferred(host.api, stream.name, this.consumer))?.catch(() => undefined);
   }
 
   /** Otherwise the next member would have to wait for the pin to time out. */

@@ -12,6 +12,11 @@ export const consumerMetadata = {
   group: 'nestjs-stan.group',
   /** The inbox of the reading process, outside of a queue group. */
   reader: 'nestjs-stan.reader',
+  /**
+   * The subject on which the members of the queue group announce themselves. Without it, pending events are left to their
+   * ack wait: a member of an earlier release may hold them, or the last member has deferred them.
+   */
+  members: 'nestjs-stan.members',
   /** The ack wait that the service last asked for, in nanoseconds, in case the setting is changed externally. */
   ackWait: 'nestjs-stan.ack-wait',
   /** The creation time of the deleted consumer whose position this one continues. */
