@@ -98,6 +98,12 @@ export interface Driver {
   ensureChannel(subject: string): Promise<void>;
 
   /**
+   * Creates a channel that a service uses for itself, with limits that suit its purpose. Rejects like `subscribe()`. Omitted
+   * for STAN, whose channels reserve no storage and cannot be deleted.
+   */
+  reserveChannel?(subject: string, purpose: ChannelPurpose): Promise<void>;
+
+  /**
    * Closes the subscriptions (durables survive), then the session, then the transport. Idempotent, and allowed in every
    * state. Each step is limited by the connect timeout, or by `withinMs` if that is less.
    * Open publish attempts fail as `unknown` with `StanClosedError`. Never rejects: failures are emitted as events.
@@ -147,6 +153,8 @@ export interface Driver {
   /** The broker client's own connection object of the current session, for `unwrap()`; `undefined` without a session. */
   native(): unknown;
 }
+
+export type ChannelPurpose = 'deadLetters' | 'control' | 'replays';
 
 /** Finds the stream that stores a subject. Publishes to one stream are sent in call order. */
 export interface StreamRouter {

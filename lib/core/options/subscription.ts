@@ -173,8 +173,8 @@ export class StanSubscriptionOptions {
   @ExpectWholeSecondsMs()
   readonly ackWaitMs?: number = 30_000;
   /**
-   * The maximum number of unacked events. With 1, events are handled strictly in order, and a failing one blocks the
-   * rest.
+   * The maximum number of unacked events. With 1, each instance handles its events strictly in order, and a failing
+   * one blocks the rest. Several instances of a queue group still run concurrently.
    * Unit: count, from 1.
    * Source: nats-streaming-server 0.25.6 server/server.go (ErrInvalidMaxInflight).
    * @defaultValue 64

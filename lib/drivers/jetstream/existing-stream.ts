@@ -3,7 +3,7 @@ import { UnusedStreamOptionsError } from '../../core/errors/options.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import type { StreamConfig } from './jetstream-api.js';
 import type { JetStreamStreamOptions, ResolvedJetStreamOptions } from './jetstream-options.js';
-import { createStreamConfig, findDeclared } from './stream-config.js';
+import { createStreamConfig, findDeclared, smallStreamKey } from './stream-config.js';
 
 /**
  * A stream limit: its key in the configuration, the factor from the option's unit, and the flag of `nats stream edit`.
@@ -43,7 +43,9 @@ export function findDifferences(
   const declared = findDeclared(options, subject);
   const wanted = createStreamConfig(options, subject);
   const { given } = declared?.settings ?? options.stream;
-  const differences = given.flatMap((option) => compareLimit(option, wanted, existing) ?? []);
+  const isSmall = existing.metadata?.[smallStreamKey] !== undefined;
+  const compared = given.filter((option) => !isSmall || option !== 'maxBytes');
+  const differences = compared.flatMap((option) => compareLimit(option, wanted, existing) ?? []);
   const missing = declared?.name === existing.name ? compareSubjects(declared.subjects, existing) : undefined;
   return missing === undefined ? differences : [...differences, missing];
 }

@@ -4,6 +4,7 @@ import { isDoneWithin, queueMicrotask } from '../../core/clock.js';
 import type {
   BrokerNames,
   BrokerDescription,
+  ChannelPurpose,
   Driver,
   DriverEventListener,
   DriverMessage,
@@ -277,6 +278,11 @@ export class JetStreamDriver implements Driver {
       isFinal: (error) => !error.retryable,
       onFailed: (failed) => this.reconnector.emit({ type: 'subscribeAttemptFailed', subject, ...failed }),
     });
+  }
+
+  reserveChannel(subject: string, purpose: ChannelPurpose): Promise<void> {
+    this.streams.purposes.set(subject, purpose);
+    return this.ensureChannel(subject);
   }
 
   findRespondingStream(subject: string): Promise<string | undefined> {

@@ -1,3 +1,4 @@
+import type { ChannelPurpose } from '../../core/driver/driver.js';
 import type { StanError } from '../../core/errors/base.js';
 import { errorText } from '../../core/errors/describe.js';
 import { isPattern } from '../../core/options/subject-patterns.js';
@@ -50,6 +51,8 @@ interface FoundStream extends Partial<Pick<KnownStream, 'subjects' | 'isPartial'
 export class JetStreamStreams {
   /** Increases whenever a stream is cached that is not partial. */
   version = 0;
+  /** The subjects that services use for themselves, for when their streams are created. */
+  readonly purposes = new Map<string, ChannelPurpose>();
   private readonly cache = new StreamCache();
   /** By subject, or by name for a declared stream. */
   private readonly lookups = new Map<string, { readonly subject: string; readonly result: Promise<KnownStream> }>();
@@ -293,7 +296,7 @@ export class JetStreamStreams {
     return updated;
   }
 
-  private async create(subject: string, config = createStreamConfig(this.options, subject)): Promise<FoundStream> {
+  private async create(subject: string, config = createStreamConfig(this.options, subject, this.purposes.get(subject))): Promise<FoundStream> {
     const { name } = config;
     if (isPattern(subject)) {
       const overlapping = await this.api.streamNames(subject);
@@ -314,7 +317,7 @@ export class JetStreamStreams {
       await this.api.createStream(config);
       this.compared.add(name);
     } catch (error) {
-      const own = createSingleSubjectConfig(this.options, subject);
+      const own = createSingleSubjectConfig(this.options, subject, this.purposes.get(subject));
       // Some subjects of the declared stream already have their own streams, so this subject gets one too.
       if (isOverlap(error) && name !== own.name && !isPattern(subject)) return this.create(subject, own);
       if (isTooWide(error))

@@ -1,19 +1,37 @@
 import { nsPerMs } from '../../core/clock.js';
+import type { ChannelPurpose } from '../../core/driver/driver.js';
 import { holds } from './jetstream-api.js';
 import type { StreamConfig } from './jetstream-api.js';
 import { defaultDuplicateWindowMs } from './jetstream-options.js';
 import type { DeclaredStream, ResolvedJetStreamOptions, StreamSettings } from './jetstream-options.js';
 
 /** The configuration of a new stream for a subject: the declared one, or a stream for this subject alone. */
-export function createStreamConfig(options: ResolvedJetStreamOptions, subject: string): StreamConfig {
+export function createStreamConfig(options: ResolvedJetStreamOptions, subject: string, purpose?: ChannelPurpose): StreamConfig {
   const declared = findDeclared(options, subject);
   if (declared !== undefined) return toConfig(declared.name, declared.subjects, declared.settings);
-  return createSingleSubjectConfig(options, subject);
+  return createSingleSubjectConfig(options, subject, purpose);
 }
 
-export function createSingleSubjectConfig(options: ResolvedJetStreamOptions, subject: string): StreamConfig {
-  return toConfig(options.streamName(subject), [subject], options.stream);
+export function createSingleSubjectConfig(options: ResolvedJetStreamOptions, subject: string, purpose?: ChannelPurpose): StreamConfig {
+  const config = toConfig(options.streamName(subject), [subject], options.stream);
+  if (purpose === undefined || purpose === 'deadLetters') return config;
+  const small = smallStreams[purpose];
+  // A stream reserves its `max_bytes` of the account's quota. Without a limit it reserves nothing.
+  if ((options.stream.maxBytes ?? 0) <= small.max_bytes) return config;
+  return { ...config, ...small, metadata: { [smallStreamKey]: purpose } };
 }
+
+/** The metadata key of a stream that is smaller than `maxBytes` on purpose. */
+export const smallStreamKey = 'nestjs-stan.small';
+
+const mebibyte = 1_024 * 1_024;
+
+const smallStreams = {
+  // Only the last message matters.
+  control: { max_bytes: 4 * mebibyte },
+  // Handled replays are deleted, and a full stream rejects new ones, so that their dead letters stay open.
+  replays: { max_bytes: 32 * mebibyte, retention: 'interest', discard: 'new' },
+} as const;
 
 export function findDeclared({ declare }: ResolvedJetStreamOptions, subject: string): DeclaredStream | undefined {
   return declare.find((stream) => holds(stream, subject));

@@ -112,9 +112,7 @@ export class Subscriptions {
   /** Subscribes each handler, and a replay inbox for each service and dead-letter subject. */
   async start(checked: CheckedHandlers): Promise<void> {
     const { handlers } = checked;
-    await this.openPauses(new Set(handlers.map(({ subject }) => subject)));
-    const deadLetters = new Set(handlers.flatMap(({ options }) => options.deadLetter?.subject ?? []));
-    await Promise.all([...deadLetters].map((subject) => this.checkDeadLetterSubject(subject)));
+    await this.openChannels(handlers);
     await Promise.all(handlers.map((handler) => checkStream(this.driver, handler)));
     // The app may begin to shut down while it is still starting.
     if (this.isDraining()) throw new StanClosedError('listen');
@@ -127,7 +125,10 @@ export class Subscriptions {
     await Promise.all([
       ...[...this.handlers.values()].map((subscription) => this.subscribe(subscription)),
       ...replays.map((subscription) =>
-        this.optional.open('dead letters cannot be replayed to their handlers', () => this.subscribe(subscription)),
+        this.optional.open('dead letters cannot be replayed to their handlers', async () => {
+          await this.driver.reserveChannel?.(subscription.subject, 'replays');
+          await this.subscribe(subscription);
+        }),
       ),
     ]);
     const { connection, control } = this.context.options;
@@ -372,12 +373,15 @@ export class Subscriptions {
   }
 
   /** Rejects if the broker may delete dead letters on this subject before they are read. */
-  private async checkDeadLetterSubject(subject: string): Promise<void> {
+  private async openDeadLetterChannel(subject: string): Promise<void> {
     const { service } = this.context.options;
-    const check = async (): Promise<void> => this.driver.assertKept?.(subject);
-    // A service may start even if its default dead-letter subject cannot be created.
-    if (service === undefined || subject !== getDeadLetterSubject(service)) await check();
-    else await this.optional.open('dead letters cannot be stored', check);
+    // A service may start even if its default dead-letter subject is unusable.
+    const isDefault = service !== undefined && subject === getDeadLetterSubject(service);
+    if (!isDefault) await this.driver.assertKept?.(subject);
+    await this.optional.open('dead letters cannot be stored', async () => {
+      if (isDefault) await this.driver.assertKept?.(subject);
+      await this.driver.reserveChannel?.(subject, 'deadLetters');
+    });
   }
 
   private async storeDeadLetter(subject: string, deadLetter: DeadLetter): Promise<void> {
@@ -395,16 +399,23 @@ export class Subscriptions {
     }
   }
 
-  /** The pauses must be known before any handler receives an event. */
-  private async openPauses(subjects: ReadonlySet<string>): Promise<void> {
-    const openPauses = (): Promise<void> => this.pauses.open();
+  /**
+   * Opens channels in the order of their importance, since the server may limit their number: those of the handlers, those
+   * for dead letters, then the control channel. The pauses must be known before any handler receives an event.
+   */
+  private async openChannels(handlers: readonly SubscribableHandler[]): Promise<void> {
     const { service, control } = this.context.options;
-    if (service === undefined || control !== getControlSubject(service)) {
-      await openPauses();
-      return;
-    }
-    await this.optional.createRequiredChannels(this.driver, subjects);
-    await this.optional.open('pauses from other instances are not received', openPauses);
+    const deadLetters = new Set(handlers.flatMap(({ options }) => options.deadLetter?.subject ?? []));
+    const isControlOptional = service !== undefined && control === getControlSubject(service);
+    if (isControlOptional || (deadLetters.size > 0 && this.driver.reserveChannel !== undefined))
+      await this.optional.createRequiredChannels(this.driver, new Set(handlers.map(({ subject }) => subject)));
+    await Promise.all([...deadLetters].map((subject) => this.openDeadLetterChannel(subject)));
+    const openPauses = async (): Promise<void> => {
+      if (control !== undefined) await this.driver.reserveChannel?.(control, 'control');
+      await this.pauses.open();
+    };
+    if (isControlOptional) await this.optional.open('pauses from other instances are not received', openPauses);
+    else await openPauses();
   }
 
   private async applyPauses(paused: readonly StanPause[]): Promise<void> {

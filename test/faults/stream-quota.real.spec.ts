@@ -1,0 +1,57 @@
+import { jetstreamManager } from '@nats-io/jetstream';
+import { connect } from '@nats-io/transport-node';
+import { NonRetriableException } from 'nestjs-stan';
+import { jetstream } from 'nestjs-stan/jetstream';
+import { describe, expect, it } from 'vitest';
+import { cleanUpAfterTest } from '../support/cleanup.js';
+import { listenerFor } from '../support/contract.js';
+import { natsWith } from '../support/nats-config.js';
+import { startServiceApp } from '../support/service-app.js';
+
+const mebibyte = 1_024 * 1_024;
+
+const startAccount = (limits: string) =>
+  natsWith(`accounts { SHOP { jetstream { ${limits} }, users: [{ user: shop, password: shop }] } }\nno_auth_user: shop`);
+
+function startOrders(broker: Parameters<typeof startServiceApp>[0]) {
+  const fail = () => {
+    throw new NonRetriableException('the price is missing');
+  };
+  return startServiceApp(broker, { options: { service: 'orders' }, controllers: [listenerFor('placed', {}, fail)] });
+}
+
+describe("an account's stream quota", () => {
+  it('goes to dead letters before pauses and replays', async () => {
+    const { server, client } = await startOrders(await startAccount('max_streams: 2'));
+    expect(server.problems()).toEqual([expect.stringMatching(/^pauses/), expect.stringMatching(/cannot be replayed/)]);
+    const deadLettered = new Promise((resolve) => server.on('deadLettered', resolve));
+    await client.emitAsync('placed', 1);
+    await expect(deadLettered).resolves.toMatchObject({ deadLetterSubject: 'orders:dead' });
+  });
+
+  it('causes a warning at the start if no stream is left for dead letters', async () => {
+    const { server, log } = await startOrders(await startAccount('max_streams: 1'));
+    const problem = expect.stringMatching(/dead letters cannot be stored: .*"orders:dead".*maximum number of streams/);
+    expect(server.problems()).toContainEqual(problem);
+    expect(log).toContainEqual({ level: 'warn', text: problem });
+  });
+
+  it('is barely used by the streams for pauses and replays, and a restart does not raise their limits', async () => {
+    const account = await startAccount(`max_file: ${300 * mebibyte}`);
+    const driver = jetstream({ stream: { maxBytes: 100 * mebibyte }, existing: 'update' });
+    await (await startOrders({ ...account, driver })).close();
+    const { server, log } = await startOrders({ ...account, driver });
+    expect(server.problems()).toEqual([]);
+    expect(log.filter(({ level }) => level === 'warn')).toEqual([]);
+
+    const nats = await connect({ servers: account.url });
+    cleanUpAfterTest(() => nats.close());
+    const streams = await (await jetstreamManager(nats)).streams.list().next();
+    expect(Object.fromEntries(streams.map(({ config }) => [config.subjects[0], config.max_bytes / mebibyte]))).toEqual({
+      placed: 100,
+      'orders:dead': 100,
+      'orders:control': 4,
+      'orders:dead.replay': 32,
+    });
+  });
+});
