@@ -1,10 +1,7 @@
 import { nsPerMs } from '../clock.js';
-import type { Driver, DriverMessage } from '../driver/driver.js';
-import type { StanError } from '../errors/base.js';
+import type { DriverMessage } from '../driver/driver.js';
 import { describeCauses } from '../errors/cause-chain.js';
 import { describeError } from '../errors/describe.js';
-import type { ResolvedPublishOptions } from '../options/publish.js';
-import { PublishLedger } from '../publishing/publish-ledger.js';
 import { decodeJson } from '../payload/codec.js';
 import { decodeHeaders, encodeHeaders, isHeaderName } from '../payload/headers.js';
 
@@ -145,12 +142,15 @@ export function parseDeadLetter(bytes: Uint8Array): DeadLetter | undefined {
   }
 }
 
+/** Version 2 is for dead letters that do not fit in one message: see `dead-letter-parts.ts`. */
+export const newestDeadLetterVersion = 2;
+
 /** Returns the format version of a dead letter written by a newer release; otherwise `undefined`. */
 export function newerDeadLetterVersion(bytes: Uint8Array): number | undefined {
   try {
     const value = decodeJson(bytes) as Partial<Record<keyof DeadLetter, unknown>> | null | undefined;
     const version = value?.version;
-    return typeof version === 'number' && version > 1 && typeof value?.subject === 'string' ? version : undefined;
+    return typeof version === 'number' && version > newestDeadLetterVersion && typeof value?.subject === 'string' ? version : undefined;
   } catch {
     return undefined; // not JSON
   }
@@ -294,37 +294,4 @@ function isDoneMarker(value: unknown): value is DoneMarker {
     typeof at === 'string' &&
     typeof by === 'string'
   );
-}
-
-/** Publishes dead letters over the server's own session, with the guarantees of every publish. */
-export class DeadLetterPublisher {
-  private readonly ledger: PublishLedger;
-
-  constructor(driver: Driver, options: ResolvedPublishOptions) {
-    this.ledger = new PublishLedger({ driver, options });
-  }
-
-  /** Resolves once the server has stored it; rejects with a `StanError` otherwise. */
-  store(subject: string, deadLetter: DeadLetter): Promise<void> {
-    return this.storeBytes(subject, encodeDeadLetter(deadLetter));
-  }
-
-  /** Like `store()`, for the server's other messages. */
-  storeBytes(subject: string, data: Buffer, headerText = ''): Promise<void> {
-    return new Promise((resolve, reject) => {
-      const settle = (error: StanError | undefined): void => {
-        if (error === undefined) resolve();
-        else reject(error);
-      };
-      this.ledger.publish(subject, data, { settle }, headerText);
-    });
-  }
-
-  pendingCount(): number {
-    return this.ledger.pendingCount;
-  }
-
-  close(): void {
-    this.ledger.close();
-  }
 }

@@ -1,9 +1,7 @@
 import type { DriverMessage } from '../driver/driver.js';
 import { DeadLetterFailedError } from '../errors/delivery.js';
-import { shortDescription } from '../errors/describe.js';
-import { PayloadTooLargeError } from '../errors/publish.js';
 import { createDeadLetter } from './dead-letter.js';
-import type { DeadLetter, DeadLetterInfo } from './dead-letter.js';
+import type { DeadLetterInfo } from './dead-letter.js';
 import type { DeliveryEvent, DeliveryPipelineSetup, DeliverySkippedEvent } from './delivery-event.js';
 
 /**
@@ -15,7 +13,7 @@ export async function moveToDeadLetters(
   { message, deadLetterSubject, attributes, info, remove }: GivenUpEvent,
 ): Promise<boolean> {
   try {
-    await storeFitting(storeDeadLetter, deadLetterSubject, createDeadLetter(message, info));
+    await storeDeadLetter(deadLetterSubject, createDeadLetter(message, info));
   } catch (cause) {
     const error = new DeadLetterFailedError(message.subject, message.sequence, deadLetterSubject, { cause });
     emit({ type: 'deadLetterFailed', ...attributes, error });
@@ -34,18 +32,4 @@ interface GivenUpEvent {
   readonly info: DeadLetterInfo;
   /** Acks the event, or deletes it from the event store. */
   readonly remove: () => void | Promise<void>;
-}
-
-/** If the dead letter exceeds the server's maximum payload, tries again with a shortened error. */
-async function storeFitting(
-  store: DeliveryPipelineSetup['storeDeadLetter'],
-  subject: string,
-  deadLetter: DeadLetter,
-): Promise<void> {
-  try {
-    await store(subject, deadLetter);
-  } catch (error) {
-    if (!(error instanceof PayloadTooLargeError)) throw error;
-    await store(subject, { ...deadLetter, error: shortDescription(deadLetter.error) });
-  }
 }

@@ -1,16 +1,24 @@
 import type { Clock } from '../../core/clock.js';
+import { DeadLetterAssembler, parseDeadLetterReference } from '../../core/delivery/dead-letter-parts.js';
+import type { DeadLetterReference } from '../../core/delivery/dead-letter-parts.js';
 import {
+  decodePayload,
+  encodeDeadLetter,
+  encodePayload,
   isFromSubscription,
   originalMessage,
   parseDeadLetter,
   replaySubject,
+  unwrapFailedReplay,
 } from '../../core/delivery/dead-letter.js';
 import type { DeadLetter } from '../../core/delivery/dead-letter.js';
 import type { Delivery, Origin } from '../../core/delivery/delivery.js';
-import type { DriverMessage } from '../../core/driver/driver.js';
+import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { resolveSubscriptionOptions } from '../../core/options/resolve-subscription.js';
 import type { ResolvedSubscriptionOptions, StanSubscriptionOptions } from '../../core/options/subscription.js';
+import { Mutex } from '../../core/synchronization.js';
+import { readEvents } from '../../drivers/shared/read-events.js';
 import { NonRetriableException } from './exceptions.js';
 import type { SubscribableHandler } from './handlers.js';
 
@@ -25,10 +33,13 @@ export class ReplayInbox {
   readonly service: string;
   readonly options: ResolvedSubscriptionOptions;
   readonly extendsAckWait: boolean;
+  /** Keeps replays in order while a large dead letter is read. */
+  private readonly reads = new Mutex();
 
   constructor(
     private readonly group: ReplayGroup,
     private readonly clock: Clock,
+    private readonly driver: Driver,
   ) {
     const { service, deadLetterSubject, handlers } = group;
     this.service = service;
@@ -44,11 +55,11 @@ export class ReplayInbox {
     );
   }
 
-  /** Throws if the bytes are not a dead letter. */
-  decode(bytes: Buffer): DeadLetter {
-    const deadLetter = parseDeadLetter(bytes);
-    if (deadLetter === undefined) throw new TypeError('not a dead letter');
-    return deadLetter;
+  /** Throws if the bytes are neither a dead letter nor a reference to one. */
+  decode(bytes: Buffer): Replay {
+    const replay = parseDeadLetter(bytes) ?? parseDeadLetterReference(bytes);
+    if (replay === undefined) throw new TypeError('not a dead letter');
+    return replay;
   }
 
   /**
@@ -56,8 +67,43 @@ export class ReplayInbox {
    * `left` if it must be redelivered. Each service on a dead-letter subject receives its own copy, so those of other
    * services are acked immediately.
    */
-  replay(deadLetter: DeadLetter, delivery: Delivery, dispatch: Dispatch): Promise<'left' | undefined> | undefined {
-    if (deadLetter.service !== this.service) return undefined;
+  replay(replay: Replay, delivery: Delivery, dispatch: Dispatch): Promise<'left' | undefined> | undefined {
+    if (replay.service !== this.service) return undefined;
+    return this.reads
+      .run(async () => (replay.version === 1 ? replay : this.read(replay)))
+      .then((deadLetter) => this.dispatch(deadLetter, delivery, dispatch));
+  }
+
+  /**
+   * The dead letter to store for a replay that failed before it reached its handler. If it is a reference that cannot be
+   * read, the reference itself is kept, and can be replayed again.
+   */
+  async unwrap(failed: DeadLetter): Promise<DeadLetter> {
+    const reference = parseDeadLetterReference(decodePayload(failed.payload));
+    const original = reference === undefined ? undefined : await this.reads.run(() => this.read(reference)).catch(() => undefined);
+    if (original === undefined) return unwrapFailedReplay(failed);
+    return unwrapFailedReplay({ ...failed, payload: encodePayload(encodeDeadLetter(original)) });
+  }
+
+  private async read({ from, to, subject: eventSubject, failedAt }: DeadLetterReference): Promise<DeadLetter> {
+    const subject = this.group.deadLetterSubject;
+    const assembler = new DeadLetterAssembler();
+    let found: DeadLetter | undefined;
+    const take = ({ sequence, data }: DriverMessage): boolean => {
+      const whole = assembler.add({ sequence, data });
+      if (sequence === to && whole !== undefined) found = parseDeadLetter(whole.data);
+      return sequence >= to;
+    };
+    const request = { ...readRequest, subject, startAt: { sequence: from } };
+    await readEvents(this.driver, { request, patience: readTimeouts, take, onSilence: () => undefined });
+    // A server that has lost its store reuses the sequences.
+    if (found?.failedAt === failedAt && found.subject === eventSubject) return found;
+    throw new NonRetriableException(
+      `dead letter ${to} of "${subject}" cannot be read: it has expired, or the server does not respond`,
+    );
+  }
+
+  private dispatch(deadLetter: DeadLetter, delivery: Delivery, dispatch: Dispatch): Promise<'left' | undefined> {
     const ack = (): boolean => {
       delivery.ack();
       return true;
@@ -118,6 +164,13 @@ function resolveOverlap(
 
 /** Large, so that dead letters waiting for a paused handler do not block those of other handlers. */
 const maxInFlight = 1_024;
+
+/** A message on the replay subject. */
+export type Replay = DeadLetter | DeadLetterReference;
+
+/** A temporary subscription with a small window, since each part may be as large as the server allows. */
+const readRequest = { queueGroup: undefined, durableName: undefined, maxInFlight: 4, ackWaitMs: 5_000, manualAck: false };
+const readTimeouts = { emptyAfterMs: 10_000, stalledAfterMs: 10_000 };
 
 /** Handlers of one service that share a dead-letter subject, and so its replay subject. */
 interface ReplayGroup {

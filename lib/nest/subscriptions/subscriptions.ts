@@ -3,7 +3,7 @@ import pLimit from 'p-limit';
 import { getServiceName } from '../../core/channel-info.js';
 import { isDoneWithin, systemClock } from '../../core/clock.js';
 import type { CronInfo } from '../../core/cron/cron-schedule.js';
-import { DeadLetterPublisher, unwrapFailedReplay } from '../../core/delivery/dead-letter.js';
+import { DeadLetterPublisher } from '../../core/delivery/dead-letter-publisher.js';
 import type { DeadLetter } from '../../core/delivery/dead-letter.js';
 import { DeadLetterRequests } from '../../core/delivery/dead-letter-requests.js';
 import type { DeliveryEvent, DeliveryPipelineSetup } from '../../core/delivery/delivery-event.js';
@@ -33,6 +33,7 @@ import { exceptionClassifier } from '../handlers/exceptions.js';
 import { countHandlers, createDecode, requireStore } from '../handlers/handlers.js';
 import type { CheckedHandlers, SubscribableHandler } from '../handlers/handlers.js';
 import { ReplayInbox, toReplayGroups } from '../handlers/replay-inbox.js';
+import type { Replay } from '../handlers/replay-inbox.js';
 import type { HandlerRunner, ObservedHandler } from '../handlers/run-handler.js';
 import { logLine } from '../log/log.js';
 import { forcedCloseTimeoutMs, recordServerStop } from '../shutdown/drain-budget.js';
@@ -120,7 +121,7 @@ export class Subscriptions {
     this.createHandlerSubscriptions(checked);
     this.startStallChecks(handlers);
     const replays = toReplayGroups(handlers).map((group) =>
-      this.createReplaySubscription(new ReplayInbox(group, this.context.clock)),
+      this.createReplaySubscription(new ReplayInbox(group, this.context.clock, this.driver)),
     );
     await Promise.all([
       ...[...this.handlers.values()].map((subscription) => this.subscribe(subscription)),
@@ -245,8 +246,8 @@ export class Subscriptions {
       ...common,
       decode: ({ data }) => inbox.decode(data),
       // The pipeline passes on the result of `decode`.
-      handle: (deadLetter, delivery) =>
-        inbox.replay(deadLetter as DeadLetter, delivery, (handler, message, origin) =>
+      handle: (replay, delivery) =>
+        inbox.replay(replay as Replay, delivery, (handler, message, origin) =>
           this.getPipeline(handler).take(message, origin),
         ),
       // A dead letter also waits while its handler has no free slot, which does not mean that the handler is slow.
@@ -255,7 +256,7 @@ export class Subscriptions {
       },
       // Successes are reported by the handler's own pipeline.
       hasListeners: () => false,
-      storeDeadLetter: (target, deadLetter) => this.storeDeadLetter(target, unwrapFailedReplay(deadLetter)),
+      storeDeadLetter: async (target, failed) => this.storeDeadLetter(target, await inbox.unwrap(failed)),
     };
     return new HandlerSubscription(inbox, setup, this.context);
   }

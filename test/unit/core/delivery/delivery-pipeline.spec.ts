@@ -1,9 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
 import { decodePayload } from '../../../../lib/core/delivery/dead-letter.js';
-import type { DeadLetter } from '../../../../lib/core/delivery/dead-letter.js';
 import { EventStoreError } from '../../../../lib/core/errors/stores-and-tools.js';
-import { InvalidPayloadError, PayloadTooLargeError } from '../../../../lib/core/errors/publish.js';
+import { InvalidPayloadError } from '../../../../lib/core/errors/publish.js';
 import { UndecodablePayloadError } from '../../../../lib/core/errors/delivery.js';
 import { DecodedEvent, decodeJson } from '../../../../lib/core/payload/codec.js';
 import { FinalFailure, LaterFailure, PipelineHarness } from '../../../support/pipeline-harness.js';
@@ -576,39 +575,6 @@ describe('the policy for bytes that cannot be read', () => {
       if (thrown === other) expect(told?.error).toMatchObject({ code: 'STAN_UNDECODABLE_PAYLOAD', cause: other });
       else expect(told?.error).toBe(thrown);
     }
-  });
-});
-
-describe('a dead letter that is too large', () => {
-  it('is stored with a short description of the error, once', async () => {
-    const harness = new PipelineHarness({ maxDeliveries: 1, deadLetter: { subject: 'orders:dead' } });
-    const offered: DeadLetter[] = [];
-    harness.onDeadLetter = (letter) => {
-      offered.push(letter);
-      if (offered.length === 1) throw new PayloadTooLargeError('orders:dead', 2_000, 1_000);
-    };
-    const message = await harness.arrive(1);
-    await harness.lastRun().fail(new Error('x'.repeat(1_000)));
-    expect(offered).toHaveLength(2);
-    expect(harness.deadLetters).toEqual([offered[1]]);
-    expect(offered[0]?.error).toHaveProperty('stack');
-    expect(offered[1]?.error).not.toHaveProperty('stack');
-    expect(offered[1]).toMatchObject({ subject: 'ticket:created', sequence: 1, payload: offered[0]?.payload });
-    expect(offered[1]?.error.message.length).toBeLessThan(200);
-    expect(message.acks).toBe(1);
-  });
-
-  it('is offered once where the store fails in another way', async () => {
-    const harness = new PipelineHarness({ maxDeliveries: 1, deadLetter: { subject: 'orders:dead' } });
-    let offered = 0;
-    harness.onDeadLetter = () => {
-      offered += 1;
-      throw new Error('disk full');
-    };
-    await harness.arrive(1);
-    await harness.lastRun().fail(new Error('no'));
-    expect(offered).toBe(1);
-    expect(harness.eventsOf('deadLetterFailed')).toHaveLength(1);
   });
 });
 

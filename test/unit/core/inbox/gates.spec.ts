@@ -1,6 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest';
 
-import { PayloadTooLargeError } from '../../../../lib/core/errors/publish.js';
 import { resolveSubscriptionOptions } from '../../../../lib/core/options/resolve-subscription.js';
 import type { StanSubscriptionOptions } from '../../../../lib/core/options/subscription.js';
 import { StoreReadOnlyError } from '../../../../lib/core/errors/stores-and-tools.js';
@@ -44,7 +43,6 @@ class Orders {
   readonly ran: string[] = [];
   readonly events: Record<string, unknown>[] = [];
   readonly letters: unknown[] = [];
-  maxLetterBytes = Infinity;
   readonly acked: string[] = [];
   readonly sweepFailures: unknown[] = [];
   /** Its events wait for ever. */
@@ -84,9 +82,6 @@ class Orders {
       classifier: { isFinal: (error: unknown) => error instanceof FinalFailure, retryLaterMs: () => undefined },
       emit: (event: object) => void this.events.push({ ...event }),
       storeDeadLetter: (subject: string, letter: object) => {
-        const bytes = JSON.stringify(letter).length;
-        if (bytes > this.maxLetterBytes)
-          return Promise.reject(new PayloadTooLargeError(subject, bytes, this.maxLetterBytes));
         this.letters.push([subject, letter]);
         return Promise.resolve();
       },
@@ -435,16 +430,6 @@ describe('a parked event', () => {
     expect(orders.letters).toEqual([['dead', expect.anything()]]);
     expect(await orders.parked()).toEqual([2]);
     expect(orders.types()).toEqual(['parked', 'parked', 'handlerError', 'deadLettered']);
-  });
-
-  it('is dead-lettered with a short description of its failure, where the whole one is too large for the server', async () => {
-    const orders = new Orders({ deadLetter: { subject: 'dead' } });
-    orders.maxLetterBytes = 2_000;
-    orders.failures.set('a.1', new FinalFailure('gone'.repeat(1_000)));
-    await orders.handle('a', 1);
-    await orders.handleAndGoOn('a', 0);
-    expect(orders.letters).toHaveLength(1);
-    expect(orders.types()).toEqual(['parked', 'handlerError', 'deadLettered']);
   });
 
   it('is dead-lettered after `maxDeliveries` runs where its failures cannot be stored, which is said once', async () => {
