@@ -192,7 +192,7 @@ async function openStream(jetstream: JetStreamEndpoint, found: CopiedStream): Pr
   });
   const copiedTo = found.numbering.toStan((await readLastSequenceAfterFence(jetstream, closed, own.fence)) + 1) - 1;
   try {
-    await jetstream.request(`STREAM.PURGE.${found.name}`, { filter: own.gaps });
+    await jetstream.api.purgeStream(found.name, { filter: own.gaps });
     await updateCopiedStream(jetstream, closed, {
       subjects: [found.channel],
       subject_transform: undefined,

@@ -11,7 +11,9 @@ import { startServiceApp } from '../support/service-app.js';
 const mebibyte = 1_024 * 1_024;
 
 const startAccount = (limits: string) =>
-  natsWith(`accounts { SHOP { jetstream { ${limits} }, users: [{ user: shop, password: shop }] } }\nno_auth_user: shop`);
+  natsWith(
+    `accounts { SHOP { jetstream { ${limits} }, users: [{ user: shop, password: shop }] } }\nno_auth_user: shop`,
+  );
 
 function startOrders(broker: Parameters<typeof startServiceApp>[0]) {
   const fail = () => {

@@ -95,7 +95,11 @@ export function parseDeadLetterPart(bytes: Buffer): DeadLetterPart | undefined {
   return hasTexts && isRange(part, parts) ? (value as unknown as DeadLetterPart) : undefined;
 }
 
-export function encodeDeadLetterReference({ subject, service, failedAt }: DeadLetter, from: number, to: number): Buffer {
+export function encodeDeadLetterReference(
+  { subject, service, failedAt }: DeadLetter,
+  from: number,
+  to: number,
+): Buffer {
   const reference: DeadLetterReference = { version: 2, kind: 'reference', subject, service, failedAt, from, to };
   return Buffer.from(JSON.stringify(reference));
 }

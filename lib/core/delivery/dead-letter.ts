@@ -150,7 +150,9 @@ export function newerDeadLetterVersion(bytes: Uint8Array): number | undefined {
   try {
     const value = decodeJson(bytes) as Partial<Record<keyof DeadLetter, unknown>> | null | undefined;
     const version = value?.version;
-    return typeof version === 'number' && version > newestDeadLetterVersion && typeof value?.subject === 'string' ? version : undefined;
+    return typeof version === 'number' && version > newestDeadLetterVersion && typeof value?.subject === 'string'
+      ? version
+      : undefined;
   } catch {
     return undefined; // not JSON
   }

@@ -4,7 +4,14 @@ import { classifyApiError } from './connection/api-errors.js';
 import type { ApiErrorClass } from './connection/api-errors.js';
 import type { NatsConnection, NatsMessage } from './connection/vendor-internals.js';
 import { escapeName } from './escape-name.js';
-import type { ConsumerConfig, ConsumerInfo, StoredEvent, StreamConfig, StreamInfo } from './jetstream-types.js';
+import type {
+  ConsumerConfig,
+  ConsumerInfo,
+  EventSelector,
+  StoredEvent,
+  StreamConfig,
+  StreamInfo,
+} from './jetstream-types.js';
 
 export type * from './jetstream-types.js';
 
@@ -256,6 +263,11 @@ export class JetStreamApi {
     return this.request(`STREAM.INFO.${stream}`);
   }
 
+  /** Unlike a direct get, this request is served by the stream's leader, so it never misses an acked event. */
+  getEvent(stream: string, selector: EventSelector): Promise<StoredEvent> {
+    return this.request(`STREAM.MSG.GET.${stream}`, selector);
+  }
+
   listStreams(): AsyncGenerator<ListPage<StreamInfo>, void, undefined> {
     return this.list('STREAM.LIST', 'streams', ({ config }) => config.name);
   }
@@ -275,6 +287,15 @@ export class JetStreamApi {
     return this.request(`STREAM.UPDATE.${config.name}`, config);
   }
 
+  /** Deletes the events that match `filter`; with `seq`, only those before that sequence. */
+  purgeStream(stream: string, options: { filter: string; seq?: number }): Promise<{ readonly purged?: number }> {
+    return this.request(`STREAM.PURGE.${stream}`, options);
+  }
+
+  deleteStream(stream: string): Promise<unknown> {
+    return this.request(`STREAM.DELETE.${stream}`);
+  }
+
   consumerInfo(stream: string, consumer: string): Promise<ConsumerInfo> {
     return this.request(`CONSUMER.INFO.${stream}.${consumer}`);
   }
@@ -291,6 +312,11 @@ export class JetStreamApi {
 
   deleteConsumer(stream: string, consumer: string): Promise<unknown> {
     return this.request(`CONSUMER.DELETE.${stream}.${consumer}`);
+  }
+
+  /** Lets the server pin another client of a priority group. */
+  unpinConsumer(stream: string, consumer: string, group: string): Promise<unknown> {
+    return this.request(`CONSUMER.UNPIN.${stream}.${consumer}`, { group });
   }
 
   /** Pauses a consumer until a time on the server's clock, or resumes it if `until` is undefined. */

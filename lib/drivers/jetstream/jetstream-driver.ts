@@ -221,7 +221,7 @@ export class JetStreamDriver implements Driver {
       consumerName: this.jetstream.consumerName,
       hasExternalConsumers: this.jetstream.consumers === 'require' && request.durableName !== undefined,
       closeTimeoutMs: this.options.connectTimeoutMs,
-      connection: () => this.connection,
+      connection: () => (this.connection === undefined ? undefined : this.flushedConnection()),
       wire: () => this.wire,
       isReady: () => this.isUp,
       getPresence: (queueGroup) => this.getPresence(queueGroup),

@@ -296,7 +296,10 @@ export class JetStreamStreams {
     return updated;
   }
 
-  private async create(subject: string, config = createStreamConfig(this.options, subject, this.purposes.get(subject))): Promise<FoundStream> {
+  private async create(
+    subject: string,
+    config = createStreamConfig(this.options, subject, this.purposes.get(subject)),
+  ): Promise<FoundStream> {
     const { name } = config;
     if (isPattern(subject)) {
       const overlapping = await this.api.streamNames(subject);

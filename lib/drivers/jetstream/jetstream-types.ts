@@ -56,6 +56,12 @@ export type ConsumerInfo = Fields<
   }
 >;
 
+/** Selects one event of a stream. Subjects may be patterns. */
+export type EventSelector =
+  | { readonly seq: number }
+  | { readonly seq: number; readonly next_by_subj: string }
+  | { readonly last_by_subj: string };
+
 /** The response to `STREAM.MSG.GET`, which the package does not export. */
 export interface StoredEvent {
   readonly message: { readonly subject: string; readonly seq: number; readonly time: string; readonly hdrs?: string };

@@ -1,7 +1,7 @@
 import { nsPerMs } from '../../core/clock.js';
 import type { LastEvent, StreamLimits } from '../../core/driver/driver.js';
 import { unlessMissing } from './jetstream-api.js';
-import type { JetStreamApi, StoredEvent } from './jetstream-api.js';
+import type { JetStreamApi } from './jetstream-api.js';
 import type { JetStreamStreams } from './jetstream-streams.js';
 import { toHeaderText } from './nats-headers.js';
 
@@ -21,8 +21,7 @@ export async function readLast(
 ): Promise<LastEvent | undefined> {
   const stream = await streams.check(subject);
   if (stream === undefined) return undefined;
-  // Unlike a direct get, this request is served by the stream's leader, so it never misses an acked event.
-  const request = api.request<StoredEvent>(`STREAM.MSG.GET.${stream.name}`, { last_by_subj: subject });
+  const request = api.getEvent(stream.name, { last_by_subj: subject });
   const event = await unlessMissing(request);
   if (event === undefined) return undefined;
   const headerText = toHeaderText(Buffer.from(event.message.hdrs ?? '', 'base64').toString('latin1'));

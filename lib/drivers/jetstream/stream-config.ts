@@ -6,13 +6,21 @@ import { defaultDuplicateWindowMs } from './jetstream-options.js';
 import type { DeclaredStream, ResolvedJetStreamOptions, StreamSettings } from './jetstream-options.js';
 
 /** The configuration of a new stream for a subject: the declared one, or a stream for this subject alone. */
-export function createStreamConfig(options: ResolvedJetStreamOptions, subject: string, purpose?: ChannelPurpose): StreamConfig {
+export function createStreamConfig(
+  options: ResolvedJetStreamOptions,
+  subject: string,
+  purpose?: ChannelPurpose,
+): StreamConfig {
   const declared = findDeclared(options, subject);
   if (declared !== undefined) return toConfig(declared.name, declared.subjects, declared.settings);
   return createSingleSubjectConfig(options, subject, purpose);
 }
 
-export function createSingleSubjectConfig(options: ResolvedJetStreamOptions, subject: string, purpose?: ChannelPurpose): StreamConfig {
+export function createSingleSubjectConfig(
+  options: ResolvedJetStreamOptions,
+  subject: string,
+  purpose?: ChannelPurpose,
+): StreamConfig {
   const config = toConfig(options.streamName(subject), [subject], options.stream);
   if (purpose === undefined || purpose === 'deadLetters') return config;
   const small = smallStreams[purpose];

@@ -29,7 +29,7 @@ export async function fillGap(
     const batch = Array.from({ length: Math.min(writesAtOnce, to - next) }, (_, index) => next + index);
     await withTimeout(Promise.all(batch.map((sequence) => write(writer, gaps, sequence))));
   }
-  await jetstream.request(`STREAM.PURGE.${stream.name}`, { filter: gaps });
+  await jetstream.api.purgeStream(stream.name, { filter: gaps });
 }
 
 async function withTimeout(written: Promise<unknown>): Promise<void> {

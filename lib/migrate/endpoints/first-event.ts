@@ -1,7 +1,6 @@
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 import type { StartAt } from '../../core/options/subscription.js';
 import { decodeHeaders, unlessMissing } from '../../drivers/jetstream/jetstream-api.js';
-import type { StoredEvent } from '../../drivers/jetstream/jetstream-api.js';
 import { readEvents } from '../../drivers/shared/read-events.js';
 import type { CopiedStream } from './copied-stream.js';
 import type { JetStreamEndpoint } from './endpoints.js';
@@ -26,7 +25,7 @@ export async function readTimestamp(
 ): Promise<number | undefined> {
   // An empty channel is at sequence 0, which the server rejects.
   if (sequence < 1) return undefined;
-  const event = await unlessMissing(jetstream.request<StoredEvent>(`STREAM.MSG.GET.${name}`, { seq: sequence }));
+  const event = await unlessMissing(jetstream.api.getEvent(name, { seq: sequence }));
   const found =
     event === undefined ? undefined : new RegExp(`^${timestampName}: (\\d+)`, 'm').exec(decodeHeaders(event))?.[1];
   return found === undefined ? undefined : Number(found);

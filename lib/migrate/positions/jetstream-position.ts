@@ -127,13 +127,7 @@ export async function readJetStreamPosition(
  */
 async function firstUnacked({ api }: JetStreamEndpoint, ref: ConsumerRef, consumer: FoundConsumer): Promise<number> {
   const from = consumer.ack_floor.stream_seq + 1;
-  const { message } = await api.request<{ readonly message: { readonly seq: number } }>(
-    `STREAM.MSG.GET.${ref.stream}`,
-    {
-      seq: from,
-      next_by_subj: ref.channel,
-    },
-  );
+  const { message } = await api.getEvent(ref.stream, { seq: from, next_by_subj: ref.channel });
   return message.seq;
 }
 

@@ -80,7 +80,8 @@ export class ReplayInbox {
    */
   async unwrap(failed: DeadLetter): Promise<DeadLetter> {
     const reference = parseDeadLetterReference(decodePayload(failed.payload));
-    const original = reference === undefined ? undefined : await this.reads.run(() => this.read(reference)).catch(() => undefined);
+    const original =
+      reference === undefined ? undefined : await this.reads.run(() => this.read(reference)).catch(() => undefined);
     if (original === undefined) return unwrapFailedReplay(failed);
     return unwrapFailedReplay({ ...failed, payload: encodePayload(encodeDeadLetter(original)) });
   }
@@ -169,7 +170,13 @@ const maxInFlight = 1_024;
 export type Replay = DeadLetter | DeadLetterReference;
 
 /** A temporary subscription with a small window, since each part may be as large as the server allows. */
-const readRequest = { queueGroup: undefined, durableName: undefined, maxInFlight: 4, ackWaitMs: 5_000, manualAck: false };
+const readRequest = {
+  queueGroup: undefined,
+  durableName: undefined,
+  maxInFlight: 4,
+  ackWaitMs: 5_000,
+  manualAck: false,
+};
 const readTimeouts = { emptyAfterMs: 10_000, stalledAfterMs: 10_000 };
 
 /** Handlers of one service that share a dead-letter subject, and so its replay subject. */

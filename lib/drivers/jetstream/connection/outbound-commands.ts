@@ -141,7 +141,11 @@ export class JetStreamWire {
    * byte.
    */
   publish(command: string, headers: string, data: EncodedData): boolean {
-    if (!this.outbound.takes(headers.length + data.length)) return false;
+    if (!this.outbound.takes(headers.length + data.length)) {
+      // The caller sends it through the client, which must not overtake the buffered commands.
+      this.outbound.flush();
+      return false;
+    }
     this.outbound.publish(command, headers, data);
     return true;
   }

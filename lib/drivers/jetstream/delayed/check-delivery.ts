@@ -19,7 +19,7 @@ export interface DeliveryCheck {
 export async function checkDelivery(check: DeliveryCheck, pattern: string): Promise<boolean> {
   const { api, later } = check;
   const getNext = async (filter: string, seq: number): Promise<StoredEvent['message'] | undefined> => {
-    const request = api.request<StoredEvent>(`STREAM.MSG.GET.${later.config.name}`, { seq, next_by_subj: filter });
+    const request = api.getEvent(later.config.name, { seq, next_by_subj: filter });
     return (await unlessMissing(request))?.message;
   };
   // In this order, so that an event that falls due between the two requests is found by one of them.

@@ -245,7 +245,7 @@ export class DelayedEvents {
     const ackFloor = consumer?.ack_floor?.stream_seq ?? 0;
     if (ackFloor > 0) {
       const filter = toDueSubject(pattern);
-      const purge = (): Promise<unknown> => this.api.request(`STREAM.PURGE.${name}`, { filter, seq: ackFloor + 1 });
+      const purge = (): Promise<unknown> => this.api.purgeStream(name, { filter, seq: ackFloor + 1 });
       await this.tryOrWarn(pattern, `delivered ones pile up in "${name}"`, `allow purging "${name}"`, purge);
     }
     return source;

@@ -11,7 +11,7 @@ import {
   JetStreamApiError,
   unlessMissing,
 } from '../jetstream-api.js';
-import type { ConsumerInfo, JetStreamApi, StoredEvent, StreamInfo, StreamSource } from '../jetstream-api.js';
+import type { ConsumerInfo, JetStreamApi, StreamInfo, StreamSource } from '../jetstream-api.js';
 import { duePrefix, toDueSubject } from './schedule.js';
 import { getDelaySupport } from './server-support.js';
 
@@ -206,7 +206,7 @@ export class DueSources {
   private async findLastCopied({ later, target, pattern }: Link): Promise<number | undefined> {
     try {
       const request = { last_by_subj: pattern };
-      const event = await this.api.request<StoredEvent>(`STREAM.MSG.GET.${target.config.name}`, request);
+      const event = await this.api.getEvent(target.config.name, request);
       const [, stream, sequence] = /^Nats-Stream-Source: (\S+) (\d+)/m.exec(decodeHeaders(event)) ?? [];
       const isCurrent = stream === later.config.name && Date.parse(event.message.time) >= Date.parse(later.created);
       return isCurrent ? Number(sequence) : undefined;

@@ -74,8 +74,8 @@ export class PendingSchedules {
     }
   }
 
-  private async purge(stream: string, request: object): Promise<boolean> {
-    const purge = this.api.request<{ readonly purged?: number }>(`STREAM.PURGE.${stream}`, request);
+  private async purge(stream: string, request: { filter: string; seq?: number }): Promise<boolean> {
+    const purge = this.api.purgeStream(stream, request);
     return ((await unlessMissing(purge))?.purged ?? 0) > 0;
   }
 

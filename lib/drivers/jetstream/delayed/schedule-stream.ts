@@ -75,7 +75,7 @@ async function create(api: JetStreamApi, config: StreamConfig): Promise<StreamIn
     );
   }
   // An older server behind this one ignores settings that it does not know.
-  await api.request(`STREAM.DELETE.${config.name}`);
+  await api.deleteStream(config.name);
   throw toUnsupportedError('the server that would host the stream');
 }
 

@@ -43,7 +43,7 @@ export interface Schedule {
 }
 
 export async function getSchedule(api: JetStreamApi, stream: string, subject: string): Promise<Schedule | undefined> {
-  const event = await unlessMissing(api.request<StoredEvent>(`STREAM.MSG.GET.${stream}`, { last_by_subj: subject }));
+  const event = await unlessMissing(api.getEvent(stream, { last_by_subj: subject }));
   if (event === undefined) return undefined;
   return { sequence: event.message.seq, dueAt: getDueTime(event) };
 }

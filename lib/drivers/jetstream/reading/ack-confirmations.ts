@@ -72,7 +72,6 @@ export class AckConfirmations {
           },
         });
       }
-      this.host.wire()?.flush();
       connection.publish(reply, ackText, { reply: `${this.inboxName}.${sequence}` });
     } catch {
       // The connection was just lost; the next check sends the ack again.

@@ -1,7 +1,7 @@
 import { nsPerMs } from '../../../core/clock.js';
 import type { StartAt } from '../../../core/options/subscription.js';
 import { decodeHeaders, unlessMissing } from '../jetstream-api.js';
-import type { JetStreamApi, StoredEvent, StreamConfig } from '../jetstream-api.js';
+import type { EventSelector, JetStreamApi, StreamConfig } from '../jetstream-api.js';
 import { stageKey } from '../jetstream-streams.js';
 
 /**
@@ -91,8 +91,8 @@ export function getLastEvent(api: JetStreamApi, stream: string, subject: string)
   return find(api, stream, { last_by_subj: subject });
 }
 
-async function find(api: JetStreamApi, stream: string, which: object): Promise<FoundEvent | undefined> {
-  const event = await unlessMissing(api.request<StoredEvent>(`STREAM.MSG.GET.${stream}`, which));
+async function find(api: JetStreamApi, stream: string, which: EventSelector): Promise<FoundEvent | undefined> {
+  const event = await unlessMissing(api.getEvent(stream, which));
   if (event === undefined) return undefined;
   const { seq, time } = event.message;
   const headers = decodeHeaders(event);

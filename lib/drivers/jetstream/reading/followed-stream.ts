@@ -32,11 +32,27 @@ interface FollowedStreamHost {
 }
 
 /** The stream and consumer that a subscription reads from. */
-export interface ReadTarget {
+interface ReadTarget {
   readonly stream: StreamInfo;
   /** `undefined` if there is none, or if it is unusable. */
   readonly consumer?: ConsumerInfo | undefined;
+  /** The stream had the subject temporarily, between the followed stream and the current one. */
+  readonly isInterim?: boolean | undefined;
 }
+
+/** The result of `find()`, which `start()` and `follow()` take. */
+interface Lookup extends ReadTarget {
+  /** How the stream has changed since it was last followed; `undefined` if it has not. */
+  readonly change: string | undefined;
+}
+
+/**
+ * How the followed stream relates to the subject.
+ * - `copy`: it has never listened to the subject, like a mirror or an unfinished copy from STAN.
+ * - `origin`: it listens to the subject, or has events left from when it did.
+ * - `drained`: the subject has moved elsewhere, and every event in the stream is handled.
+ */
+type StreamState = 'copy' | 'origin' | 'drained';
 
 /** The start position of a consumer that has to be created. */
 export interface NewStart<Start = AbsoluteStart> {
@@ -65,22 +81,15 @@ export class FollowedStream {
   private readonly position: StreamPosition;
   /** When the subscription started, by the server's clock. */
   private beganAtMs = 0;
-  /** The stream has listened to the subject. Mirrors and unfinished copies from STAN never have. */
-  private hadSubject = false;
-  /** The subject has moved elsewhere, and every event in the stream is handled. */
-  private isDone = false;
+  private state: StreamState = 'copy';
   /** The streams that the subject has left, with the last delivered sequence, in case it returns. */
   private readonly left = new Map<string, { readonly created: string; readonly sentTo: number }>();
-  /** A stream that had the subject temporarily, between the followed stream and the current one. */
-  private between: string | undefined;
   /**
    * The events stored in other streams while the subject was moved; set until the subscription is back in its own
    * stream.
    */
   private move: (MovedSubject & { readonly home: string; readonly streams: readonly string[] }) | undefined;
-  /** How the stream has changed since it was last followed; `undefined` if it has not. */
-  private change: string | undefined;
-  /** An unusable consumer that was deleted. */
+  /** An unusable consumer that was deleted. It is kept across failed attempts to create the next one. */
   private outdated: ConsumerInfo | undefined;
 
   constructor(
@@ -128,22 +137,23 @@ export class FollowedStream {
    * Finds the stream to read from, and its consumer if that is usable. This is the stream with the subject, or the
    * previous one while its consumer still has events or no stream has the subject. Rejects with a `JetStreamApiError`.
    */
-  async find(): Promise<ReadTarget> {
+  async find(): Promise<Lookup> {
     for (let isSure = false; ; isSure = true) {
       const target = await this.findTarget();
       const { stream, consumer } = target;
       this.beganAtMs ||= getServerTimeMs(stream);
-      this.change =
-        stream.config.name === this.between
-          ? `its subject belonged to the stream "${this.between}" for a while`
+      const change =
+        target.isInterim === true
+          ? `its subject belonged to the stream "${stream.config.name}" for a while`
           : await this.position.whatChanged(stream);
+      const lookup = { ...target, change };
       const isAhead =
-        consumer !== undefined && (this.position.isAhead(stream, consumer, this.change) || this.hasSkipped(target));
-      if (!isAhead && !this.mayComeBack(target)) {
+        consumer !== undefined && (this.position.isAhead(stream, consumer, change) || this.hasSkipped(target));
+      if (!isAhead && !this.mayComeBack(lookup)) {
         // The position in the previous stream is obsolete.
-        if (consumer !== undefined && this.change !== undefined && this.request.durableName === undefined)
+        if (consumer !== undefined && change !== undefined && this.request.durableName === undefined)
           this.request.resumeAt(true);
-        return target;
+        return lookup;
       }
       if (isSure) {
         // Requested again, because its pending count must include every event of the stream.
@@ -151,39 +161,37 @@ export class FollowedStream {
           (await unlessMissing(this.host.api.consumerInfo(stream.config.name, this.consumer))) ?? consumer;
         if (isAhead && !this.host.hasExternalConsumers)
           await unlessMissing(this.host.api.deleteConsumer(stream.config.name, this.consumer));
-        return { stream };
+        return { ...lookup, consumer: undefined };
       }
       await pauseFor(this.host.clock, recheckMs);
     }
   }
 
   /** The start position for a new consumer. Rejects with a `JetStreamApiError`. */
-  async start(stream: StreamInfo): Promise<NewStart> {
+  async start({ stream, change }: Lookup): Promise<NewStart> {
     const { move } = this;
     if (move !== undefined && stream.config.name === move.stream) return startInOtherStream(move, stream);
     const isFirst = this.position.name === undefined && this.outdated === undefined;
-    const start = isFirst ? { startAt: this.request.startAt } : await this.startAgain(stream);
+    const start = isFirst ? { startAt: this.request.startAt } : await this.startAgain(stream, change);
     return { ...start, startAt: toAbsoluteStart(start.startAt, stream) };
   }
 
   /** Records the stream and consumer that the subscription reads from now. */
-  follow(stream: StreamInfo, consumer: ConsumerInfo, how: FollowOptions): void {
+  follow({ stream, change, isInterim = false }: Lookup, consumer: ConsumerInfo, how: FollowOptions): void {
     const { name } = this.position;
     const isMoved = name !== undefined && name !== stream.config.name;
     // Members that start later would search that consumer for events. During a temporary move it stays, to show them
     // that none are left.
-    if (isMoved && this.isDone && !this.host.hasExternalConsumers && this.move === undefined)
+    if (isMoved && this.state === 'drained' && !this.host.hasExternalConsumers && this.move === undefined)
       this.host.api.deleteConsumer(name, this.consumer).catch(() => undefined);
     const ownsSubject = holds(stream.config, this.request.subject);
     if (isMoved && stream.config.name === this.move?.home) {
       void finishMovedSubject(this.reader, this.move, consumer);
       this.move = undefined;
     }
-    const isBetween = stream.config.name === this.between;
-    this.hadSubject = ownsSubject || isBetween || (this.hadSubject && !isMoved && this.change === undefined);
-    this.between = undefined;
-    this.position.follow(stream, consumer, { ...how, isSameStream: name !== undefined && this.change === undefined });
-    this.change = undefined;
+    if (ownsSubject || isInterim) this.state = 'origin';
+    else if (isMoved || change !== undefined) this.state = 'copy';
+    this.position.follow(stream, consumer, { ...how, isSameStream: name !== undefined && change === undefined });
     this.outdated = undefined;
     if (ownsSubject) void this.position.loadTimestamp();
   }
@@ -204,13 +212,14 @@ export class FollowedStream {
       const isNew = name === undefined && durableName !== undefined && target.consumer === undefined;
       return (isNew ? await this.findLeftBehind(target.stream.config.name) : await this.checkForMove(target)) ?? target;
     }
-    const hasLostSubject = this.hadSubject && !holds(before.stream.config, subject);
-    this.isDone = hasLostSubject && before.consumer !== undefined && !hasEvents(before.consumer);
-    if (this.isDone) {
+    const hasLostSubject = this.state !== 'copy' && !holds(before.stream.config, subject);
+    const isDrained = hasLostSubject && before.consumer !== undefined && !hasEvents(before.consumer);
+    if (this.state !== 'copy') this.state = isDrained ? 'drained' : 'origin';
+    if (isDrained) {
       const { created, config } = before.stream;
       this.left.set(config.name, { created, sentTo: before.consumer?.delivered.stream_seq ?? 0 });
     }
-    if (!hasLostSubject || (before.consumer !== undefined && !this.isDone)) {
+    if (!hasLostSubject || (before.consumer !== undefined && !isDrained)) {
       this.clearProblem();
       return (await this.followMove(before)) ?? before;
     }
@@ -254,8 +263,7 @@ export class FollowedStream {
       this.move = undefined;
       return undefined;
     }
-    this.between = move.stream;
-    return target;
+    return { ...target, isInterim: true };
   }
 
   private extendMove(stream: string, toMs: number): void {
@@ -274,20 +282,20 @@ export class FollowedStream {
   private async findBetween(current: string | undefined): Promise<ReadTarget | undefined> {
     const { position, host } = this;
     const { name } = position;
-    this.between = undefined;
     if (name === undefined || host.hasExternalConsumers) return undefined;
     const which = { last_by_subj: this.request.subject };
     const sinceMs = await position.lastLeftAtMs(which);
     let untilMs = Infinity;
+    let between: string | undefined;
     for (const stream of await host.formerSubjects.streamsWith(this.request.subject)) {
       const lastMs = stream === name || stream === current ? undefined : await position.storedAtMs(stream, which);
       if (lastMs === undefined || lastMs <= sinceMs || lastMs >= untilMs) continue;
       untilMs = lastMs;
-      this.between = stream;
+      between = stream;
     }
-    if (this.between === undefined) return undefined;
-    this.extendMove(this.between, untilMs);
-    return this.inspect(this.between);
+    if (between === undefined) return undefined;
+    this.extendMove(between, untilMs);
+    return { ...(await this.inspect(between)), isInterim: true };
   }
 
   /**
@@ -306,8 +314,8 @@ export class FollowedStream {
    * The program that deleted the consumer may be about to recreate it. With retention "interest", waiting for that
    * would lose events.
    */
-  private mayComeBack({ stream, consumer }: ReadTarget): boolean {
-    if (consumer !== undefined || this.position.name === undefined || this.change !== undefined) return false;
+  private mayComeBack({ stream, consumer, change }: Lookup): boolean {
+    if (consumer !== undefined || this.position.name === undefined || change !== undefined) return false;
     return this.request.durableName !== undefined && stream.config.retention !== 'interest';
   }
 
@@ -338,9 +346,8 @@ export class FollowedStream {
     const { consumer } = left;
     const stream = await api.streamInfo(left.stream);
     this.position.follow(stream, consumer, { isMadeHere: false, isReading: false, isSameStream: false });
-    this.hadSubject = true;
-    this.isDone = !hasEvents(consumer);
-    if (this.isDone) {
+    this.state = hasEvents(consumer) ? 'origin' : 'drained';
+    if (this.state === 'drained') {
       await this.position.loadTimestamp({ last_by_subj: this.request.subject });
       return this.findBetween(current);
     }
@@ -351,16 +358,17 @@ export class FollowedStream {
   }
 
   /** The start position after the consumer was lost, for example to its inactive threshold. */
-  private async startAgain(info: StreamInfo): Promise<NewStart<StartAt>> {
-    const { outdated, change } = this;
+  private async startAgain(info: StreamInfo, change: string | undefined): Promise<NewStart<StartAt>> {
+    const { outdated } = this;
+    const isChanged = change !== undefined || outdated !== undefined;
     const { config } = info;
     const why =
       change ?? (outdated === undefined ? 'its consumer was deleted' : 'its consumer would have skipped events');
-    const notice = { why, advice: this.adviceFor(config) };
+    const notice = { why, advice: this.adviceFor(config, isChanged) };
     const isDurable = this.request.durableName !== undefined;
     // A work queue has deleted the handled events, and the server accepts no other start position.
     if (config.retention === 'workqueue') return { startAt: 'first', ...(isDurable ? notice : { why }) };
-    if (!isDurable) return { startAt: this.resumeAt(outdated !== undefined), why };
+    if (!isDurable) return { startAt: this.resumeAt(isChanged), why };
     const { sequence, timestampNs } = this.position.handledTo;
     if (outdated !== undefined || (change !== undefined && this.position.isOlderCopy(info))) {
       const ackFloor = outdated?.ack_floor?.stream_seq ?? sequence;
@@ -378,10 +386,10 @@ export class FollowedStream {
   }
 
   /** The server's list of pending redeliveries was deleted with the old consumer. */
-  private adviceFor({ retention }: StreamConfig): string {
-    if (this.isDone) return 'the subscription continues there';
+  private adviceFor({ retention }: StreamConfig, isChanged: boolean): string {
+    if (this.state === 'drained') return 'the subscription continues there';
     const { sequence } = this.position.handledTo;
-    const isKnown = this.change === undefined && this.outdated === undefined && sequence > 0;
+    const isKnown = !isChanged && sequence > 0;
     const which = isKnown ? `events up to ${sequence}` : 'events';
     const forgotten = `its consumer was recreated; publish ${which} again if they had failed or were deferred`;
     if (retention !== 'interest') return forgotten;
@@ -389,8 +397,7 @@ export class FollowedStream {
   }
 
   /** Without a durable name, the subscription tracks its own position. */
-  private resumeAt(hasLostEvents: boolean): StartAt {
-    const isChanged = hasLostEvents || this.change !== undefined;
+  private resumeAt(isChanged: boolean): StartAt {
     const startAt = this.request.resumeAt(isChanged);
     const isNumber = typeof startAt === 'object' && 'sequence' in startAt;
     // No event has arrived yet, and sequences restart at 1.
@@ -425,7 +432,7 @@ export class FollowedStream {
 
   /** Where to resume in a stream that has sourced the previous one: after the events that were handled there. */
   private sequenceAfterCopies({ config, state }: StreamInfo, handledTo: number): Promise<number> {
-    const lastHandled = this.isDone ? Infinity : handledTo;
+    const lastHandled = this.state === 'drained' ? Infinity : handledTo;
     const range = { stream: config.name, subject: this.request.subject, from: state.first_seq, to: state.last_seq };
     return firstWhere(this.host.api, range, ({ headers }) => {
       const [, stream, sequence] = sourceHeader.exec(headers) ?? [];

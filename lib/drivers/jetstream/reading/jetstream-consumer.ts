@@ -6,7 +6,14 @@ import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import { pinnedClientPolicy } from './pinned-client.js';
 import { startInCopy } from './copied-times.js';
 import type { AbsoluteStart } from './copied-times.js';
-import { holds, isForbidden, isMissing, isAlreadyExists, JetStreamApiError, configurationError } from '../jetstream-api.js';
+import {
+  holds,
+  isForbidden,
+  isMissing,
+  isAlreadyExists,
+  JetStreamApiError,
+  configurationError,
+} from '../jetstream-api.js';
 import type { ConsumerConfig, ConsumerInfo, JetStreamApi, StreamConfig } from '../jetstream-api.js';
 import type { GroupPresence } from './group-presence.js';
 import { stageKey } from '../jetstream-streams.js';

@@ -5,7 +5,7 @@ import type { StanError } from '../../../core/errors/base.js';
 import { PeriodicTask } from '../../../core/periodic-task.js';
 import { AckConfirmations } from './ack-confirmations.js';
 import type { AbsoluteStart } from './copied-times.js';
-import { PinnedClient, pinnedClientPolicy } from './pinned-client.js';
+import { PinnedClient, priorityGroup } from './pinned-client.js';
 import { ConsumerNotices } from './consumer-notices.js';
 import { DeliveryFilter } from './delivery-filter.js';
 import { PullRequests, heartbeatMs } from './pull-requests.js';
@@ -175,7 +175,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   detach(): void {
     this.requests.close();
     // The client would resubscribe, and old pull requests would get new events ahead of those lost in transit.
-    if (this.pinned === undefined && !this.isClosed()) this.closeInbox();
+    if (this.pinned === undefined && !this.isStopping()) this.dropInbox();
   }
 
   /** Finds or creates the consumer and starts pulling. Rejects with a `JetStreamApiError`. */
@@ -244,13 +244,20 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     const { request, followed } = this;
     const isFirst = this.stream === undefined;
     const isReading = this.isReading();
-    const { stream, consumer: found } = await followed.find();
+    const lookup = await followed.find();
+    const { stream, consumer: found } = lookup;
     let newStart: NewStart | undefined;
     const startAt = async (): Promise<AbsoluteStart> => {
-      newStart = await followed.start(stream);
+      newStart = await followed.start(lookup);
       return newStart.startAt;
     };
-    const target = { stream: stream.config, consumer: this.consumer, clientId, inbox: this.inboxName, group: this.group };
+    const target = {
+      stream: stream.config,
+      consumer: this.consumer,
+      clientId,
+      inbox: this.inboxName,
+      group: this.group,
+    };
     const { consumer, isNew } = await openConsumer(api, { ...target, after: followed.consumerCreatedAt }, request, {
       found,
       startAt,
@@ -268,7 +275,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
       getServerTimeMs(consumer),
     );
     this.notices.reportLost(consumer, stream);
-    followed.follow(stream, consumer, { isMadeHere: isNew, isReading });
+    followed.follow(lookup, consumer, { isMadeHere: isNew, isReading });
     this.confirmations.follow(stream.config.name, consumer);
     this.hadEvents ??= hasEvents(consumer);
     this.mayHaveDeferred ||= isFirst && consumer.num_ack_pending > 0;
@@ -278,6 +285,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
 
   /** After a reconnect this process still has its pending events, except those that were lost in transit. */
   private hasMissedDeliveries({ delivered, num_waiting: waitingCount }: ConsumerInfo): boolean {
+    if (this.isStopping()) return false;
     // An open pull request would get the same events over and over while the ack wait is shortened.
     return delivered.consumer_seq > this.expectedDeliveries && waitingCount === 0 && this.isOnlyReaderHere();
   }
@@ -369,7 +377,6 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
       return true;
     }
     try {
-      this.host.wire()?.flush();
       connection.publish(reply, text);
       return true;
     } catch {
@@ -384,7 +391,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   private openInbox(): void {
     if (this.inbox !== undefined && !this.requests.isSilent()) return;
     // The server may have rejected the inbox because of permissions or a limit that has changed since.
-    this.closeInbox();
+    this.dropInbox();
     const inbox = this.host.connection()?.subscribe(this.inboxName, {
       callback: (error, message) => {
         // An error is a permissions violation, which is reported when the pull requests get no reply.
@@ -396,7 +403,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     this.host.wire()?.receive(inbox, (message, nowMs) => this.receive(message, nowMs, undefined));
   }
 
-  private closeInbox(): void {
+  private dropInbox(): void {
     if (this.inbox === undefined) return;
     this.host.wire()?.stopReceiving(this.inbox);
     this.inbox.unsubscribe();
@@ -485,16 +492,15 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   private async keepDeferred(): Promise<void> {
     const { stream, group, host } = this;
     if (stream === undefined || !this.mayHaveDeferred || !this.isOnlyReaderHere() || !host.isReady()) return;
-    await group?.runIfAlone(() => keepPendingEventsDeferred(host.api, stream.name, this.consumer))?.catch(() => undefined);
+    await group
+      ?.runIfAlone(() => keepPendingEventsDeferred(host.api, stream.name, this.consumer))
+      ?.catch(() => undefined);
   }
 
   /** Otherwise the next member would have to wait for the pin to time out. */
   private async unpin(): Promise<void> {
     if (this.stream === undefined || !this.host.isReady()) return;
-    const { priority_groups: [group] = [] } = pinnedClientPolicy;
-    await this.host.api
-      .request(`CONSUMER.UNPIN.${this.stream.name}.${this.consumer}`, { group })
-      .catch(() => undefined);
+    await this.host.api.unpinConsumer(this.stream.name, this.consumer, priorityGroup).catch(() => undefined);
   }
 
   private async closeInbox(): Promise<void> {
@@ -502,7 +508,6 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     const { inbox } = this;
     if (inbox === undefined || !this.host.isReady()) return;
     const { closeTimeoutMs } = this.host;
-    this.host.wire()?.flush();
     const isDone = await isDoneWithin(closeTimeoutMs, this.drainInbox(inbox), this.host.clock);
     this.host.wire()?.stopReceiving(inbox);
     if (isDone) return;

@@ -33,11 +33,11 @@ const pendingPullMs = 300;
 const pauseMs = 50;
 
 /** The consumer's only priority group. */
-const group = 'active';
+export const priorityGroup = 'active';
 
 /** Makes the server deliver to one client at a time. Source: nats-server 2.15.2 server/consumer.go (nextWaiting). */
 export const pinnedClientPolicy: Pick<ConsumerConfig, 'priority_groups' | 'priority_policy' | 'priority_timeout'> = {
-  priority_groups: [group],
+  priority_groups: [priorityGroup],
   priority_policy: 'pinned_client',
   priority_timeout: pinTimeoutMs * nsPerMs,
 };
@@ -112,7 +112,7 @@ export class PinnedClient {
     this.held = undefined;
     for (const message of given) message.release();
     if (wasPinned) this.host.onPinLost();
-    this.host.requests.setPolicy({ maxBatch: 1, group });
+    this.host.requests.setPolicy({ maxBatch: 1, group: priorityGroup });
   }
 
   /** A new leader has no pinned client, and would pin whichever member pulls first. */
@@ -156,7 +156,7 @@ export class PinnedClient {
    */
   private yieldToPinnedClient(): void {
     const { clock, requests } = this.host;
-    requests.setPolicy({ maxBatch: 0, group });
+    requests.setPolicy({ maxBatch: 0, group: priorityGroup });
     this.cancelPinTimer?.();
     this.cancelPinTimer = clock.after(pinTimeoutMs, () => {
       this.standBy();
@@ -167,7 +167,7 @@ export class PinnedClient {
   private waitForPending(pin: string): void {
     this.pin = pin;
     this.cancelPinTimer?.();
-    this.host.requests.setPolicy({ maxBatch: 0, group, id: pin });
+    this.host.requests.setPolicy({ maxBatch: 0, group: priorityGroup, id: pin });
     if (this.held !== undefined) return;
     this.held = [];
     void this.beginWhenComplete(this.held);
@@ -212,7 +212,7 @@ export class PinnedClient {
     // Events whose ack wait has expired will be redelivered, possibly to another member.
     const held = inOrder(this.held ?? []).filter(({ isOpen }) => isOpen);
     this.held = undefined;
-    requests.setPolicy({ maxBatch: Infinity, group, id: this.pin });
+    requests.setPolicy({ maxBatch: Infinity, group: priorityGroup, id: this.pin });
     for (const message of held) this.host.deliver(message);
     requests.pullIfIdle();
     this.renewPin();

@@ -19,6 +19,7 @@ export interface RequestHost {
   readonly clock: Clock;
   /** Collects the problems that keep events from being handled. */
   readonly reconnector: Pick<Reconnector, 'report' | 'problems'>;
+  /** Flushes the wire first, so that nothing sent on the connection overtakes an ack. */
   connection(): NatsConnection | undefined;
   wire(): JetStreamWire | undefined;
   isReady(): boolean;
@@ -309,8 +310,6 @@ export class PullRequests {
       ...(policy.group !== undefined && { group: policy.group, id: policy.id }),
     };
     try {
-      // Send acks first: they free delivery slots.
-      this.host.wire()?.flush();
       const subject = this.host.api.nextSubject(target.stream, target.consumer);
       this.host.connection()?.publish(subject, JSON.stringify(request), { reply: this.inboxName });
       this.lastPullAtMs = this.host.clock.nowMs();

@@ -1,6 +1,6 @@
 import { nsPerMs } from '../../../core/clock.js';
 import { isForbidden, isMissing } from '../jetstream-api.js';
-import type { ConsumerInfo, JetStreamApi, StoredEvent, StreamInfo } from '../jetstream-api.js';
+import type { ConsumerInfo, EventSelector, JetStreamApi, StreamInfo } from '../jetstream-api.js';
 import type { JetStreamMessage } from './jetstream-message.js';
 import { stageKey } from '../jetstream-streams.js';
 import { consumerMetadata } from './service-consumer.js';
@@ -136,7 +136,7 @@ export class StreamPosition {
   }
 
   /** Fetches the time of the last event if another member or an earlier process received it. Never rejects. */
-  async loadTimestamp(which: object = { seq: this.last.sequence }): Promise<void> {
+  async loadTimestamp(which: EventSelector = { seq: this.last.sequence }): Promise<void> {
     const { stream, last } = this;
     if (stream === undefined || last.sequence === 0 || last.timestampNs > 0) return;
     const timestampNs = await this.getStoredTimeNs(stream.name, which).catch(() => undefined);
@@ -151,13 +151,13 @@ export class StreamPosition {
    * When the followed stream stored its last event of a subject that has moved. Without such an event, a time after
    * which none was received.
    */
-  async lastLeftAtMs(which: object): Promise<number> {
+  async lastLeftAtMs(which: EventSelector): Promise<number> {
     const found = this.stream === undefined ? undefined : await this.storedAtMs(this.stream.name, which);
     return found ?? this.lastStoredAtMs ?? Date.parse(this.consumerCreated ?? '');
   }
 
   /** When an event was stored; `undefined` if there is none, or if the user lacks the permission. */
-  async storedAtMs(stream: string, which: object): Promise<number | undefined> {
+  async storedAtMs(stream: string, which: EventSelector): Promise<number | undefined> {
     const timestampNs = await this.getStoredTimeNs(stream, which);
     return timestampNs === undefined ? undefined : timestampNs / nsPerMs;
   }
@@ -171,10 +171,10 @@ export class StreamPosition {
   }
 
   /** `undefined` if the event was deleted, or if the user lacks the permission. */
-  private async getStoredTimeNs(stream: string, which: object): Promise<number | undefined> {
+  private async getStoredTimeNs(stream: string, which: EventSelector): Promise<number | undefined> {
     if (!this.mayReadEvents) return undefined;
     try {
-      const { message } = await this.api.request<StoredEvent>(`STREAM.MSG.GET.${stream}`, which);
+      const { message } = await this.api.getEvent(stream, which);
       return Date.parse(message.time) * nsPerMs;
     } catch (error) {
       if (isForbidden(error)) this.mayReadEvents = false;

@@ -8,7 +8,7 @@ describe('checkDelivery', () => {
     let requestCount = 0;
     const api = {
       findStream: async () => ({ config: { name: 'orders' } }),
-      async request(_subject, { next_by_subj: filter }) {
+      async getEvent(_stream, { next_by_subj: filter }) {
         const subject = requestCount >= dueAfter ? '_due.orders' : '_later.orders.id';
         requestCount += 1;
         if (!subject.startsWith(filter.split('.')[0])) throw new JetStreamApiError('no message found', 404, 10_037);

@@ -20,6 +20,7 @@ async function takeOver(connectsAtMs: number, cluster?: { leader_since: string }
     streamInfo,
     updateStream: (updated) => (config = updated),
     consumerInfo: async () => ({ config: consumer }),
+    getEvent: () => Promise.reject(new JetStreamApiError('no message found', 404, 10_037)),
     async request(subject: string, body) {
       if (!subject.startsWith('CONSUMER.CREATE')) throw new JetStreamApiError('no message found', 404, 10_037);
       consumer = body.config;

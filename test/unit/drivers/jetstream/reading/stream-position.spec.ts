@@ -35,7 +35,7 @@ function message(sequence: number, redeliveryCount = 0): JetStreamMessage {
 function memoryAt(sequence: number, stored: (seq: number) => Date = storedAt) {
   const request = (_: string, { seq }: { seq: number }) =>
     Promise.resolve({ message: { seq, time: stored(seq).toISOString() } });
-  const memory = new StreamPosition({ request } as unknown as JetStreamApi);
+  const memory = new StreamPosition({ getEvent: request } as unknown as JetStreamApi);
   const reading = { isMadeHere: false, isReading: false };
   memory.follow(stream(0), consumer({ sent: 0 }), { ...reading, isSameStream: false });
   for (let next = 1; next <= sequence; next += 1) memory.arrived(message(next));
