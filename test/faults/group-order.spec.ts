@@ -63,17 +63,19 @@ contract(
 
     it('stay with a member that reconnects later than the other', async () => {
       const { join, hangAt, emit, untilStarted } = await createGroup();
-      const early = await join(hangAt('a'));
-      early.proxy.refuse();
-      const late = await join(hangAt('a'));
+      const busy = latch();
+      const early = await join((entry) => (entry === 'a' ? busy.promise : undefined));
       await emit('a');
       await untilStarted('a');
-      early.proxy.restore();
+      const late = await join(hangAt('b'));
       await emit('b');
       await untilStarted('a', 'b');
 
+      const reconnected = new Promise<void>((resolve) => early.server.on('transportRestored', () => resolve()));
       late.proxy.refuse();
       early.proxy.cut();
+      await reconnected;
+      busy.open();
       await emit('c');
       await untilStarted('a', 'b', 'c');
     });

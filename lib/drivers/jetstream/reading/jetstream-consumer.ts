@@ -240,7 +240,8 @@ async function reuseConsumer(
   const update = (): Promise<ConsumerInfo> => putWithinLimits(api, stream, wanted, 'update');
   if (!hasAll(config, settings) || !isRecorded) return update();
   if (areMembersKnown || group === undefined) return info;
-  return (await update().catch(ignoreIfForbidden)) ?? info;
+  // Only the next start needs the entry.
+  return update().catch(() => info);
 }
 
 /** A member of a queue group can read without the permission to update its consumer. */

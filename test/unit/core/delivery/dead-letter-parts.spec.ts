@@ -10,6 +10,7 @@ import { DeadLetterPublisher } from '../../../../lib/core/delivery/dead-letter-p
 import { createDeadLetter, encodeDeadLetter, parseDeadLetter } from '../../../../lib/core/delivery/dead-letter.js';
 import { StanPublishOptions } from '../../../../lib/core/options/publish.js';
 import { getDefaults } from '../../../../lib/core/options/rules.js';
+import { cleanUpAfterTest } from '../../../support/cleanup.js';
 import { FakeDriver } from '../../../support/fake-driver.js';
 import { eventually } from '../../../support/wait.js';
 
@@ -29,6 +30,7 @@ describe('DeadLetterPublisher', () => {
     const driver = new FakeDriver({ acksAtOnce, maxPayloadBytes });
     await driver.connect();
     const publisher = new DeadLetterPublisher(driver, { ...getDefaults(StanPublishOptions), ...options });
+    cleanUpAfterTest(() => publisher.close());
     return { driver, publisher, sent: () => driver.attempts.map(({ data }) => Buffer.from(data)) };
   }
 
