@@ -1,5 +1,6 @@
 import { ownSubscriptions, findServicePattern } from '../core/channel-info.js';
 import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-info.js';
+import { parseDeadLetterReference } from '../core/delivery/dead-letter-parts.js';
 import { parseDeadLetter, replayedSubject } from '../core/delivery/dead-letter.js';
 import { parseDeadLetterRequests } from '../core/delivery/dead-letter-requests.js';
 import type { DeadLetterRequest } from '../core/delivery/dead-letter-requests.js';
@@ -130,7 +131,7 @@ async function readAllChannels(source: ChannelSource, service: string): Promise<
 async function hasReplays(session: Session, { subject, events }: ChannelInfo): Promise<boolean> {
   if (events === 0 || replayedSubject(subject) === undefined) return false;
   const last = await readLast((await session.connect()).driver, subject);
-  return last !== undefined && parseDeadLetter(last.data) !== undefined;
+  return last !== undefined && (parseDeadLetter(last.data) ?? parseDeadLetterReference(last.data)) !== undefined;
 }
 
 function nothingToForget(

@@ -57,3 +57,16 @@ describe("an account's stream quota", () => {
     });
   });
 });
+
+it("stores a dead letter in parts if it exceeds its stream's max_msg_size", async () => {
+  const account = await startAccount('max_streams: 10');
+  const nats = await connect({ servers: account.url });
+  cleanUpAfterTest(() => nats.close());
+  const { streams } = await jetstreamManager(nats);
+  await streams.add({ name: 'dead', subjects: ['orders:dead'], max_msg_size: 2_000 });
+  const { server, client } = await startOrders(account);
+  const deadLettered = new Promise((resolve) => server.on('deadLettered', resolve));
+  await client.emitAsync('placed', 'x'.repeat(10_000));
+  await deadLettered;
+  expect((await streams.info('dead')).state.messages).toBeGreaterThan(5);
+});

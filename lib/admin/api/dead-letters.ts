@@ -183,8 +183,10 @@ export interface DeadLetterAddRequest {
  */
 export interface StoredDeadLetter {
   readonly sequence: number;
+  /** The sequence of its first part, if it is too large for one message. */
+  readonly firstSequence?: number;
   readonly storedAt: Date;
-  /** The raw message. */
+  /** The raw message, or the joined parts. */
   readonly bytes: Buffer;
   /** `undefined` if this release cannot parse the message as a dead letter. */
   readonly deadLetter: DeadLetter | undefined;

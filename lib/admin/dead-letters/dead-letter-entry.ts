@@ -1,12 +1,18 @@
 import { createHash } from 'node:crypto';
+import { parseDeadLetterPart } from '../../core/delivery/dead-letter-parts.js';
 import { causePrefix, newerDeadLetterVersion, parseDeadLetter } from '../../core/delivery/dead-letter.js';
-import { parseDoneMarker } from '../../core/delivery/dead-letter.js';
+import { newestDeadLetterVersion, parseDoneMarker } from '../../core/delivery/dead-letter.js';
 import type { DeadLetter, DoneMarker } from '../../core/delivery/dead-letter.js';
 import type { DeadLetterCause, DeadLetterGroup, StoredDeadLetter } from '../api/dead-letters.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
 
-export function toEntry({ sequence, storedAt, data }: StoredMessage, done: DoneMarker | undefined): StoredDeadLetter {
-  return { sequence, storedAt, bytes: data, deadLetter: parseDeadLetter(data), done };
+/** `from` is the sequence of the first part, if the message was assembled from parts. */
+export function toEntry(
+  { sequence, storedAt, data, from = sequence }: StoredMessage & { readonly from?: number },
+  done: DoneMarker | undefined,
+): StoredDeadLetter {
+  const parts = from < sequence && { firstSequence: from };
+  return { sequence, ...parts, storedAt, bytes: data, deadLetter: parseDeadLetter(data), done };
 }
 
 /** Like `parseDoneMarker()`, but rejects most dead letters without parsing them. */
@@ -18,10 +24,11 @@ const markerKind = Buffer.from('"done"');
 
 /** Describes a message that this release cannot parse as a dead letter. */
 export function describeUnreadable(bytes: Buffer): string {
+  if (parseDeadLetterPart(bytes) !== undefined) return 'the end of a large dead letter whose other parts have expired';
   const version = newerDeadLetterVersion(bytes);
   return version === undefined
     ? 'not a readable dead letter'
-    : `a dead letter of a newer release (version ${version}, this one reads 1)`;
+    : `a dead letter of a newer release (version ${version}, this one reads ${newestDeadLetterVersion})`;
 }
 
 /** The causes of an error are stored at the end of its stack, outermost first. */

@@ -1,4 +1,5 @@
 import type { ChannelInfo } from '../../core/channel-info.js';
+import { DeadLetterAssembler, parseDeadLetterPart } from '../../core/delivery/dead-letter-parts.js';
 import { newerDeadLetterVersion, parseDeadLetter } from '../../core/delivery/dead-letter.js';
 import type { DoneMarker } from '../../core/delivery/dead-letter.js';
 import type { Driver } from '../../core/driver/driver.js';
@@ -14,6 +15,7 @@ import { getGroupId, readMarker, toEntry, toGroupLabel } from './dead-letter-ent
 export class DeadLetterIndex {
   private readonly bySequence = new Map<number, IndexEntry>();
   private readonly mutex = new Mutex();
+  private assembler = new DeadLetterAssembler();
   private queuedRefresh: Promise<void> | undefined;
   /** The arguments of the latest call to `refresh()`. */
   private latest: { readonly driver: Driver; readonly channel: ChannelCounters | undefined } | undefined;
@@ -73,16 +75,24 @@ export class DeadLetterIndex {
     }
   }
 
-  private readRun(driver: Driver, run: readonly number[]): Promise<StoredMessage[]> {
-    const wanted = new Set(run);
-    const [first = 0, last = first] = [run[0], run.at(-1)];
-    return readMessages(driver, this.subject, {
+  private async readRun(driver: Driver, run: readonly IndexEntry[]): Promise<StoredMessage[]> {
+    const wanted = new Set(run.map(({ sequence }) => sequence));
+    const first = run.reduce((min, { firstSequence }) => Math.min(min, firstSequence), Infinity);
+    const last = run.at(-1)?.sequence ?? first;
+    const assembler = new DeadLetterAssembler();
+    const messages: StoredMessage[] = [];
+    await readMessages(driver, this.subject, {
       startAt: { sequence: first },
-      isWanted: ({ sequence }) => wanted.has(sequence),
+      isWanted: (message) => {
+        const whole = assembler.add(message);
+        if (whole !== undefined && wanted.has(whole.sequence)) messages.push(whole);
+        return false;
+      },
       isLast: ({ sequence }) => sequence >= last,
       // The entries are known to exist, so silence means a slow server. It must not be taken for their deletion.
       whenEmpty: () => new ReadError(`the server sent no message of "${this.subject}" from ${first} on; try again`),
     });
+    return messages;
   }
 
   private async catchUp(driver: Driver, channel: ChannelCounters | undefined): Promise<void> {
@@ -111,6 +121,7 @@ export class DeadLetterIndex {
     while (this.skippedFrom !== undefined && this.openCount < this.maxEntries * refillBelow) {
       const sequence = this.skippedFrom;
       this.skippedFrom = undefined;
+      this.assembler = new DeadLetterAssembler();
       await this.scan(driver, { sequence }, last, () => true).catch((error: unknown) => {
         this.clear();
         throw error;
@@ -147,8 +158,11 @@ export class DeadLetterIndex {
     });
   }
 
-  private add({ sequence, timestampNs, storedAt, data }: StoredMessage): void {
-    this.anchor = { sequence, timestampNs };
+  private add(message: StoredMessage): void {
+    this.anchor = { sequence: message.sequence, timestampNs: message.timestampNs };
+    const whole = this.assembler.add(message);
+    if (whole === undefined) return;
+    const { sequence, from, storedAt, data } = whole;
     const marker = readMarker(data);
     if (marker !== undefined) {
       const entry = this.bySequence.get(marker.sequence);
@@ -157,21 +171,28 @@ export class DeadLetterIndex {
       entry.done = marker;
       return;
     }
-    if (this.skippedFrom !== undefined || this.bySequence.has(sequence)) return;
+    if (this.bySequence.has(sequence)) return;
+    if (this.skippedFrom !== undefined) {
+      this.skippedFrom = Math.min(this.skippedFrom, from);
+      return;
+    }
     // Making room takes a pass over all entries, so it has to gain more than a few.
     if (this.bySequence.size >= this.maxEntries && this.doneCount >= this.maxEntries / 100)
       for (const entry of this.entries) if (entry.done !== undefined) this.remove(entry);
     if (this.bySequence.size >= this.maxEntries) {
-      this.skippedFrom = sequence;
+      this.skippedFrom = from;
       return;
     }
     const deadLetter = parseDeadLetter(data);
+    // A part names its service even if the rest of its dead letter has expired.
+    const origin = deadLetter ?? parseDeadLetterPart(data);
     this.bySequence.set(sequence, {
       sequence,
+      firstSequence: from,
       storedAtMs: storedAt.getTime(),
       bytes: data.length,
       kind: deadLetter !== undefined ? 'readable' : newerDeadLetterVersion(data) === undefined ? 'foreign' : 'newer',
-      service: deadLetter?.service,
+      service: origin?.service,
       subject: deadLetter?.subject,
       eventSequence: deadLetter?.sequence,
       group: getGroupId(toGroupLabel(deadLetter)),
@@ -185,6 +206,7 @@ export class DeadLetterIndex {
 
   private clear(): void {
     this.bySequence.clear();
+    this.assembler = new DeadLetterAssembler();
     this.doneCount = 0;
     this.anchor = this.skippedFrom = undefined;
   }
@@ -192,6 +214,8 @@ export class DeadLetterIndex {
 
 export interface IndexEntry {
   readonly sequence: number;
+  /** Below `sequence` if it is stored in parts. */
+  readonly firstSequence: number;
   readonly storedAtMs: number;
   readonly bytes: number;
   /** `newer`: a dead letter of a newer release. `foreign`: any other message. */
@@ -227,12 +251,12 @@ function* splitBySize(entries: readonly IndexEntry[]): Generator<IndexEntry[]> {
   yield chunk;
 }
 
-function splitAtGaps(entries: readonly IndexEntry[]): number[][] {
-  const runs: number[][] = [];
-  for (const { sequence } of entries) {
+function splitAtGaps(entries: readonly IndexEntry[]): IndexEntry[][] {
+  const runs: IndexEntry[][] = [];
+  for (const entry of entries) {
     const run = runs.at(-1);
-    if (run !== undefined && sequence - (run.at(-1) ?? 0) <= maxGap) run.push(sequence);
-    else runs.push([sequence]);
+    if (run !== undefined && entry.firstSequence - (run.at(-1)?.sequence ?? 0) <= maxGap) run.push(entry);
+    else runs.push([entry]);
   }
   return runs;
 }

@@ -1,4 +1,5 @@
-import { decodePayload } from '../../core/delivery/dead-letter.js';
+import { parseDeadLetterPart } from '../../core/delivery/dead-letter-parts.js';
+import { decodePayload, replaySubject } from '../../core/delivery/dead-letter.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { errorText } from '../../core/errors/describe.js';
 import type { ActionResult, PageQuery } from '../api/common.js';
@@ -114,6 +115,12 @@ export class DeadLetters implements Api.StanAdminDeadLetters {
     const { driver } = await this.context.session.connect();
     const message = await readFirst(driver, subject, sequence);
     if (message?.sequence !== sequence || readMarker(message.data) !== undefined) throw toMissingEntryError(sequence);
+    if (parseDeadLetterPart(message.data) !== undefined) {
+      // Only the index knows where its other parts are.
+      const { entries, load } = await this.open({ subject, service, channel }, new Deadline(Infinity));
+      for await (const whole of load(entries.filter((each) => each.sequence === sequence))) return whole;
+      throw toMissingEntryError(sequence);
+    }
     const entry = toEntry(message, undefined);
     if (service !== undefined && entry.deadLetter?.service !== service) throw toMissingEntryError(sequence);
     if (!withState) return entry;
@@ -131,12 +138,14 @@ export class DeadLetters implements Api.StanAdminDeadLetters {
     return this.settle(request, async ({ subject: queue }, entries, load, { driver }) => {
       // Reject unreadable entries, and edit, before anything is sent.
       for await (const entry of load(entries.filter(({ kind }) => kind !== 'readable'))) requireDeadLetter(entry);
-      if (edit === undefined) return mapEach(load(entries), (entry) => replayStep(entry, queue, target));
+      const maxReplayBytes = driver.maxDataBytes(replaySubject(queue), 0) ?? Infinity;
+      if (edit === undefined)
+        return mapEach(load(entries), (entry) => replayStep(entry, queue, target, maxReplayBytes));
       const steps: Step[] = [];
       for await (const entry of load(entries)) {
         const { subject, payload } = requireDeadLetter(entry);
         const edited = await edit(decodePayload(payload), { subject, maxBytes: driver.maxDataBytes(subject, 0) ?? 0 });
-        steps.push(replayStep(entry, queue, target, edited));
+        steps.push(replayStep(entry, queue, target, maxReplayBytes, edited));
       }
       return steps;
     });

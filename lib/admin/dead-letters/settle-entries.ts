@@ -1,3 +1,4 @@
+import { encodeDeadLetterReference } from '../../core/delivery/dead-letter-parts.js';
 import {
   decodePayload,
   encodeDeadLetter,
@@ -22,13 +23,15 @@ export interface Step {
 
 /**
  * Creates the step that replays an entry: the dead letter to the handler that failed, or the original payload and
- * headers to the original subject.
+ * headers to the original subject. The handler gets a reference to a dead letter that exceeds `maxReplayBytes` or is
+ * stored in parts.
  * @throws AdminError if the entry is not a readable dead letter
  */
 export function replayStep(
   entry: StoredDeadLetter,
   queue: string,
   target: 'handler' | 'subject',
+  maxReplayBytes: number,
   edited?: Buffer,
 ): Step {
   const deadLetter = requireDeadLetter(entry);
@@ -37,7 +40,11 @@ export function replayStep(
     const data = edited ?? decodePayload(deadLetter.payload);
     return { ...step, send: { subject: deadLetter.subject, data, headerText: originalHeaderText(deadLetter) } };
   }
-  const data = edited === undefined ? entry.bytes : encodeDeadLetter({ ...deadLetter, payload: encodePayload(edited) });
+  const { sequence, firstSequence = sequence } = entry;
+  let data = entry.bytes;
+  if (edited !== undefined) data = encodeDeadLetter({ ...deadLetter, payload: encodePayload(edited) });
+  else if (firstSequence < sequence || data.length > maxReplayBytes)
+    data = encodeDeadLetterReference(deadLetter, firstSequence, sequence);
   return { ...step, send: { subject: replaySubject(queue), data } };
 }
 

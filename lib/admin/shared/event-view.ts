@@ -1,5 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import { StringDecoder } from 'node:string_decoder';
+import { parseDeadLetterPart } from '../../core/delivery/dead-letter-parts.js';
 import { decodePayload, encodeDeadLetter, encodePayload, parseDeadLetter } from '../../core/delivery/dead-letter.js';
 import { newerDeadLetterVersion } from '../../core/delivery/dead-letter.js';
 import { decodeHeaders } from '../../core/payload/headers.js';
@@ -25,8 +26,10 @@ export class EventView {
     if (this.redact === undefined) return stored;
     // A dead letter holds its event as a string, in which the hook would find no fields.
     const deadLetter = parseDeadLetter(stored);
-    if (deadLetter === undefined)
-      return newerDeadLetterVersion(stored) === undefined ? this.redact.payload(stored) : undefined;
+    if (deadLetter === undefined) {
+      const isOpaque = parseDeadLetterPart(stored) !== undefined || newerDeadLetterVersion(stored) !== undefined;
+      return isOpaque ? undefined : this.redact.payload(stored);
+    }
     const inner = this.data(decodePayload(deadLetter.payload));
     if (inner === undefined) return undefined;
     const headers = this.headers(deadLetter.headers ?? {});

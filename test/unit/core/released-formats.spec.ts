@@ -3,6 +3,8 @@ import { join } from 'node:path';
 import { describe, expect, it, vi } from 'vitest';
 import { encodeCronEvent, parseCronEvent } from '../../../lib/core/cron/cron-event.js';
 import { describeUnreadable, readMarker, toEntry } from '../../../lib/admin/dead-letters/dead-letter-entry.js';
+import { EventView } from '../../../lib/admin/shared/event-view.js';
+import { DeadLetterAssembler, parseDeadLetterReference } from '../../../lib/core/delivery/dead-letter-parts.js';
 import type { DeadLetter } from '../../../lib/core/delivery/dead-letter.js';
 import { decodePayload, originalHeaderText, parseDeadLetter } from '../../../lib/core/delivery/dead-letter.js';
 import { newerPausesVersion, parsePauses } from '../../../lib/core/delivery/pauses.js';
@@ -12,6 +14,7 @@ const read = (file: string) =>
   JSON.parse(readFileSync(join(import.meta.dirname, '../../released', file), 'utf8')) as unknown;
 const headers1 = read('headers/1.json') as { text: string; headers: Record<string, string> };
 const letters1 = read('dead-letters/1.json') as DeadLetter[];
+const large2 = read('dead-letters/2.json') as { parts: object[]; reference: object; deadLetter: DeadLetter };
 const marks1 = read('done-marks/1.json') as { sequence: number; action: string }[];
 const pauses1 = read('pauses/1.json') as { paused: object[] };
 const bytesOf = (value: object) => Buffer.from(JSON.stringify(value));
@@ -31,11 +34,29 @@ describe('dead letters that a release left', () => {
     expect(originalHeaderText(withHeaders)).toBe(headers1.text);
   });
 
+  it('are joined if they are stored in parts', () => {
+    const assembler = new DeadLetterAssembler();
+    const joined = large2.parts.flatMap(
+      (part, index) => assembler.add({ sequence: index + 1, data: bytesOf(part) }) ?? [],
+    );
+    expect(joined.map(({ data }) => parseDeadLetter(data))).toEqual([large2.deadLetter]);
+    expect(parseDeadLetterReference(bytesOf(large2.reference))).toMatchObject({ from: 1, to: large2.parts.length });
+  });
+
+  it('are described as expired if only their last part is left', () => {
+    expect(describeUnreadable(bytesOf(large2.parts.at(-1)!))).toMatch(/other parts have expired/);
+  });
+
+  it('show no part while payloads are redacted', () => {
+    const view = new EventView({ payload: (data) => data, headers: (headers) => headers }, 1_000);
+    expect(view.payload(bytesOf(large2.parts[0]!))).toMatchObject({ encoding: 'hidden', text: '' });
+  });
+
   it('are named, and left as they are, if a newer release wrote them', () => {
-    const data = bytesOf({ ...letters1[0], version: 2 });
+    const data = bytesOf({ ...letters1[0], version: 3 });
     const entry = toEntry({ sequence: 1, storedAt: new Date(0), data }, undefined);
     expect(entry).toMatchObject({ deadLetter: undefined, bytes: data });
-    expect(describeUnreadable(data)).toBe('a dead letter of a newer release (version 2, this one reads 1)');
+    expect(describeUnreadable(data)).toBe('a dead letter of a newer release (version 3, this one reads 2)');
     expect(describeUnreadable(Buffer.from('{"version":2}'))).toBe('not a readable dead letter');
   });
 });
