@@ -31,9 +31,7 @@ export async function* listSchedules(
   const ofSubject = subject === undefined ? `${schedulePrefix}.>` : `${schedulePrefix}.${subject}.*`;
   const filter = subject === undefined || id === undefined ? ofSubject : toScheduleSubject(subject, id);
   for (let seq = fromSequence; ;) {
-    const event = await unlessMissing(
-      api.request<StoredEvent>(`STREAM.MSG.GET.${stream}`, { seq, next_by_subj: filter }),
-    );
+    const event = await unlessMissing(api.getEvent(stream, { seq, next_by_subj: filter }));
     if (event === undefined) return;
     yield toScheduledEvent(event);
     seq = event.message.seq + 1;

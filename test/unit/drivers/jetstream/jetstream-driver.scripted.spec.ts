@@ -308,11 +308,12 @@ describe('subscribing', () => {
       metadata: {},
     };
     const nats = await ScriptedNats.start(
-      withStream(({ subject }) => {
+      withStream(({ subject, data }) => {
         if (subject.startsWith('$JS.API.CONSUMER.INFO.') && isMade)
           return { config: consumer, num_ack_pending: 0, delivered };
         if (!subject.startsWith('$JS.API.CONSUMER.CREATE.')) return undefined;
         isMade = true;
+        consumer.metadata = JSON.parse(data).config.metadata;
         return 'lost';
       }),
     );
