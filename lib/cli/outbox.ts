@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 
 import { StanAdmin } from '../admin/index.js';
-import type { OutboxItem, OutboxRequest, StanAdminOutbox } from '../admin/index.js';
+import type { OutboxDiscardAllRequest, OutboxItem, OutboxRequest, StanAdminOutbox } from '../admin/index.js';
 import { formatAge, formatBytes, plural } from '../admin/shared/format.js';
 import { formatPayload } from '../admin/shared/payload.js';
 import { printable } from '../core/errors/printable.js';
@@ -47,13 +47,19 @@ export function runOutbox(argv: readonly string[], io: CliIo): Promise<number> {
   );
 
   const discard = addFlags(
-    program.command('discard').description('delete an event, so that later events of its key are published'),
+    program
+      .command('discard')
+      .description('delete one event or all of a subject, so that later events of their keys are published'),
   )
-    .argument('<id>', 'the id of the event')
+    .argument('[id]', 'the id of one event (default: all events of --subject)')
     .option('--yes', 'do not ask for confirmation');
-  onRun(discard, (id: string, flags: OutboxFlags & { readonly yes?: boolean }) =>
-    run(flags, (outbox) => discardEvent(outbox, { ...flags, id }, flags.yes === true, io)),
-  );
+  onRun(discard, async (id: string | undefined, flags: OutboxFlags & { readonly yes?: boolean }) => {
+    const { service, subject, yes = false } = flags;
+    if (id !== undefined) return run(flags, (outbox) => discardEvent(outbox, { ...flags, id }, yes, io));
+    if (subject === undefined)
+      throw new CommandError('name the id of one event, or discard all events of a subject with --subject');
+    return run({ ...flags, hasSlowQueries: true }, (outbox) => discardSubject(outbox, { service, subject }, yes, io));
+  });
 
   return runProgram(program, argv, io);
 }
@@ -105,14 +111,30 @@ async function discardEvent(
   let name = '';
   const confirm = async ({ state, service, subject }: OutboxItem, payload: Buffer): Promise<void> => {
     name = `the ${state === 'later' ? 'delayed' : state} event of ${service} on ${subject}`;
-    if (!isConfirmed) {
-      const reply = await io.ask(`Discard ${printable(name)}? It will never be published. [y/N] `);
-      if (reply === undefined)
-        throw new CommandError('cannot ask for confirmation without a terminal: add --yes; nothing was changed');
-      if (!/^y(es)?$/i.test(reply.trim())) throw new CommandError('nothing was changed');
-    }
+    if (!isConfirmed) await askToDiscard(`Discard ${printable(name)}? It will never be published.`, io);
     printMessage(io.stdout, formatPayload(payload));
   };
   const { warnings } = await outbox.discard({ ...request, confirm });
   printMessage(io.stderr, [`discarded ${name}`, ...warnings].join('; '));
+}
+
+async function discardSubject(
+  outbox: StanAdminOutbox,
+  request: OutboxDiscardAllRequest,
+  isConfirmed: boolean,
+  io: CliIo,
+): Promise<void> {
+  const confirm: OutboxDiscardAllRequest['confirm'] = ({ waiting, refused, later }, services) => {
+    const events = `${refused} refused, ${waiting} waiting and ${later} delayed events of ${services.join(', ')} on ${request.subject}`;
+    return askToDiscard(`Discard ${printable(events)}? They will never be published, and no copy is printed.`, io);
+  };
+  const { done } = await outbox.discardAll({ ...request, confirm: isConfirmed ? undefined : confirm });
+  printMessage(io.stdout, `discarded ${plural(done, 'event')} on ${request.subject}`);
+}
+
+async function askToDiscard(question: string, io: CliIo): Promise<void> {
+  const reply = await io.ask(`${question} [y/N] `);
+  if (reply === undefined)
+    throw new CommandError('cannot ask for confirmation without a terminal: add --yes; nothing was changed');
+  if (!/^y(es)?$/i.test(reply.trim())) throw new CommandError('nothing was changed');
 }

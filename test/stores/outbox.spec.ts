@@ -402,6 +402,17 @@ function worksEndToEnd(
       expect(await run([...discard, '--yes'])).toMatchObject({ code: 2, err: expect.stringContaining('has no event') });
     });
 
+    it('discards all events of a subject after a confirmation, and no others', async () => {
+      const { run } = await fill();
+      const discard = ['discard', '--subject', 'orders'];
+      expect(await run(['discard', '--yes'])).toMatchObject({ code: 2, err: expect.stringContaining('--subject') });
+      expect((await run(discard)).err).toContain('add --yes');
+      expect((await run(discard, 'n')).err).toContain('nothing was changed');
+      expect(await run([...discard, '--service', 'tickets', '--yes'])).toMatchObject({ code: 2 });
+      expect(await run(discard, 'y')).toMatchObject({ code: 0, out: 'discarded 3 events on orders\n' });
+      expect(JSON.parse((await run(['list', '--json'])).out)).toMatchObject([{ subject: 'tickets' }]);
+    });
+
     it('reports a database without an outbox', async () => {
       const [io, { store, flags }] = [testIo(), create()];
       await store.prepare();
@@ -458,6 +469,23 @@ function worksEndToEnd(
         await Promise.all(upTo(4).map(write));
         await eventually(async () => (await outbox.stats()).waiting === 0, { timeoutMs: 30_000 });
         expect(await t.broker.facts.storedCount(subject)).toBe(100);
+      });
+
+      it('doctor reports delayed events whose service has no relay', async () => {
+        const { store, flags } = create();
+        const { app } = await startServiceApp(t.broker, { options: { service: 'running', store, outbox: true } });
+        const later = { addedAtMs: Date.UTC(2100, 0), dueAtMs: Date.UTC(2100, 0) };
+        for (const service of ['running', 'renamed', 'old-release']) {
+          const outbox = await open(store, service);
+          await store.transaction((tx) => outbox.add(tx, createEvent('1', later)));
+          if (service === 'renamed') await outbox.round((round) => round.recordHeartbeat!(0));
+        }
+        await app.get(StanOutbox).flush();
+        const findings = JSON.parse((await runCommand(t.broker, 'doctor', '--json', ...flags)).out);
+        expect(findings.filter(({ rule }) => rule.startsWith('outbox'))).toMatchObject([
+          { rule: 'outbox-unserved', severity: 'warning', service: 'renamed' },
+          { rule: 'outbox-relay-unknown', severity: 'info', service: 'old-release' },
+        ]);
       });
 
       it('find and doctor report what is in the outbox', async () => {

@@ -62,6 +62,19 @@ export interface OutboxDiscardRequest extends OutboxRequest {
 }
 
 /**
+ * The argument of `outbox.discardAll()`.
+ * @publicApi
+ */
+export interface OutboxDiscardAllRequest {
+  readonly subject: string;
+  readonly service?: string | undefined;
+  /** Receives the numbers of matching events before they are deleted. If it throws, nothing is deleted. */
+  readonly confirm?:
+    | ((counts: Readonly<Record<OutboxItem['state'], number>>, services: readonly string[]) => void | Promise<void>)
+    | undefined;
+}
+
+/**
  * `StanAdmin.outbox`
  * @publicApi
  */
@@ -72,6 +85,8 @@ export interface StanAdminOutbox {
   retry(request?: OutboxRequest): Promise<ActionResult>;
   /** Deletes one event, so that later events of its key are published. */
   discard(request: OutboxDiscardRequest): Promise<ActionResult>;
+  /** Deletes all events of a subject, including delayed ones and any that are added during `confirm`. */
+  discardAll(request: OutboxDiscardAllRequest): Promise<ActionResult>;
 }
 
 /**

@@ -9,7 +9,14 @@ import { checkFailing, checkHanging, checkRetrying, findStall, getServiceFlags }
 import { checkNameClashes } from './name-clashes.js';
 import { findPause } from './snapshot.js';
 import type { LimitedChannel, Observation, Snapshot } from './snapshot.js';
-import { checkFailingParked, checkMissingVersions, checkRefusedOutbox, checkStalledOutbox } from './stores.js';
+import {
+  checkFailingParked,
+  checkMissingVersions,
+  checkRefusedOutbox,
+  checkStalledOutbox,
+  checkUnknownRelay,
+  checkUnservedOutbox,
+} from './stores.js';
 
 /** All findings: errors first, and the worst of each rule first. */
 export function examine(snapshot: Snapshot): Finding[] {
@@ -46,6 +53,18 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
     severity: 'error',
     description: 'An event has waited in an outbox for too long.',
     check: checkStalledOutbox,
+  },
+
+  'outbox-unserved': {
+    severity: 'warning',
+    description: 'An outbox has events of a service whose relay has stopped, as after a rename.',
+    check: checkUnservedOutbox,
+  },
+
+  'outbox-relay-unknown': {
+    severity: 'info',
+    description: 'An outbox has events of a service that was renamed, or runs a release without heartbeats.',
+    check: checkUnknownRelay,
   },
 
   'not-the-leader': {

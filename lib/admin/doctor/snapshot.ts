@@ -52,6 +52,8 @@ export interface OutboxSnapshot extends OutboxStats {
   readonly service: string;
   /** Of the oldest refused event. */
   readonly error: string | undefined;
+  /** `undefined` if the service has never recorded a heartbeat. */
+  readonly relay?: 'running' | 'stopped' | undefined;
 }
 
 /** What a rule has found. `weight` ranks the findings of a rule: a number of events, or a fraction of a limit. */

@@ -25,6 +25,28 @@ export function checkStalledOutbox(snapshot: Snapshot): Observation[] {
     }));
 }
 
+export function checkUnservedOutbox(snapshot: Snapshot): Observation[] {
+  return describeUnserved(snapshot, 'stopped', 'no relay of this service is running');
+}
+
+/** Not a warning, because the relays of earlier releases record no heartbeat. */
+export function checkUnknownRelay(snapshot: Snapshot): Observation[] {
+  return describeUnserved(snapshot, undefined, 'no relay of this service has ever recorded a heartbeat');
+}
+
+function describeUnserved(snapshot: Snapshot, state: 'stopped' | undefined, cause: string): Observation[] {
+  const { outboxes = [] } = snapshot;
+  return outboxes
+    .filter(({ relay }) => relay === state)
+    .map(({ service, waiting, refused, later }) => ({
+      service,
+      finding: `the outbox has ${plural(waiting + refused + later, 'event')} (${later} delayed), but ${cause}`,
+      remedy:
+        'start the service; if it was renamed, run it under this name until they are published, or move them as ' +
+        `docs/outbox.md describes; to list them: ${toListCommand(snapshot, service)}`,
+    }));
+}
+
 /** The URL is left out because it may contain a password. */
 function toListCommand({ databaseFlags = ['--database URL'] }: Snapshot, service: string): string {
   return ['nestjs-stan outbox list', ...databaseFlags, formatShellOption('service', service)].join(' ');

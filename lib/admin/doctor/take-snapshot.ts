@@ -121,9 +121,11 @@ export async function readStore(store: Store, failures: Failures): Promise<Store
   const outboxes = await store.read(async ({ outbox }) => {
     if (!(await outbox.exists())) return undefined;
     const found: OutboxSnapshot[] = [];
+    // A role may be allowed to read only the events.
+    const relays = await outbox.relays().catch(() => undefined);
     for (const [service, stats] of await outbox.stats(now)) {
       const [first] = stats.refused > 0 ? await outbox.list({ service }, now, 1) : [];
-      found.push({ service, ...stats, error: first?.error });
+      found.push({ service, ...stats, error: first?.error, relay: relays?.get(service) });
     }
     return found;
   });

@@ -71,7 +71,34 @@ export class Outbox implements Api.StanAdminOutbox {
     if (!(await store.write(({ outbox }) => outbox.discard(entry)))) throw missing;
     return { done: 1, remaining: 0, warnings: matches.length > 1 ? ['more events have this id'] : [] };
   }
+
+  async discardAll(request: Api.OutboxDiscardAllRequest): Promise<ActionResult> {
+    const rules = { service: is.text, subject: is.required(is.subject), confirm: is.callback };
+    is.assertArguments('outbox.discardAll', request, rules);
+    const { service, subject, confirm } = request;
+    const counts = { waiting: 0, refused: 0, later: 0 };
+    const [stores, services] = [new Set<Store>(), new Set<string>()];
+    for (const store of this.context.stores) {
+      const found = await store.read(async ({ outbox }) =>
+        (await outbox.exists()) ? outbox.stats(Date.now(), { service, subject }) : undefined,
+      );
+      for (const [name, stats] of found ?? []) {
+        stores.add(store);
+        services.add(name);
+        for (const state of ['waiting', 'refused', 'later'] as const) counts[state] += stats[state];
+      }
+    }
+    if (stores.size === 0) throw new AdminError('STAN_NOT_FOUND', `the outbox has no event on "${subject}"`);
+    await confirm?.(counts, [...services]);
+    let done = 0;
+    for (const store of stores)
+      done += await store.write(({ outbox }) => outbox.discardAll({ service, subject }), discardAllTimeoutMs);
+    return { done, remaining: 0, warnings: [] };
+  }
 }
+
+/** A subject may have millions of events. */
+const discardAllTimeoutMs = 600_000;
 
 export const waitingRules = { service: is.text, subject: is.subject, ...is.paging };
 const filterRules = { service: is.text, subject: is.subject, id: is.text };

@@ -22,7 +22,8 @@ const minRestMs = 5;
 /** A transaction that stays open for longer is left to the sweep interval. */
 const maxWatchMs = 60_000;
 
-const heartbeatMs = 30_000;
+/** A heartbeat lasts for four of these intervals. */
+const heartbeatMs = 5_000;
 const flushOnStopMs = 2_000;
 
 /**
@@ -212,7 +213,7 @@ export class OutboxRelay {
   private async recordHeartbeatIfDue(round: OutboxRound): Promise<void> {
     if (this.clock.nowMs() < this.heartbeatAtMs) return;
     this.heartbeatAtMs = this.clock.nowMs() + heartbeatMs;
-    await round.recordHeartbeat?.(Math.min(3 * Math.max(heartbeatMs, this.setup.sweepMs), 2 ** 31 - 1));
+    await round.recordHeartbeat?.(Math.min(4 * Math.max(heartbeatMs, this.setup.sweepMs), 2 ** 31 - 1));
   }
 
   /**
