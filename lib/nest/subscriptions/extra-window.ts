@@ -55,7 +55,9 @@ export class ExtraWindow {
     this.recoveryCheck.start();
   }
 
+  /** At shutdown, when the owner closes the extra members once their events are acked. */
   stopReceiving(): void {
+    this.recoveryCheck.stop();
     for (const member of this.extra) member.stopReceiving?.();
   }
 
