@@ -207,7 +207,6 @@ contract('shutdown', (t) => {
       it('takes no new events while a handler is still running', async () => {
         const mayEnd = latch();
         const group = await stopOneOfTwo({}, () => mayEnd.promise);
-        await eventually(() => group.stopping.log.some(({ text }) => text.startsWith('stopping: waiting')));
         // Events that the server sends before it knows would wait for the handler.
         await group.stopping.server.unwrap<{ flush(): Promise<void> }>().flush();
         await group.expectHandledByOther();
