@@ -69,6 +69,7 @@ export type { CronInfo } from './core/cron/cron-schedule.js';
 export { declareEvents, DeclaredEvents, defineEvents, EventContract } from './nest/event-contract.js';
 export type {
   EmittedBy,
+  ContractHandlerOptions,
   EventHandlerDecorator,
   PayloadFitting,
   SubjectPattern,

@@ -55,9 +55,12 @@ export class EventContract<
    * @param options - override the server's defaults, as for `@StanEventPattern`
    * @param transport - selects one of several servers in an app, as for `@StanEventPattern`
    */
-  readonly EventPattern = <const Subject extends (keyof THandled & string) | SubjectPattern>(
+  readonly EventPattern = <
+    const Subject extends (keyof THandled & string) | SubjectPattern,
+    LaneData = PayloadFitting<THandled, Subject>,
+  >(
     subject: Subject,
-    options: StanSubscriptionOptions = {},
+    options: ContractHandlerOptions<LaneData> = {},
     transport: symbol = STAN_TRANSPORT,
   ): EventHandlerDecorator<PayloadFitting<THandled, Subject>> => {
     assertObjectIfSet(options, '@EventPattern');
@@ -103,6 +106,15 @@ export class EventContract<
   get definition(): ContractRules {
     return this.rules;
   }
+}
+
+/**
+ * The options of a contract's handler, whose `lane` gets the payload's type.
+ * @publicApi
+ */
+export interface ContractHandlerOptions<Data> extends Omit<StanSubscriptionOptions, 'lane'> {
+  /** See `StanSubscriptionOptions.lane`. */
+  readonly lane?: ((data: Data) => string | undefined) | false;
 }
 
 /**

@@ -2,7 +2,7 @@
 /* Checked by the compiler alone (npm run typecheck), also on Nest 11 by npm run test:consumers: typed events. */
 import { Controller } from '@nestjs/common';
 import { ClientProxy, ClientsModule, Ctx, Payload } from '@nestjs/microservices';
-import type { EmittedBy, EventMapOf, HandledBy, PublishReceipt, SubjectOf } from 'nestjs-stan';
+import type { EmittedBy, EventMapOf, HandledBy, PublishReceipt, StanSubscriptionOptions, SubjectOf } from 'nestjs-stan';
 import { ClientStan, declareEvents, defineEvents, firstVersion, payload, StanContext, StanModule } from 'nestjs-stan';
 
 interface OrderCancelled {
@@ -186,3 +186,21 @@ StanModule.registerAsync({ contract: shop, useFactory: () => ({ clusterId: 'c', 
 new ClientStan({ clusterId: 'c', clientId: 'd', contract: shop }).emit('order:cancelled', order);
 // @ts-expect-error -- the client knows its events by its contract
 new ClientStan({ clusterId: 'c', clientId: 'd', contract: shop }).emit('order:cancelled', ticket);
+
+declare const sharedOptions: StanSubscriptionOptions;
+
+class Lanes {
+  @shop.EventPattern('order:cancelled', { lane: (order) => order.ticketId })
+  inferred(_order: OrderCancelled): void {}
+
+  // @ts-expect-error the payload has no such property
+  @shop.EventPattern('order:cancelled', { lane: ({ seat }) => String(seat) })
+  misspelled(_order: OrderCancelled): void {}
+
+  @shop.EventPattern('order:cancelled', { lane: (order: { seat: string }) => order.seat })
+  annotated(_order: OrderCancelled): void {}
+
+  @shop.EventPattern('order:cancelled', sharedOptions)
+  shared(_order: OrderCancelled): void {}
+}
+void Lanes;

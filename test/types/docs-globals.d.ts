@@ -48,6 +48,22 @@ declare global {
   const tickets: {
     updateOne(filter: object, update: object): Promise<{ matchedCount: number }>;
   };
+  namespace Prisma {
+    interface TransactionClient {
+      $queryRawUnsafe(text: string, ...values: unknown[]): Promise<unknown>;
+      payment: { create(args: { data: object }): Promise<unknown> };
+    }
+  }
+  class PrismaClient {
+    constructor(options: { adapter: unknown });
+    $transaction<T>(work: (tx: Prisma.TransactionClient) => Promise<T>, options?: object): Promise<T>;
+  }
+  class ShipOrder {
+    constructor(id: string);
+    readonly id: string;
+  }
+  const commandBus: { execute(command: object): Promise<unknown> };
+  const Sentry: { withIsolationScope<T>(run: () => T): T; captureException(error: unknown): void };
   function save(...what: unknown[]): Promise<void>;
   function charge(order: OrderPlaced): Promise<void>;
   function keepForLater(ticket: Ticket): Promise<void>;
