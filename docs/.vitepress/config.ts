@@ -9,8 +9,10 @@ function group(text: string, pages: Readonly<Record<string, string>>) {
 
 const sidebar = [
   group('Start', {
-    '/tutorial': 'Tutorial',
+    '/jetstream-start': 'Start with JetStream',
+    '/tutorial': 'Tutorial: NATS Streaming',
     '/example-service': 'Example service',
+    '/recipes': 'Recipes',
   }),
   group('Guide', {
     '/guide/configuration': 'Configuration',
@@ -48,6 +50,7 @@ const sidebar = [
     '/benchmarks': 'Benchmarks',
     '/comparison': 'Comparison and switching',
     '/nest-patches': 'Patches of Nest',
+    '/upgrading': 'Upgrading',
   }),
 ];
 
@@ -66,7 +69,7 @@ export default defineConfig({
     search: { provider: 'local' },
     nav: [
       { text: 'Guide', link: '/guide/configuration' },
-      { text: 'Tutorial', link: '/tutorial' },
+      { text: 'Start', link: '/jetstream-start' },
       { text: 'API', link: '/api/' },
     ],
     sidebar: [

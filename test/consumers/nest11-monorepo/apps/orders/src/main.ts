@@ -1,22 +1,9 @@
 import 'reflect-metadata';
-import { Controller, Module } from '@nestjs/common';
-import { Payload } from '@nestjs/microservices';
-import type { OrderCreated } from '@shop/events';
 import { orderCreated } from '@shop/events';
 import { IsInt } from 'class-validator';
-import { defineEvents, durableQueue, StanError, StanEventPattern } from 'nestjs-stan';
+import { defineEvents, durableQueue, StanError } from 'nestjs-stan';
 import { StanTestHarness } from 'nestjs-stan/testing';
-
-@Controller()
-class OrdersController {
-  @StanEventPattern(orderCreated)
-  created(@Payload() event: OrderCreated): void {
-    console.log(`order ${event.id}`);
-  }
-}
-
-@Module({ controllers: [OrdersController] })
-class OrdersModule {}
+import { OrdersModule } from './orders.module';
 
 class Checked {
   @IsInt()
