@@ -41,11 +41,13 @@ const sidebar = [
     '/observability': 'Health, metrics and tracing',
     '/dashboard': 'Dashboard',
     '/cli': 'Command line',
+    '/admin': 'Admin API',
     '/troubleshooting': 'Troubleshooting',
   }),
   group('Reference', {
     '/guide/options': 'Options',
     '/guide/errors': 'Errors',
+    '/doctor-rules': 'Rules of doctor',
     '/protocol': 'Protocol',
     '/benchmarks': 'Benchmarks',
     '/comparison': 'Comparison and switching',
