@@ -1,12 +1,10 @@
-import { execFile } from 'node:child_process';
-import { join } from 'node:path';
-import { BadGatewayException } from '@nestjs/common';
-import type { DeadLetter } from 'nestjs-stan';
+import { BadGatewayException, NotFoundException } from '@nestjs/common';
+import type { OnApplicationShutdown } from '@nestjs/common';
+import { AdminError, StanAdmin } from 'nestjs-stan/admin';
+import { jetstream } from 'nestjs-stan/jetstream';
 import { services } from '../../service/service-environment.js';
 import type { ServiceName } from '../../service/service-environment.js';
 import { readDriver } from '../../service/variables.js';
-import type { Instances } from './instances.js';
-import { projectFolder } from './project-folder.js';
 import type { BusPart } from './shop.js';
 
 /** What the page shows of a dead letter. */
@@ -19,57 +17,52 @@ export interface DeadLetterView {
   readonly cause: string;
 }
 
-/** Lists and replays dead letters the way an operator would: with `nestjs-stan dead-letters`. */
-export class DeadLetters {
-  /** Kept until something changes, because every read starts a process per service. */
-  private cached: Promise<DeadLetterView[]> | undefined;
+/** Lists and replays dead letters through the admin API. */
+export class DeadLetters implements OnApplicationShutdown {
+  private readonly admin: StanAdmin;
 
-  constructor(
-    private readonly bus: BusPart,
-    instances: Instances,
-  ) {
-    instances.on('deadLettered', () => (this.cached = undefined));
+  constructor({ url, clusterId, monitoringUrl }: BusPart) {
+    this.admin = new StanAdmin({
+      servers: url,
+      clusterId,
+      driver: readDriver(process.env) === 'jetstream' ? jetstream() : undefined,
+      monitoring: monitoringUrl,
+      // A server from NATS_URL may have no monitoring port, and the services create these two queues anyway.
+      mayCreateChannels: true,
+    });
   }
 
-  /** The open dead letters of both services. */
-  list(): Promise<DeadLetterView[]> {
-    this.cached ??= Promise.all(services.map((service) => this.read(service))).then(
-      (lists) => lists.flat(),
-      (error: unknown) => {
-        this.cached = undefined;
-        throw error;
-      },
-    );
-    return this.cached;
+  /** The newest open dead letters of both services, oldest first. */
+  async list(): Promise<DeadLetterView[]> {
+    return (await Promise.all(services.map((service) => this.read(service))).catch(toHttpError)).flat();
   }
 
   /** Sends the event to the handler that failed on it, and to no other. */
   async replay(service: ServiceName, sequence: number): Promise<void> {
-    await this.run(service, 'replay', String(sequence), '--handler').finally(() => (this.cached = undefined));
+    await this.admin.deadLetters.replay({ queue: toQueue(service), sequences: [sequence] }).catch(toHttpError);
+  }
+
+  onApplicationShutdown(): Promise<void> {
+    return this.admin.close();
   }
 
   private async read(service: ServiceName): Promise<DeadLetterView[]> {
-    const entries = JSON.parse(await this.run(service, 'list', '--json')) as {
-      sequence: number;
-      letter?: DeadLetter;
-    }[];
-    return entries.flatMap(({ sequence, letter }) => {
-      if (letter === undefined) return [];
-      const event = `${letter.subject} #${letter.sequence}`;
-      return [{ service, sequence, event, handler: letter.handler, cause: letter.error.message }];
-    });
+    const { items } = await this.admin.deadLetters.list({ queue: toQueue(service), limit: 200 });
+    return items.toReversed().map(({ sequence, subject, eventSequence, handler, error }) => ({
+      service,
+      sequence,
+      event: `${subject} #${eventSequence}`,
+      handler,
+      cause: error.cause ?? error.message,
+    }));
   }
+}
 
-  private run(service: ServiceName, ...args: string[]): Promise<string> {
-    const program = join(projectFolder(), 'bin', 'nestjs-stan.js');
-    const { url, clusterId } = this.bus;
-    const env = { ...process.env, NATS_URL: url, NATS_CLUSTER_ID: clusterId, NATS_DRIVER: readDriver(process.env) };
-    const command = [program, 'dead-letters', ...args, '--subject', `${service}:dead-letters`];
-    return new Promise((resolve, reject) => {
-      execFile(process.execPath, command, { env, timeout: 60_000, maxBuffer: 64e6 }, (error, stdout, stderr) => {
-        if (error === null) resolve(stdout);
-        else reject(new BadGatewayException(`nestjs-stan dead-letters failed: ${stderr.trim() || error.message}`));
-      });
-    });
-  }
+function toQueue(service: ServiceName): string {
+  return `${service}:dead-letters`;
+}
+
+function toHttpError(error: Error): never {
+  const isMissing = error instanceof AdminError && error.code === 'STAN_NOT_FOUND';
+  throw isMissing ? new NotFoundException(error.message) : new BadGatewayException(error.message);
 }

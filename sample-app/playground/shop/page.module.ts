@@ -27,7 +27,7 @@ export class PageModule {
       providers: [
         FlowFeed,
         Lag,
-        { provide: DeadLetters, useValue: new DeadLetters(bus, instances) },
+        { provide: DeadLetters, useValue: new DeadLetters(bus) },
         { provide: Instances, useValue: instances },
         { provide: Surroundings, useValue: surroundings },
       ],
