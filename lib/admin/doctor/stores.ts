@@ -9,7 +9,7 @@ export function checkRefusedOutbox(snapshot: Snapshot): Observation[] {
     .filter(({ refused }) => refused > 0)
     .map(({ service, refused, waiting, error = 'none' }) => ({
       service,
-      finding: `the outbox has ${refused} refused and ${waiting} waiting events; the oldest refusal: ${error}`,
+      finding: `the outbox has ${plural(refused, 'refused event')} and ${waiting} waiting; the oldest refusal: ${error}`,
       remedy: `fix the cause, or discard the event; to list them: ${toListCommand(snapshot, service)}`,
     }));
 }

@@ -63,7 +63,7 @@ export class Session {
   /** @throws MonitoringNotSetError unless {@link hasChannels} */
   async channels(): Promise<ChannelSource> {
     if (this.isJetStream) return (await this.connect()).driver.channels as ChannelSource;
-    if (this.monitoring === undefined) throw new MonitoringNotSetError();
+    if (this.monitoring === undefined) throw new MonitoringNotSetError({ isOption: true });
     return new MonitoredChannels(this.monitoring);
   }
 

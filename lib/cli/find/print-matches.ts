@@ -42,9 +42,7 @@ export function printMatches({ items, outbox, delayed }: EventPage, io: CliIo): 
   const lines = [
     ...items.flatMap((event) => describeEvent(event, now)),
     ...outbox.map((one) => `${one.subject} "${one.id}" is in the outbox of ${one.service}: ${describeWait(one, now)}`),
-    ...delayed.map(
-      (one) => `${one.subject} "${one.id}" is delayed: it waits, and goes out at ${formatTime(one.dueAt)}`,
-    ),
+    ...delayed.map((one) => `${one.subject} "${one.id}" is delayed: it waits, and goes out at ${one.dueAt}`),
   ];
   for (const line of lines) printMessage(io.stdout, line);
 }
@@ -113,6 +111,6 @@ function describeRecord(record: EventRecord): string {
 }
 
 function describeWait({ state, dueAt, waitingSince = '', error = '' }: OutboxItem, now: number): string {
-  if (dueAt !== undefined) return `delayed until ${formatTime(dueAt)}`;
+  if (dueAt !== undefined) return `delayed until ${dueAt}`;
   return `${state} for ${formatAge(now - Date.parse(waitingSince))}${state === 'refused' ? `: ${error}` : ''}`;
 }

@@ -209,14 +209,18 @@ export class MonitoringError extends StanError {
 }
 
 /**
- * Lag was requested on STAN, but the address of the monitoring port is not set.
+ * Lag or channels were requested on STAN, but the address of the monitoring port is not set.
  * @publicApi
  */
 export class MonitoringNotSetError extends StanError {
   readonly code = 'STAN_MONITORING_NOT_SET';
 
-  constructor(options?: ErrorOptions) {
-    super('the lag is not known: set NATS_MONITORING_URL to the monitoring port, such as http://stan:8222', options);
+  /** `isOption`: the address comes from the option `monitoring` of `StanAdmin`. */
+  constructor({ isOption = false, ...options }: ErrorOptions & { readonly isOption?: boolean } = {}) {
+    const problem = isOption
+      ? 'the channels are not known: set the option monitoring'
+      : 'the lag is not known: set NATS_MONITORING_URL';
+    super(`${problem} to the monitoring port, such as http://stan:8222`, options);
   }
 }
 

@@ -1,14 +1,16 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { runCli } from '../../../lib/cli/run-cli.js';
 import { withChannels } from '../../../lib/cli/shared/connection.js';
 import { makeCertificate } from '../../support/certificate.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
+import { natsWith } from '../../support/nats-config.js';
 import { makeOperatorMode } from '../../support/operator-jwt.js';
 import { findRealServer, startRealServer } from '../../support/real-server.js';
 import type { ServerKind } from '../../support/real-server.js';
+import { startServiceApp } from '../../support/service-app.js';
 import { testIo } from '../../support/test-io.js';
 
 function fileWith(name: string, text: string): string {
@@ -70,3 +72,29 @@ describe.each(['stan', 'jetstream'] as const)('flags for a real server: %s', (ki
     expect(await peek({})).toMatchObject({ exitCode: 2, out: '' });
   });
 });
+
+it.skipIf(!findRealServer('jetstream'))(
+  'a service and a command reach JetStream by domain, inbox prefix and TLS first',
+  async () => {
+    const { cert, key } = makeCertificate();
+    const permissions = '{ subscribe: ["_shop.>", "$JS.EVENT.>"] }';
+    const { url } = await natsWith(`jetstream { domain: hub }
+    tls { cert_file: "${cert}", key_file: "${key}", handshake_first: true }
+    authorization { users: [{ user: ann, password: secret, permissions: ${permissions} }] }`);
+    const login = { NATS_URL: url, NATS_DRIVER: 'jetstream', NATS_USER: 'ann', NATS_PASSWORD: 'secret', NATS_CA: cert };
+    const env = { ...login, NATS_JS_DOMAIN: 'hub', NATS_INBOX_PREFIX: '_shop', NATS_TLS_FIRST: 'true' };
+    for (const [name, value] of Object.entries(env)) vi.stubEnv(name, value);
+    cleanUpAfterTest(() => vi.unstubAllEnvs());
+    const { client } = await startServiceApp({ url, clusterId: 'none' }, { options: { service: 'shop' } });
+    await client.emitAsync('ticket:created', { id: 1 });
+
+    const flags = ['--js-domain', 'hub', '--inbox-prefix', '_shop', '--tls-first'];
+    for (const [io, args] of [
+      [testIo({ env }), []],
+      [testIo({ env: login }), flags],
+    ] as const) {
+      expect(await runCli(['peek', 'ticket:created', ...args], io), io.err()).toBe(0);
+      expect(io.out()).toContain('{"id":1}');
+    }
+  },
+);

@@ -94,6 +94,16 @@ contract('the dead-letters command', (t) => {
       expect(json).toMatchObject({ sequence: 2, state: 'open', letter: { sequence: 2, service: 'orders' } });
     });
 
+    it('reads the state from later markers, unless --no-state is given', async () => {
+      const { dead } = await shopWith(t, 2);
+      await run(t, ['drop', '1', '--subject', dead]);
+      const show = async (...args: string[]) =>
+        JSON.parse((await run(t, ['show', '1', '--subject', dead, '--json', ...args])).out);
+      expect(await show()).toMatchObject({ state: 'dropped' });
+      expect(Object.keys(await show('--no-state'))).toEqual(['sequence', 'storedAt', 'ageMs', 'letter']);
+      expect((await run(t, ['show', '3', '--subject', dead])).err).toContain('there is no dead letter 3');
+    });
+
     it('fails where there is no such number', async () => {
       const { dead } = await shopWith(t, 1);
       expect(await run(t, ['show', '7', '--subject', dead])).toMatchObject({ exitCode: 1, out: '' });

@@ -34,6 +34,7 @@ import { prismaOn } from '../../support/postgres/prisma-client.mjs';
 import type { PrismaTransaction } from '../../support/postgres/prisma-client.mjs';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { fresh } from '../../support/fresh.js';
+import { checkStoreAdmin } from '../../support/store-admin.js';
 import { startTcpProxy } from '../../support/tcp-proxy.js';
 import { eventually, latch, quietFor } from '../../support/wait.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
@@ -146,6 +147,10 @@ for (const [name, adapter] of Object.entries(adapters)) {
 
     for (const { title, run } of eventStoreContract(store)) it(title, run);
     for (const { title, run } of outboxContract(store)) it(`outbox: ${title}`, run);
+
+    it('lets StanAdmin list and change waiting events', async () => {
+      await checkStoreAdmin(new PostgresEventStore(await adapter(), { schema: postgres.schema() }));
+    });
 
     it('rejects where a statement failed and the work has swallowed its error: nothing was committed', async () => {
       const sql = await adapter();

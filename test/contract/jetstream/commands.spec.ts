@@ -1,9 +1,10 @@
 // The commands on streams as operators make them.
 import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
+import { durableQueue } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
-import { contract, upTo } from '../../support/contract.js';
+import { contract, listenerFor, upTo } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
 import { runCommand } from '../../support/run-command.js';
 
@@ -32,6 +33,17 @@ contract("commands on operators' streams", (t) => {
     await publish(ticket, [4]);
     const { out } = await run('peek', ticket, '--last', '3', '--json');
     expect(JSON.parse(out)).toMatchObject([{ data: { id: 2 } }, { data: { id: 3 } }, { data: { id: 4 } }]);
+  });
+
+  it('find does not call an event handled that is older than the subscription', async () => {
+    const subject = fresh('ticket');
+    await streamOf([subject]);
+    await publish(subject, [1]);
+    const options = { ...durableQueue('audit'), startAt: { sequence: 2 } };
+    await t.app({ controllers: [listenerFor(subject, options, () => undefined)] });
+    await publish(subject, [2]);
+    await t.eventually(async () => (await run('find', subject, '--id', '2')).out.includes('audit: handled'));
+    expect((await run('find', subject, '--id', '1')).out).toContain('audit: never sent');
   });
 
   it('no command that looks takes an event out of a work queue', async () => {

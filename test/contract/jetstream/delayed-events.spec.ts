@@ -3,6 +3,7 @@ import type { StreamConfig } from '@nats-io/jetstream';
 import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
 import { durableQueue } from 'nestjs-stan';
+import { StanAdmin } from 'nestjs-stan/admin';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { describe, expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
@@ -217,6 +218,21 @@ contract(
         ]);
       }
       expect(await find(own, 'other')).toMatchObject({ exitCode: 2, err: expect.stringContaining('never stored') });
+    });
+
+    it.skipIf(!deliversDelayed)('are listed in pages, counted, and found by payload or key', async () => {
+      const [client, subject] = [await t.client(), fresh('order')];
+      const admin = new StanAdmin({ servers: t.broker.url, driver: t.broker.driver });
+      cleanUpAfterTest(() => admin.close());
+      const { delayed: before = NaN } = (await admin.overview()).waiting;
+      for (const id of [1, 2, 3])
+        await client.emitAsync(subject, { id }, { id: `o.${id}`, key: `k${id}`, delayMs: 3_600_000 });
+      const first = await admin.delayed.list({ subject, limit: 2 });
+      const second = await admin.delayed.list({ subject, cursor: first.next });
+      expect([first, second].map(({ items }) => items.map(({ id }) => id))).toEqual([['o.1', 'o.2'], ['o.3']]);
+      expect((await admin.overview()).waiting.delayed).toBe(before + 3);
+      for (const query of [{ where: 'id=2' }, { key: 'k2' }])
+        expect((await admin.events({ subject, ...query })).delayed).toMatchObject([{ id: 'o.2' }]);
     });
 
     it.skipIf(deliversDelayed || t.name !== 'jetstream')(

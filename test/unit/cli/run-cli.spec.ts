@@ -59,3 +59,12 @@ describe('nestjs-stan', () => {
     expect(out).toContain('--dry-run');
   });
 });
+
+it('a command that needs no broker accepts the connection flags', async () => {
+  const io = testIo();
+  await runCli(
+    ['outbox', 'list', '--database', 'orders', '--driver', 'jetstream', '--servers', 'a', '--tls-first'],
+    io,
+  );
+  expect(io.err()).toMatch(/^error: --database takes a URL/);
+});

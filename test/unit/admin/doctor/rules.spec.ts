@@ -112,3 +112,69 @@ describe('the doctor, of services by their names', () => {
     ]);
   });
 });
+
+describe('findings about a service', () => {
+  const limits = { maxEvents: 0, maxBytes: 0, maxAgeMs: 1 };
+  const subscription = (queueGroup, more = {}) => ({
+    ...{ subject: 'paid', queueGroup, isDurable: true, isOffline: false, readers: [] },
+    ...{ total: 1, behind: 0, unacked: 1, lost: 0, lastSent: 1, ...more },
+  });
+  const channel = (subscriptions, more = {}) => ({
+    subject: 'paid',
+    events: 1,
+    bytes: 1,
+    limits,
+    subscriptions,
+    ...more,
+  });
+  const find = (channels, more = {}) =>
+    examine({ channels, unavailable: [], deadLetters: new Map(), pauses: new Map(), ...more });
+
+  it.each([
+    ['shipping-labels', 'offline'],
+    ['ship', 'offline'],
+    ['shipping-v2', 'renamed'],
+  ])('if %s reads the subject, an offline "shipping" is %s', (other, rule) => {
+    const subscriptions = [subscription('shipping', { isOffline: true }), subscription(other)];
+    expect(find([channel(subscriptions)])).toMatchObject([{ rule }]);
+  });
+
+  it('suggest forgetting only the channel of a service that still reads others', () => {
+    const other = channel([subscription('shipping')], { subject: 'placed' });
+    const [{ remedy }] = find([channel([subscription('shipping', { isOffline: true })]), other]);
+    expect(remedy).toMatch(/nestjs-stan forget shipping --channel paid$/);
+  });
+
+  it.each([
+    [{ forMs: 119_000 }, 1, []],
+    [{ forMs: 120_000, isStalled: true }, 1, ['info retrying']],
+    [{ forMs: 90_000, isStalled: true }, 2, ['error stalled']],
+    [{ state: 'hanging' }, 1, ['warning hanging']],
+    [{ state: 'hanging', isStalled: true }, 1, ['error stalled']],
+  ])('for a reported event %o among %d are %o', (report, total, expected) => {
+    const failing = [{ service: 'mail', subject: 'paid', sequence: 1, deliveries: 2, error: 'no', ...report }];
+    const found = find([channel([subscription('mail', { total })])], { failing });
+    expect(found.map(({ severity, rule }) => `${severity} ${rule}`)).toEqual(expected);
+  });
+
+  it('note a memory stream, and a single replica in a cluster', () => {
+    expect(find([channel([], { isInMemory: true, replicas: 1 })])).toMatchObject([
+      { severity: 'info', rule: 'memory-stream' },
+      { severity: 'info', rule: 'single-replica' },
+    ]);
+    expect(find([channel([], { replicas: 3 })])).toEqual([]);
+  });
+
+  it('name the oldest missing version of each stream, and a parked event that fails', () => {
+    const gap = { consumer: 'orders', stream: 'ticket', key: 'a', expected: 1, version: 3, parked: 1, ageMs: 600_000 };
+    const parked = [gap, { ...gap, key: 'b' }, { ...gap, key: 'c', version: 1, attempts: 2, lastError: 'no seat' }];
+    expect(find([], { parked })).toMatchObject([
+      {
+        finding:
+          'version 1 of ticket a has been missing for 10m, with 1 event parked behind it; the same for at least 1 other key',
+        remedy: expect.stringContaining('"key":"a","upTo":2'),
+      },
+      { rule: 'parked-failing', finding: 'parked version 1 of ticket c has failed 2 times (no seat)' },
+    ]);
+  });
+});

@@ -12,6 +12,12 @@ const edit = async (payload: string, editor: string) => {
 };
 
 describe('an edited payload', () => {
+  it('is rejected without parsing if the file is far larger than the server accepts', async () => {
+    const edited = await editPayload(Buffer.from('{}'), { env: { EDITOR: 'printf %01000d 0 >' } }, 100);
+    expect(() => edited.toBytes()).toThrow('the edited file has 1000 bytes, but the server accepts 100');
+    await edited.discard();
+  });
+
   it.each([
     ['{"name":"a b","seats":[1,2]}', '{"name":"c","seats":[1,2]}'],
     ['{"name":"a b","id":9007199254740993,"price":1.0}', '{"name":"c","id":9007199254740993,"price":1.0}'],

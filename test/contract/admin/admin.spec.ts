@@ -1,0 +1,232 @@
+import { NonRetriableException } from 'nestjs-stan';
+import type { StanSubscriptionOptions } from 'nestjs-stan';
+import { StanAdmin } from 'nestjs-stan/admin';
+import type { StanAdminOptions } from 'nestjs-stan/admin';
+import { expect, it } from 'vitest';
+import { encodePayload } from '../../../lib/core/delivery/dead-letter.js';
+import { cleanUpAfterTest } from '../../support/cleanup.js';
+import { contract, emitAll, listenerFor, upTo } from '../../support/contract.js';
+import { createDeadLetterBytes } from '../../support/dead-letters.js';
+import { fresh } from '../../support/fresh.js';
+import { runCommand } from '../../support/run-command.js';
+import { startServiceApp } from '../../support/service-app.js';
+import { startTcpProxy } from '../../support/tcp-proxy.js';
+import { eventually } from '../../support/wait.js';
+
+const patiently = { timeoutMs: 30_000 };
+const getSequences = ({ items }) => items.map(({ sequence }) => sequence);
+
+contract(
+  'StanAdmin',
+  (t) => {
+    function createAdmin(options: StanAdminOptions = {}) {
+      const { url: servers, clusterId, driver, monitoringUrl: monitoring } = t.broker;
+      const admin = new StanAdmin({ servers, clusterId, driver, monitoring, ...options });
+      cleanUpAfterTest(() => admin.close());
+      return admin;
+    }
+
+    async function startService(handle: (event: { id: number }) => unknown, options: StanSubscriptionOptions = {}) {
+      const [service, subject] = [fresh('orders'), fresh('placed')];
+      const controllers = [listenerFor(subject, options, handle)];
+      return { service, subject, ...(await startServiceApp(t.broker, { options: { service }, controllers })) };
+    }
+
+    /** A queue with one dead letter for each error message. */
+    async function createQueue(messages: string[], fields = {}) {
+      const queue = fresh('dead');
+      const client = await t.rawClient();
+      const add = (message: string) =>
+        client.publish(queue, createDeadLetterBytes({ error: { name: 'Error', message }, ...fields }));
+      for (const message of messages) await add(message);
+      return { queue, add, sequences: await t.broker.facts.sequences(queue) };
+    }
+
+    it.each(['handler', 'subject'] as const)(
+      'lists a dead letter with its root cause, and finds its event handled after a replay to the %s',
+      async (target) => {
+        let isBroken = true;
+        const { service, subject, client } = await startService(() => {
+          if (isBroken) throw new NonRetriableException('not saved', { cause: new RangeError('value too long') });
+        });
+        const admin = createAdmin();
+        await client.emitAsync(subject, { id: 1 }, { id: 'first', key: 'order-1' });
+        const [entry] = await eventually(async () => {
+          const { items } = await admin.deadLetters.list({ service });
+          return items.length > 0 && items;
+        }, patiently);
+        expect(entry).toMatchObject({ subject, eventId: 'first', error: { cause: 'RangeError: value too long' } });
+        const getState = async () => (await admin.events({ subject, key: 'order-1' })).items[0]?.services[0]?.state;
+        expect(await getState()).toBe('dead-lettered');
+
+        isBroken = false;
+        const request = { service, sequences: [entry.sequence], target, by: 'on-call' };
+        expect(await admin.deadLetters.replay(request)).toMatchObject({ done: 1, remaining: 0 });
+        await eventually(async () => expect(await getState()).toBe('handled-after-replay'), patiently);
+        expect(await admin.deadLetters.replay(request)).toMatchObject({ done: 0, remaining: 0 });
+        expect(await admin.deadLetters.entry({ service, sequence: entry.sequence })).toMatchObject({
+          ...{ state: 'replayed', done: { by: 'on-call' }, payload: { text: '{"id":1}' } },
+        });
+      },
+    );
+
+    it('replays an edited payload to the handler', async () => {
+      const seen: number[] = [];
+      const { service, subject, client } = await startService(({ id }) => {
+        if (id < 0) throw new NonRetriableException('negative');
+        seen.push(id);
+      });
+      const { deadLetters } = createAdmin();
+      await client.emitAsync(subject, { id: -1 });
+      await eventually(async () => (await deadLetters.list({ service })).items.length > 0, patiently);
+      const sequences = getSequences(await deadLetters.list({ service }));
+      await deadLetters.replay({ service, sequences, edit: () => Buffer.from('{"id":1}') });
+      await eventually(() => expect(seen).toEqual([1]), patiently);
+    });
+
+    it('pages and searches dead letters newest first, within the limit of a search', async () => {
+      const { queue, sequences } = await createQueue(['no seat', 'sold out', 'no seat', 'sold out', 'sold out']);
+      const [one, two, three, four, five] = sequences;
+      const { deadLetters } = createAdmin({ limits: { searchedEvents: 2 } });
+      const readPages = async (query) => {
+        const pages: number[][] = [];
+        for (let cursor: string | undefined, isFirst = true; isFirst || cursor !== undefined; isFirst = false) {
+          const page = await deadLetters.list({ queue, cursor, ...query });
+          pages.push(getSequences(page));
+          cursor = page.next;
+        }
+        return pages;
+      };
+      expect(await readPages({ limit: 3 })).toEqual([
+        [five, four, three],
+        [two, one],
+      ]);
+      expect(await readPages({ q: 'NO SEAT' })).toEqual([[], [three], [one]]);
+      expect(await readPages({ q: 'sold', limit: 1 })).toEqual([[five], [four], [two]]);
+    });
+
+    it('drops a group up to the last entry seen, in bounded steps', async () => {
+      const { queue, add } = await createQueue(['no seat 1', 'sold out', 'no seat 2', 'no seat 3']);
+      const { deadLetters } = createAdmin({ limits: { actionEntries: 2 } });
+      const { items } = await deadLetters.groups({ queue });
+      expect(items).toMatchObject([{ open: 3, error: { message: 'no seat *' } }, { open: 1 }]);
+      await add('no seat 4');
+      const drop = () => deadLetters.drop({ queue, group: items[0].id, upTo: items[0].lastSequence });
+      expect([await drop(), await drop(), await drop()]).toMatchObject([
+        { done: 2, remaining: 1 },
+        { done: 1, remaining: 0 },
+        { done: 0, remaining: 0 },
+      ]);
+      const open = (await deadLetters.list({ queue })).items.map(({ error }) => error.message);
+      expect(open).toEqual(['no seat 4', 'sold out']);
+    });
+
+    it('redacts before it searches and cuts, also inside a dead letter that is read as an event', async () => {
+      const payload = encodePayload(Buffer.from('{"pin":"4711","name":"Ann"}'));
+      const { queue, sequences } = await createQueue(['no seat'], { payload, headers: { token: 'hunter2' } });
+      const redact = {
+        payload: (data: Buffer) => Buffer.from(data.toString().replace(/"pin":"\d+"/, '"pin":"*"')),
+        headers: () => ({}),
+      };
+      const admin = createAdmin({ redact });
+      const [sequence] = sequences;
+      const count = async (q: string) => (await admin.deadLetters.list({ queue, q })).items.length;
+      expect([await count('ann'), await count('4711'), await count('hunter2')]).toEqual([1, 0, 0]);
+      const [event] = (await admin.events({ subject: queue, sequence })).items;
+      expect(event.payload.text).toContain('Ann');
+      expect(event.payload.text).not.toMatch(/4711|hunter2/);
+      const entry = await createAdmin({ redact, limits: { payloadBytes: 10 } }).deadLetters.entry({ queue, sequence });
+      expect([entry.headers, entry.payload]).toEqual([
+        {},
+        { text: '{"pin":"*"', encoding: 'utf8', bytes: 27, truncated: true },
+      ]);
+    });
+
+    it('continues a bounded search for events at its cursor', async () => {
+      const subject = fresh('placed');
+      await emitAll(
+        await t.client(),
+        subject,
+        upTo(5).map((index) => ({ isLast: index === 4 })),
+      );
+      const admin = createAdmin({ limits: { searchedEvents: 3 } });
+      const first = await admin.events({ subject, where: 'isLast=true' });
+      expect(first).toMatchObject({ items: [], searched: 3 });
+      const second = await admin.events({ subject, where: 'isLast=true', cursor: first.next });
+      expect([second.items.length, second.searched, second.next]).toEqual([1, 2, undefined]);
+    });
+
+    it('rejects unknown names and bad arguments, and creates no channel', async () => {
+      const [admin, name] = [createAdmin(), fresh('tpyo')];
+      const { deadLetters } = admin;
+      for (const call of [
+        () => deadLetters.list({ service: name }),
+        () => deadLetters.groups({ queue: name }),
+        () => admin.events({ subject: name, id: '1' }),
+      ])
+        await expect(call()).rejects.toMatchObject({ code: 'STAN_NOT_FOUND' });
+      for (const query of [{}, { queue: name, limit: 0 }, { queue: name, cursor: 'x' }, { service: { $ne: '' } }])
+        await expect(deadLetters.list(query)).rejects.toMatchObject({ code: 'STAN_INVALID_OPTION' });
+      for (const subject of [name, `${name}:dead`]) expect(await t.broker.facts.channel(subject)).toBeUndefined();
+    });
+
+    it('pauses and resumes a queue group that is not named after its service, and shows the pause', async () => {
+      const group = fresh('checkout');
+      const seen: number[] = [];
+      const { subject, client, server, service } = await startService(({ id }) => seen.push(id), {
+        ...{ queueGroup: group, durableName: group },
+      });
+      const admin = createAdmin();
+      await admin.pause({ service: group, subject, by: 'on-call' });
+      await eventually(() => server.subscriptions().some((one) => one.subject === subject && one.state === 'paused'));
+      await client.emitAsync(subject, { id: 1 });
+      await eventually(async () => {
+        const { subscriptions, findings } = await admin.overview();
+        expect(subscriptions.filter((one) => one.service === group || one.subject.startsWith(service))).toMatchObject([
+          { subject, state: 'paused', behind: 1, oldestAt: expect.any(String), pause: { by: 'on-call' } },
+        ]);
+        expect(findings.find((one) => one.service === group)).toMatchObject({
+          ...{
+            rule: 'paused',
+            remedy: `nestjs-stan resume ${subject} --service ${group} --control ${service}:control`,
+          },
+        });
+      }, patiently);
+      await admin.resume({ service: group, subject });
+      await eventually(() => seen.length === 1, patiently);
+    });
+
+    it('reports a service whose handlers hang as stalled, but not a slow one with a full window', async () => {
+      let release = (): void => undefined;
+      const blocked = new Promise<void>((resolve) => (release = resolve));
+      const hanging = await startService(() => blocked, { ackWaitMs: 1_000, maxInFlight: 2 });
+      const slow = await startService(() => blocked, { ackWaitMs: 60_000, maxInFlight: 2 });
+      cleanUpAfterTest(release);
+      for (const { client, subject } of [hanging, slow]) await emitAll(client, subject, upTo(10));
+      const admin = createAdmin();
+      await eventually(async () => {
+        const { findings } = await admin.overview();
+        const stalled = findings.filter(
+          ({ rule, service }) => rule === 'stalled' && [hanging.service, slow.service].includes(service!),
+        );
+        expect(stalled).toMatchObject([
+          { service: hanging.service, finding: expect.stringContaining('has been running in') },
+        ]);
+      }, patiently);
+      const { out } = await runCommand(t.broker, 'lag');
+      expect(out).toContain(slow.subject);
+      expect(out).not.toMatch(new RegExp(`:control|${slow.service}:dead`));
+    });
+
+    it('lists a broker that is down as unavailable, and connects again when it is back', async () => {
+      const proxy = await startTcpProxy(() => t.broker.port);
+      const { queue } = await createQueue(['no seat']);
+      const admin = createAdmin({ servers: proxy.url, timeoutMs: 1_500 });
+      proxy.refuse();
+      expect((await admin.overview()).unavailable).toMatchObject([{ source: 'broker' }]);
+      proxy.restore();
+      await eventually(async () => expect((await admin.deadLetters.list({ queue })).items).toHaveLength(1), patiently);
+    });
+  },
+  { clock: 'real' },
+);
