@@ -3,7 +3,7 @@ import type { OutboxAdmin, OutboxEntry, OutboxFilter } from '../../core/outbox/o
 import type { OutboxStats } from '../../core/outbox-store.js';
 import type { ReadRows } from './event-records.js';
 import { quoted } from './migrations.js';
-import { stateColumn, statsColumns, toStats } from './outbox.js';
+import { stateColumn, statsColumns, toStats } from './outbox-stats.js';
 import { getCells, toBuffer } from './rows.js';
 
 /** Cells are read by name, so column names must have no underscore, which Kysely's `CamelCasePlugin` removes. */

@@ -13,6 +13,7 @@ import type { BackgroundSql, Query } from './background-sql.js';
 import { quoted } from './migrations.js';
 import { PostgresOutboxRound, roundSettings } from './outbox-round.js';
 import { prepareOutboxSchema } from './outbox-schema-check.js';
+import { statsColumns, toStats } from './outbox-stats.js';
 import { isDelayed, isOpen } from './outbox-tables.js';
 import type { PostgresEventStoreOptions } from './postgres-event-store.options.js';
 import { getCells } from './rows.js';
@@ -188,21 +189,3 @@ const eventColumns: readonly {
   { type: 'bigint', read: ({ addedAtMs }) => addedAtMs },
   { type: 'bigint', read: ({ dueAtMs }) => dueAtMs },
 ];
-
-const isLater = 'error IS NULL AND due_at IS NOT NULL AND due_at > CAST($1 AS bigint)';
-
-/** The state of a row as `OutboxStats` counts it. `$1` is the current time. */
-export const stateColumn = `CASE WHEN error IS NOT NULL THEN 'refused' WHEN ${isLater} THEN 'later' ELSE 'waiting' END`;
-
-/** The columns that `toStats()` reads. `$1` is the current time. */
-export const statsColumns = `count(*) AS total, count(error) AS refused, count(*) FILTER (WHERE ${isLater}) AS later,
-  min(added_at) FILTER (WHERE NOT (${isLater})) AS oldest`;
-
-export function toStats([total, refused, later, oldest]: readonly unknown[], now: number): OutboxStats {
-  return {
-    waiting: Number(total) - Number(refused) - Number(later),
-    refused: Number(refused),
-    later: Number(later),
-    oldestMs: Math.max(0, now - Number(oldest ?? now)),
-  };
-}
