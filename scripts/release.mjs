@@ -1,4 +1,4 @@
-// `npm run release -- 0.2.0`: dates the changelog's "Unreleased" section, sets the version, packs once to see that it can be
+// `npm run release -- 0.3.0`: dates the changelog's "Unreleased" section, sets the version, packs once to see that it can be
 // packed, commits and tags. Publishing stays a step of its own: npm publish.
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
