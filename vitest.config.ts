@@ -218,7 +218,8 @@ export default defineConfig({
         testTimeout: 120_000,
         isolate: false,
         include: embeddedJetStreamShort,
-        exclude: [realServer, storesAlone],
+        // These two wait for minutes in real time, and nats-server runs them.
+        exclude: [realServer, storesAlone, 'test/contract/jetstream/changed-{set-up,while-away}.spec.ts'],
         env: { TEST_BROKERS: 'embedded-jetstream' },
       }),
       suite('faults-jetstream', {
