@@ -12,7 +12,7 @@ contract(
       let isAway = true;
       const handled: number[] = [];
       const { server } = await start((id) => {
-        if (isAway) throw new Error('the database is away');
+        if (isAway) throw new Error('the database is down');
         handled.push(id);
       });
       await emitAll(await t.client(), subject, upTo(40));
@@ -20,7 +20,7 @@ contract(
       await t.pass(4_000);
       await t.eventually(async () =>
         expect((await health.check()).stan.problems?.[0]).toMatch(
-          /has been stalled.*last error: Error: the database is away/,
+          /has been stalled.*last error: Error: the database is down/,
         ),
       );
       isAway = false;

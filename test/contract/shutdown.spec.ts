@@ -152,7 +152,11 @@ contract('shutdown', (t) => {
 
   describe('in a queue group', () => {
     /** Starts an instance, lets it receive event 0, and stops it; a second instance stays. The hooks wait for the test. */
-    async function stopOneOfTwo(extra: StanSubscriptionOptions, handle: Handle, onModuleDestroy = () => undefined) {
+    async function stopOneOfTwo(
+      extra: StanSubscriptionOptions,
+      handle: Handle,
+      onModuleDestroy = (): void => undefined,
+    ) {
       const subject = fresh('orders');
       // Long, so that no event reaches the other instance because its ack wait has expired.
       const options = { ...durableQueue(fresh('orders')), ackWaitMs: 600_000, ...extra };
@@ -198,7 +202,7 @@ contract('shutdown', (t) => {
     it('leaves once a lifecycle hook has acked its last event', async () => {
       let unacked: StanContext | undefined;
       const keep: Handle = (_id, context) => void (unacked = context);
-      const group = await stopOneOfTwo({ ackMode: 'manual' }, keep, () => void unacked?.ack());
+      const group = await stopOneOfTwo({ ackMode: 'manual' }, keep, () => unacked?.ack());
       await group.expectHandledByOther();
       await group.end();
     });
