@@ -63,7 +63,7 @@ export type { ContractOptions } from './core/payload/contract-rules.js';
 // Schedules
 export { StanCron, type StanCronOptions } from './nest/stan-cron.js';
 export type { StanCronEvent } from './core/cron/cron-event.js';
-export type { CronInfo } from './core/cron/cron-schedule.js';
+export type { CronInfo, HandlerTiming } from './core/handler-timing.js';
 
 // Contracts
 export { declareEvents, DeclaredEvents, defineEvents, EventContract } from './nest/event-contract.js';

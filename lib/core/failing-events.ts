@@ -38,7 +38,13 @@ export interface RunningInstance {
   readonly services: readonly string[];
   /** The subject of its control channel. */
   readonly control?: string | undefined;
+  /** The handlers with a schedule, a backoff or a rate limit. Read `timing` with `parseHandlerTiming()`. */
+  readonly timings?:
+    readonly { readonly service: string; readonly subject: string; readonly timing: unknown }[] | undefined;
 }
+
+/** Keeps an instance's reply below the server's maximum payload. */
+export const maxReportedTimings = 200;
 
 /**
  * Selects events of one subject by sequence. A query without it selects the events that are stalled, past their
@@ -138,7 +144,8 @@ function parseObject(data: Uint8Array): Record<string, unknown> {
 }
 
 function isRunningInstance(value: unknown): value is RunningInstance {
-  const { services, control = '' } = (value ?? {}) as Record<string, unknown>;
+  const { services, control = '', timings = [] } = (value ?? {}) as Record<string, unknown>;
+  if (!Array.isArray(timings) || timings.includes(null)) return false;
   return Array.isArray(services) && [control, ...(services as unknown[])].every((name) => typeof name === 'string');
 }
 

@@ -1,9 +1,11 @@
 import type { StanServerOptions, StanSubscriptionOptions } from 'nestjs-stan';
 import { durableQueue } from 'nestjs-stan';
+import { StanAdmin } from 'nestjs-stan/admin';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { RateLimiterMemory } from 'rate-limiter-flexible';
 import { expect, it } from 'vitest';
+import { cleanUpAfterTest } from '../support/cleanup.js';
 import type { Contract, Handle } from '../support/contract.js';
 import { contract, emitAll, listenerFor, Recorder, upTo } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
@@ -49,6 +51,30 @@ contract(
         );
       },
     );
+
+    t.only('nack', 'shows in the overview, where waiting events are no finding', async () => {
+      const options = { backoffMs: [3_600_000], rateLimit: 'provider', maxInFlight: 2 };
+      const seen = new Recorder();
+      const service = createService(t, options, (data, context) => {
+        seen.add(data, context);
+        throw new Error('planned failure');
+      });
+      await service.start({ rateLimiters: { provider: { consume: () => Promise.resolve() } } });
+      await emitAll(await t.client(), service.subject, upTo(5));
+      await eventually(() => seen.count === 5);
+      const admin = new StanAdmin({ servers: t.broker.url, driver: t.broker.driver });
+      cleanUpAfterTest(() => admin.close());
+      const { subscriptions, findings } = await admin.overview();
+      expect(findings.filter(({ subject, severity }) => subject === service.subject && severity !== 'info')).toEqual(
+        [],
+      );
+      expect(subscriptions.find(({ subject }) => subject === service.subject)).toMatchObject({
+        state: 'ok',
+        unacked: 5,
+        backoffMs: [3_600_000],
+        rateLimit: 'provider',
+      });
+    });
 
     t.only('nack', 'fails to start if the stream would delete a waiting event', async () => {
       const driver = jetstream({ stream: { maxAgeMs: 3_600_000 } });

@@ -1,3 +1,4 @@
+import type { HandlerTiming } from '../../core/handler-timing.js';
 import type { UnavailableSource } from './common.js';
 
 /**
@@ -77,10 +78,10 @@ export interface ServiceLag {
 export type SubscriptionState = 'losing' | 'stalled' | 'offline' | 'failing' | 'paused' | 'behind' | 'ok';
 
 /**
- * A subscription in the overview.
+ * A subscription in the overview. Its schedule, backoff and rate limit are known only while an instance runs.
  * @publicApi
  */
-export interface SubscriptionOverview extends ServiceLag {
+export interface SubscriptionOverview extends ServiceLag, HandlerTiming {
   readonly state: SubscriptionState;
   /** When the oldest unsent event was stored. Read for the 20 worst rows only. */
   readonly oldestAt?: string | undefined;

@@ -1,5 +1,6 @@
 import { getServiceName } from '../../core/channel-info.js';
 import type { SubscriptionFacts } from '../../core/channel-info.js';
+import { parseHandlerTiming } from '../../core/handler-timing.js';
 import { inParallel } from '../../core/in-parallel.js';
 import type { ServiceLag, SubscriptionOverview, SubscriptionState } from '../api/overview.js';
 import { toPauseEnd } from '../pauses/list-pauses.js';
@@ -31,6 +32,7 @@ export async function describeSubscriptions(
         worstFirst.indexOf(one.state) - worstFirst.indexOf(other.state) ||
         other.subscription.total - one.subscription.total,
     );
+  const reported = snapshot.instances?.flatMap(({ timings = [] }) => timings) ?? [];
   const dated = new Set(rows.filter(({ subscription }) => subscription.behind > 0).slice(0, maxDatedRows));
   return inParallel(rows, 8, async (row) => {
     const { channel, subscription, state } = row;
@@ -47,7 +49,10 @@ export async function describeSubscriptions(
     const stored = findPause(snapshot, subscription);
     const onServer = pausedUntil === undefined ? undefined : { until: toPauseEnd(pausedUntil) };
     const pause = stored === undefined ? onServer : { by: stored.by, at: stored.at, until: stored.until };
-    return { ...toServiceLag(subscription), state, oldestAt: oldest?.storedAt.toISOString(), pause };
+    const lag = toServiceLag(subscription);
+    const { timing } =
+      reported.find(({ service, subject }) => service === lag.service && subject === lag.subject) ?? {};
+    return { ...lag, ...parseHandlerTiming(timing), state, oldestAt: oldest?.storedAt.toISOString(), pause };
   });
 }
 

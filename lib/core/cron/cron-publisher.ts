@@ -1,11 +1,11 @@
 import type { ClockTimer } from '../clock.js';
 import { errorText } from '../errors/describe.js';
+import type { CronInfo } from '../handler-timing.js';
 import { maxTimerMs } from '../options/rules.js';
 import { PeriodicTask } from '../periodic-task.js';
 import type { ProblemRegistry } from '../problems.js';
 import { CronChannel, maxClockSkewMs } from './cron-channel.js';
 import type { CronChannelSetup } from './cron-channel.js';
-import type { CronInfo } from './cron-schedule.js';
 
 /**
  * Publishes the due times of one schedule. Every instance runs one, and there is no leader. Of the due times that could

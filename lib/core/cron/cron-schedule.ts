@@ -61,17 +61,6 @@ export class CronSchedule {
   }
 }
 
-/**
- * The schedule of a `@StanCron` handler.
- * @publicApi
- */
-export interface CronInfo {
-  readonly expression: string;
-  readonly timeZone: string;
-  /** ISO 8601, in UTC. */
-  readonly nextDueAt: string;
-}
-
 /** The arguments of `@StanCron`, not yet validated. */
 export interface CronDeclaration {
   readonly expression: unknown;

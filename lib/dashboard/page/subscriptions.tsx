@@ -27,6 +27,7 @@ const columns = ['Service', 'Subject', 'State', '>Behind', '>Unacked', '>Oldest 
 
 /** Subscriptions that are up to date are folded away beyond this many rows. */
 const minShownRows = 10;
+const maxShownDelays = 5;
 
 export function Subscriptions({ overview, filter }: { overview: Overview; filter: string }): VNode {
   const { info } = useSession();
@@ -90,7 +91,14 @@ function Row({ row, overview }: { row: SubscriptionRow; overview: Overview }): V
   return (
     <tr>
       <th scope="row">{service}</th>
-      <td class="mono">{subject}</td>
+      <td>
+        <span class="mono">{subject}</span>
+        {describeTiming(row).map((line) => (
+          <div class="dim small" key={line}>
+            {line}
+          </div>
+        ))}
+      </td>
       <td>
         <Tag tone={tone}>
           {label}
@@ -123,6 +131,16 @@ function Row({ row, overview }: { row: SubscriptionRow; overview: Overview }): V
       )}
     </tr>
   );
+}
+
+function describeTiming({ cron, backoffMs, rateLimit }: SubscriptionRow): string[] {
+  const delays = backoffMs?.slice(0, maxShownDelays).map(formatDuration) ?? [];
+  if (backoffMs !== undefined && backoffMs.length > maxShownDelays) delays.push('…');
+  return [
+    ...(cron === undefined ? [] : [`${cron.expression} (${cron.timeZone}), next at ${formatTime(cron.nextDueAt)}`]),
+    ...(delays.length === 0 ? [] : [`Retries after ${delays.join(', ')}`]),
+    ...(rateLimit === undefined ? [] : [`Rate limit: ${rateLimit}`]),
+  ];
 }
 
 function DeadLetterCount({ row, overview }: { row: SubscriptionRow; overview: Overview }): VNode {

@@ -1,7 +1,7 @@
 import { realTimeOf } from '../../core/clock.js';
 import { CronPublisher } from '../../core/cron/cron-publisher.js';
 import { CronSchedule } from '../../core/cron/cron-schedule.js';
-import type { CronInfo } from '../../core/cron/cron-schedule.js';
+import type { CronInfo } from '../../core/handler-timing.js';
 import type { ProblemRegistry } from '../../core/problems.js';
 import type { CheckedHandlers, SubscribableHandler } from '../handlers/handlers.js';
 import type { ServerContext } from './handler-subscription.js';

@@ -2,7 +2,6 @@ import pLimit from 'p-limit';
 
 import { getServiceName } from '../../core/channel-info.js';
 import { isDoneWithin, systemClock } from '../../core/clock.js';
-import type { CronInfo } from '../../core/cron/cron-schedule.js';
 import { DeadLetterPublisher } from '../../core/delivery/dead-letter-publisher.js';
 import type { DeadLetter } from '../../core/delivery/dead-letter.js';
 import { DeadLetterRequests } from '../../core/delivery/dead-letter-requests.js';
@@ -16,7 +15,9 @@ import { describeError } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { deadLetterCommand, resumeCommand } from '../../core/errors/shell-command.js';
 import type { StanEventStore } from '../../core/event-store.js';
-import { serveFailingEvents } from '../../core/failing-events.js';
+import { maxReportedTimings, serveFailingEvents } from '../../core/failing-events.js';
+import type { RunningInstance } from '../../core/failing-events.js';
+import type { HandlerTiming } from '../../core/handler-timing.js';
 import { subscribeConcurrency } from '../../core/in-parallel.js';
 import { BatchInbox } from '../../core/inbox/batch-inbox.js';
 import type { CountingEvent, Gate, GatedHandler } from '../../core/inbox/gated-handler.js';
@@ -133,7 +134,24 @@ export class Subscriptions {
       ),
     ]);
     const { connection, control } = this.context.options;
-    const instance = { services: [...new Set(handlers.map(({ service }) => service))], control };
+    const listTimings = (): NonNullable<RunningInstance['timings']> =>
+      handlers
+        .map((handler) => ({
+          service: handler.service,
+          subject: handler.subject,
+          timing: this.describeTiming(handler),
+        }))
+        .filter(({ timing }) => Object.keys(timing).length > 0)
+        .slice(0, maxReportedTimings);
+    const instance: RunningInstance = {
+      services: [...new Set(handlers.map(({ service }) => service))],
+      control,
+      // Read for each reply, since the next due times change.
+      get timings() {
+        const timings = listTimings();
+        return timings.length === 0 ? undefined : timings;
+      },
+    };
     serveFailingEvents(this.driver, connection.driver === undefined ? connection.clusterId : '', instance, () =>
       [...this.handlers.values()].map((subscription) => subscription.listFailingEvents()),
     );
@@ -199,7 +217,7 @@ export class Subscriptions {
     recordServerStop((this.drained?.tookMs ?? 0) + systemClock.nowMs() - startedAtMs);
   }
 
-  private describeTiming(handler: SubscribableHandler): Pick<SubscriptionInfo, 'cron' | 'backoffMs' | 'rateLimit'> {
+  private describeTiming(handler: SubscribableHandler): HandlerTiming {
     const { backoffMs, rateLimit } = handler.options;
     const cron = this.cronJobs.getInfo(handler);
     return {
@@ -522,14 +540,8 @@ const ackWarningIntervalMs = 10_000;
  * One subscription of a server: its load, and whether it is paused.
  * @publicApi
  */
-export interface SubscriptionInfo extends HandlerLoad {
+export interface SubscriptionInfo extends HandlerLoad, HandlerTiming {
   readonly state: SubscriptionState;
   /** Who paused it, and until when. `undefined` for a pause on the server, which `problems()` describes. */
   readonly pause: StanPause | undefined;
-  /** The schedule of a `@StanCron` handler. */
-  readonly cron?: CronInfo;
-  /** The handler's option, if it is set. */
-  readonly backoffMs?: readonly number[];
-  /** The handler's option, if it is set. */
-  readonly rateLimit?: string;
 }

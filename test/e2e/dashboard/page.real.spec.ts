@@ -1,7 +1,8 @@
 import { createServer, request } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { Controller } from '@nestjs/common';
 import axe from 'axe-core';
-import { NonRetriableException, StanOutbox } from 'nestjs-stan';
+import { NonRetriableException, StanCron, StanOutbox } from 'nestjs-stan';
 import { fromPg, PostgresEventStore } from 'nestjs-stan/postgres';
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -102,6 +103,21 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
         await eventually(() => expect(handled.toSorted()).toEqual(orders.map(({ id }) => id).sort()), patient);
         expect(dashboard.audit()).toMatchObject([{ action: 'dead-letters/replay', target: 'handler', done: 30 }]);
       });
+
+      if (row.name === 'jetstream')
+        it("shows a handler's schedule, backoff and rate limit", async () => {
+          @Controller()
+          class Reports {
+            @StanCron('reports.send', '0 2 1 1 *', { backoffMs: [60_000, 7_200_000], rateLimit: 'mail' })
+            send(): void {}
+          }
+          const rateLimiters = { mail: { consume: () => Promise.resolve() } };
+          await startServiceApp(broker, { options: { service: 'reports', rateLimiters }, controllers: [Reports] });
+          const page = await open((await startDashboardCommand(broker, [])).url);
+          await page.getByRole('searchbox', { name: 'Filter by service or subject' }).fill('reports');
+          const timing = /0 2 1 1 \* \(UTC\), next at .*Retries after 60 s, 2 h.*Rate limit: mail/;
+          await shows(page.getByRole('region', { name: 'Subscriptions' }), timing);
+        });
 
       it('pauses and resumes a subscription, and offers no action when read-only', async () => {
         const handled: unknown[] = [];

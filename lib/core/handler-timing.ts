@@ -1,0 +1,38 @@
+/**
+ * The options that decide when a handler runs. Each is present only if it is set.
+ * @publicApi
+ */
+export interface HandlerTiming {
+  /** The schedule of a `@StanCron` handler. */
+  readonly cron?: CronInfo;
+  readonly backoffMs?: readonly number[];
+  /** The name of its limiter. */
+  readonly rateLimit?: string;
+}
+
+/**
+ * The schedule of a `@StanCron` handler.
+ * @publicApi
+ */
+export interface CronInfo {
+  readonly expression: string;
+  readonly timeZone: string;
+  /** ISO 8601, in UTC. */
+  readonly nextDueAt: string;
+}
+
+/** Copies the valid fields of what an instance has reported. Any client can send such a reply. */
+export function parseHandlerTiming(value: unknown): HandlerTiming {
+  const { cron, backoffMs, rateLimit } = (value ?? {}) as Record<string, unknown>;
+  const { expression, timeZone, nextDueAt } = (cron ?? {}) as Record<string, unknown>;
+  const isDelays = Array.isArray(backoffMs) && backoffMs.length <= 100 && backoffMs.every(Number.isSafeInteger);
+  return {
+    ...(isText(expression) && isText(timeZone) && isText(nextDueAt) && { cron: { expression, timeZone, nextDueAt } }),
+    ...(isDelays && { backoffMs: backoffMs as number[] }),
+    ...(isText(rateLimit) && { rateLimit }),
+  };
+}
+
+function isText(value: unknown): value is string {
+  return typeof value === 'string' && value.length <= 500;
+}
