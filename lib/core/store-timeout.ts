@@ -11,7 +11,9 @@ export const startTimeoutMs = 30_000;
 
 /** The same for periodic queries that slow down with the number of parked events or recorded ids. */
 export const pollTimeoutMs = 20_000;
-export const gapsTimeoutMs = 60_000;
+
+/** The same for queries that may read a whole table: the stats of an outbox, and the gaps among parked events. */
+export const scanTimeoutMs = 60_000;
 
 /**
  * Runs database work that must not hang.

@@ -18,7 +18,7 @@ import type { StanEmitOptions } from '../core/payload/headers.js';
 import type { StanRecord } from '../core/publishing/outgoing-event.js';
 import type { EncodedEvent } from '../core/publishing/publisher.js';
 import { assertCancelable } from '../core/publishing/publish-timing.js';
-import { waitForPrepare, withStoreTimeout } from '../core/store-timeout.js';
+import { scanTimeoutMs, waitForPrepare, withStoreTimeout } from '../core/store-timeout.js';
 import type { ClientStan } from './client-stan.js';
 import type { PayloadOf, SubjectOf } from './event-contract.js';
 import { assertPattern } from './metadata/handler-metadata.js';
@@ -117,7 +117,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     });
   }
 
-  /** Counts the committed events of all instances of the service. Rejects if the database does, or is silent for 10 s. */
+  /** Counts the committed events of all instances of the service. Rejects if the database does, or takes over 60 s. */
   async stats(): Promise<OutboxStats> {
     this.assertEnabled();
     await this.prepare();
@@ -250,7 +250,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   }
 
   private readStats(): Promise<OutboxStats> {
-    return withStoreTimeout(({ signal }) => this.open().store.stats(this.now(), signal));
+    return withStoreTimeout(({ signal }) => this.open().store.stats(this.now(), signal), { timeoutMs: scanTimeoutMs });
   }
 
   /**

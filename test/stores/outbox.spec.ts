@@ -1,4 +1,6 @@
 import { Test } from '@nestjs/testing';
+import { MongoClient } from 'mongodb';
+import { once } from 'node:events';
 import { ClientStan, StanModule, StanOutbox } from 'nestjs-stan';
 import type { OutboxStore, StanEventStore } from 'nestjs-stan';
 import { MongoEventStore, fromMongo } from 'nestjs-stan/mongodb';
@@ -6,6 +8,7 @@ import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
 import pg from 'pg';
 import { describe, expect, it } from 'vitest';
 import { runCli } from '../../lib/cli/run-cli.js';
+import { getCollection } from '../../lib/stores/mongodb/driver.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { contract, upTo } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
@@ -13,6 +16,7 @@ import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
 import { usePostgres } from '../support/postgres/use-postgres.js';
 import { runCommand } from '../support/run-command.js';
 import { startServiceApp } from '../support/service-app.js';
+import { startTcpProxy } from '../support/tcp-proxy.js';
 import { testIo } from '../support/test-io.js';
 import { eventually, latch } from '../support/wait.js';
 
@@ -283,6 +287,17 @@ describeWithMongo('the outbox on MongoDB', () => {
       await expect(outbox.cancel(tx, 'orders', '1')).rejects.toMatchObject(noTransaction);
     }
     expect(await read(outbox)).toEqual([]);
+  });
+
+  it('closes a connection on which a background operation gets no response', async () => {
+    const proxy = await startTcpProxy(() => Number(new URL(mongo.server.url).port));
+    const client = new MongoClient(`mongodb://127.0.0.1:${proxy.port}/?directConnection=true&retryReads=false`);
+    cleanUpAfterTest(() => (proxy.restore(), client.close()));
+    await client.db('admin').command({ ping: 1 });
+    const closed = once(client, 'connectionClosed');
+    proxy.swallow();
+    await expect(getCollection(client.db(mongo.database()), 'outbox', 1).findOne({})).rejects.toThrow('timed out');
+    await closed;
   });
 
   it('keeps the order of a key after its document has expired, and adds no migration number', async () => {

@@ -14,7 +14,7 @@ export const maxOutboxAgeMs = 60_000;
 export class OutboxMonitor {
   private readonly registry = new ProblemRegistry();
   private readonly task: PeriodicTask;
-  private statsFailure: string | undefined;
+  private statsFailure: { readonly text: string; readonly isRepeated: boolean } | undefined;
   private isStopped = false;
 
   constructor(
@@ -42,18 +42,21 @@ export class OutboxMonitor {
   }
 
   private checkFailure(): void {
-    const failure = this.setup.getFailure() ?? this.statsFailure;
+    // A single failure of the stats may be left over from an outage that has ended.
+    const failure =
+      this.setup.getFailure() ?? (this.statsFailure?.isRepeated === true ? this.statsFailure.text : undefined);
     this.update('failing', failure && `the outbox cannot use its database, and keeps retrying: ${failure}`);
   }
 
   private async checkStats(): Promise<void> {
-    this.statsFailure = undefined;
     // The last stats stay in force while rounds fail.
-    if (this.setup.getFailure() === undefined) {
+    if (this.setup.getFailure() !== undefined) this.statsFailure = undefined;
+    else {
       try {
         this.onStats(await this.setup.readStats());
+        this.statsFailure = undefined;
       } catch (error) {
-        this.statsFailure = errorText(error, 500);
+        this.statsFailure = { text: errorText(error, 500), isRepeated: this.statsFailure !== undefined };
       }
     }
     this.checkFailure();

@@ -11,8 +11,8 @@ export interface MongoSession {
 }
 
 export interface MongoDatabase {
-  admin(): { command(command: object, options?: object): Promise<MongoDocument> };
-  command(command: object, options?: object): Promise<MongoDocument>;
+  admin(): { command(command: object): Promise<MongoDocument> };
+  command(command: object): Promise<MongoDocument>;
   collection(name: string, options: object): MongoCollection;
   createCollection(name: string): Promise<unknown>;
   aggregate(pipeline: readonly object[], options: object): MongoCursor;
@@ -27,7 +27,7 @@ export interface MongoCollection {
   findOne(filter: object, options?: object): Promise<MongoDocument | null>;
   findOneAndUpdate(filter: object, update: object, options?: object): Promise<MongoDocument | null>;
   findOneAndDelete(filter: object, options?: object): Promise<MongoDocument | null>;
-  aggregate(pipeline: readonly object[]): MongoCursor;
+  aggregate(pipeline: readonly object[], options?: object): MongoCursor;
   insertOne(document: object, options?: object): Promise<unknown>;
   insertMany(documents: readonly object[], options?: object): Promise<unknown>;
   updateOne(filter: object, update: object, options?: object): Promise<MongoCounts>;
@@ -61,9 +61,36 @@ export const readAs = {
   readPreference: 'primary',
 };
 
-/** @param timeoutMs - makes drivers since 6.11 end an operation after this long, and close its connection */
-export function getCollectionOptions(timeoutMs?: number): object {
-  return timeoutMs === undefined ? readAs : { ...readAs, timeoutMS: timeoutMs };
+/**
+ * @param timeoutMs - for background work, which must not hang: the server ends an operation after this long, and the driver
+ * closes a connection that stays silent
+ */
+export function getCollection(database: unknown, name: string, timeoutMs?: number): MongoCollection {
+  const collection = (database as MongoDatabase).collection(name, readAs);
+  if (timeoutMs === undefined) return collection;
+  // A collection does not pass these options on to its operations.
+  const limit = (options?: object): object => ({
+    maxTimeMS: timeoutMs,
+    socketTimeoutMS: timeoutMs + 1_000,
+    ...options,
+  });
+  return {
+    collectionName: collection.collectionName,
+    createIndex: (keys, options) => collection.createIndex(keys, limit(options)),
+    indexExists: (index) => collection.indexExists(index),
+    bulkWrite: (operations, options) => collection.bulkWrite(operations, limit(options)),
+    find: (filter, options) => collection.find(filter, limit(options)),
+    findOne: (filter, options) => collection.findOne(filter, limit(options)),
+    findOneAndUpdate: (filter, update, options) => collection.findOneAndUpdate(filter, update, limit(options)),
+    findOneAndDelete: (filter, options) => collection.findOneAndDelete(filter, limit(options)),
+    aggregate: (pipeline, options) => collection.aggregate(pipeline, limit(options)),
+    insertOne: (document, options) => collection.insertOne(document, limit(options)),
+    insertMany: (documents, options) => collection.insertMany(documents, limit(options)),
+    updateOne: (filter, update, options) => collection.updateOne(filter, update, limit(options)),
+    updateMany: (filter, update, options) => collection.updateMany(filter, update, limit(options)),
+    deleteOne: (filter, options) => collection.deleteOne(filter, limit(options)),
+    deleteMany: (filter, options) => collection.deleteMany(filter, limit(options)),
+  };
 }
 
 /** Yields the error and its causes, since app code may have wrapped the driver's error. */

@@ -16,10 +16,10 @@ import { getDefaults, readOptionGroup } from '../../core/options/rules.js';
 import type { OutboxStore } from '../../core/outbox-store.js';
 import type { StoreAdmin } from '../../core/store-admin.js';
 import { CommitListeners } from '../../core/outbox/commit-listeners.js';
-import { gapsTimeoutMs, pollTimeoutMs, storeTimeoutMs } from '../../core/store-timeout.js';
+import { pollTimeoutMs, scanTimeoutMs, withStoreTimeout } from '../../core/store-timeout.js';
 import type { StanMongo } from './adapters.js';
 import { entityId, foundDocument, toDocument, toKey, toParkedEvent, toVersionFilter } from './documents.js';
-import { duplicateKey, getCollectionOptions, hasCode, ignoreCode, loseRace, namespaceExists } from './driver.js';
+import { duplicateKey, getCollection, hasCode, ignoreCode, loseRace, namespaceExists } from './driver.js';
 import type { MongoCollection, MongoDatabase, MongoDocument } from './driver.js';
 import { MongoEventStoreOptions } from './mongo-event-store.options.js';
 import { MongoOutbox } from './outbox.js';
@@ -69,10 +69,13 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
   }
 
   /** @throws StoreReadOnlyError (STAN_STORE_READ_ONLY) on a secondary, or for a user who may not write */
-  override async assertWritable(): Promise<void> {
+  override assertWritable(): Promise<void> {
+    return withStoreTimeout(() => this.checkWritable());
+  }
+
+  private async checkWritable(): Promise<void> {
     const { database } = await this.mongo.connect();
-    const timeout = { timeoutMS: storeTimeoutMs };
-    const { isWritablePrimary } = await (database as MongoDatabase).admin().command({ hello: 1 }, timeout);
+    const { isWritablePrimary } = await (database as MongoDatabase).admin().command({ hello: 1 });
     if (isWritablePrimary === false) throw new StoreReadOnlyError();
     // Explaining an update needs the same privilege as running it, and writes nothing.
     const update = {
@@ -80,7 +83,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
       updates: [{ q: { _id: null }, u: { $set: { by: null } } }],
     };
     await (database as MongoDatabase)
-      .command({ explain: update, verbosity: 'queryPlanner' }, timeout)
+      .command({ explain: update, verbosity: 'queryPlanner' })
       .catch((cause: unknown) => {
         if (hasCode(cause, unauthorized)) throw new StoreReadOnlyError({ missingGrant: 'the role readWrite', cause });
       });
@@ -253,7 +256,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
   }
 
   override async gaps(consumers: readonly string[], parkedBefore: number): Promise<ParkedGap[]> {
-    const [events, versions] = [await this.collection('parked', gapsTimeoutMs), await this.collection('versions')];
+    const [events, versions] = [await this.collection('parked', scanTimeoutMs), await this.collection('versions')];
     const ofConsumers = { consumer: { $in: consumers } };
     // There is usually no gap, so a cheap check avoids aggregating all parked events.
     if ((await events.findOne({ ...ofConsumers, due: false, parkedAtMs: { $lte: parkedBefore } })) === null) return [];
@@ -354,7 +357,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
   /** @param timeoutMs - for periodic work, which must not hang on a silent connection */
   private async collection(name: keyof typeof indexes, timeoutMs?: number): Promise<MongoCollection> {
     const { database } = await this.mongo.connect();
-    return (database as MongoDatabase).collection(`${this.options.prefix}.${name}`, getCollectionOptions(timeoutMs));
+    return getCollection(database, `${this.options.prefix}.${name}`, timeoutMs);
   }
 
   private async prepareOnce(): Promise<void> {

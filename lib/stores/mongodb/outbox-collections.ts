@@ -1,10 +1,9 @@
 import type { OutboxStats } from '../../core/outbox-store.js';
-import { getCollectionOptions } from './driver.js';
-import type { MongoCollection, MongoDatabase } from './driver.js';
+import { getCollection } from './driver.js';
+import type { MongoCollection } from './driver.js';
 
 export function getOutboxCollections(database: unknown, prefix: string, timeoutMs?: number): OutboxCollections {
-  const options = getCollectionOptions(timeoutMs);
-  const get = (name: string): MongoCollection => (database as MongoDatabase).collection(`${prefix}.${name}`, options);
+  const get = (name: string): MongoCollection => getCollection(database, `${prefix}.${name}`, timeoutMs);
   return { events: get('outbox'), keys: get('outbox_keys'), leases: get('outbox_relays') };
 }
 

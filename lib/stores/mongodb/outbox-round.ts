@@ -10,7 +10,7 @@ import type {
 } from '../../core/outbox-store.js';
 import { toBuffer } from './documents.js';
 import { duplicateKey, hasCode, ignoreCode } from './driver.js';
-import type { MongoCollection, MongoSession } from './driver.js';
+import type { MongoSession } from './driver.js';
 import type { OutboxCollections, OutboxDocument } from './outbox-collections.js';
 import type { Transactions } from './transactions.js';
 
@@ -19,13 +19,8 @@ import type { Transactions } from './transactions.js';
  * one would keep its documents locked for a minute.
  */
 export class MongoOutboxRound<Session> implements OutboxRound {
-  /**
-   * @param collections - with the driver's time limit
-   * @param eventsWithoutTimeout - for an operation with `maxTimeMS`, which that limit would override
-   */
   constructor(
     private readonly collections: OutboxCollections,
-    private readonly eventsWithoutTimeout: MongoCollection,
     private readonly service: string,
     private readonly transactions: Transactions<Session>,
   ) {}
@@ -71,7 +66,7 @@ export class MongoOutboxRound<Session> implements OutboxRound {
     const ids = due.map(({ _id }) => _id);
     try {
       // MongoDB has no SKIP LOCKED: this write waits for a transaction that is cancelling or replacing one of the events.
-      await this.eventsWithoutTimeout.updateMany({ _id: { $in: ids }, ...isDue }, makeReady, {
+      await events.updateMany({ _id: { $in: ids }, ...isDue }, makeReady, {
         maxTimeMS: maxLockWaitMs,
         ...unreplicated,
       });

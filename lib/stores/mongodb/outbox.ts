@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 
 import { NoTransactionError } from '../../core/errors/delivery.js';
 import type { NewOutboxEvent, OutboxRound, OutboxStats, OutboxStore } from '../../core/outbox-store.js';
-import { storeTimeoutMs } from '../../core/store-timeout.js';
+import { scanTimeoutMs, storeTimeoutMs } from '../../core/store-timeout.js';
 import type { StanMongo } from './adapters.js';
 import { foundDocument } from './documents.js';
 import { hasCode, ignoreCode, loseRace, namespaceExists } from './driver.js';
@@ -43,7 +43,7 @@ export class MongoOutbox<Session> implements OutboxStore<Session> {
   /** A session holds no connection between its operations, so this never has to use the app's transaction. */
   async readClock(): Promise<number> {
     const { database } = await this.setup.mongo.connect();
-    const { localTime } = await (database as MongoDatabase).command({ hello: 1 }, { timeoutMS: storeTimeoutMs });
+    const { localTime } = await (database as MongoDatabase).command({ hello: 1 });
     return Number(localTime);
   }
 
@@ -92,13 +92,12 @@ export class MongoOutbox<Session> implements OutboxStore<Session> {
 
   async round<T>(work: (round: OutboxRound) => Promise<T>): Promise<T> {
     const { service, transactions } = this.setup;
-    const { events } = await this.getCollections();
-    return work(new MongoOutboxRound(await this.getCollections(storeTimeoutMs), events, service, transactions));
+    return work(new MongoOutboxRound(await this.getCollections(storeTimeoutMs), service, transactions));
   }
 
   async stats(now: number): Promise<OutboxStats> {
     const { service } = this.setup;
-    const stats = await readOutboxStats((await this.getCollections(storeTimeoutMs)).events, { service }, now);
+    const stats = await readOutboxStats((await this.getCollections(scanTimeoutMs)).events, { service }, now);
     return stats.get(service) ?? { waiting: 0, refused: 0, later: 0, oldestMs: 0 };
   }
 

@@ -6,7 +6,7 @@ import type {
   OutboxStats,
   OutboxStore,
 } from '../../core/outbox-store.js';
-import { startTimeoutMs, withStoreTimeout } from '../../core/store-timeout.js';
+import { scanTimeoutMs, startTimeoutMs, withStoreTimeout } from '../../core/store-timeout.js';
 import type { SqlRow, StanSql } from './adapters.js';
 import { arrayParameter, toArrayLiteral } from './array-parameters.js';
 import type { BackgroundSql, Query } from './background-sql.js';
@@ -132,7 +132,10 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
 
   async stats(now: number, signal?: AbortSignal): Promise<OutboxStats> {
     const text = `SELECT ${statsColumns} FROM ${this.schema}.outbox WHERE service = $2`;
-    const [row = {}] = await this.background.transaction((query) => query(text, [now, this.service]), { signal });
+    const [row = {}] = await this.background.transaction((query) => query(text, [now, this.service]), {
+      signal,
+      settings: { statement_timeout: String(scanTimeoutMs) },
+    });
     return toStats(getCells(row), now);
   }
 

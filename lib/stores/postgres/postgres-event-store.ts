@@ -16,7 +16,7 @@ import type { OutboxStore } from '../../core/outbox-store.js';
 import type { StoreAdmin } from '../../core/store-admin.js';
 import { CommitListeners } from '../../core/outbox/commit-listeners.js';
 import {
-  gapsTimeoutMs,
+  scanTimeoutMs,
   pollTimeoutMs,
   startTimeoutMs,
   storeTimeoutMs,
@@ -356,7 +356,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
                            WHERE ${ofEntity} AND (o.parked_at, o.version) < (p.parked_at, p.version))
         ORDER BY p.parked_at LIMIT 10000`,
       [Math.round(parkedBefore), ...consumers],
-      gapsTimeoutMs,
+      scanTimeoutMs,
     );
     return rows.map(toGap);
   }

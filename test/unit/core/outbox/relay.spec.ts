@@ -420,12 +420,14 @@ describe('the outbox relay', () => {
 });
 
 describe('the outbox monitor', () => {
-  it('reports stats that cannot be read, until they can', async () => {
+  it('reports stats that cannot be read twice in a row, until they can', async () => {
     const clock = new FakeClock();
     let readStats = () => Promise.reject<OutboxStats>(new Error('timed out'));
     const logger = { log: () => undefined, warn: () => undefined };
     const monitor = new OutboxMonitor({ readStats: () => readStats(), getFailure: () => undefined, logger }, clock);
     await monitor.refresh();
+    expect(monitor.problems).toEqual([]);
+    await clock.advance(5_000);
     expect(monitor.problems).toEqual([expect.stringContaining('timed out')]);
     readStats = async () => ({ waiting: 0, refused: 0, later: 0, oldestMs: 0 });
     await clock.advance(5_000);
