@@ -27,7 +27,7 @@ export class HarnessClock {
     private readonly timeoutMs: number,
   ) {
     this.virtual = broker.clock instanceof VirtualClock ? broker.clock : undefined;
-    this.appClock = this.virtual && createAppClock(this.virtual, () => (this.isOutboxDue = true));
+    if (this.virtual !== undefined) this.appClock = createAppClock(this.virtual, () => (this.isOutboxDue = true));
   }
 
   get advancedMs(): number {

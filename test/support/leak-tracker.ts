@@ -6,7 +6,7 @@ import { join } from 'node:path';
  * because `vi.resetModules()` makes later files load this module again.
  */
 const originsKey = Symbol.for('nestjs-stan.tests.leakOrigins');
-const shared = globalThis as { [originsKey]?: AsyncLocalStorage<Origin> };
+const shared = globalThis as { [originsKey]?: AsyncLocalStorage<Origin> | undefined };
 const origins = (shared[originsKey] ??= new AsyncLocalStorage());
 
 const projectFolder = join(import.meta.dirname, '..', '..');
