@@ -437,7 +437,7 @@ function worksEndToEnd(
   });
 
   contract(
-    'with a broker',
+    'with a running broker',
     (t) => {
       it("notices the commit of the app's own transaction without waiting for a sweep", async () => {
         const { store, ownTransaction } = create();

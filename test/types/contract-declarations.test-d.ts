@@ -1,4 +1,4 @@
-/* Checked by the compiler with `declaration: true`: an inferred contract can be exported, whatever its schemas are [C4]. */
+/* Compile-time test with `declaration: true`: an inferred contract can be exported, whatever its schemas are. */
 import { type as ark } from 'arktype';
 import { IsString } from 'class-validator';
 import type { EmittedBy } from 'nestjs-stan';

@@ -1,5 +1,5 @@
 /* eslint-disable @typescript-eslint/no-empty-object-type, @typescript-eslint/no-unused-expressions, @typescript-eslint/no-unused-vars -- only the types are of interest */
-/* Checked by the compiler alone (npm run typecheck), also on Nest 11 by npm run test:consumers: typed events. */
+/* Compile-time tests of typed events. Run by `npm run typecheck`, and on Nest 11 by `npm run test:consumers`. */
 import { Controller } from '@nestjs/common';
 import { ClientProxy, ClientsModule, Ctx, Payload } from '@nestjs/microservices';
 import type { EmittedBy, EventMapOf, HandledBy, PublishReceipt, StanSubscriptionOptions, SubjectOf } from 'nestjs-stan';
@@ -36,7 +36,7 @@ declare const events: ClientStan<ShopEvents>;
 declare const order: OrderCancelled;
 declare const ticket: Ticket;
 
-// ——— what compiles, each beside its mistake ———
+// ——— valid uses, each next to its invalid counterpart ———
 export const receipt: Promise<PublishReceipt> = events.emitAsync('order:cancelled', order);
 events.emit('ticket:created', ticket).subscribe();
 const wide: HandledBy<typeof shop>['ticket:created'] = ticket;
@@ -63,12 +63,12 @@ events.emit('ticket:created', order);
 export class Handlers {
   @shop.EventPattern('order:cancelled')
   none(): void {
-    // C2: no argument
+    // no argument
   }
 
   @shop.EventPattern('order:cancelled')
   payloadAlone(@Payload() _event: OrderCancelled): void {
-    // C2: payload
+    // payload
   }
 
   @shop.EventPattern('ticket:created', { ackMode: 'manual' })
@@ -79,15 +79,15 @@ export class Handlers {
 
   @shop.EventPattern('ticket:created')
   wider(@Payload() _event: { readonly id: string }): void {
-    // C2: a wider type
+    // a wider type
   }
 
   @country.EventPattern('orders.*.created')
   ofSomeSubjects(@Payload() _event: OrderDe | OrderFr): void {
-    // the payloads of all subjects that fit
+    // the payloads of all matching subjects
   }
 
-  // @ts-expect-error -- one of the payloads that fit is missing
+  // @ts-expect-error -- the payload of one matching subject is missing
   @country.EventPattern('orders.*.created')
   ofTooFew(@Payload() _event: OrderDe): void {
     // does not compile
@@ -105,7 +105,7 @@ export class Handlers {
     // does not compile
   }
 
-  // @ts-expect-error -- 11: a handler that wants more than there is
+  // @ts-expect-error -- 11: a handler that expects a property the payload lacks
   @shop.EventPattern('ticket:created')
   tooNarrow(@Payload() _event: Ticket & { readonly seat: string }): void {
     // does not compile
@@ -124,7 +124,7 @@ export class Handlers {
   }
 }
 
-// @ts-expect-error -- 14: an upcast that does not make the next version
+// @ts-expect-error -- 14: an upcast that does not return the next version
 firstVersion(payload<TicketV1>()).next(payload<Ticket>(), (old) => ({ ...old, price: 'free' }));
 // @ts-expect-error -- 14: versions need objects
 firstVersion(payload<string>());
@@ -135,7 +135,7 @@ void few.emitAsync('order:cancelled', order);
 // @ts-expect-error -- 15: a subject outside of pick()
 void few.emitAsync('ticket:created', ticket);
 
-// 16: the same through an enum of subjects, as the course has it
+// 16: the same with an enum of subjects, as in the course
 enum Subjects {
   TicketCreated = 'ticket:created',
 }
@@ -145,7 +145,7 @@ void enumClient.emitAsync(Subjects.TicketCreated, ticket);
 // @ts-expect-error -- 16: the payload of another event
 void enumClient.emitAsync(Subjects.TicketCreated, order);
 
-// 17: the same through the course's interfaces
+// 17: the same with the course's interfaces
 interface TicketCreatedEvent {
   subject: Subjects.TicketCreated;
   data: Ticket;
@@ -168,7 +168,7 @@ export class CourseHandlers {
   }
 }
 
-// ——— C3: without a contract nothing changes ———
+// ——— without a contract, any subject and payload compile ———
 declare const app: { get<T>(type: abstract new (...values: never[]) => T): T };
 const untyped = app.get(ClientStan);
 void untyped.emitAsync('anything', { at: 'all' });
@@ -184,7 +184,7 @@ export async function relay<S extends SubjectOf<ShopEvents>>(subject: S, data: S
 StanModule.register({ clusterId: 'c', clientId: 'd', contract: shop.pick('order:cancelled') });
 StanModule.registerAsync({ contract: shop, useFactory: () => ({ clusterId: 'c', clientId: 'd' }) });
 new ClientStan({ clusterId: 'c', clientId: 'd', contract: shop }).emit('order:cancelled', order);
-// @ts-expect-error -- the client knows its events by its contract
+// @ts-expect-error -- the client's event types come from its contract
 new ClientStan({ clusterId: 'c', clientId: 'd', contract: shop }).emit('order:cancelled', ticket);
 
 declare const sharedOptions: StanSubscriptionOptions;

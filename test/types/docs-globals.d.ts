@@ -1,4 +1,4 @@
-/* What the code blocks of the docs take from the reader's own app; see scripts/check-doc-code.mjs. */
+/* Names that the code blocks in the docs assume the reader's app defines; see scripts/check-doc-code.mjs. */
 import type { INestApplication, Type } from '@nestjs/common';
 import type { ClientStan, EventContract, ServerStan, StanContext, StanServerOptions } from 'nestjs-stan';
 import type { StanTestHarness } from 'nestjs-stan/testing';

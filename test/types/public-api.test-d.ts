@@ -1,4 +1,4 @@
-/* Checked by the compiler alone (npm run typecheck): what users may write, and what must not compile. */
+/* Compile-time tests (npm run typecheck) of what users may write, and what must not compile. */
 import { Controller, Inject, Injectable, Module } from '@nestjs/common';
 import type { CustomTransportStrategy } from '@nestjs/microservices';
 import { ClientProxy, ClientsModule, Ctx, EventPattern, Payload } from '@nestjs/microservices';
@@ -30,12 +30,12 @@ interface TicketCreated {
   readonly id: number;
 }
 
-/** `@StanEventPattern` goes onto any handler, where Nest 12's own decorator does not compile. */
+/** `@StanEventPattern` accepts any handler, including those for which Nest 12's own decorator does not compile. */
 @Controller()
 export class Handlers {
   @StanEventPattern('no.arguments')
   none(): void {
-    // only its type is of interest
+    // type check only
   }
 
   @StanEventPattern('payload.alone')
@@ -67,19 +67,19 @@ export class Handlers {
     startAt: { sequence: 1 },
   } satisfies StanSubscriptionOptions)
   nestOwn(@Payload() _event: TicketCreated, @Ctx() _context: StanContext): void {
-    // only its type is of interest
+    // type check only
   }
 
   // @ts-expect-error: an option that does not exist
   @StanEventPattern('unknown.option', { ackWait: 5 })
   unknownOption(): void {
-    // only its type is of interest
+    // type check only
   }
 
   // @ts-expect-error: an ack mode that does not exist
   @StanEventPattern('unknown.mode', { ackMode: 'auto' })
   unknownMode(): void {
-    // only its type is of interest
+    // type check only
   }
 }
 
@@ -124,10 +124,10 @@ server.on('sessionLost', (event) => expectTypeOf(event.error).toExtend<StanError
 server.on('nothing', () => undefined);
 
 expectTypeOf<StanServiceOptions>().toExtend<{ service: string }>();
-// @ts-expect-error: a service has a name
+// @ts-expect-error: the service name is required
 StanModule.forRoot({});
 
-// Which broker it is, and so whether a cluster id is needed, is looked at when it is made.
+// Whether a cluster id is required depends on the broker, so it is checked at run time.
 expectTypeOf({ clientId: 'a' }).toExtend<StanServerOptions>();
 expectTypeOf<AckMode>().toEqualTypeOf<'afterHandler' | 'manual' | 'onDelivery'>();
 expectTypeOf<StanError['code']>().toEqualTypeOf<StanErrorCode>();

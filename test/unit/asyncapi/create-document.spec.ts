@@ -81,12 +81,12 @@ const shop = defineEvents({
 class Listener {
   @shop.EventPattern('ticket:created', { queueGroup: 'orders' })
   created(@Payload() _ticket: Ticket): void {
-    // only described
+    // never called
   }
 
   @shop.EventPattern('ticket.created')
   other(): void {
-    // only described
+    // never called
   }
 
   @StanEventPattern('plain:event')
@@ -129,15 +129,15 @@ const at = (document: unknown, ref: string): unknown =>
     .split('/')
     .reduce<unknown>((place, part) => (place as Record<string, unknown>)[part], document);
 
-describe('a document', () => {
-  it('fits the schema of AsyncAPI 3.0.0, has no dangling reference, and is the same twice [C19, C21]', async () => {
+describe('a generated AsyncAPI document', () => {
+  it('is valid AsyncAPI 3.0.0, has no dangling references, and is deterministic', async () => {
     const document = await describeApp();
     expect(validate(document) ? [] : validate.errors).toEqual([]);
     for (const ref of refsIn(document)) expect(at(document, ref)).toBeDefined();
     expect(JSON.stringify(await describeApp())).toBe(JSON.stringify(document));
   });
 
-  it('has a channel per subject, receive with all versions, send with the newest', async () => {
+  it('has one channel per subject, receives all versions and sends the newest', async () => {
     const { channels, operations, components } = await describeApp();
     expect(
       Object.values(channels)
@@ -152,7 +152,7 @@ describe('a document', () => {
     expect(Object.values(components.messages).map((message) => message['x-schema-version'])).toContain(2);
   });
 
-  it('has the queue group that follows from the name of the service, unless another one is set', async () => {
+  it('derives the queue group from the service name unless one is set', async () => {
     const queuesOf = async (imported: DynamicModule) => {
       class ServiceModule {}
       Module({ imports: [imported], controllers: [Listener] })(ServiceModule);
@@ -169,7 +169,7 @@ describe('a document', () => {
     expect(await queuesOf(StanModule.forRoot({ service, subscription }))).toEqual(['orders', 'old-name']);
   });
 
-  it('lets null through where the class has @IsOptional(), and knows nested classes [C21]', async () => {
+  it('allows null for @IsOptional() properties, and describes nested classes', async () => {
     const { components } = await describeApp();
     const schema = components.schemas['ticket.created.v2'] as { properties: Record<string, JsonSchema> };
     const document = { components, $ref: '#/components/schemas/ticket.created.v2' };
@@ -180,7 +180,7 @@ describe('a document', () => {
     expect(Object.keys(schema.properties)).toEqual(expect.arrayContaining(['id', 'orderId', 'price', 'seat']));
   });
 
-  it('describes classes of one name each by itself, those of nested properties too', async () => {
+  it('describes classes with the same name separately, including nested ones', async () => {
     const makeEvent = (property: string) => {
       class Place {}
       IsString()(Place.prototype, property);
@@ -201,21 +201,18 @@ describe('a document', () => {
 
   it.each<[string, z.ZodType<object>]>([
     ['strict', z.strictObject({ id: z.string() })],
-    ['open to texts alone', z.object({ id: z.string() }).catchall(z.string())],
-    ['one of several', z.union([z.strictObject({ id: z.string() }), z.strictObject({ key: z.string() })])],
-  ])(
-    'lets the version through that is published beside the properties of a schema that is %s',
-    async (_what, schema) => {
-      const events = defineEvents({ 'ticket.created': firstVersion(schema).next(schema, (old) => old) });
-      const { components } = await describeApp(moduleWith(events));
-      const check = new Ajv({ strict: false }).compile({ components, $ref: '#/components/schemas/ticket.created.v2' });
-      const published: unknown = events.toWire('ticket.created', { id: 'a' });
-      expect([published, check(published)]).toEqual([{ id: 'a', schemaVersion: 2 }, true]);
-      expect(check({ id: 'a', schemaVersion: 3 })).toBe(false);
-    },
-  );
+    ['limited to additional strings', z.object({ id: z.string() }).catchall(z.string())],
+    ['a union', z.union([z.strictObject({ id: z.string() }), z.strictObject({ key: z.string() })])],
+  ])('allows the published version property when the schema is %s', async (_what, schema) => {
+    const events = defineEvents({ 'ticket.created': firstVersion(schema).next(schema, (old) => old) });
+    const { components } = await describeApp(moduleWith(events));
+    const check = new Ajv({ strict: false }).compile({ components, $ref: '#/components/schemas/ticket.created.v2' });
+    const published: unknown = events.toWire('ticket.created', { id: 'a' });
+    expect([published, check(published)]).toEqual([{ id: 'a', schemaVersion: 2 }, true]);
+    expect(check({ id: 'a', schemaVersion: 3 })).toBe(false);
+  });
 
-  it('has what a client publishes whose contract another copy of this package made', async () => {
+  it('includes the events of a client whose contract comes from another copy of this package', async () => {
     vi.resetModules();
     const other = await import('../../../lib/index.js');
     expect(other.EventContract).not.toBe(EventContract);
@@ -225,7 +222,7 @@ describe('a document', () => {
     expect(Object.keys((await describeApp(OtherModule)).operations)).toEqual(['send.default.order.placed']);
   });
 
-  it('is made of an app on another copy of Nest than that of this package', async () => {
+  it('can be generated for an app that uses a different copy of Nest', async () => {
     const app = await NestFactory.createApplicationContext(AppModule, { preview: true, logger: false });
     const onOtherNest = Object.create(app, {
       get: {
@@ -238,7 +235,7 @@ describe('a document', () => {
     expect(Object.keys(document.channels)).toHaveLength(5);
   });
 
-  it('has each subject that fits the pattern of a handler, or an address with parameters without a contract', async () => {
+  it('lists each subject matching a wildcard handler, or a parameterized address without a contract', async () => {
     const shop = defineEvents({
       'orders.de.created': z.string(),
       'orders.fr.created': z.string(),
@@ -286,11 +283,11 @@ describe('a document', () => {
     expect(Object.keys(channels)).toEqual(['for.any', 'for.reports']);
   });
 
-  it('refuses a subject with a brace, and a schema that cannot be written', async () => {
+  it('rejects a subject with a brace, and a schema that cannot be serialized', async () => {
     const braces = defineEvents({ 'a{b}': payload<object>() });
     class Braces {
       handle(): void {
-        // only described
+        // never called
       }
     }
     braces.EventPattern('a{b}')(
@@ -320,53 +317,53 @@ const object = (properties: Record<string, JsonSchema>, required = Object.keys(p
   ...{ type: 'object', properties, required },
 });
 
-describe('what fits', () => {
-  // Old, new, and whether what was sent under the old still fits the new (receive) and the other way round (send).
+describe('schema compatibility', () => {
+  // Old schema, new schema, and whether old payloads match the new schema (receive) and the reverse (send).
   it.each<[string, JsonSchema, JsonSchema, boolean, boolean]>([
-    ['the same', object({ a: { type: 'string' } }), object({ a: { type: 'string', description: 'x' } }), true, true],
+    ['no change', object({ a: { type: 'string' } }), object({ a: { type: 'string', description: 'x' } }), true, true],
     ['a new optional property', object({}), object({ a: { type: 'string' } }, []), true, true],
     ['a new required property', object({}), object({ a: { type: 'string' } }), false, true],
-    ['a property that is required no more', object({ a: true }), object({ a: true }, []), true, false],
-    ['another type', object({ a: { type: 'number' } }), object({ a: { type: 'string' } }), false, false],
+    ['a property that becomes optional', object({ a: true }), object({ a: true }, []), true, false],
+    ['a changed type', object({ a: { type: 'number' } }), object({ a: { type: 'string' } }), false, false],
     ['integer to number', { type: 'integer' }, { type: 'number' }, true, false],
-    ['null allowed now', { type: 'string' }, { anyOf: [{ type: 'string' }, { type: 'null' }] }, true, false],
-    ['null allowed now, by type list', { type: 'string' }, { type: ['string', 'null'] }, true, false],
-    ['one more value of a list', { enum: ['a'] }, { enum: ['a', 'b'] }, true, false],
-    ['a list to any text', { enum: ['a', 'b'] }, { type: 'string' }, true, false],
+    ['null becomes allowed', { type: 'string' }, { anyOf: [{ type: 'string' }, { type: 'null' }] }, true, false],
+    ['null becomes allowed through a type list', { type: 'string' }, { type: ['string', 'null'] }, true, false],
+    ['an added enum value', { enum: ['a'] }, { enum: ['a', 'b'] }, true, false],
+    ['enum to string', { enum: ['a', 'b'] }, { type: 'string' }, true, false],
     ['a higher minimum', { type: 'number', minimum: 1 }, { type: 'number', minimum: 2 }, false, true],
     ['a shorter maximum length', { type: 'string', maxLength: 9 }, { type: 'string', maxLength: 8 }, false, true],
     ['a new pattern', { type: 'string' }, { type: 'string', pattern: '^a' }, false, true],
     [
-      'other items',
+      'changed array items',
       { type: 'array', items: { type: 'string' } },
       { type: 'array', items: { type: 'number' } },
       false,
       false,
     ],
-    ['anything to something', true, { type: 'object' }, false, true],
+    ['any value to a specific type', true, { type: 'object' }, false, true],
     [
-      'no further properties',
+      'additional properties become forbidden',
       object({ a: true, b: true }),
       { ...object({ a: true }), additionalProperties: false },
       false,
       false,
     ],
-    ['a keyword that cannot be judged', { type: 'string' }, { type: 'string', not: { const: 'a' } }, false, true],
+    ['an unsupported keyword', { type: 'string' }, { type: 'string', not: { const: 'a' } }, false, true],
     [
-      'another example',
+      'a changed example',
       { type: 'string', example: 'a' },
       { type: 'string', example: 'b', 'x-owner': 'us' },
       true,
       true,
     ],
-    ['another description below', { not: { const: 'a', title: 'b' } }, { not: { const: 'a' } }, true, true],
-    ['another constant', { const: { title: 'a' } }, { const: { title: 'b' } }, false, false],
+    ['a changed nested description', { not: { const: 'a', title: 'b' } }, { not: { const: 'a' } }, true, true],
+    ['a changed constant', { const: { title: 'a' } }, { const: { title: 'b' } }, false, false],
   ])('%s', (_what, older, newer, forward, backward) => {
     expect(checkInclusion(documentOf(older), documentOf(newer)).length === 0).toBe(forward);
     expect(checkInclusion(documentOf(newer), documentOf(older)).length === 0).toBe(backward);
   });
 
-  it('is never claimed of a schema that refuses a value of the other [C22]', () => {
+  it('is never reported when one schema rejects a value that the other accepts', () => {
     const ajv = new Ajv({ strict: false, validateSchema: false, addUsedSchema: false });
     const leaf = fc.oneof(
       ...[fc.constant({ type: 'string' }), fc.constant({ type: 'integer' }), fc.constant({ type: 'null' })],
@@ -400,7 +397,7 @@ describe('changes between two documents', () => {
     const contract = events as typeof shop;
     class Handlers {
       handle(): void {
-        // only described
+        // never called
       }
     }
     const descriptor = Object.getOwnPropertyDescriptor(Handlers.prototype, 'handle') ?? {};
@@ -414,7 +411,7 @@ describe('changes between two documents', () => {
   const v1 = z.object({ id: z.string() });
   const v2 = z.object({ id: z.string(), price: z.number() });
 
-  it('a new version with an upcast breaks no publisher, and does break receivers of it [C23]', async () => {
+  it('a new version with an upcast is compatible for publishers and breaking for receivers', async () => {
     const older = defineEvents({ 'ticket:created': v1 });
     const newer = defineEvents({ 'ticket:created': firstVersion(v1).next(v2, (old) => ({ ...old, price: 0 })) });
     expect(findBreakingChanges(await documentFor(older, true), await documentFor(newer, true))).toEqual([]);
@@ -427,7 +424,7 @@ describe('changes between two documents', () => {
     ]);
   });
 
-  it('the number of a version breaks nobody, nor does a document of an earlier release that leaves it out', async () => {
+  it('the version number is not a breaking change, even against an older document that omits it', async () => {
     const next = (old: object) => old as never;
     const two = defineEvents({ 'ticket:created': firstVersion(v1).next(v1, next) });
     const three = defineEvents({ 'ticket:created': firstVersion(v1).next(v1, next).next(v1, next) });
@@ -444,7 +441,7 @@ describe('changes between two documents', () => {
     expect(findBreakingChanges({ ...document, components }, document)).toEqual([]);
   });
 
-  it('a subject that is sent no more breaks, one that is received no more is a notice', async () => {
+  it('a subject that is no longer sent is breaking, and one that is no longer received is a notice', async () => {
     const events = defineEvents({ 'ticket:created': v1 });
     const none = defineEvents({ 'other:event': v1 });
     const nothing = await documentFor(none, false);
@@ -456,8 +453,8 @@ describe('changes between two documents', () => {
     ]);
   });
 
-  describe('a document that was not written by this package', () => {
-    /** One event that is received, with the given parts instead of its own. */
+  describe('an AsyncAPI document from another tool', () => {
+    /** A document with one received event, with the given parts overridden. */
     const documentWith = (parts: object): AsyncApiDocument =>
       JSON.parse(
         JSON.stringify({
@@ -480,7 +477,7 @@ describe('changes between two documents', () => {
       operations: { onPlaced: { ...documentWith({}).operations['onPlaced'], ...parts } },
     });
 
-    it('is compared as any other', () => {
+    it('is compared like a generated one', () => {
       expect(findBreakingChanges(documentWith({}), documentWith({}))).toEqual([]);
     });
 
@@ -488,9 +485,12 @@ describe('changes between two documents', () => {
     const written = { components: { messages: { placed }, schemas: {} } };
     const { channels, operations } = documentWith({});
     it.each<[string, object]>([
-      ['an operation about all messages of its channel', { ...written, ...operationWith({ messages: undefined }) }],
       [
-        'a message in its channel',
+        'an operation that covers all messages of its channel',
+        { ...written, ...operationWith({ messages: undefined }) },
+      ],
+      [
+        'a message defined inline in its channel',
         { components: undefined, channels: { orders: { address: 'orders', messages: { placed } } } },
       ],
       [
@@ -503,7 +503,7 @@ describe('changes between two documents', () => {
         },
       ],
       [
-        'channels and operations among the components',
+        'channels and operations under components',
         {
           channels: { orders: { $ref: '#/components/channels/orders' } },
           operations: { onPlaced: { $ref: '#/components/operations/onPlaced' } },
@@ -518,7 +518,7 @@ describe('changes between two documents', () => {
       expect(findBreakingChanges(document, newer)).toMatchObject([{ subject: 'orders', path: 'price' }]);
     });
 
-    it('is refused if it refers to another file', () => {
+    it('is rejected if it refers to another file', () => {
       const document = documentWith({ channels: { orders: { $ref: 'channels.yaml#/orders' } } });
       expect(() => findBreakingChanges(document, document)).toThrow(/another file: bundle the document into one first/);
     });
@@ -535,24 +535,24 @@ describe('changes between two documents', () => {
         operationWith({ channel: null }),
         /onPlaced\.channel: a \$ref is expected, got null/,
       ],
-      ['messages that are no list', operationWith({ messages: 5 }), /onPlaced\.messages: a list is expected, got 5/],
+      ['messages that are not a list', operationWith({ messages: 5 }), /onPlaced\.messages: a list is expected, got 5/],
       [
-        'a channel that is not there',
+        'a missing channel',
         operationWith({ channel: { $ref: '#/channels/constructor' } }),
         /onPlaced\.channel refers to "#\/channels\/constructor", which the document does not have/,
       ],
       [
-        'a message that is not there',
+        'a missing message',
         operationWith({ messages: [{ $ref: '#/channels/orders/messages/toString' }] }),
         /refers to "#\/channels\/orders\/messages\/toString", which the document does not have/,
       ],
       [
-        'a message without its description',
+        'a message without a definition',
         { components: { messages: {}, schemas: {} } },
         /refers to "#\/components\/messages\/placed", which the document does not have/,
       ],
       ['no components', { components: undefined }, /the document, "components": an object is expected, got nothing/],
-    ])('is refused with the part that is wrong: %s', (_, parts, message) => {
+    ])('is rejected with the invalid part named: %s', (_, parts, message) => {
       const change = () => findBreakingChanges(documentWith(parts), documentWith({}));
       expect(change).toThrow(
         expect.objectContaining({
@@ -563,7 +563,7 @@ describe('changes between two documents', () => {
     });
 
     it.each([[null], [5], [[null]], [{ $ref: '#/components/schemas/constructor' }]])(
-      'says of a schema that is none, %j, that it does not exist',
+      'reports the invalid schema %j as missing',
       (schema) => {
         const payload = { type: 'object', properties: { price: schema } };
         const older = documentWith({ components: { messages: { placed: { payload } }, schemas: {} } });
@@ -578,7 +578,7 @@ describe('changes between two documents', () => {
     );
   });
 
-  it('a property called __proto__ is compared as any other', () => {
+  it('compares a property named __proto__ like any other', () => {
     const parse = (text: string) => JSON.parse(text) as JsonSchema;
     const narrow = parse('{"allOf":[{"properties":{"id":{}}},{"properties":{"__proto__":{"type":"number"}}}]}');
     const wide = parse('{"properties":{"__proto__":{"type":"string"}}}');

@@ -5,7 +5,7 @@ import { runCli } from '../../../lib/cli/run-cli.js';
 import { freePort } from '../../support/free-port.js';
 import { testIo } from '../../support/test-io.js';
 
-it('paused: a control channel on which nobody has paused anything needs no session', async () => {
+it('paused opens no session for a control channel without pauses', async () => {
   const broker = await StanBroker.start({ port: 0, monitoringPort: 0 });
   onTestFinished(() => broker.close());
   const client = connect(broker.clusterId, 'orders-1', { url: broker.url });

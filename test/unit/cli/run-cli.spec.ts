@@ -23,13 +23,13 @@ describe('nestjs-stan', () => {
     expect(await run(flag)).toMatchObject({ exitCode: 0, out: `${version}\n` });
   });
 
-  it('reads the lines of a script that has the line ends of Windows', async () => {
+  it('accepts arguments from a script with Windows line endings', async () => {
     const help = await run('lag', '--help');
     expect(await run('lag', '--help\r')).toEqual(help);
     expect(await run('lag', '--help', '\r')).toEqual(help);
   });
 
-  it('prints its commands as an error where no command is given, or one that it does not know', async () => {
+  it('prints its commands as an error when the command is missing or unknown', async () => {
     expect(await run()).toMatchObject({ exitCode: 2, out: '' });
     const unknown = await run('dead-leters');
     expect(unknown).toMatchObject({ exitCode: 2, out: '' });
@@ -49,11 +49,11 @@ describe('nestjs-stan', () => {
     },
   );
 
-  it('knows no help for a command that it does not know', async () => {
+  it('rejects help for an unknown command', async () => {
     expect(await run('help', 'lagg')).toMatchObject({ exitCode: 2, err: expect.stringContaining('"lag"?') as string });
   });
 
-  it('hands everything after the name of a command to it', async () => {
+  it('passes the remaining arguments to the command', async () => {
     const { exitCode, out } = await run('dead-letters', 'replay', '--help');
     expect(exitCode).toBe(0);
     expect(out).toContain('--dry-run');

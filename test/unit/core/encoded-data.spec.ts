@@ -10,8 +10,8 @@ const written = (text: string) => {
   return target;
 };
 
-describe('a text on its way to the server', () => {
-  it('has as many bytes as its length says, and they are its UTF-8', () => {
+describe('an encoded string', () => {
+  it('writes its UTF-8 bytes, and reports their exact length', () => {
     const text = fc.oneof(
       fc.string(),
       fc.string({ unit: 'binary' }),
@@ -25,10 +25,10 @@ describe('a text on its way to the server', () => {
 
   it.each([
     ['short ASCII', 'a\u0000\u007f', 'string'],
-    ['a character of two bytes', 'a\u0080', 'object'],
+    ['a two-byte character', 'a\u0080', 'object'],
     ['long ASCII', 'x'.repeat(5_000), 'object'],
     ['long text that is not ASCII', 'ü'.repeat(5_000), 'object'],
-  ])('takes a buffer only where it needs one: %s', (_what, text, type) => {
+  ])('allocates a buffer only if necessary: %s', (_what, text, type) => {
     expect(typeof encodeText(text)).toBe(type);
     expect(written(text)).toEqual(Buffer.from(`.${text}.`));
   });

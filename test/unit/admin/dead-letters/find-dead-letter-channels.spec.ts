@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { findDeadLetterChannels } from '../../../../lib/admin/dead-letters/find-dead-letter-channels.js';
 import type { ChannelInfo } from '../../../../lib/core/channel-info.js';
 
-it('dead letters are where a service listens for replays, or by a name that is asked for', () => {
+it('finds dead-letter channels by their replay subscription, or by a requested name', () => {
   const names = ['deadlines', 'orders:failed', 'orders:failed.replay', 'old:dead', 'ticket:created'];
   const channels = names.map((subject) => ({ subject }) as ChannelInfo);
   expect(findDeadLetterChannels(channels).map(({ subject }) => subject)).toEqual(['orders:failed']);

@@ -11,18 +11,18 @@ const rulesFor = (server) =>
     pauses: new Map(),
   }).map(({ rule }) => rule);
 
-describe('the doctor, of the server itself', () => {
+describe('doctor findings about the server', () => {
   it.each([
-    ['few files that are left', { open_fds: 900 }, { open_fds: 899 }, 'few-files-left'],
-    ['a follower of a cluster', { role: 'Follower' }, { role: 'Leader' }, 'not-the-leader'],
+    ['few free file descriptors', { open_fds: 900 }, { open_fds: 899 }, 'few-files-left'],
+    ['a cluster follower', { role: 'Follower' }, { role: 'Leader' }, 'not-the-leader'],
     ['a cluster without a leader', { role: 'Candidate' }, { role: 'Leader' }, 'not-the-leader'],
-  ])('names %s, and is silent near it', (_what, sick, near, rule) => {
+  ])('reports %s, but not a similar healthy state', (_what, sick, near, rule) => {
     expect(rulesFor(sick)).toEqual([rule]);
     expect(rulesFor(near)).toEqual([]);
   });
 });
 
-it('has the worst findings of a rule first', () => {
+it('lists the worst findings of a rule first', () => {
   const deadLetters = new Map([
     ['a:dead', 1],
     ['b:dead', 9],
@@ -32,13 +32,13 @@ it('has the worst findings of a rule first', () => {
   expect(found.map(({ subject }) => subject)).toEqual(['b:dead', 'c:dead', 'a:dead']);
 });
 
-it('names commands that reach the same server', () => {
+it('suggests commands that connect to the same server', () => {
   const facts = { channels: [], unavailable: [], deadLetters: new Map([['-dead', 1]]), pauses: new Map() };
   const [found] = examine({ ...facts, typedFlags: ['--driver jetstream'] });
   expect(found?.remedy).toBe('nestjs-stan dead-letters list --subject=-dead --driver jetstream');
 });
 
-it('says where nobody hears of events that limits drop', () => {
+it('reports when events dropped by limits would go unnoticed', () => {
   const noLimits = { maxEvents: 0, maxBytes: 0, maxAgeMs: 0 };
   const reader = { isDurable: true, isOffline: false, total: 0, behind: 0, lost: 0, readers: [] };
   const channel = {
@@ -59,7 +59,7 @@ it('says where nobody hears of events that limits drop', () => {
   expect(rulesOf({ limits: { ...noLimits, maxAgeMs: 1_000 } })).toEqual([]);
 });
 
-it('names streams of JetStream without any limit, with their growth, and not those that must keep all', () => {
+it('reports unlimited JetStream streams with their growth, except those that must keep everything', () => {
   const noLimits = { maxEvents: 0, maxBytes: 0, maxAgeMs: 0 };
   const channel = { events: 1, bytes: 1, firstSequence: 1, lastSequence: 1, subscriptions: [], limits: noLimits };
   const channels = [
@@ -75,7 +75,7 @@ it('names streams of JetStream without any limit, with their growth, and not tho
   expect(examine({ ...facts, server: healthy })).toEqual([]);
 });
 
-describe('the doctor, of services by their names', () => {
+describe('doctor findings about named services', () => {
   const noLimits = { maxEvents: 0, maxBytes: 0, maxAgeMs: 0 };
   const channel = (subject, clientIds = [], more = {}) => ({
     ...{ subject, events: 1, bytes: 1, firstSequence: 1, lastSequence: 1, limits: noLimits },
@@ -90,15 +90,15 @@ describe('the doctor, of services by their names', () => {
   const find = (channels, deadLetters = new Map()) =>
     examine({ server: healthy, channels, unavailable: [], deadLetters, pauses: new Map() });
 
-  it('finds two that share a name by their subjects', () => {
+  it('detects two services with the same name by their subjects', () => {
     const found = find([channel('tickets', ['a', 'b']), channel('payments', ['a']), channel('mails', ['b'])]);
     expect(found).toMatchObject([{ rule: 'one-name-for-two', service: 'orders' }]);
     expect(found[0].finding).toContain('tickets, payments; tickets, mails');
-    // The next release of one service has a handler more.
+    // The next release of a service adds a handler.
     expect(find([channel('tickets', ['a', 'b']), channel('payments', ['a'])])).toEqual([]);
   });
 
-  it('finds pauses and dead letters that the server forgets', () => {
+  it('reports pauses and dead letters that the server will drop', () => {
     const old = { limits: { ...noLimits, maxAgeMs: 1_000 } };
     const channels = [
       channel('orders:control', [], { maxIdleMs: 1_000 }),

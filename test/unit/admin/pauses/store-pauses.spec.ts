@@ -10,32 +10,36 @@ const event = (changed, ...subjects) => ({
 });
 const subjectsOf = (events) => undone(events)?.map(({ subject }) => subject);
 
-describe('changes of a control channel that a later event has undone', () => {
+describe('finding control channel changes that a later write overwrote', () => {
   it.each([
-    ['none in an empty channel', [], undefined],
+    ['finds none in an empty channel', [], undefined],
     [
-      'none where each list has the changes before it',
+      'finds none if each list includes the earlier changes',
       [event('a', 'a'), event('b', 'a', 'b'), event('a', 'b')],
       undefined,
     ],
-    ['a pause', [event(undefined), event('a', 'a'), event('b', 'b')], ['a', 'b']],
-    ['a resume', [event(undefined, 'a'), event('a'), event('b', 'a', 'b')], ['b']],
+    ['finds an overwritten pause', [event(undefined), event('a', 'a'), event('b', 'b')], ['a', 'b']],
+    ['finds an overwritten resume', [event(undefined, 'a'), event('a'), event('b', 'a', 'b')], ['b']],
     [
-      'a pause that was stored again, before a third person wrote a list without it',
+      'finds a pause that was stored again and then overwritten by a third writer',
       [event(undefined), event('a', 'a'), event('b', 'b'), event('', 'a', 'b'), event('c', 'b', 'c')],
       ['a', 'b', 'c'],
     ],
     [
-      'a resume between a change and its repetition',
+      'handles a resume between a change and its repetition',
       [event(undefined), event('a', 'a'), event('b', 'b'), event('b'), event('', 'a', 'b')],
       ['a'],
     ],
-    ['none before a list of a service, which names no change', [event('a', 'a'), event(undefined, 'b')], undefined],
+    [
+      'finds none before a list written by a service, which names no change',
+      [event('a', 'a'), event(undefined, 'b')],
+      undefined,
+    ],
   ])('%s', (_what, events, expected) => {
     expect(subjectsOf(events)).toEqual(expected);
   });
 
-  it('a pause that is over is not missing', () => {
+  it('does not report an expired pause as overwritten', () => {
     const over = { subject: 'a', by: 'ann', at, until: new Date(1).toISOString() };
     expect(undone([{ ...event('a'), data: encodePauses([over]) }, event('b', 'b')])).toBeUndefined();
   });

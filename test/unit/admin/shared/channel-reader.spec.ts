@@ -23,12 +23,12 @@ describe('readChannel', () => {
     return driver.close();
   });
 
-  it('takes a channel that sends nothing for an empty one', async () => {
+  it('treats a channel that delivers nothing as empty', async () => {
     expect(await readChannel(driver, subject, { patience })).toEqual([]);
     expect(driver.subscriptions.map(({ request }) => request.startAt)).toEqual(['lastReceived']);
   });
 
-  it('waits for an event that the server says it has', async () => {
+  it('waits for an event that the server reports as stored', async () => {
     driver.hasEvents = true;
     const reading = readChannel(driver, subject, { patience: { emptyAfterMs: 1, stalledAfterMs: 10_000 } });
     const last = await subscriptionNumber(0);
@@ -38,13 +38,13 @@ describe('readChannel', () => {
     expect((await reading).map(({ data }) => data.toString())).toEqual(['late']);
   });
 
-  it('waits for none if the server says that there is none', async () => {
+  it('does not wait if the server reports an empty channel', async () => {
     driver.hasEvents = false;
     const for10Minutes = { emptyAfterMs: 600_000, stalledAfterMs: 600_000 };
     expect(await readChannel(driver, subject, { patience: for10Minutes })).toEqual([]);
   });
 
-  it('reads from the first message to what was the last when it began, and no further', async () => {
+  it('reads from the first message up to the one that was last at the start', async () => {
     const reading = readChannel(driver, subject, { patience });
     (await subscriptionNumber(0)).deliver({ sequence: 3 });
     const all = await subscriptionNumber(1);
@@ -58,7 +58,7 @@ describe('readChannel', () => {
     expect(messages[0]?.storedAt.getTime()).toBe(1_700_000_000_001);
   });
 
-  it('asks for few large events at a time, and for many small ones', async () => {
+  it('requests small batches of large events, and large batches of small ones', async () => {
     const reading = readChannel(driver, subject, { patience: { emptyAfterMs: 5_000, stalledAfterMs: 5_000 } });
     (await subscriptionNumber(0)).deliver({ sequence: 1_200 });
     let sequence = 0;
@@ -75,7 +75,7 @@ describe('readChannel', () => {
     );
   });
 
-  it('keeps only what is wanted', async () => {
+  it('keeps only the messages that match the filter', async () => {
     const isWanted = ({ sequence }: StoredMessage) => sequence === 2;
     const reading = readChannel(driver, subject, { patience, isWanted });
     (await subscriptionNumber(0)).deliver({ sequence: 3 });
@@ -84,13 +84,13 @@ describe('readChannel', () => {
     expect((await reading).map(({ sequence }) => sequence)).toEqual([2]);
   });
 
-  it('takes silence since a later start for nothing new', async () => {
+  it('treats silence after a later start position as no new messages', async () => {
     const reading = readChannel(driver, subject, { patience, startAt: { agoMs: 1_000 } });
     (await subscriptionNumber(0)).deliver({ sequence: 3 });
     expect(await reading).toEqual([]);
   });
 
-  it('fails, rather than showing a part, when the server falls silent before the last message', async () => {
+  it('fails instead of returning a partial result when the server goes silent before the last message', async () => {
     const reading = readChannel(driver, subject, { patience });
     const outcome = expect(reading).rejects.toThrow(/stopped responding after message 1/);
     (await subscriptionNumber(0)).deliver({ sequence: 2 });
@@ -98,13 +98,13 @@ describe('readChannel', () => {
     await outcome;
   });
 
-  it('fails when the server has a last message and then sends none', async () => {
+  it('fails when the server reports a last message and then delivers none', async () => {
     const outcome = expect(readChannel(driver, subject, { patience })).rejects.toThrow(/sends none/);
     (await subscriptionNumber(0)).deliver({ sequence: 2 });
     await outcome;
   });
 
-  it('goes on where it was in a new session of the same server, and takes no message twice', async () => {
+  it('resumes in a new session on the same server without duplicates', async () => {
     const reading = readChannel(driver, subject, { patience: { emptyAfterMs: 40, stalledAfterMs: 5_000 } });
     (await subscriptionNumber(0)).deliver({ sequence: 2 });
     const all = await subscriptionNumber(1);
@@ -117,7 +117,7 @@ describe('readChannel', () => {
     expect((await reading).map(({ sequence }) => sequence)).toEqual([1, 2]);
   });
 
-  it('fails when another server answers in the middle', async () => {
+  it('fails when it reconnects to a different server during the read', async () => {
     const outcome = expect(
       readChannel(driver, subject, { patience: { emptyAfterMs: 5_000, stalledAfterMs: 5_000 } }),
     ).rejects.toThrow(ReadError);
@@ -128,7 +128,7 @@ describe('readChannel', () => {
     await outcome;
   });
 
-  it('fails, rather than leaving some out, when the server sent them while the connection was lost', async () => {
+  it('fails instead of skipping messages that were sent while the connection was down', async () => {
     const reading = readChannel(driver, subject, { patience: { emptyAfterMs: 5_000, stalledAfterMs: 5_000 } });
     const outcome = expect(reading).rejects.toThrow(/connection was lost while "dead" was read/);
     (await subscriptionNumber(0)).deliver({ sequence: 4 });
@@ -139,7 +139,7 @@ describe('readChannel', () => {
     await outcome;
   });
 
-  it('reads on over a lost connection when nothing was sent meanwhile', async () => {
+  it('continues after a lost connection if nothing was sent meanwhile', async () => {
     const reading = readChannel(driver, subject, { patience: { emptyAfterMs: 5_000, stalledAfterMs: 5_000 } });
     (await subscriptionNumber(0)).deliver({ sequence: 2 });
     const all = await subscriptionNumber(1);
@@ -149,7 +149,7 @@ describe('readChannel', () => {
     expect((await reading).map(({ sequence }) => sequence)).toEqual([1, 2]);
   });
 
-  it('fails with what the server said when it refuses the subscription', async () => {
+  it("fails with the server's error when the subscription is rejected", async () => {
     driver.subscribeErrors.push(new SubscribeFailedError(subject, 'too many channels'));
     await expect(readChannel(driver, subject, { patience })).rejects.toThrow(/too many channels/);
   });

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { parseGoDuration } from '../../../../lib/broker/base/go-duration.js';
 
-describe("Go's durations", () => {
+describe('parsing Go durations', () => {
   it.each([
     ['0', 0],
     ['0s', 0],
@@ -15,7 +15,7 @@ describe("Go's durations", () => {
     expect(parseGoDuration(text)).toBe(ms);
   });
 
-  it.each(['', '5', 's', '5 s', '-5s', '5sec', '5s!'])('"%s" is none', (text) => {
+  it.each(['', '5', 's', '5 s', '-5s', '5sec', '5s!'])('rejects "%s"', (text) => {
     expect(parseGoDuration(text)).toBeUndefined();
   });
 });

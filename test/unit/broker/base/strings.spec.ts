@@ -4,8 +4,8 @@ import { describe, expect, it } from 'vitest';
 import { StringCache } from '../../../../lib/broker/base/strings.js';
 
 describe('StringCache', () => {
-  it.each(['latin1', 'utf8'] as const)('reads any bytes as a Buffer would, however often: %s', (encoding) => {
-    // Few letters, so that strings repeat and share slots; with invalid UTF-8 and characters of two and three bytes.
+  it.each(['latin1', 'utf8'] as const)('decodes any bytes like Buffer, also on repeated reads: %s', (encoding) => {
+    // A small alphabet, so that strings repeat and share slots. It includes invalid UTF-8 and multi-byte characters.
     const piece = fc.constantFrom('a', 'b', '\u00e9', '\u00ff', '\u20ac').map((character) => Buffer.from(character));
     const odd = fc.constantFrom(0xe9, 0xc3, 0xff, 0x61).map((byte) => Buffer.from([byte]));
     const bytes = fc.array(fc.oneof(piece, odd), { maxLength: 5 }).map((parts) => Buffer.concat(parts));
@@ -17,7 +17,7 @@ describe('StringCache', () => {
     );
   });
 
-  it('reads long strings, and strings in the middle of other bytes', () => {
+  it('decodes long strings, and strings at an offset in a buffer', () => {
     const cache = new StringCache('latin1');
     const long = 'x'.repeat(1_000);
     const bytes = Buffer.from(`..${long}..`);

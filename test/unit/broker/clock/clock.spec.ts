@@ -9,7 +9,7 @@ const fail = (thrown: unknown): never => {
 const noWait = (): Promise<void> => Promise.resolve();
 
 describe('VirtualClock', () => {
-  it('fires timers in the order of their due times, and each sees its own', async () => {
+  it("fires timers in due order, with the clock at each timer's due time", async () => {
     const clock = new VirtualClock(fail);
     const start = clock.nowMs();
     const fired: [string, number][] = [];
@@ -40,7 +40,7 @@ describe('VirtualClock', () => {
     expect(ticks).toBe(10);
   });
 
-  it('does not fire what was cancelled, before or by another timer of the same moment', async () => {
+  it('does not fire a timer that was cancelled earlier or by another timer due at the same time', async () => {
     const clock = new VirtualClock(fail);
     let fired = 0;
     const count = (): void => {
@@ -53,7 +53,7 @@ describe('VirtualClock', () => {
     expect(fired).toBe(0);
   });
 
-  it('goes on after a callback that throws, and reports it', async () => {
+  it('reports a callback that throws, and continues', async () => {
     const reported: unknown[] = [];
     const clock = new VirtualClock((thrown) => reported.push(thrown));
     const failure = new Error('no');
@@ -63,7 +63,7 @@ describe('VirtualClock', () => {
     expect(reported).toEqual([failure, 'next']);
   });
 
-  it('lets the world settle between two moments', async () => {
+  it('lets pending async work settle between two due times', async () => {
     const clock = new VirtualClock(fail);
     const order: string[] = [];
     clock.after(1, () => order.push('one'));
@@ -72,7 +72,7 @@ describe('VirtualClock', () => {
     expect(order).toEqual(['settled', 'one', 'settled', 'two', 'settled']);
   });
 
-  it('gives two messages of one moment different, rising timestamps', () => {
+  it('gives two messages at the same instant increasing timestamps', () => {
     const clock = new VirtualClock(fail);
     const times = [clock.nowNs(), clock.nowNs(), clock.nowNs()];
     expect(new Set(times).size).toBe(3);
@@ -89,11 +89,11 @@ describe('durationToMs', () => {
     ['5m', 300_000],
     ['2h', 7_200_000],
     ['14d', 1_209_600_000],
-  ] as const)('reads %s', (duration, ms) => {
+  ] as const)('parses %s', (duration, ms) => {
     expect(durationToMs(duration)).toBe(ms);
   });
 
-  it.each([-1, NaN, Infinity, 's', '5 s', '5w', '-5s'])('refuses %s', (duration) => {
+  it.each([-1, NaN, Infinity, 's', '5 s', '5w', '-5s'])('rejects %s', (duration) => {
     expect(() => durationToMs(duration as never)).toThrow(/option "duration": expected/);
   });
 });

@@ -5,8 +5,8 @@ import type { PeerBroker } from '../support/stan-peer.js';
 import { decode, encode, StanPeer } from '../support/stan-peer.js';
 import { startBroker } from '../support/test-broker.js';
 
-describe('what a broker tells its observers', () => {
-  it('is everything that happened to an event, in its order', async () => {
+describe('broker observers', () => {
+  it('receive every step in the life of an event, in order', async () => {
     const broker = await startBroker();
     const events: BrokerEvent[] = [];
     const end = broker.observe((event) => events.push(event));
@@ -36,7 +36,7 @@ describe('what a broker tells its observers', () => {
     ]);
   });
 
-  it('reaches the others, and the clients, although one of them throws and one rejects', async () => {
+  it('do not affect other observers or clients when they throw or reject', async () => {
     const reported: string[] = [];
     const quiet = (): void => undefined;
     const logger = { error: (text: string) => reported.push(text), warn: quiet, info: quiet, debug: quiet };
@@ -69,7 +69,7 @@ describe("the broker's logger", () => {
       },
     ],
     ['rejects', () => Promise.reject(new Error('the log is gone'))],
-  ])('may be one that %s: clients are served', async (_what, write) => {
+  ])('does not affect clients if it %s', async (_what, write) => {
     const logger = { error: write, warn: write, info: write, debug: write } as BrokerLogger;
     const broker = await startBroker({ logger });
     await connectAs(id, broker);
@@ -77,7 +77,7 @@ describe("the broker's logger", () => {
     expect(await peer.publish('x')).toBe('');
   });
 
-  it('gets each message on one line, whatever a client calls itself', async () => {
+  it('receives single-line messages, whatever the client id contains', async () => {
     const lines: string[] = [];
     const keep = (text: string): void => void lines.push(text);
     const broker = await startBroker({ logger: { error: keep, warn: keep, info: keep, debug: keep } });
@@ -90,7 +90,7 @@ describe("the broker's logger", () => {
   });
 });
 
-/** Asks for a session under a client id that no server takes. */
+/** Requests a session with an invalid client id. */
 async function connectAs(clientId: string, broker: PeerBroker): Promise<void> {
   const peer = new StanPeer('p', broker);
   const request = encode('ConnectRequest', { clientId, heartbeatInbox: peer.heartbeatInbox });

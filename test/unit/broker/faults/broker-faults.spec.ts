@@ -5,8 +5,8 @@ import { NatsPeer } from '../support/nats-peer.js';
 import { StanPeer } from '../support/stan-peer.js';
 import { startBroker } from '../support/test-broker.js';
 
-describe('a fault on messages', () => {
-  it('drops as many as it is told to, and counts them', async () => {
+describe('an injected message fault', () => {
+  it('drops the requested number of messages, and counts them', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const subscription = await peer.subscribe('x', { ackWaitSecs: 5 });
@@ -17,7 +17,7 @@ describe('a fault on messages', () => {
     expect(subscription.sequences).toEqual([3, 1, 2, 3]);
   });
 
-  it('delays by the clock of the broker', async () => {
+  it("delays messages on the broker's clock", async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const subscription = await peer.subscribe('x');
@@ -29,7 +29,7 @@ describe('a fault on messages', () => {
     expect(subscription.sequences).toEqual([1]);
   });
 
-  it('duplicates', async () => {
+  it('duplicates messages', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const subscription = await peer.subscribe('x');
@@ -38,7 +38,7 @@ describe('a fault on messages', () => {
     expect(subscription.sequences).toEqual([1, 2, 2, 3]);
   });
 
-  it('reorders', async () => {
+  it('reorders messages', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const subscription = await peer.subscribe('x');
@@ -60,8 +60,8 @@ describe('a fault on messages', () => {
   });
 });
 
-describe('a fault on acks', () => {
-  it('of a subscriber lets the message come again', async () => {
+describe('an injected ack fault', () => {
+  it("causes a redelivery when a subscriber's ack is dropped", async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const subscription = await peer.subscribe('x', { ackWaitSecs: 5 });
@@ -73,7 +73,7 @@ describe('a fault on acks', () => {
     expect(subscription.sequences).toEqual([1, 1]);
   });
 
-  it('of the broker leaves the publisher without an answer although the message is stored', async () => {
+  it('leaves the publisher without an ack although the message is stored', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const answer = latch<string>();
@@ -86,14 +86,14 @@ describe('a fault on acks', () => {
   });
 });
 
-describe('a fault on requests', () => {
+describe('an injected request fault', () => {
   it.each([
     ['connectResponse', (_: StanPeer, other: StanPeer) => other.connect()],
     ['subscribeResponse', (peer: StanPeer) => peer.subscribe('x')],
     ['pingResponse', (peer: StanPeer) => peer.ping()],
     ['closeResponse', (peer: StanPeer) => peer.close()],
     ['publish', (peer: StanPeer) => peer.publish('x')],
-  ] as const)('at %s keeps the answer away', async (point, act) => {
+  ] as const)('suppresses the reply to %s', async (point, act) => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     broker.faults.delay(point, '20s');
@@ -106,7 +106,7 @@ describe('a fault on requests', () => {
     await answer.wait();
   });
 
-  it('refuses to store, with the text it was given', async () => {
+  it('rejects a publish with the configured error', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const restore = broker.faults.refuseToStore('disk full');
@@ -117,8 +117,8 @@ describe('a fault on requests', () => {
   });
 });
 
-describe('a broker that', () => {
-  it('forgets a client treats it as one it never knew, and keeps its durables', async () => {
+describe('broker faults', () => {
+  it('a forgotten client is treated as unknown, but keeps its durables', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     await peer.subscribe('x', { durableName: 'd' });
@@ -130,7 +130,7 @@ describe('a broker that', () => {
     expect((await peer.subscribe('x', { durableName: 'd' })).sequences).toEqual([1]);
   });
 
-  it('is frozen answers nothing, and everything once it is not', async () => {
+  it('a frozen broker sends no replies until it is unfrozen', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const subscription = await peer.subscribe('x', { ackWaitSecs: 5 });
@@ -148,7 +148,7 @@ describe('a broker that', () => {
     expect(subscription.sequences).toEqual([1, 2, 1]);
   });
 
-  it('is restarted while it is frozen starts unfrozen, and did nothing in between', async () => {
+  it('restarting a frozen broker unfreezes it and discards the requests it received meanwhile', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const lost = await peer.subscribe('x', { ackWaitSecs: 5 });
@@ -162,7 +162,7 @@ describe('a broker that', () => {
     expect((await again.subscribe('x')).sequences).toEqual([1]);
   });
 
-  it('cuts its connections keeps its clients', async () => {
+  it('cutting the connections keeps the clients registered', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     broker.faults.cutConnections();
@@ -171,7 +171,7 @@ describe('a broker that', () => {
     expect(await again.ping(peer.connId)).toBe('');
   });
 
-  it('is cleared of its faults works again', async () => {
+  it('clearing the faults restores normal operation', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     broker.faults.drop('publish');

@@ -5,7 +5,7 @@ import { FaultPlan } from '../../../../lib/broker/faults/fault-plan.js';
 import { JetStreamServer } from '../../../../lib/broker/jetstream/jetstream-server.js';
 import { Bus } from '../../../../lib/broker/nats/bus.js';
 
-/** A server without a socket, on a clock that the test moves. */
+/** A server without a socket, on a virtual clock. */
 function scene() {
   const fail = (thrown: unknown): void => {
     throw thrown;
@@ -40,7 +40,7 @@ const orders = { name: 'ORDERS', subjects: ['orders.*'] };
 
 describe('the embedded JetStream', () => {
   it.each([
-    ['a request that it does not know', 'STREAM.SNAPSHOT.ORDERS', {}],
+    ['an unknown request', 'STREAM.SNAPSHOT.ORDERS', {}],
     [
       'replicas of another account',
       'STREAM.CREATE.COPY',
@@ -48,7 +48,7 @@ describe('the embedded JetStream', () => {
     ],
     ['counters', 'STREAM.CREATE.COUNT', { name: 'COUNT', allow_msg_counter: true }],
     ['push consumers', 'CONSUMER.CREATE.ORDERS.mail', { config: { name: 'mail', deliver_subject: 'mail' } }],
-  ])('refuses %s, and names a real server as the way out', (_, request, body) => {
+  ])('rejects %s, and suggests a real server', (_, request, body) => {
     const { ask } = scene();
     ask('STREAM.CREATE.ORDERS', orders);
     expect(ask(request, body).error).toMatchObject({
@@ -59,7 +59,7 @@ describe('the embedded JetStream', () => {
     });
   });
 
-  it('refuses a schedule that repeats, and one that is none', () => {
+  it('rejects repeating and invalid schedules', () => {
     const { ask, send } = scene();
     ask('STREAM.CREATE.ORDERS', { ...orders, allow_msg_schedules: true });
     const schedule = (pattern: string) =>
@@ -68,7 +68,7 @@ describe('the embedded JetStream', () => {
     expect(schedule('tomorrow')).toContain('message schedules pattern is invalid');
   });
 
-  it('drops the oldest events beyond the limits of a stream, and all that are too old', async () => {
+  it("drops the oldest events beyond a stream's limits, and all expired events", async () => {
     const { ask, send, advance } = scene();
     ask('STREAM.CREATE.ORDERS', { ...orders, max_msgs: 3, max_age: 60e9 });
     for (const id of ['1', '2', '3', '4', '5']) send('orders.placed', id);
@@ -79,7 +79,7 @@ describe('the embedded JetStream', () => {
     expect(ask('STREAM.INFO.ORDERS').state).toMatchObject({ messages: 1, first_seq: 6, last_seq: 6 });
   });
 
-  it('forgets the ids of events when the duplicate window is over', async () => {
+  it('forgets message ids after the duplicate window', async () => {
     const { ask, send, advance } = scene();
     ask('STREAM.CREATE.ORDERS', { ...orders, duplicate_window: 10e9 });
     const publish = () => send('orders.placed', 'x', 'NATS/1.0\r\nNats-Msg-Id: a\r\n\r\n')[0];
@@ -91,7 +91,7 @@ describe('the embedded JetStream', () => {
     expect(publish()).toBe('{"stream":"ORDERS","seq":2}');
   });
 
-  it('refuses streams that would copy from each other for ever', () => {
+  it('rejects streams that source from each other in a cycle', () => {
     const { ask } = scene();
     ask('STREAM.CREATE.ORDERS', orders);
     ask('STREAM.CREATE.COPY', { name: 'COPY', subjects: ['copy'], sources: [{ name: 'ORDERS' }] });

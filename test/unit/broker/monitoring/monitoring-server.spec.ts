@@ -20,7 +20,7 @@ async function json(broker: StanBroker, path: string): Promise<Record<string, un
 }
 
 describe('/streaming/serverz', () => {
-  it('has the fields of the real server, in its order', async () => {
+  it('has the same fields as the real server, in the same order', async () => {
     const broker = await startMonitored();
     const peer = await StanPeer.connected('a', broker);
     await peer.subscribe('x');
@@ -46,7 +46,7 @@ describe('/streaming/serverz', () => {
     });
   });
 
-  it('tells the time it has been up by the clock of the broker', async () => {
+  it("reports uptime on the broker's clock", async () => {
     const broker = await startMonitored({ heartbeatIntervalMs: 86_400_000 });
     await broker.advance('26h');
     expect((await json(broker, '/streaming/serverz'))['uptime']).toMatch(/^1d2h0m\d+s$/);
@@ -54,7 +54,7 @@ describe('/streaming/serverz', () => {
 });
 
 describe('/streaming/storez', () => {
-  it('tells limits in the units of the real server', async () => {
+  it('reports limits in the same units as the real server', async () => {
     const broker = await startMonitored({ limits: { maxAgeMs: 1_500, channels: { 'a.*': { maxMessages: 5 } } } });
     expect(await json(broker, '/streaming/storez')).toMatchObject({
       type: 'MEMORY',
@@ -74,7 +74,7 @@ describe('/streaming/storez', () => {
 });
 
 describe('/streaming/channelsz', () => {
-  it('lists names, in pages', async () => {
+  it('lists channel names with pagination', async () => {
     const broker = await startMonitored();
     const peer = await StanPeer.connected('a', broker);
     for (const channel of ['c', 'a', 'b']) await peer.publish(channel);
@@ -146,7 +146,7 @@ describe('/streaming/channelsz', () => {
     });
   });
 
-  it('does not know a channel that is not there', async () => {
+  it('reports an unknown channel as not found', async () => {
     const broker = await startMonitored();
     expect(await page(broker, '/streaming/channelsz?channel=x')).toMatchObject({
       status: 404,
@@ -177,8 +177,8 @@ describe('/streaming/clientsz', () => {
   });
 });
 
-describe('the other pages', () => {
-  it('are there: health, links, and what the real server says outside a group', async () => {
+describe('the other monitoring endpoints', () => {
+  it("serve health, links, and the real server's response for a standalone node", async () => {
     const broker = await startMonitored();
     expect(await page(broker, '/healthz')).toMatchObject({ status: 200, body: '{"status":"ok"}' });
     expect(await page(broker, '/streaming')).toMatchObject({ status: 200, type: 'text/html; charset=utf-8' });
@@ -186,7 +186,7 @@ describe('the other pages', () => {
     expect(await page(broker, '/nothing')).toMatchObject({ status: 404 });
   });
 
-  it('say that a stopped broker does not run', async () => {
+  it('report that a stopped broker is not running', async () => {
     const broker = await startMonitored();
     await broker.stop();
     expect((await page(broker, '/healthz')).status).toBe(503);

@@ -11,7 +11,7 @@ describe('a NATS connection', () => {
     expect(peer.info).not.toHaveProperty('auth_required');
   });
 
-  it('gets what is published to its subscriptions, with sid and reply', async () => {
+  it('receives messages for its subscriptions, with sid and reply subject', async () => {
     const broker = await startBroker();
     const [subscriber, publisher] = [NatsPeer.to(broker), NatsPeer.to(broker)];
     subscriber.send('SUB a.b 1\r\nSUB a.* 2\r\nSUB other 3\r\n');
@@ -25,7 +25,7 @@ describe('a NATS connection', () => {
     ]);
   });
 
-  it('shares the messages of a queue with its other members', async () => {
+  it('shares the messages of a queue group with the other members', async () => {
     const broker = await startBroker();
     const members = [NatsPeer.to(broker), NatsPeer.to(broker)];
     const publisher = NatsPeer.to(broker);
@@ -41,7 +41,7 @@ describe('a NATS connection', () => {
     expect(Math.min(first!, second!)).toBeGreaterThan(0);
   });
 
-  it('is one queue with all of the same name, whichever patterns they listen on', async () => {
+  it('joins the queue group of the same name, whichever patterns the members use', async () => {
     const broker = await startBroker();
     const peer = NatsPeer.to(broker);
     peer.send('SUB a.b q 1\r\nSUB a.* q 2\r\nSUB a.> other 3\r\n');
@@ -52,7 +52,7 @@ describe('a NATS connection', () => {
     expect(sids.filter((sid) => sid === '3')).toHaveLength(50);
   });
 
-  it('gets no more than the maximum of its UNSUB, and nothing after a plain one', async () => {
+  it('receives at most the maximum set by UNSUB, and nothing after a plain UNSUB', async () => {
     const peer = NatsPeer.to(await startBroker());
     peer.send('SUB a 1\r\nUNSUB 1 2\r\nSUB b 2\r\n');
     for (const subject of ['a', 'a', 'a', 'b']) peer.publish(subject, subject);
@@ -62,7 +62,7 @@ describe('a NATS connection', () => {
     expect(peer.messages.map(({ payload }) => String(payload))).toEqual(['a', 'a', 'b']);
   });
 
-  it('does not hear itself with echo off', async () => {
+  it('does not receive its own messages with echo off', async () => {
     const broker = await startBroker();
     const [silent, other] = [NatsPeer.to(broker), NatsPeer.to(broker)];
     other.send('SUB a 1\r\n');
@@ -74,21 +74,21 @@ describe('a NATS connection', () => {
     expect([silent.messages.length, other.messages.length]).toEqual([0, 1]);
   });
 
-  it('gets +OK for each operation unless it says otherwise', async () => {
+  it('gets +OK for each operation unless verbose is off', async () => {
     const peer = NatsPeer.silent(await startBroker());
     peer.send('CONNECT {"pedantic":false}\r\nSUB a 1\r\nPUB a 1\r\nx\r\nUNSUB 1\r\n');
     await peer.flush();
     expect(peer.lines.slice(1)).toEqual(['+OK', '+OK', '+OK', expect.stringMatching('^MSG'), '+OK', 'PONG']);
   });
 
-  it('is told of a bad publish subject when pedantic, and served on', async () => {
+  it('gets an error for an invalid publish subject in pedantic mode, and stays open', async () => {
     const peer = NatsPeer.to(await startBroker());
     peer.send('CONNECT {"pedantic":true}\r\nPUB a.* 1\r\nx\r\n');
     await peer.flush();
     expect(peer.errors).toEqual(["-ERR 'Invalid Publish Subject'"]);
   });
 
-  it('is told of a bad subscription subject and served on', async () => {
+  it('gets an error for an invalid subscription subject, and stays open', async () => {
     const peer = NatsPeer.to(await startBroker());
     peer.send('SUB a..b 1\r\nSUB a.>.b 2\r\n');
     await peer.flush();
@@ -99,14 +99,14 @@ describe('a NATS connection', () => {
     ['an unknown operation', 'NONSENSE\r\n', ["-ERR 'Unknown Protocol Operation'"]],
     ['a control line that is too long', `SUB ${'a'.repeat(5_000)} 1\r\n`, ["-ERR 'maximum control line exceeded'"]],
     ['a payload that is too large', 'PUB a 2000000\r\n', ["-ERR 'Maximum Payload Violation'"]],
-    ['a protocol version it does not have', 'CONNECT {"protocol":2}\r\n', ["-ERR 'invalid client protocol'"]],
-    ['a CONNECT that is no JSON', 'CONNECT nonsense\r\n', []],
+    ['an unsupported protocol version', 'CONNECT {"protocol":2}\r\n', ["-ERR 'invalid client protocol'"]],
+    ['a CONNECT with invalid JSON', 'CONNECT nonsense\r\n', []],
     ['a PUB without a size', 'PUB a\r\n', []],
-    ['headers without asking for them', 'HPUB a 2 2\r\nhi\r\n', []],
-    ['a CONNECT with a field of another type', 'CONNECT {"verbose":"yes"}\r\n', []],
-    ['an INFO that is no JSON', 'INFO nonsense\r\n', []],
-    ['an error of its own', "-ERR 'help'\r\n", []],
-  ])('is closed after %s, and others are served on', async (_, bytes, errors) => {
+    ['headers that were not negotiated', 'HPUB a 2 2\r\nhi\r\n', []],
+    ['a CONNECT with a field of the wrong type', 'CONNECT {"verbose":"yes"}\r\n', []],
+    ['an INFO with invalid JSON', 'INFO nonsense\r\n', []],
+    ['an -ERR from the client', "-ERR 'help'\r\n", []],
+  ])('is closed after %s, without affecting other connections', async (_, bytes, errors) => {
     const broker = await startBroker();
     const [peer, other] = [NatsPeer.to(broker), NatsPeer.to(broker)];
     peer.send(bytes);
@@ -115,7 +115,7 @@ describe('a NATS connection', () => {
     await other.flush();
   });
 
-  it('is refused when there are too many', async () => {
+  it('is rejected beyond the connection limit', async () => {
     const broker = await startBroker({ maxConnections: 1 });
     const first = NatsPeer.to(broker);
     const second = NatsPeer.to(broker);
@@ -124,7 +124,7 @@ describe('a NATS connection', () => {
     await first.flush();
   });
 
-  it('is told that nobody listens, where it asked for that', async () => {
+  it('gets a no-responders status if it opted in', async () => {
     const peer = NatsPeer.to(await startBroker());
     peer.send('CONNECT {"headers":true,"no_responders":true}\r\nSUB inbox.* 1\r\n');
     peer.publish('nobody', 'x', 'inbox.1');
@@ -132,7 +132,7 @@ describe('a NATS connection', () => {
     expect(peer.messages).toMatchObject([{ subject: 'inbox.1', headers: 'NATS/1.0 503\r\n\r\n' }]);
   });
 
-  it('gets headers where it takes them, and the bare data where not', async () => {
+  it('receives headers if it supports them, and only the payload otherwise', async () => {
     const broker = await startBroker();
     const [modern, old] = [NatsPeer.to(broker), NatsPeer.to(broker)];
     old.send('SUB a 1\r\n');
@@ -149,7 +149,7 @@ describe('authentication', () => {
   it.each([
     ['user and password', { user: 'u', pass: 'p' }, '{"user":"u","pass":"p"}'],
     ['a token', { token: 't' }, '{"auth_token":"t"}'],
-  ])('lets in who shows the right %s', async (_, auth, shown) => {
+  ])('accepts a client with the correct %s', async (_, auth, shown) => {
     const peer = NatsPeer.silent(await startBroker({ auth }));
     peer.send(`CONNECT ${shown}\r\n`);
     await peer.flush();
@@ -159,16 +159,16 @@ describe('authentication', () => {
   it.each([
     ['the wrong password', 'CONNECT {"user":"u","pass":"x"}\r\n'],
     ['nothing', 'CONNECT {}\r\n'],
-    ['a token instead', 'CONNECT {"auth_token":"p"}\r\n'],
-    ['another operation first', 'PING\r\n'],
-  ])('turns away who shows %s', async (_, bytes) => {
+    ['a token instead of a password', 'CONNECT {"auth_token":"p"}\r\n'],
+    ['another operation before CONNECT', 'PING\r\n'],
+  ])('rejects a client that sends %s', async (_, bytes) => {
     const peer = NatsPeer.silent(await startBroker({ auth: { user: 'u', pass: 'p' } }));
     peer.send(bytes);
     await peer.ended();
     expect(peer.errors).toEqual(["-ERR 'Authorization Violation'"]);
   });
 
-  it('turns away who shows nothing in time', async () => {
+  it('rejects a client that does not authenticate in time', async () => {
     const broker = await startBroker({ auth: { token: 't' } });
     const peer = NatsPeer.silent(broker);
     await broker.advance('2s');
@@ -178,7 +178,7 @@ describe('authentication', () => {
 });
 
 describe('CONNECT', () => {
-  it('changes what it names and leaves the rest as it was', async () => {
+  it('updates only the options that it contains', async () => {
     const peer = NatsPeer.to(await startBroker());
     peer.send('CONNECT {"echo":false}\r\nSUB a 1\r\nPUB a 1\r\nx\r\n');
     peer.send('CONNECT null\r\nPUB a 1\r\nx\r\nCONNECT {"echo":true}\r\nPUB a 1\r\ny\r\n');
@@ -188,8 +188,8 @@ describe('CONNECT', () => {
   });
 });
 
-describe('a silent connection', () => {
-  it('is pinged, and kept while it answers', async () => {
+describe('an idle connection', () => {
+  it('is pinged, and stays open while it replies', async () => {
     const broker = await startBroker();
     const peer = NatsPeer.to(broker);
     const answered = () => peer.lines.filter((line) => line === 'PING').length;
@@ -202,7 +202,7 @@ describe('a silent connection', () => {
     expect(peer.isEnded).toBe(false);
   });
 
-  it('is stale after two pings without an answer', async () => {
+  it('is closed as stale after two missed pings', async () => {
     const broker = await startBroker();
     const peer = NatsPeer.to(broker);
     await broker.advance('6m');

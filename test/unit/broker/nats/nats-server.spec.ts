@@ -7,7 +7,7 @@ import { latch } from '../../../support/wait.js';
 import { startBroker } from '../support/test-broker.js';
 import { tlsFixture } from '../support/tls-fixture.js';
 
-/** Connects the official client; what it cannot do rejects. */
+/** Connects the official client, and rejects if it fails. */
 async function connectOver(broker: StanBroker, options: Record<string, unknown> = {}): Promise<Stan> {
   const connected = latch<Stan | Error>();
   const stan = connect(broker.clusterId, 'client', {
@@ -19,7 +19,7 @@ async function connectOver(broker: StanBroker, options: Record<string, unknown> 
   stan.on('connect', () => connected.open(stan));
   stan.on('error', (error: Error) => connected.open(error));
   onTestFinished(() => {
-    // Its ping timer outlives the connection that is closed below it, and throws from there.
+    // The client's ping timer outlives the underlying connection and would throw.
     const { nc, pingTimer } = stan as unknown as { nc?: { close(): void }; pingTimer?: NodeJS.Timeout };
     clearTimeout(pingTimer);
     nc?.close();
@@ -49,7 +49,7 @@ describe('the official client', () => {
     expect(await roundTrip(stan)).toBe('hello');
   });
 
-  it('does not get in over TLS without trusting the certificate', async () => {
+  it('fails to connect over TLS if it does not trust the certificate', async () => {
     const broker = await startBroker({ port: 0, clock: 'real', tls: tlsFixture });
     await expect(connectOver(broker, { tls: { servername: 'localhost' } })).rejects.toThrow();
     const stan = await connectOver(broker, { tls: { ca: [tlsFixture.cert], servername: 'localhost' } });
@@ -59,7 +59,7 @@ describe('the official client', () => {
   it.each([
     ['user and password', { user: 'u', pass: 'p' }, { user: 'u', pass: 'p' }],
     ['a token', { token: 't' }, { token: 't' }],
-  ])('gets in with %s and not without', async (_, auth, shown) => {
+  ])('connects with %s, and fails without', async (_, auth, shown) => {
     const broker = await startBroker({ port: 0, clock: 'real', auth });
     await expect(connectOver(broker)).rejects.toThrow(/authoriz/i);
     expect(await roundTrip(await connectOver(broker, shown))).toBe('hello');

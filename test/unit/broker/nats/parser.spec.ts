@@ -44,11 +44,11 @@ const conversationCalls = [
 ];
 
 describe('NatsParser', () => {
-  it('understands every operation of a client', () => {
+  it('parses every client operation', () => {
     expect(parse(conversation)).toEqual(conversationCalls);
   });
 
-  it('understands them however the bytes are cut', () => {
+  it('parses operations however the bytes are chunked', () => {
     fc.assert(
       fc.property(fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1, maxLength: 60 }), (sizes) => {
         const chunks: string[] = [];
@@ -63,7 +63,7 @@ describe('NatsParser', () => {
     );
   });
 
-  it('takes operations in any case, with tabs and extra spaces, and lines without a carriage return', () => {
+  it('accepts any letter case, tabs, extra spaces, and lines without a carriage return', () => {
     expect(parse('ping\npInG\r\nsub\ta.b\t \t1\r\nPub  a.b   2 \r\nhi\r\n')).toEqual([
       ['ping'],
       ['ping'],
@@ -89,7 +89,7 @@ describe('NatsParser', () => {
     ['an unknown operation without a line end', 'HELLO', 'unknownOperation'],
     ['a payload longer than announced', 'PUB a 2\r\nhello\r\n', 'unknownOperation'],
     ['a PUB without a size', 'PUB a\r\n', 'badArguments'],
-    ['a PUB with a size that is no number', 'PUB a 1x\r\n', 'badArguments'],
+    ['a PUB with a non-numeric size', 'PUB a 1x\r\n', 'badArguments'],
     ['a PUB with a negative size', 'PUB a -1\r\n', 'badArguments'],
     ['a PUB with a size of ten digits', 'PUB a 1111111111\r\n', 'badArguments'],
     ['a PUB with too many arguments', 'PUB a b c 1\r\n', 'badArguments'],
@@ -98,12 +98,12 @@ describe('NatsParser', () => {
     ['a payload over the maximum', 'PUB a 1001\r\n', 'payload'],
     ['a control line over 4096 bytes', `SUB ${'a'.repeat(4_200)} 1\r\n`, 'controlLine'],
     ['a control line that never ends', `SUB ${'a'.repeat(4_200)}`, 'controlLine'],
-    ['more header than message', 'HPUB a 6 5\r\nhello\r\n', 'badArguments'],
-  ])('refuses %s and takes nothing after it', (_, bytes, kind) => {
+    ['a header size larger than the total size', 'HPUB a 6 5\r\nhello\r\n', 'badArguments'],
+  ])('rejects %s and ignores further input', (_, bytes, kind) => {
     expect(parse(bytes, 'PING\r\n')).toEqual([['violation', kind]]);
   });
 
-  it('lets nothing but CONNECT through while the client may not operate', () => {
+  it('accepts only CONNECT until the client is authenticated', () => {
     const recorder = new Recorder();
     recorder.mayOperate = false;
     const parser = new NatsParser(recorder);
@@ -114,7 +114,7 @@ describe('NatsParser', () => {
     ]);
   });
 
-  it('survives random bytes: no throw, at most one violation', () => {
+  it('never throws on random bytes, and reports at most one violation', () => {
     fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 200 }), { maxLength: 20 }), (chunks) => {
         const calls = parse(...chunks.map((chunk) => Buffer.from(chunk)));
@@ -124,7 +124,7 @@ describe('NatsParser', () => {
     );
   });
 
-  it('survives mutated conversations', () => {
+  it('survives mutated protocol input', () => {
     const mutation = fc.tuple(fc.nat(conversation.length - 1), fc.integer({ min: 0, max: 255 }));
     fc.assert(
       fc.property(fc.array(mutation, { minLength: 1, maxLength: 10 }), (mutations) => {

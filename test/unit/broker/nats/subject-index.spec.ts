@@ -22,7 +22,7 @@ function found(index: SubjectIndex<Entry>, subject: string): string[] {
   return all.map((one) => one.subject).sort();
 }
 
-/** What a pattern covers, in the plainest words. */
+/** A naive reference implementation of subject matching. */
 function covers(pattern: string, subject: string): boolean {
   const source = pattern
     .split('.')
@@ -39,13 +39,13 @@ describe('SubjectIndex', () => {
     ['a..b', []],
     ['.a', []],
     ['a.', []],
-  ])('finds for %s all that cover it and nothing else', (subject, expected) => {
+  ])('finds exactly the patterns that match %s', (subject, expected) => {
     const index = new SubjectIndex<Entry>();
     for (const pattern of ['a.b', 'a.*', 'a.>', '*.b', '*.*', '>', '*', 'a.*.c', 'x.>']) index.insert(entry(pattern));
     expect(found(index, subject)).toEqual([...expected].sort());
   });
 
-  it('agrees with the meaning of patterns, also after half of them are gone', () => {
+  it('agrees with the reference matcher, also after half of the patterns are removed', () => {
     const token = fc.constantFrom('a', 'b', '*', '>');
     const pattern = fc
       .array(token, { minLength: 1, maxLength: 4 })
@@ -72,7 +72,7 @@ describe('SubjectIndex', () => {
     );
   });
 
-  it('finds what has come since it was asked last, and nothing that has gone', () => {
+  it('reflects additions and removals since the previous lookup', () => {
     const index = new SubjectIndex<Entry>();
     const steps = ['a.b', 'a.*', '>', 'x.y'].flatMap((subject) => {
       const one = entry(subject);
@@ -90,7 +90,7 @@ describe('SubjectIndex', () => {
     const entries = ['a.b', 'a.*', 'a.>', 'a.*.c'].flatMap((one) => [entry(one), entry(one, 'q')]);
     for (const one of entries) index.insert(one);
     for (const one of entries) index.remove(one);
-    // What it holds; what it has counted stays.
+    // Compares the contents only: the counters are not reset.
     const held = (of: object) =>
       JSON.stringify(of, (_name, value: unknown) => (typeof value === 'number' ? undefined : value));
     expect(held(index)).toBe(held(new SubjectIndex<Entry>()));

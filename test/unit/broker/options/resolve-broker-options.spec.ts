@@ -1,7 +1,7 @@
 import { LmdbStore, StanBroker } from 'nestjs-stan/broker';
 import { describe, expect, it } from 'vitest';
 
-/** What `StanBroker.start` says to options that a caller without types may give. */
+/** The error from `StanBroker.start` for options that an untyped caller could pass. */
 async function refusal(options: object): Promise<unknown> {
   const start = StanBroker.start({ port: false, ...options });
   return start.then(
@@ -10,7 +10,7 @@ async function refusal(options: object): Promise<unknown> {
   );
 }
 
-describe('an option that the broker does not know', () => {
+describe('an unknown broker option', () => {
   it.each([
     [{ prot: 0 }, 'prot', '0', 'port'],
     [{ clusterid: 'a' }, 'clusterid', '{ port, clusterid }', 'clusterId'],
@@ -20,27 +20,27 @@ describe('an option that the broker does not know', () => {
     [{ limits: { channels: { a: { maxMessage: 1 } } } }, "limits.channels['a'].maxMessage", '1', 'maxMessages'],
     [{ auth: { user: 'u', passwd: 'secret' } }, 'auth.passwd', '{ user, passwd }', 'pass'],
     [{ auth: { tokn: 'secret' } }, 'auth.tokn', '{ tokn }', 'token'],
-  ])('%o is refused by name, with the nearest known one', async (options, option, received, nearest) => {
+  ])('%o is rejected with the closest known name', async (options, option, received, nearest) => {
     const error = await refusal(options);
     expect(error).toMatchObject({ code: 'STAN_INVALID_OPTION', option, received, nearest, expected: 'a known option' });
     expect((error as Error).message).toContain(`did you mean "${nearest}"?`);
     expect((error as Error).message).not.toContain('secret');
   });
 
-  it('is refused without a guess where no known one is close', async () => {
+  it('is rejected without a suggestion if no known name is close', async () => {
     const error = await refusal({ limits: { channels: { a: { maxChannels: 1 } } } });
     expect(error).toMatchObject({ option: "limits.channels['a'].maxChannels", nearest: undefined });
     expect((error as Error).message).not.toContain('did you mean');
   });
 
-  it('of the file store is refused as well', () => {
+  it('is rejected in the file store options too', () => {
     expect(() => new LmdbStore({ directry: 'data' } as never)).toThrow(
       expect.objectContaining({ option: 'store.directry', received: '{ directry }', nearest: 'directory' }) as Error,
     );
   });
 });
 
-describe('an option with a value that the broker cannot work with', () => {
+describe('an invalid broker option value', () => {
   it.each([
     [{ port: 70_000 }, 'port', 'a port from 0 to 65535, or false'],
     [{ clusterId: 'a.b' }, 'clusterId', 'letters, digits, - and _'],
@@ -56,11 +56,11 @@ describe('an option with a value that the broker cannot work with', () => {
       'store',
       "'memory', a store such as new LmdbStore({ directory }), or a function that makes one",
     ],
-  ])('%o is refused with what is wanted', async (options, option, expected) => {
+  ])('%o is rejected with the expected value', async (options, option, expected) => {
     expect(await refusal(options)).toMatchObject({ code: 'STAN_INVALID_OPTION', option, expected });
   });
 
-  it('is refused by the file store', () => {
+  it('is rejected in the file store options too', () => {
     expect(() => new LmdbStore({ directory: '' })).toThrow(
       'option "store.directory": expected the path of a directory',
     );

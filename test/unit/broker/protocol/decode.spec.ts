@@ -21,8 +21,8 @@ const bytes = fc.uint8Array({ maxLength: 300 });
 const int32 = fc.integer({ min: -(2 ** 31), max: 2 ** 31 - 1 });
 const sequence = fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER });
 
-describe('requests of the official client', () => {
-  it('are read as they were written: PubMsg', () => {
+describe('decoding requests from the official client', () => {
+  it('round-trips PubMsg', () => {
     const fields = fc.record({ clientId: text, guid: text, subject: text, reply: text, data: bytes, connId: bytes });
     fc.assert(
       fc.property(fields, (message) => {
@@ -40,7 +40,7 @@ describe('requests of the official client', () => {
     );
   });
 
-  it('are read as they were written: SubscriptionRequest', () => {
+  it('round-trips SubscriptionRequest', () => {
     const fields = fc.record({
       clientId: text,
       subject: text,
@@ -67,7 +67,7 @@ describe('requests of the official client', () => {
     );
   });
 
-  it('are read as they were written: the others', () => {
+  it('round-trips the other request types', () => {
     const fields = fc.record({
       clientId: text,
       heartbeatInbox: token,
@@ -92,8 +92,8 @@ describe('requests of the official client', () => {
   });
 });
 
-describe('answers', () => {
-  it('are read by the official client as they were meant', () => {
+describe('encoded responses', () => {
+  it('are decoded correctly by the official client', () => {
     const encoder = new StanEncoder();
     fc.assert(
       fc.property(token, text, (ackInbox, error) => {
@@ -107,7 +107,7 @@ describe('answers', () => {
     );
   });
 
-  it('carry messages of any size, marked where they come again', () => {
+  it('carry messages of any size, with the redelivered flag', () => {
     const encoder = new StanEncoder();
     const message = fc.record({
       sequence: fc.integer({ min: 1, max: Number.MAX_SAFE_INTEGER }),
@@ -130,7 +130,7 @@ describe('answers', () => {
   });
 });
 
-describe('bytes that are no message', () => {
+describe('decoding malformed bytes', () => {
   const decoders = [
     decodePubMsg,
     decodeConnectRequest,
@@ -141,7 +141,7 @@ describe('bytes that are no message', () => {
     decodePing,
   ];
 
-  it('are read or refused, never anything else', () => {
+  it('either succeeds or throws a decode error', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), fc.constantFrom(...decoders), (random, decoder) => {
         const outcome = attempt(() => decoder(Buffer.from(random)));
@@ -155,16 +155,16 @@ describe('bytes that are no message', () => {
 
   it.each([
     ['a field longer than the message', [0x0a, 0x05, 0x61]],
-    ['a number without an end', [0x18, 0xff, 0xff]],
-    ['a number of eleven bytes', [0x18, ...Array<number>(11).fill(0xff)]],
+    ['an unterminated varint', [0x18, 0xff, 0xff]],
+    ['an eleven-byte varint', [0x18, ...Array<number>(11).fill(0xff)]],
     ['field number 0', [0x00, 0x00]],
-    ['the end of a group', [0x0c]],
-    ['a number where text belongs', [0x08, 0x01]],
-  ])('are refused: %s', (_, wrong) => {
+    ['an end-group tag', [0x0c]],
+    ['a varint in a string field', [0x08, 0x01]],
+  ])('rejects %s', (_, wrong) => {
     expect(() => decodeConnectRequest(Buffer.from(wrong))).toThrow(ProtobufDecodeError);
   });
 
-  it('are passed over where they are fields of a later protocol', () => {
+  it('skips unknown fields from a later protocol version', () => {
     const known = encode('Ack', { subject: 'x', sequence: 7 });
     const unknown = Buffer.from([0x7a, 2, 1, 2, 0x70, 5, 0x6d, 1, 2, 3, 4, 0x69, 1, 2, 3, 4, 5, 6, 7, 8]);
     expect(readAck(Buffer.concat([unknown, known, unknown]))).toEqual({ subject: 'x', sequence: 7 });

@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { MemoryLog } from '../../../../lib/broker/store/memory-log.js';
 
 describe('MemoryLog', () => {
-  it('holds what a plain list of messages would, through any mix of appends and removals', () => {
+  it('matches a plain array after any mix of appends and removals', () => {
     const append = fc.record({ bytes: fc.uint8Array({ maxLength: 3_000, size: 'max' }) });
     const remove = fc.record({ ahead: fc.integer({ min: -1, max: 4 }) });
     fc.assert(
@@ -35,7 +35,7 @@ describe('MemoryLog', () => {
     );
   });
 
-  it('copies what it is given', () => {
+  it('copies appended data', () => {
     const log = new MemoryLog();
     const bytes = Buffer.from('one');
     log.append(1, 1n, bytes);
@@ -43,7 +43,7 @@ describe('MemoryLog', () => {
     expect(Buffer.from(log.get(1) ?? []).toString()).toBe('one');
   });
 
-  it('never goes back with its last sequence', () => {
+  it('never decreases its last sequence', () => {
     const log = new MemoryLog();
     log.append(1, 1n, Buffer.from('one'));
     log.removeThrough(1);

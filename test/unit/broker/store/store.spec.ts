@@ -8,7 +8,7 @@ import { MemoryStore } from '../../../../lib/broker/store/memory-store.js';
 import type { ChannelStore, ClientRecord, Store, SubscriptionRecord } from '../../../../lib/broker/store/store.js';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
 
-/** What a restart of the broker does to its store: the same object for memory, a new one on the same files. */
+/** Simulates a broker restart: the same object for the memory store, a new one on the same files for LMDB. */
 interface StoreUnderTest {
   open(): Store;
 }
@@ -55,13 +55,13 @@ const client = (clientId: string): ClientRecord => ({
 });
 
 describe.each(stores)('$name', ({ make }) => {
-  it('holds nothing before its first start', async () => {
+  it('is empty before its first start', async () => {
     const store = make().open();
     expect(await store.open()).toBeUndefined();
     await store.close();
   });
 
-  it('shows a message before and after the flush, and after a restart', async () => {
+  it('returns a message before and after the flush, and after a restart', async () => {
     const place = make();
     const store = await opened(place);
     const { messages } = store.createChannel('orders');
@@ -77,7 +77,7 @@ describe.each(stores)('$name', ({ make }) => {
     expect(again?.timestampOf(1)).toBe(5n);
   });
 
-  it('keeps its own copy of what was appended', async () => {
+  it('copies appended data', async () => {
     const store = await opened(make());
     const { messages } = store.createChannel('orders');
     const bytes = Buffer.from('mine');
@@ -89,7 +89,7 @@ describe.each(stores)('$name', ({ make }) => {
     await store.close();
   });
 
-  it('goes on numbering after every message was removed and the store was opened again', async () => {
+  it('continues the sequence after all messages are removed and the store is reopened', async () => {
     const place = make();
     const store = await opened(place);
     const { messages } = store.createChannel('orders');
@@ -103,7 +103,7 @@ describe.each(stores)('$name', ({ make }) => {
     expect([again?.firstSequence, again?.lastSequence, again?.count]).toEqual([4, 3, 0]);
   });
 
-  it('gives clients back as they were put', async () => {
+  it('returns stored clients unchanged', async () => {
     const place = make();
     const store = await opened(place);
     store.putClient(client('a'));
@@ -118,7 +118,7 @@ describe.each(stores)('$name', ({ make }) => {
     expect(clients).toEqual([{ ...client('b'), connectionId: [0, 255, 7] }]);
   });
 
-  it('begins a channel anew when its name is used again after a delete', async () => {
+  it('starts a channel from scratch when a deleted name is reused', async () => {
     const place = make();
     const store = await opened(place);
     const first = store.createChannel('orders');
@@ -138,7 +138,7 @@ describe.each(stores)('$name', ({ make }) => {
     expect(channel?.subscriptions).toEqual([]);
   });
 
-  it('forgets everything when it is cleared', async () => {
+  it('is empty after it is cleared', async () => {
     const place = make();
     const store = await opened(place);
     store.createChannel('orders');
@@ -154,7 +154,7 @@ describe.each(stores)('$name', ({ make }) => {
   });
 
   it(
-    'recovers what a model of it holds, for any order of writes, flushes and restarts',
+    'recovers the same state as a model, for any order of writes, flushes and restarts',
     { timeout: 60_000 },
     async () => {
       await fc.assert(
@@ -204,7 +204,7 @@ interface ModelSubscription {
   pending: Set<number>;
 }
 
-/** Plays a script on a store and on a few plain maps, and compares the two after each restart. */
+/** Runs a script against a store and a model made of maps, and compares them after each restart. */
 async function matchesModel(place: StoreUnderTest, script: readonly Operation[]): Promise<void> {
   const texts: string[] = [];
   let removed = 0;

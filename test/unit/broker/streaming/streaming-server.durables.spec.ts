@@ -6,7 +6,7 @@ import { startBroker } from '../support/test-broker.js';
 describe('a durable', () => {
   const durable = { durableName: 'd' };
 
-  it('resumes where it was, whatever its new start position says', async () => {
+  it('resumes from its position and ignores a new start position', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const first = await peer.subscribe('x', durable);
@@ -18,7 +18,7 @@ describe('a durable', () => {
     expect(second.sequences).toEqual([3]);
   });
 
-  it('gets all its unacked messages at once when it resumes, past max in flight', async () => {
+  it('receives all unacked messages when it resumes, even beyond max in flight', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const first = await peer.subscribe('x', durable);
@@ -37,7 +37,7 @@ describe('a durable', () => {
     expect(second.sequences).toEqual([1, 3, 4, 5]);
   });
 
-  it('gets no new message when it resumes with as many unacked ones as it may have', async () => {
+  it('receives no new message when it resumes with a full in-flight window', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const first = await peer.subscribe('x', durable);
@@ -51,7 +51,7 @@ describe('a durable', () => {
     expect(second.sequences).toEqual([1, 2, 3]);
   });
 
-  it('belongs to its client id: it survives the close of its client', async () => {
+  it('belongs to its client id, and survives the client closing', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     await peer.subscribe('x', durable);
@@ -62,14 +62,14 @@ describe('a durable', () => {
     expect((await again.subscribe('x', durable)).messages).toMatchObject([{ sequence: 1, redelivered: true }]);
   });
 
-  it('is refused twice at a time', async () => {
+  it('is rejected while it is already active', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     await peer.subscribe('x', durable);
     expect((await peer.subscribe('x', durable)).error).toBe('stan: duplicate durable registration');
   });
 
-  it('is gone after unsubscribe', async () => {
+  it('is deleted by unsubscribe', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const first = await peer.subscribe('x', durable);
@@ -79,7 +79,7 @@ describe('a durable', () => {
     expect((await peer.subscribe('x', durable)).messages).toMatchObject([{ sequence: 1, redelivered: false }]);
   });
 
-  it('ignores acks on the inbox it had before', async () => {
+  it('ignores acks on its previous ack inbox', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const first = await peer.subscribe('x', { ...durable, ackWaitSecs: 1 });
@@ -96,7 +96,7 @@ describe('a durable', () => {
 describe('a queue group', () => {
   const group = { queueGroup: 'q' };
 
-  it('gives each message to one member, the least busy first', async () => {
+  it('delivers each message to one member, the least busy first', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const members = [await peer.subscribe('x', group), await peer.subscribe('x', group)];
@@ -119,7 +119,7 @@ describe('a queue group', () => {
     expect(members.map(({ sequences }) => sequences.length)).toEqual([2, 2]);
   });
 
-  it('hands the unacked messages of a leaving member to the others', async () => {
+  it('reassigns the unacked messages of a leaving member to the others', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const [leaving, staying] = [await peer.subscribe('x', group), await peer.subscribe('x', group)];
@@ -131,7 +131,7 @@ describe('a queue group', () => {
     expect(staying.messages.filter(({ redelivered }) => redelivered).map(({ sequence }) => sequence)).toEqual(unacked);
   });
 
-  it('[STAN-QUEUE-6] sends what a member leaves to several others once each, in the order of the members', async () => {
+  it('[STAN-QUEUE-6] redelivers each message of a leaving member once, in member order', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const members = [
@@ -148,7 +148,7 @@ describe('a queue group', () => {
     expect(again.map((messages) => messages.map(({ sequence }) => sequence))).toEqual([[4], [1]]);
   });
 
-  it('counts redeliveries for all members together, and takes the ack of any', async () => {
+  it('counts redeliveries across members, and accepts an ack from any member', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const members = [
@@ -165,7 +165,7 @@ describe('a queue group', () => {
     expect(members.flatMap(({ messages }) => messages)).toHaveLength(4);
   });
 
-  it('starts anew when its last member has left', async () => {
+  it('loses its position when the last member leaves', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const member = await peer.subscribe('x', group);
@@ -179,7 +179,7 @@ describe('a queue group', () => {
 describe('a durable queue group', () => {
   const group = { queueGroup: 'q', durableName: 'd' };
 
-  it('stays when its last member has left, with what it left unacked', async () => {
+  it('keeps its unacked messages when the last member leaves', async () => {
     const broker = await startBroker();
     const [peer, other] = [await StanPeer.connected('a', broker), await StanPeer.connected('b', broker)];
     const first = await peer.subscribe('x', group);
@@ -194,7 +194,7 @@ describe('a durable queue group', () => {
     ]);
   });
 
-  it('is gone when its last member unsubscribes, not before', async () => {
+  it('is deleted only when the last member unsubscribes', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const members = [await peer.subscribe('x', group), await peer.subscribe('x', group)];
@@ -208,7 +208,7 @@ describe('a durable queue group', () => {
     expect((await peer.subscribe('x', group)).sequences).toEqual([1]);
   });
 
-  it('is another group for another durable name', async () => {
+  it('is separate from a group with another durable name', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const [one, two] = [

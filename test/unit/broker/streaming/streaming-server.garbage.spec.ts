@@ -23,8 +23,8 @@ const requests = [
   encode('CloseRequest', { clientId: 'victim' }),
 ];
 
-describe('garbage', () => {
-  it('on any subject of the server leaves other clients served', async () => {
+describe('malformed input', () => {
+  it('on any server subject does not affect other clients', async () => {
     const broker = await startBroker({ monitoringPort: 0 });
     const good = await StanPeer.connected('good', broker);
     const subscription = await good.subscribe('x', { ackWaitSecs: 30 });
@@ -51,7 +51,7 @@ describe('garbage', () => {
     });
   });
 
-  it('made of requests with a few bytes changed leaves other clients served', async () => {
+  it('from mutated requests does not affect other clients', async () => {
     const broker = await startBroker();
     const good = await StanPeer.connected('good', broker);
     await StanPeer.connected('victim', broker);
@@ -76,7 +76,7 @@ describe('garbage', () => {
     expect(await good.publish('x')).toBe('');
   });
 
-  it('on the wire ends its own connection alone', async () => {
+  it('on the wire closes only its own connection', async () => {
     const broker = await startBroker();
     const good = await StanPeer.connected('good', broker);
     await fc.assert(
@@ -91,7 +91,7 @@ describe('garbage', () => {
     expect(await good.publish('x')).toBe('');
   });
 
-  it('that never ends a line or a payload is held back within bounds', async () => {
+  it('with an endless line or payload uses bounded memory', async () => {
     const broker = await startBroker({ maxPayloadBytes: 1_024 });
     const good = await StanPeer.connected('good', broker);
     const flood = NatsPeer.to(broker);
@@ -102,7 +102,7 @@ describe('garbage', () => {
     expect(await good.publish('x')).toBe('');
   });
 
-  it('that does not read what it asked for is cut off', async () => {
+  it('from a client that never reads gets it disconnected as a slow consumer', async () => {
     const broker = await startBroker({ port: 0, clock: 'real', maxPendingBytes: 300_000 });
     const { connect } = await import('node:net');
     const lazy = connect(broker.port, '127.0.0.1');

@@ -11,8 +11,8 @@ import { strangerFixture, tlsFixture } from '../support/tls-fixture.js';
 
 const forged = "x 7 0\r\n\r\nMSG bank.transfer 7 6\r\nforged\r\n-ERR 'Authorization Violation'\r\nMSG y";
 
-describe('an inbox that would end its protocol line early', () => {
-  it.each([forged, 'a b', 'a\tb', 'a\nb', 'a\rb', 'a\0b'])('is refused in a subscription: %j', async (inbox) => {
+describe('an inbox that would break the protocol line', () => {
+  it.each([forged, 'a b', 'a\tb', 'a\nb', 'a\rb', 'a\0b'])('is rejected in a subscription: %j', async (inbox) => {
     const broker = await startBroker();
     const victim = NatsPeer.to(broker);
     victim.send('SUB > 7\r\n');
@@ -27,7 +27,7 @@ describe('an inbox that would end its protocol line early', () => {
     expect(victim.messages.map(({ subject }) => subject)).not.toContain('bank.transfer');
   });
 
-  it.each([forged, 'a b'])('is refused for heartbeats: %j', async (heartbeatInbox) => {
+  it.each([forged, 'a b'])('is rejected for heartbeats: %j', async (heartbeatInbox) => {
     const broker = await startBroker();
     const peer = new StanPeer('evil', broker);
     const request = encode('ConnectRequest', {
@@ -41,7 +41,7 @@ describe('an inbox that would end its protocol line early', () => {
   });
 });
 
-describe('a channel with the name of something that every object has', () => {
+describe('a channel named after an Object.prototype property', () => {
   it.each(['constructor', '__proto__', 'toString', 'hasOwnProperty'])('is served and listed: %s', async (name) => {
     const broker = await startBroker({ monitoringPort: 0 });
     const peer = await StanPeer.connected('c', broker);
@@ -53,8 +53,8 @@ describe('a channel with the name of something that every object has', () => {
   });
 });
 
-describe('a ping interval below zero', () => {
-  it('comes back as it was sent: test clients mean milliseconds by it', async () => {
+describe('a negative ping interval', () => {
+  it('is echoed unchanged, because test clients use it for milliseconds', async () => {
     const broker = await startBroker();
     const peer = new StanPeer('p', broker);
     const request = encode('ConnectRequest', {
@@ -70,15 +70,15 @@ describe('a ping interval below zero', () => {
   });
 });
 
-describe('a connection with many subscriptions of one subject', () => {
-  it('leaves with work in proportion to them', async () => {
+describe('a connection with many subscriptions to one subject', () => {
+  it('is closed in linear time', async () => {
     const few = await scannedByLeaving(500);
     const many = await scannedByLeaving(2_000);
     expect(many).toBeLessThan(Math.max(few, 2_000) * 8);
   });
 });
 
-/** How many elements of lists were looked at while a connection with so many subscriptions of one subject left. */
+/** Counts the array elements visited while closing a connection with this many subscriptions to one subject. */
 async function scannedByLeaving(subscriptions: number): Promise<number> {
   const broker = await startBroker();
   const good = NatsPeer.to(broker);
@@ -111,11 +111,11 @@ async function scannedByLeaving(subscriptions: number): Promise<number> {
 
 describe('TLS', () => {
   it.each([
-    ['a key that is no key', { key: 'nothing', cert: tlsFixture.cert }],
-    ['a certificate that is none', { key: tlsFixture.key, cert: 'nothing' }],
+    ['an invalid key', { key: 'nothing', cert: tlsFixture.cert }],
+    ['an invalid certificate', { key: tlsFixture.key, cert: 'nothing' }],
     ['no key', { cert: tlsFixture.cert }],
     ['nothing', {}],
-  ])('with %s is refused at the start, without showing the key', async (_what, tls) => {
+  ])('with %s is rejected at startup, without printing the key', async (_what, tls) => {
     const failure = await StanBroker.start({ port: 0, tls }).then(
       () => undefined,
       (error: unknown) => error as Error,
@@ -129,9 +129,9 @@ describe('TLS', () => {
 
   it.each([
     ['none', {}, false],
-    ['one that its ca signed', { key: tlsFixture.key, cert: tlsFixture.cert }, true],
-    ['one that another ca signed', strangerFixture, false],
-  ])('that asks for client certificates and gets %s: served %s', async (_what, client, served) => {
+    ['one signed by its CA', { key: tlsFixture.key, cert: tlsFixture.cert }, true],
+    ['one signed by another CA', strangerFixture, false],
+  ])('requires a client certificate and gets %s: accepted is %s', async (_what, client, served) => {
     const broker = await startBroker({
       port: 0,
       clock: 'real',
@@ -141,7 +141,7 @@ describe('TLS', () => {
   });
 });
 
-/** Speaks TLS as a NATS client does: after the greeting in plain text. */
+/** Upgrades to TLS after the plain-text INFO, as a NATS client does. */
 async function answersPing(port: number, certificate: object): Promise<boolean> {
   const plain = new Socket();
   plain.on('error', () => undefined);

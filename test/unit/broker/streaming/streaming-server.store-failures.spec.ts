@@ -6,7 +6,7 @@ import { eventually, latch } from '../../../support/wait.js';
 import { StanPeer } from '../support/stan-peer.js';
 import { startBroker } from '../support/test-broker.js';
 
-/** A store whose flushes wait until the test lets them go. */
+/** A store whose flushes block until the test releases them. */
 class SlowStore extends MemoryStore implements Store {
   pending: { done: () => void; fail: (error: Error) => void }[] = [];
   isSlow = false;
@@ -19,7 +19,7 @@ class SlowStore extends MemoryStore implements Store {
 }
 
 describe('a publish', () => {
-  it('is neither acknowledged nor delivered before it is stored for good', async () => {
+  it('is neither acknowledged nor delivered before it is flushed', async () => {
     const store = new SlowStore();
     const broker = await startBroker({ store });
     const peer = await StanPeer.connected('a', broker);
@@ -35,7 +35,7 @@ describe('a publish', () => {
     expect(subscription.sequences).toEqual([1]);
   });
 
-  it('is refused when its flush fails, and so is all that follows', async () => {
+  it('is rejected when its flush fails, as are all later publishes', async () => {
     const store = new SlowStore();
     const broker = await startBroker({ store });
     const peer = await StanPeer.connected('a', broker);
@@ -50,7 +50,7 @@ describe('a publish', () => {
     expect(subscription.sequences).toEqual([]);
   });
 
-  it('is answered in the order of its sending, although a later flush ends first', async () => {
+  it('is acknowledged in publish order, even if a later flush finishes first', async () => {
     const store = new SlowStore();
     const broker = await startBroker({ store });
     const peer = await StanPeer.connected('a', broker);

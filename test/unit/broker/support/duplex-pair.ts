@@ -4,7 +4,7 @@ class Side extends Duplex {
   other: Side | undefined;
 
   override _read(): void {
-    // bytes are pushed as they are written at the other side
+    // the other end pushes bytes as they are written
   }
 
   override _write(chunk: Buffer, _encoding: BufferEncoding, done: (error?: Error | null) => void): void {

@@ -14,13 +14,13 @@ export interface Delivered {
   readonly payload: Buffer;
 }
 
-/** Speaks NATS by hand: sends the bytes it is given and takes apart what comes back. */
+/** A raw NATS client: sends the given bytes and parses the server's output. */
 export class NatsPeer {
   /** Every control line from the server, MSG lines included. */
   readonly lines: string[] = [];
   readonly messages: Delivered[] = [];
   isEnded = false;
-  /** Told of each message as it arrives. */
+  /** Called for each message as it arrives. */
   onMessage: (message: Delivered) => void = () => undefined;
   private rest = Buffer.alloc(0);
   private pings = 0;
@@ -32,14 +32,14 @@ export class NatsPeer {
     stream.on('error', () => (this.isEnded = true));
   }
 
-  /** A peer on a connection without a socket; it says nothing by itself. */
+  /** A peer on an in-memory connection that has sent nothing yet. */
   static silent(broker: Pick<StanBroker, 'handle'>): NatsPeer {
     const [ours, theirs] = duplexPair();
     broker.handle(theirs);
     return new NatsPeer(ours);
   }
 
-  /** A peer that has sent the CONNECT of an everyday client. */
+  /** A peer that has sent a typical CONNECT. */
   static to(broker: Pick<StanBroker, 'handle'>): NatsPeer {
     const peer = NatsPeer.silent(broker);
     peer.send('CONNECT {"verbose":false,"pedantic":false}\r\n');
@@ -63,7 +63,7 @@ export class NatsPeer {
     this.send(Buffer.concat([Buffer.from(`PUB ${subject} ${reply} ${bytes.length}\r\n`), bytes, Buffer.from('\r\n')]));
   }
 
-  /** Resolves when the server has answered everything sent so far. */
+  /** Resolves when the server has processed everything sent so far. */
   async flush(): Promise<void> {
     const wanted = ++this.pings;
     this.send('PING\r\n');

@@ -6,7 +6,7 @@ import { eventually } from '../../../support/wait.js';
 import { NatsPeer } from './nats-peer.js';
 import type { Delivered } from './nats-peer.js';
 
-/** The official client's own protobuf classes: what the broker writes is read by code that nobody here wrote. */
+/** The official client's protobuf classes, so that independent code decodes the broker's output. */
 interface ProtoClass {
   new (): { serializeBinary(): Uint8Array };
   deserializeBinary(bytes: Uint8Array): object;
@@ -15,14 +15,14 @@ const { pb: classes } = createRequire(import.meta.url)('node-nats-streaming/lib/
   readonly pb: Readonly<Record<string, ProtoClass>>;
 };
 
-/** Writes one message of the STAN protocol. */
+/** Encodes a STAN protocol message. */
 export function encode(type: string, fields: Readonly<Record<string, unknown>>): Buffer {
   const message = new classes[type]!();
   for (const [name, value] of Object.entries(fields)) call(message, `set${capital(name)}`, value);
   return Buffer.from(message.serializeBinary());
 }
 
-/** Reads one message of the STAN protocol; `get` takes a field's name. */
+/** Decodes a STAN protocol message; `get` takes a field name. */
 export function decode(type: string, bytes: Uint8Array): { get(field: string): unknown } {
   const message = classes[type]!.deserializeBinary(new Uint8Array(bytes));
   return { get: (field) => call(message, `get${capital(field)}`) };
@@ -45,7 +45,6 @@ export interface Message {
   readonly redeliveryCount: number;
 }
 
-/** How a test subscribes. */
 export interface SubscribeOptions {
   readonly queueGroup?: string;
   readonly durableName?: string;
@@ -59,7 +58,7 @@ export interface SubscribeOptions {
 
 let made = 0;
 
-/** A subscription of a {@link StanPeer}; acks nothing by itself. */
+/** A subscription of a {@link StanPeer}. It never acks automatically. */
 export class PeerSubscription {
   constructor(
     private readonly peer: StanPeer,
@@ -85,7 +84,7 @@ export class PeerSubscription {
     }
   }
 
-  /** Resolves with the error of the server's answer, empty for none. */
+  /** Resolves with the error in the response, or an empty string. */
   async close(): Promise<string> {
     return this.end(`_STAN.subclose.${this.peer.clusterId}`);
   }
@@ -102,15 +101,14 @@ export class PeerSubscription {
   }
 }
 
-/** What a {@link StanPeer} connects to. */
 export type PeerBroker = Pick<StanBroker, 'clusterId' | 'handle'>;
 
-/** A STAN client over {@link NatsPeer}, without any help of a library: it does what the test says and nothing else. */
+/** A minimal STAN client over {@link NatsPeer} that sends only what the test asks for. */
 export class StanPeer {
   readonly nats: NatsPeer;
   readonly heartbeatInbox: string;
   readonly connId: string;
-  /** Answers heartbeats while true. */
+  /** Replies to heartbeats while true. */
   answersHeartbeats = true;
   heartbeats = 0;
   private answered = 0;
@@ -131,7 +129,7 @@ export class StanPeer {
 
   private readonly replyPrefix: string;
 
-  /** Registers the client; resolves with the server's answer. */
+  /** Registers the client, and resolves with the server's response. */
   async connect(protocol = 1, heartbeatInbox = this.heartbeatInbox): Promise<{ get(field: string): unknown }> {
     const request = encode('ConnectRequest', {
       clientId: this.clientId,
@@ -149,7 +147,7 @@ export class StanPeer {
     return peer;
   }
 
-  /** Resolves with the error of the PubAck, empty for none. */
+  /** Resolves with the error in the PubAck, or an empty string. */
   async publish(subject: string, data = 'data'): Promise<string> {
     const request = encode('PubMsg', {
       clientId: this.clientId,
@@ -194,7 +192,7 @@ export class StanPeer {
     return subscription;
   }
 
-  /** Resolves with the error of the server's answer, empty for none. */
+  /** Resolves with the error in the response, or an empty string. */
   async close(): Promise<string> {
     const request = encode('CloseRequest', { clientId: this.clientId });
     return decode('CloseResponse', await this.request(`_STAN.close.${this.clusterId}`, request)).get('error') as string;
@@ -206,7 +204,7 @@ export class StanPeer {
     return decode('PingResponse', answer).get('error') as string;
   }
 
-  /** Sends bytes as they are and resolves with the first answer. */
+  /** Sends raw bytes, and resolves with the first reply. */
   async request(subject: string, bytes: Uint8Array): Promise<Buffer> {
     const reply = `${this.replyPrefix}${++this.answered}`;
     this.nats.publish(subject, bytes, reply);

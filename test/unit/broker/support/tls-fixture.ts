@@ -1,4 +1,4 @@
-/** A key and a certificate for localhost, made for these tests alone and good for nothing else. */
+/** A key and a certificate for localhost, generated only for these tests. */
 export const tlsFixture = {
   key: `-----BEGIN PRIVATE KEY-----
 MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgRKIoSE+MCFFRnt/+
@@ -18,7 +18,7 @@ JoLyZNrLgPym36yxlax6iqGhv8cBSddL48Qb2JB+FQ==
 -----END CERTIFICATE-----`,
 } as const;
 
-/** Another authority, and a certificate that it signed: its own. */
+/** A second CA, with its self-signed certificate. */
 export const strangerFixture = {
   key: `-----BEGIN PRIVATE KEY-----
 MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgeQrhm/5FiRWGmKcD

@@ -46,12 +46,12 @@ describe('nestjs-stan asyncapi', () => {
     ['no command', []],
     ['an unknown command', ['draw']],
     ['no file', ['print']],
-    ['a file that is not there', ['print', 'nothing.js']],
+    ['a missing file', ['print', 'nothing.js']],
     ['an unknown option', ['print', 'nothing.js', '--colour']],
-    ['one document', ['check', join(project, 'sample-app', 'asyncapi.json')]],
-    ['a document that is none', ['check', join(project, 'package.json'), join(project, 'package.json')]],
-    ['a document that is no JSON', ['check', join(project, 'README.md'), join(project, 'README.md')]],
-  ])('ends with 2 for %s, in words [C24]', async (_what, argv) => {
+    ['only one document', ['check', join(project, 'sample-app', 'asyncapi.json')]],
+    ['an invalid document', ['check', join(project, 'package.json'), join(project, 'package.json')]],
+    ['a document with invalid JSON', ['check', join(project, 'README.md'), join(project, 'README.md')]],
+  ])('exits with 2 and a readable error for %s', async (_what, argv) => {
     const { code, err } = await run(...argv);
     expect(code).toBe(2);
     expect(err).toMatch(/\w/);
@@ -60,12 +60,12 @@ describe('nestjs-stan asyncapi', () => {
 });
 
 describe('nestjs-stan asyncapi print', () => {
-  it.each(['Shop', 'dynamic', 'make', 'makeLater'])('takes a module in any form: %s [C20]', async (name) => {
+  it.each(['Shop', 'dynamic', 'make', 'makeLater'])('accepts a module in any form: %s', async (name) => {
     const { code, out } = await run('print', fileWith(exportsInEveryForm, 'app.mjs'), '--export', name);
     expect([code, (JSON.parse(out) as AsyncApiDocument).info.title]).toEqual([0, name]);
   });
 
-  it('names the exports that there are', async () => {
+  it('lists the available exports', async () => {
     const { code, err } = await run('print', fileWith(exportsInEveryForm, 'app.mjs'), '--export', 'AppModule');
     expect([code, err]).toEqual([2, expect.stringContaining('it exports Shop, dynamic, make, makeLater')]);
   });
@@ -86,14 +86,14 @@ describe('nestjs-stan asyncapi print', () => {
     expect([code, err.includes('move "contract" next to useFactory')]).toEqual([0, isAsked]);
   });
 
-  it('says so if the export has no events', async () => {
+  it('reports an export that has no events', async () => {
     const { code, err } = await run('print', fileWith('export class Contract {}', 'contract.mjs'));
     expect([code, err]).toEqual([0, expect.stringContaining('handles and emits no events; name the module')]);
   });
 });
 
 describe('nestjs-stan asyncapi check', () => {
-  it('says what breaks, and ends with 1 for that alone [C24]', async () => {
+  it('lists breaking changes, and exits with 1 only if there are any', async () => {
     const older = join(project, 'sample-app', 'asyncapi.json');
     const newerWith = (change: (schema: { properties: Record<string, unknown>; required: string[] }) => void) => {
       const copy = JSON.parse(readFileSync(older, 'utf8')) as AsyncApiDocument;
@@ -115,12 +115,12 @@ describe('nestjs-stan asyncapi check', () => {
   it.each<[string, string | Buffer]>([
     ['JSON', json],
     ['JSON with a byte order mark', `\uFEFF${json}`],
-    ['JSON with the line ends of Windows', json.replaceAll('\n', '\r\n')],
+    ['JSON with Windows line endings', json.replaceAll('\n', '\r\n')],
     ["UTF-16, as PowerShell's > writes it", Buffer.from(`\uFEFF${json}`, 'utf16le')],
     ['UTF-16, big endian', Buffer.from(`\uFEFF${json}`, 'utf16le').swap16()],
     ['YAML', stringify(document)],
     ['YAML with a byte order mark', `\uFEFF${stringify(document)}`],
-    ['YAML with an anchor that is merged', `x-any: &any\n  type: object\n${stringify(document)}y:\n  <<: *any\n`],
+    ['YAML with a merged anchor', `x-any: &any\n  type: object\n${stringify(document)}y:\n  <<: *any\n`],
   ])('reads %s', async (_what, content) => {
     const io = testIo();
     expect([await runAsyncApi(['check', fileWith(content), fileWith(json)], io), io.err()]).toEqual([0, '']);
@@ -132,7 +132,7 @@ describe('nestjs-stan asyncapi check', () => {
     ['broken JSON', '{"asyncapi":', /cannot read .*JSON/],
     ['broken YAML', 'asyncapi: "3', /cannot read/],
     ['nothing', '', /is not an AsyncAPI 3 document/],
-  ])('refuses %s in one line', async (_what, content, reason) => {
+  ])('rejects %s with a one-line error', async (_what, content, reason) => {
     const io = testIo();
     expect(await runAsyncApi(['check', fileWith(content), fileWith(json)], io)).toBe(2);
     expect(io.err()).toMatch(reason);

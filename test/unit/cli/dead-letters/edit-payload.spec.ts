@@ -25,18 +25,18 @@ describe('an edited payload', () => {
     ['\uFEFF{"name":"a b"}', '\uFEFF{"name":"c"}'],
     ['a b', 'c'],
     ['a b\n', 'c\n'],
-  ])('is changed only where somebody has changed it: %j', async (payload, edited) => {
+  ])('differs from the original only in the edited parts: %j', async (payload, edited) => {
     expect(await edit(payload, 'sed -i s/a.b/c/')).toBe(edited);
   });
 
   it.each(['{"id":1}', '{"id":1.0}', 'a', 'a\n'])(
-    '%j is none if the editor only ends its last line',
+    '%j counts as unchanged if the editor only adds a final newline',
     async (payload) => {
       await expect(edit(payload, "sed -i -e '$a\\'")).rejects.toThrow('nothing was changed');
     },
   );
 
-  it('is rejected if it was saved as Latin-1, and stays in its file', async () => {
+  it('is rejected if it was saved as Latin-1, and the file is kept', async () => {
     const editor = String.raw`printf '{"name":"M\374ller"}' >`;
     const edited = await editPayload(Buffer.from('{"id":1}'), { env: { EDITOR: editor } });
     expect(() => edited.toBytes()).toThrow('not valid UTF-8');
@@ -48,11 +48,11 @@ describe('an edited payload', () => {
     expect(await edit('{"id":1}', String.raw`printf '\377\376"\0\374\0"\0' >`)).toBe('"ü"');
   });
 
-  it('shows JSON in lines', async () => {
+  it('is pretty-printed for the editor if it is JSON', async () => {
     await expect(edit('{"id":1,"name":"a"}', 'grep -q \'^  "id": 1,$\'')).rejects.toThrow('nothing was changed');
   });
 
-  it('tells where it is no JSON any more, and stays in its file', async () => {
+  it('is rejected with the position of a JSON syntax error, and the file is kept', async () => {
     const edited = await editPayload(Buffer.from('{"id":1}'), { env: { EDITOR: 'sed -i s/1/1,/' } });
     expect(() => edited.toBytes()).toThrow(/not valid JSON, unlike the original: .*position \d+/);
     await expect(readFile(edited.file, 'utf8')).resolves.toBe('{\n  "id": 1,\n}\n');

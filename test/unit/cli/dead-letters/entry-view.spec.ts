@@ -3,7 +3,7 @@ import type { StoredDeadLetter } from '../../../../lib/admin/index.js';
 import { describeEntry, entryColumns, entryRow } from '../../../../lib/cli/dead-letters/entry-view.js';
 import { formatTable } from '../../../../lib/cli/shared/output.js';
 
-describe('what came in an event', () => {
+describe('printed event content', () => {
   const hostile = '\u001b[2J\u0007evil\r\u009b31m';
   const letter = {
     version: 1,
@@ -27,7 +27,7 @@ describe('what came in an event', () => {
   };
   const unreadable: StoredDeadLetter = { ...readable, deadLetter: undefined, bytes: Buffer.from(hostile) };
 
-  it.each([readable, unreadable])('never steers the terminal', (entry) => {
+  it.each([readable, unreadable])('has terminal control characters escaped', (entry) => {
     for (const text of [
       describeEntry(entry, new Date(0)),
       formatTable(entryColumns, [entryRow(entry, new Date(0))], 80),
@@ -38,7 +38,7 @@ describe('what came in an event', () => {
     expect(describeEntry(entry, new Date(0))).toContain('evil');
   });
 
-  it('keeps its lines', () => {
+  it('keeps its line breaks', () => {
     expect(describeEntry(readable, new Date(0))).toContain('\n\tsecond line');
   });
 });

@@ -7,17 +7,21 @@ async function run(argv: string[], env: Record<string, string> = {}) {
   return { exitCode: await runDeadLetters(argv, io), out: io.out(), err: io.err() };
 }
 
-describe('a usage error ends the command before anything is connected', () => {
+describe('dead-letters rejects invalid usage before connecting', () => {
   it.each<[string, string[], RegExp]>([
     ['no subject', ['list'], /--subject/],
     ['an illegal subject', ['list', '--subject', 'a.>'], /wildcard/],
     ['no number', ['show', '--subject', 'dead'], /sequence/],
-    ['a number that is none', ['show', 'x', '--subject', 'dead'], /whole number/],
+    ['an invalid number', ['show', 'x', '--subject', 'dead'], /whole number/],
     ['the number 0', ['show', '0', '--subject', 'dead'], /begin at 1/],
-    ['a range that is none', ['replay', '--from', '-1', '--subject', 'dead'], /whole number/],
+    ['an invalid range', ['replay', '--from', '-1', '--subject', 'dead'], /whole number/],
     ['no entries', ['replay', '--subject', 'dead'], /error: select entries with exactly one of/],
-    ['two kinds of entries', ['drop', '1', '--all', '--subject', 'dead'], /error: select entries with exactly one of/],
-    ['no time at all', ['list', '--subject', 'dead', '--timeout', '0'], /--timeout.*from 1 on/],
+    [
+      'two kinds of entry selectors',
+      ['drop', '1', '--all', '--subject', 'dead'],
+      /error: select entries with exactly one of/,
+    ],
+    ['a duration of zero', ['list', '--subject', 'dead', '--timeout', '0'], /--timeout.*from 1 on/],
     ['an unknown option', ['drop', '1', '--subject', 'dead', '--forse'], /--forse/],
   ])('%s', async (_what, argv, reason) => {
     const { exitCode, out, err } = await run(argv, { NATS_URL: 'nats://127.0.0.1:1' });
@@ -27,11 +31,11 @@ describe('a usage error ends the command before anything is connected', () => {
     expect(err).not.toContain('ECONNREFUSED');
   });
 
-  it('an unknown command, with an exit code of its own', async () => {
+  it('an unknown command, with its own exit code', async () => {
     expect(await run(['remove'])).toMatchObject({ exitCode: 2, err: expect.stringContaining('remove') });
   });
 
-  it('an illegal connection option, by name', async () => {
+  it('an invalid connection option, which the error names', async () => {
     const { exitCode, err } = await run(['list', '--subject', 'dead', '--servers', 'https://app:secret@h']);
     expect(exitCode).toBe(1);
     expect(err).toContain('option "servers"');
@@ -40,7 +44,7 @@ describe('a usage error ends the command before anything is connected', () => {
 });
 
 describe('help', () => {
-  it('never shows a password that came by the environment', async () => {
+  it('never prints a password from the environment', async () => {
     const { exitCode, out } = await run(['list', '--help'], { NATS_URL: 'nats://app:secret@h:4222' });
     expect(exitCode).toBe(0);
     expect(out).toContain('h:4222');
@@ -48,8 +52,8 @@ describe('help', () => {
   });
 });
 
-describe('a server that is not there', () => {
-  it('is told once, and ends the command when the time is over', async () => {
+describe('an unreachable server', () => {
+  it('is reported once, and fails the command after the timeout', async () => {
     const { exitCode, err } = await run(['list', '--subject', 'dead', '--servers', '127.0.0.1:1', '--timeout', '1500']);
     expect(exitCode).toBe(1);
     expect(err.split('\n')).toEqual([
@@ -59,7 +63,7 @@ describe('a server that is not there', () => {
     ]);
   });
 
-  it('is told without the password for it', async () => {
+  it('is reported without the password', async () => {
     const servers = 'nats://app:secret@127.0.0.1:1';
     const { err } = await run(['list', '--subject', 'dead', '--servers', servers, '--timeout', '1500']);
     expect(err).toContain('could not connect to nats://***@127.0.0.1:1');

@@ -3,7 +3,7 @@ import { printFindings } from '../../../../lib/cli/doctor/print-findings.js';
 import type { Finding } from '../../../../lib/admin/index.js';
 import { testIo } from '../../../support/test-io.js';
 
-it('shows the worst findings of a rule that has thousands, and all of the others', () => {
+it('prints only the worst findings of a rule that has thousands, and all findings of other rules', () => {
   const io = testIo();
   const finding = (rule: string, index: number): Finding => ({
     ...{ severity: 'error', rule, subject: `${rule}.${String(index)}`, service: 'orders' },

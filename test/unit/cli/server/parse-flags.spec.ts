@@ -7,8 +7,8 @@ import { defaultSettings } from '../../../../lib/cli/server/server-settings.js';
 
 const split = (line: string) => line.split(' ').filter((word) => word !== '');
 
-describe('the command line of the server', () => {
-  it('has the defaults of nats-streaming-server when it is empty, on loopback', () => {
+describe('server flags', () => {
+  it('default to those of nats-streaming-server, but on loopback', () => {
     expect(parseFlags([])).toEqual(defaultSettings());
     expect(defaultSettings()).toMatchObject({
       port: 4222,
@@ -18,7 +18,7 @@ describe('the command line of the server', () => {
     });
   });
 
-  it("takes the course's configuration as it stands", () => {
+  it("accept the course's configuration unchanged", () => {
     expect(parseFlags(split('-p 4222 -m 8222 -hbi 5s -hbt 5s -hbf 2 -SD -cid ticketing'))).toEqual({
       ...defaultSettings(),
       port: 4222,
@@ -50,12 +50,12 @@ describe('the command line of the server', () => {
     ['-SD=false', { debug: false }],
     ['-p 1 -p 2', { port: 2 }],
     ['--help -p', { showHelp: true }, '-p needs a value'],
-  ])('reads %s', (line, expected, refusal?: string) => {
+  ])('accept %s', (line, expected, refusal?: string) => {
     if (refusal === undefined) expect(parseFlags(split(line))).toEqual({ ...defaultSettings(), ...expected });
     else expect(() => parseFlags(split(line))).toThrow(refusal);
   });
 
-  it('reads values as people type them', () => {
+  it('accept common spellings of values', () => {
     const typed = [
       '-p',
       ' 4333 ',
@@ -103,11 +103,11 @@ describe('the command line of the server', () => {
     ['--user me', '--user needs --pass <password>'],
     ['--pass x', '--pass needs --user <name>'],
     ['--user me --pass x --auth t', 'either --user and --pass, or --auth'],
-  ])('refuses %s', (line, message) => {
+  ])('reject %s', (line, message) => {
     expect(() => parseFlags(split(line))).toThrow(message);
   });
 
-  it('knows each name once', () => {
+  it('have unique names', () => {
     const names = serverFlags.flatMap((flag) => flag.names);
     expect(new Set(names).size).toBe(names.length);
   });

@@ -26,7 +26,7 @@ const fakeIo = () => {
   return { stdout, stderr, env: {}, now: () => new Date(0), untilStopped: stopSignal } satisfies CliIo;
 };
 
-/** Runs the server until the test says stop. */
+/** Runs the server until the test stops it. */
 async function start(line: string) {
   const io = fakeIo();
   const stop = latch<string>();
@@ -37,7 +37,7 @@ async function start(line: string) {
 }
 
 describe('nestjs-stan server', () => {
-  it('serves the monitoring endpoints until it is told to stop, and then ends with 0', async () => {
+  it('serves the monitoring endpoints until it is stopped, then exits with 0', async () => {
     const server = await start('-p 0 -m 0 -cid ticketing');
     const answer = (await (await fetch(`${server.url}/serverz`)).json()) as { cluster_id: string };
     expect(answer.cluster_id).toBe('ticketing');
@@ -46,7 +46,7 @@ describe('nestjs-stan server', () => {
     await expect(fetch(server.url)).rejects.toThrow();
   });
 
-  it('says on a banner what it serves', async () => {
+  it('prints a banner with its endpoints', async () => {
     const server = await start('-p 0 -hbi 5s -hbt 2s -hbf 2 -mb 0 -ma 1h');
     await server.stop();
     expect(server.io.stdout.text).toMatch(/clients +nats:\/\/127\.0\.0\.1:\d+/);
@@ -55,7 +55,7 @@ describe('nestjs-stan server', () => {
     expect(server.io.stdout.text).toContain('memory: gone when this process ends');
   });
 
-  it('keeps its state in files when asked to', async () => {
+  it('persists its state with the file store', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'nestjs-stan-cli-'));
     cleanUpAfterTest(() => rmSync(directory, { recursive: true, force: true }));
     const server = await start(`-p 0 -m 0 -st FILE --dir ${directory}`);
@@ -64,14 +64,14 @@ describe('nestjs-stan server', () => {
     await server.stop();
   });
 
-  it('prints each step with -SD only', async () => {
+  it('prints debug output only with -SD', async () => {
     const [quiet, loud] = [await start('-p 0'), await start('-p 0 -SD')];
     await Promise.all([quiet.stop(), loud.stop()]);
     expect(quiet.io.stderr.text).not.toContain('[DBG]');
     expect(quiet.io.stderr.text).toContain('[INF] STREAM: ');
   });
 
-  it('ends with 1 and a readable error when its port is taken', async () => {
+  it('exits with 1 and a readable error when its port is in use', async () => {
     const other = createServer().listen(0, '127.0.0.1');
     cleanUpAfterTest(() => other.close());
     await eventually(() => other.listening);
@@ -82,23 +82,26 @@ describe('nestjs-stan server', () => {
     expect(io.stdout.text).toBe('');
   });
 
-  it('ends with 2 and names the nearest flag when it does not know one', async () => {
+  it('exits with 2 and suggests the closest flag for an unknown one', async () => {
     const io = fakeIo();
     expect(await runServer(['--portt', '1'], io)).toBe(2);
     expect(io.stderr.text).toContain('did you mean --port?');
   });
 
-  it.each(['-h', '--help', '-help'])('prints every flag for %s and ends with 0', async (flag) => {
+  it.each(['-h', '--help', '-help'])('prints every flag for %s and exits with 0', async (flag) => {
     const io = fakeIo();
     expect(await runServer([flag], io)).toBe(0);
     expect(io.stdout.text).toContain('-hbi, --hb_interval <duration>');
   });
 
-  it.each(['SIGINT', 'SIGTERM'] as const)('stops on %s, and leaves a second one to the system', async (signal) => {
-    const listeners = process.listenerCount(signal);
-    const stopped = stopSignal();
-    process.emit(signal, signal);
-    expect(await stopped).toBe(signal);
-    expect(process.listenerCount(signal)).toBe(listeners);
-  });
+  it.each(['SIGINT', 'SIGTERM'] as const)(
+    'stops on %s, and leaves a second signal to the default handler',
+    async (signal) => {
+      const listeners = process.listenerCount(signal);
+      const stopped = stopSignal();
+      process.emit(signal, signal);
+      expect(await stopped).toBe(signal);
+      expect(process.listenerCount(signal)).toBe(listeners);
+    },
+  );
 });

@@ -4,15 +4,15 @@ import { describe, expect, it } from 'vitest';
 import { toEventJson } from '../../../../lib/cli/shared/events.js';
 import { ExactNumber, parseExactly, stringifyExactly } from '../../../../lib/admin/shared/exact-json.js';
 
-describe('JSON with numbers of 64 bits', () => {
-  it('is printed as it was read', () => {
+describe('JSON with 64-bit numbers', () => {
+  it('round-trips without losing precision', () => {
     const text =
       '{"id":9007199254740993,"list":[-18446744073709551615,1.5,19.90,-0,1E2,1e+21],"text":"9007199254740993 \\"9007199254740993\\\\"}';
     expect(stringifyExactly(parseExactly(text))).toBe(text);
     expect(parseExactly('9007199254740993')).toEqual(new ExactNumber('9007199254740993'));
   });
 
-  it('is otherwise what JSON.parse and JSON.stringify make of it', () => {
+  it('otherwise behaves like JSON.parse and JSON.stringify', () => {
     const check = fc.property(fc.jsonValue(), fc.nat(2), (value, indent) => {
       const text = JSON.stringify(value, undefined, indent);
       expect(parseExactly(text)).toEqual(JSON.parse(text));
@@ -21,7 +21,7 @@ describe('JSON with numbers of 64 bits', () => {
     fc.assert(check, { numRuns: 500, seed: 42 });
   });
 
-  it('refuses what is no JSON', () => {
+  it('is rejected if it is invalid', () => {
     expect(() => parseExactly('{"id":9007199254740993')).toThrow(SyntaxError);
   });
 });

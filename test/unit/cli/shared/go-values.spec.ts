@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { formatBytes } from '../../../../lib/admin/shared/format.js';
 import { formatCount, formatDuration, parseSize } from '../../../../lib/cli/shared/go-values.js';
 
-describe("Go's durations", () => {
+describe('Go durations', () => {
   it.each([
     [0, '0s'],
     [400, '400ms'],
@@ -26,7 +26,7 @@ describe('sizes', () => {
     expect(parseSize(text)).toBe(bytes);
   });
 
-  it.each(['', 'MB', '1.5MB', '-1', '5XB'])('"%s" is none', (text) => {
+  it.each(['', 'MB', '1.5MB', '-1', '5XB'])('"%s" is rejected', (text) => {
     expect(parseSize(text)).toBeUndefined();
   });
 
@@ -36,7 +36,7 @@ describe('sizes', () => {
 });
 
 describe('counts', () => {
-  it('are shown with their thousands apart', () => {
+  it('are shown with thousands separators', () => {
     expect([0, 999, 1_000, 123_456, 1_000_000].map(formatCount)).toEqual(['0', '999', '1,000', '123,456', '1,000,000']);
   });
 });

@@ -24,33 +24,33 @@ describe('a table', () => {
   const columns = [{ title: 'SUBJECT' }, { title: 'BEHIND', isNumber: true }, { title: 'CAUSE', isCut: true }];
   const row = (subject: string, cause = 'none') => [subject, '12', cause];
 
-  it('is as wide as its cells, with numbers at the right', () => {
+  it('is sized to its cells, with numbers aligned right', () => {
     expect(formatTable(columns, [row('ticket:created')], 80)).toBe(
       'SUBJECT         BEHIND  CAUSE\nticket:created      12  none',
     );
   });
 
-  it.each([20, 30, 40, 80, 132])('fits a width of %d whatever is in it, and keeps every name whole', (width) => {
+  it.each([20, 30, 40, 80, 132])('fits a width of %d with any content, and never truncates a name', (width) => {
     const name = 'shop.'.repeat(30);
     const lines = formatTable(columns, [row(name, 'long '.repeat(50)), row('short')], width).split('\n');
-    // Narrower than its titles it cannot be.
+    // The column titles set the minimum width.
     expect(Math.max(...lines.map(({ length }) => length))).toBeLessThanOrEqual(Math.max(width, 27));
     const first = lines.slice(1).map((line) => line.split(' ')[0]);
     expect(first.join('')).toBe(`${name}short`);
   });
 
-  it('breaks a list between its names, and a name only if it is too long for a line', () => {
+  it('wraps a list between names, and splits a name only if it is longer than a line', () => {
     const lines = formatTable([{ title: 'SERVICES' }], [['orders-0, orders-1, a-very-long-name']], 12).split('\n');
     expect(lines.slice(1)).toEqual(['orders-0,', 'orders-1,', 'a-very-long-', 'name']);
   });
 
-  it('takes any number of rows, and cells of any length', () => {
+  it('handles any number of rows, and cells of any length', () => {
     const rows = [...Array.from({ length: 200_000 }, () => row('a')), row('b', 'x'.repeat(10_000_000))];
     const lines = formatTable(columns, rows, 40).split('\n');
     expect([lines.length, lines.at(-1)]).toEqual([200_002, `b            12  ${'x'.repeat(22)}…`]);
   });
 
-  it('is 80 columns wide on a terminal that does not know its width', () => {
+  it('is 80 columns wide on a terminal of unknown width', () => {
     const io = testIo({ columns: 0 });
     printTable(io, columns, [row('a', 'x'.repeat(100))]);
     expect(io.out().split('\n')[1]).toHaveLength(80);
@@ -69,14 +69,14 @@ describe('a table', () => {
     expect(io.out()).toBe(`${formatTable(columns, rows, width)}\n`);
   });
 
-  it('gives a pipe every text whole, in one line', () => {
+  it('writes each cell in full and on one line to a pipe', () => {
     const io = testIo();
     const cause = 'the price is missing, '.repeat(20);
     printTable(io, columns, [row('ticket:created', cause)]);
     expect(io.out()).toContain(`\nticket:created      12  ${cause.trim()}\n`);
   });
 
-  it('lets no cell steer the terminal or begin a line', () => {
+  it('escapes control characters and line breaks in cells', () => {
     const table = formatTable(columns, [row('a\u001b[2J\nforged', 'b\r\u009b31m')], 80);
     expect(table.split('\n')).toHaveLength(2);
     // eslint-disable-next-line no-control-regex -- control characters are what it looks for

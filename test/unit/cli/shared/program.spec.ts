@@ -22,7 +22,7 @@ interface Options {
   readonly work?: (flags: ConnectionFlags) => Promise<unknown>;
 }
 
-/** Runs `lag` with the shared flags; `work` gets what was read. */
+/** Runs `lag` with the shared flags, and passes the parsed values to `work`. */
 async function run(argv: string[], { env = {}, work = () => Promise.resolve() }: Options = {}) {
   const io = testIo({ env });
   const program = addConnectionFlags(createProgram('lag', 'shows how far services are behind', io), io);
@@ -31,18 +31,18 @@ async function run(argv: string[], { env = {}, work = () => Promise.resolve() }:
   return { exitCode: await runProgram(program, argv, io), flags, out: io.out(), err: io.err() };
 }
 
-describe('a command ends with', () => {
-  it('what its work resolves with, and 0 for nothing', async () => {
+describe('the exit code of a command', () => {
+  it('is the value its action resolves with, or 0 by default', async () => {
     expect(await run([])).toMatchObject({ exitCode: 0, err: '' });
     expect(await run([], { work: () => Promise.resolve(1) })).toMatchObject({ exitCode: 1 });
   });
 
-  it('2 and one line if it cannot do its work', async () => {
+  it('is 2, with a one-line error, if the action fails', async () => {
     const work = () => Promise.reject(new CommandError('no channel\nof this name'));
     expect(await run([], { work })).toMatchObject({ exitCode: 2, err: 'error: no channel\\nof this name\n' });
   });
 
-  it('2 for an unknown flag, with the nearest', async () => {
+  it('is 2 for an unknown flag, with the closest flag suggested', async () => {
     const { exitCode, err } = await run(['--server', 'x']);
     expect(exitCode).toBe(2);
     expect(err).toContain('--servers');
@@ -50,7 +50,7 @@ describe('a command ends with', () => {
 });
 
 describe('the connection flags', () => {
-  it('come from the environment if they are not given', async () => {
+  it('fall back to environment variables', async () => {
     const env = {
       NATS_URL: 'stan:4222',
       NATS_CLUSTER_ID: 'shop',
@@ -62,14 +62,14 @@ describe('the connection flags', () => {
     expect(flags).toMatchObject({ servers: 'stan:4222', cluster: 'other', driver: 'jetstream', user: 'a', tlsCa: 'f' });
   });
 
-  it('are what they are without an environment if its variables are empty', async () => {
+  it('use their defaults if the environment variables are empty', async () => {
     const names = ['NATS_URL', 'NATS_CLUSTER_ID', 'NATS_DRIVER', 'NATS_MONITORING_URL', 'NATS_USER', 'NATS_PASSWORD'];
     const more = ['NATS_TOKEN', 'NATS_CREDS', 'NATS_CA', 'NATS_CERT', 'NATS_KEY'];
     const env = Object.fromEntries([...names, ...more].map((name) => [name, '']));
     expect((await run([], { env })).flags).toEqual((await run([])).flags);
   });
 
-  it('show no secret of the environment in the help', async () => {
+  it('do not show secrets from the environment in the help', async () => {
     const secret = 'hunter2';
     const url = `nats://a:${secret}@stan`;
     const env = {
@@ -84,7 +84,7 @@ describe('the connection flags', () => {
     expect(out).not.toContain(secret);
   });
 
-  it('become the options of a client, for either broker', async () => {
+  it('are converted to client options for either broker', async () => {
     const { flags } = await run(['--user', 'a', '--password', 'b', '--tls-ca', 'package.json', '--client-id', 'me']);
     const options = await toConnectionOptions(flags);
     expect(options).toMatchObject({ clusterId: 'test-cluster', clientId: 'me', driver: undefined });
@@ -96,14 +96,14 @@ describe('the connection flags', () => {
     expect((await toConnectionOptions({ ...flags, driver: 'jetstream' })).driver).toBeDefined();
   });
 
-  it('refuse a file that is not there, and a driver that the environment misspells', async () => {
+  it('reject a missing file, and a misspelled driver in the environment', async () => {
     const work = (flags: ConnectionFlags) => toConnectionOptions(flags);
     expect((await run(['--creds', 'nowhere.creds'], { work })).err).toMatch(/^error: --creds cannot be read: /);
     const wrong = await run([], { work, env: { NATS_DRIVER: 'kafka' } });
     expect(wrong).toMatchObject({ exitCode: 2, err: expect.stringContaining('"kafka"') as string });
   });
 
-  it('mean none if a script passes an empty variable on', async () => {
+  it('count as unset if a script passes an empty value', async () => {
     const { flags } = await run(['--token', '', '--creds', '', '--tls-ca', ''], { env: { NATS_TOKEN: 'x' } });
     expect((await toConnectionOptions(flags)).connection).toEqual({});
   });
@@ -112,7 +112,7 @@ describe('the connection flags', () => {
     [{ servers: 'nats://a:b@stan:4222,other' }, 'http://stan:8222'],
     [{ servers: 'stan' }, 'http://stan:8222'],
     [{ servers: 'stan', monitoring: 'http://m:1/streaming/' }, 'http://m:1'],
-  ])('find the monitoring port: %j', (flags, url) => {
+  ])('derive the monitoring URL from %j', (flags, url) => {
     expect(resolveMonitoringUrl(flags)).toBe(url);
   });
 
@@ -122,12 +122,12 @@ describe('the connection flags', () => {
     ['"http://stan:8222/streaming/serverz"', 'http://stan:8222'],
     [' stan:8222, other:8222,', 'http://stan:8222,http://other:8222'],
     ['https://stan/proxy', 'https://stan/proxy'],
-  ])('take %s as monitoring URL, from the environment too', async (given, url) => {
+  ])('accept %s as the monitoring URL, also from the environment', async (given, url) => {
     expect((await run(['--monitoring', given])).flags.monitoring).toBe(url);
     expect((await run([], { env: { NATS_MONITORING_URL: given } })).flags.monitoring).toBe(url);
   });
 
-  it('take what people type: capitals, blanks, a comma too many', async () => {
+  it('tolerate upper case, spaces and an extra comma', async () => {
     const env = { NATS_DRIVER: ' STAN', NATS_CLUSTER_ID: ' shop ', NATS_PASSWORD: ' x ', NATS_MONITORING_URL: ' ' };
     expect((await run([], { env })).flags).toMatchObject({ driver: 'stan', cluster: 'shop', password: ' x ' });
     expect((await run(['--driver', 'JetStream'])).flags.driver).toBe('jetstream');
@@ -135,7 +135,7 @@ describe('the connection flags', () => {
   });
 
   it.each(['nats://a:secret@stan:4222', 'stan:port', '8222', ''])(
-    'refuse the monitoring URL "%s" by the name of the flag',
+    'reject the monitoring URL "%s", and name the flag',
     async (url) => {
       const work = (flags: ConnectionFlags) => Promise.resolve(createMonitoring(flags));
       const { exitCode, err } = await run(['--monitoring', url], { work });
@@ -155,7 +155,7 @@ describe('a duration', () => {
     [' 1H 30 m ', 5_400_000],
   ])('%s is %d ms', (text, ms) => expect(toDuration(text)).toBe(ms));
 
-  it.each(['', '0', '-1s', '5x', '1h 5', 'h', '99999999d'])('"%s" is none', (text) => {
+  it.each(['', '0', '-1s', '5x', '1h 5', 'h', '99999999d'])('"%s" is rejected', (text) => {
     expect(() => toDuration(text)).toThrow(/Expected a duration/);
   });
 
@@ -165,7 +165,7 @@ describe('a duration', () => {
     ['10 S', 10_000],
   ])('of %s is %d ms for a flag that takes milliseconds', (text, ms) => expect(toMilliseconds(text)).toBe(ms));
 
-  it('between two looks is not longer than a timer holds', () => {
+  it('between two polls cannot exceed the maximum timer delay', () => {
     expect(toInterval('24d')).toBe(2_073_600_000);
     expect(() => toInterval('25d')).toThrow(/24 days/);
   });

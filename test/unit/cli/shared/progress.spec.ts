@@ -16,7 +16,7 @@ function terminal(isTTY: boolean) {
 describe('Progress', () => {
   afterEach(() => void vi.useRealTimers());
 
-  it('shows nothing for work that is over soon', () => {
+  it('prints nothing for work that finishes quickly', () => {
     const { stream, text } = terminal(true);
     const progress = new Progress(stream);
     progress.show(1, 2);
@@ -25,7 +25,7 @@ describe('Progress', () => {
     expect(text()).toBe('');
   });
 
-  it('shows how far long work has come, on a terminal only', () => {
+  it('prints the progress of long work, only on a terminal', () => {
     vi.useFakeTimers();
     const [shown, hidden] = [terminal(true), terminal(false)].map(({ stream, text }) => {
       const progress = new Progress(stream);
@@ -38,7 +38,7 @@ describe('Progress', () => {
     expect(hidden).toBe('');
   });
 
-  it('leaves the terminal as it was when the process is ended half-way', () => {
+  it('restores the terminal when the process is interrupted', () => {
     vi.useFakeTimers();
     const { stream, text } = terminal(true);
     const progress = new Progress(stream);

@@ -5,8 +5,8 @@ import { SessionLostError } from '../../../../lib/core/errors/connection.js';
 import { FakeDriver } from '../../../support/fake-driver.js';
 import { testIo } from '../../../support/test-io.js';
 
-describe('a command that looks again and again', () => {
-  it('ends with the code of its last look', async () => {
+describe('a command in watch mode', () => {
+  it('exits with the code of its last poll', async () => {
     const io = testIo();
     const codes = [0, 1, 0, 1];
     const look = () => {
@@ -18,7 +18,7 @@ describe('a command that looks again and again', () => {
     expect(codes).toEqual([]);
   });
 
-  it('goes on when the server is gone for a while, but not when it was never there', async () => {
+  it('survives a temporary outage, but fails if the server was never reachable', async () => {
     const io = testIo();
     const gone = () => Promise.reject(new CommandError('no server\nthere'));
     const looks = [() => Promise.resolve(0), gone, () => Promise.resolve(0), () => (io.stop(), gone())];
@@ -28,7 +28,7 @@ describe('a command that looks again and again', () => {
     await expect(watch(testIo(), 1, gone)).rejects.toThrow('no server');
   });
 
-  it('ends when nobody reads on, as with `| head`', async () => {
+  it('exits when its output is closed, as with `| head`', async () => {
     const io = testIo();
     const look = () => {
       io.stdout.emit('error', new Error('write EPIPE'));
@@ -38,7 +38,7 @@ describe('a command that looks again and again', () => {
   });
 });
 
-it('a command that waits for events fails once its driver tries no more', async () => {
+it('a command that waits for events fails once its driver stops reconnecting', async () => {
   const driver = new FakeDriver();
   const ended = untilStopped(testIo(), driver);
   driver.giveUp(new SessionLostError('tail', 'replaced'));

@@ -88,8 +88,8 @@ describe('CronPublisher', () => {
   });
 
   it.each([
-    ['makes up the latest missed time after a restart', '* * * * *', ['01:00', '05:00']],
-    ['makes up nothing if the schedule has changed', '*/2 * * * *', ['01:00']],
+    ['catches up on the latest missed time after a restart', '* * * * *', ['01:00', '05:00']],
+    ['does not catch up if the schedule has changed', '*/2 * * * *', ['01:00']],
   ])('%s', async (_title, expression, expected) => {
     const service = new Service();
     const first = await service.start();

@@ -77,7 +77,7 @@ describe('a handler with backoffMs', () => {
 });
 
 describe('isLastAttempt()', () => {
-  /** Fails every run for up to three deliveries, and returns what each run was told. */
+  /** Fails every run for up to three deliveries, and returns `isLastAttempt()` for each run. */
   async function failAll(options: StanSubscriptionOptions, runMs = 0) {
     const { handler, deliver } = createHandler(options);
     const told: boolean[] = [];

@@ -95,14 +95,14 @@ describe('DeadLetterAssembler', () => {
   });
 
   it.each([{ part: 0 }, { part: 3 }, { parts: 1e300 }, { data: 5 }, { id: null }])(
-    'does not take a message with %o for a part',
+    'does not mistake a message with %o for a part',
     (change) => {
       const changed = { ...JSON.parse(splitInTwo().first.toString()), ...change };
       expect(parseDeadLetterPart(Buffer.from(JSON.stringify(changed)))).toBeUndefined();
     },
   );
 
-  it.each(['', 'null', '{"version":2,"kind":"reference"}'])('does not take %j for a reference', (text) => {
+  it.each(['', 'null', '{"version":2,"kind":"reference"}'])('does not mistake %j for a reference', (text) => {
     expect(parseDeadLetterReference(Buffer.from(text))).toBeUndefined();
   });
 });

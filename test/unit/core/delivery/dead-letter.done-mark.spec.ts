@@ -13,18 +13,18 @@ const marker: DoneMarker = {
 const storedAt = new Date(0);
 
 describe('a done marker', () => {
-  it('is read back as it was written, and is no dead letter', () => {
+  it('round-trips, and is not parsed as a dead letter', () => {
     expect(parseDoneMarker(encodeDoneMarker(marker))).toEqual(marker);
     expect(parseDeadLetter(encodeDoneMarker(marker))).toBeUndefined();
   });
 
   it.each([
-    ['no JSON', 'x'],
+    ['invalid JSON', 'x'],
     ['null', 'null'],
     ['another kind', { ...marker, kind: 'open' }],
     ['another version', { ...marker, version: 2 }],
     ['another action', { ...marker, action: 'eaten' }],
-    ['a sequence that is none', { ...marker, sequence: '2' }],
+    ['an invalid sequence', { ...marker, sequence: '2' }],
     ['nobody', { ...marker, by: undefined }],
   ])('is not read from %s', (_what, value) => {
     expect(parseDoneMarker(Buffer.from(typeof value === 'string' ? value : JSON.stringify(value)))).toBeUndefined();

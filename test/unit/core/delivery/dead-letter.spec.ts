@@ -29,7 +29,7 @@ const circular: { self?: unknown } = {};
 circular.self = circular;
 
 describe('the error in a dead letter', () => {
-  it('has name, message and stack of an error, also of one from another realm', () => {
+  it('has the name, message and stack of an Error, even from another realm', () => {
     for (const error of [new RangeError('too far'), runInNewContext('new RangeError("too far")')])
       expect(describeError(error)).toEqual({
         name: 'RangeError',
@@ -39,31 +39,35 @@ describe('the error in a dead letter', () => {
   });
 
   it.each([
-    ['a text', 'out of stock', 'out of stock'],
+    ['a string', 'out of stock', 'out of stock'],
     ['an object', { code: 7 }, '{"code":7}'],
     ['nothing', undefined, 'undefined'],
     ['null', null, 'null'],
     ['a symbol', Symbol('no'), 'Symbol(no)'],
     ['a bigint', 7n, '7n'],
-    ['an object that holds itself', circular, '{ self }'],
-    ['an object that no text can be made of', Object.assign(Object.create(null) as object, { n: 7n }), '{ n }'],
-  ])('has a text for whatever a handler throws: %s', (_, thrown, message) => {
+    ['a circular object', circular, '{ self }'],
+    [
+      'an object that cannot be converted to a string',
+      Object.assign(Object.create(null) as object, { n: 7n }),
+      '{ n }',
+    ],
+  ])('has a message when the handler throws %s', (_, thrown, message) => {
     expect(describeError(thrown)).toEqual({ name: typeof thrown, message });
   });
 });
 
-describe('what a dead letter keeps of its event', () => {
+describe('the original event in a dead letter', () => {
   it.each<[string, Buffer, DeadLetter['payload']]>([
     ['text as text', Buffer.from('žluťoučký'), { encoding: 'utf8', data: 'žluťoučký' }],
-    ['other bytes as base64', Buffer.from([0, 255]), { encoding: 'base64', data: 'AP8=' }],
-    ['no bytes as no text', Buffer.alloc(0), { encoding: 'utf8', data: '' }],
-  ])('is its bytes: %s', (_what, bytes, payload) => {
+    ['binary data as base64', Buffer.from([0, 255]), { encoding: 'base64', data: 'AP8=' }],
+    ['an empty payload as an empty string', Buffer.alloc(0), { encoding: 'utf8', data: '' }],
+  ])('keeps its payload: %s', (_what, bytes, payload) => {
     expect(encodePayload(bytes)).toEqual(payload);
     expect(decodePayload(payload)).toEqual(bytes);
     expect(parseDeadLetter(encodeDeadLetter({ ...letter, payload }))?.payload).toEqual(payload);
   });
 
-  it('is its headers, and no such field where it has none', () => {
+  it('keeps its headers, and omits the field if there are none', () => {
     expect(toHeadersField('stan-headers/1?id=1&tenant=a')).toEqual({ headers: { id: '1', tenant: 'a' } });
     expect(Object.keys(toHeadersField(''))).toEqual([]);
     const headers = { id: '1', tenant: 'a' };
@@ -72,12 +76,12 @@ describe('what a dead letter keeps of its event', () => {
   });
 });
 
-describe('reading a dead letter', () => {
-  it('gives back what was written', () => {
+describe('parsing a dead letter', () => {
+  it('returns what was written', () => {
     expect(parseDeadLetter(encodeDeadLetter(letter))).toEqual(letter);
   });
 
-  it('needs no stack, as of something else than an error that was thrown', () => {
+  it('accepts a missing stack, as when a non-Error was thrown', () => {
     const error = { name: 'string', message: 'no price' };
     expect(parseDeadLetter(encodeDeadLetter({ ...letter, error }))).toEqual({ ...letter, error });
   });
@@ -86,27 +90,27 @@ describe('reading a dead letter', () => {
     ['no error', { error: null }],
     ['an error without a message', { error: { name: 'Error' } }],
     ['an error without a name', { error: { message: 'no' } }],
-    ['an error that is text', { error: 'no' }],
-    ['a payload whose data is no text', { payload: { encoding: 'utf8', data: 7 } }],
-    ['a payload that is text', { payload: '{}' }],
+    ['an error that is a string', { error: 'no' }],
+    ['payload data that is not a string', { payload: { encoding: 'utf8', data: 7 } }],
+    ['a payload that is a string', { payload: '{}' }],
     ['headers that are a list', { headers: ['a'] }],
-    ['headers that are text', { headers: 'tenant=a' }],
-    ['no headers, told as null', { headers: null }],
+    ['headers that are a string', { headers: 'tenant=a' }],
+    ['headers that are null', { headers: null }],
     ['a header that is a number', { headers: { tenant: 'a', attempt: 1 } }],
-    ['a stack that is no text', { error: { name: 'Error', message: 'no', stack: 7 } }],
+    ['a stack that is not a string', { error: { name: 'Error', message: 'no', stack: 7 } }],
     ['no deliveries', { deliveries: undefined }],
-    ['a time that is none', { timestamp: 'yesterday' }],
-    ['no time of the failure', { failedAt: undefined }],
+    ['an invalid timestamp', { timestamp: 'yesterday' }],
+    ['no failure time', { failedAt: undefined }],
     ['no client id', { clientId: undefined }],
     ['no payload', { payload: null }],
-    ['a payload in an encoding of its own', { payload: { encoding: 'hex', data: '00' } }],
+    ['an unknown payload encoding', { payload: { encoding: 'hex', data: '00' } }],
     ['another version', { version: 2 }],
-    ['a sequence that is no number', { sequence: '17' }],
-  ])('finds none in bytes with %s', (_, facts) => {
+    ['a non-numeric sequence', { sequence: '17' }],
+  ])('finds no dead letter in a message with %s', (_, facts) => {
     expect(parseDeadLetter(Buffer.from(JSON.stringify({ ...letter, ...facts })))).toBeUndefined();
   });
 
-  it.each(['', 'null', '[]', '7', '{', '"text"'])('finds none in %j', (text) => {
+  it.each(['', 'null', '[]', '7', '{', '"text"'])('finds no dead letter in %j', (text) => {
     expect(parseDeadLetter(Buffer.from(text))).toBeUndefined();
   });
 });

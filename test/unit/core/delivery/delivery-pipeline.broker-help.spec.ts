@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest';
 import { settled } from '../../../support/fake-clock.js';
 import { LaterFailure, makeMessage, PipelineHarness } from '../../../support/pipeline-harness.js';
 
-describe('a broker that keeps the time of a later try', () => {
-  it('is asked for it, and what it sends then is handled at once', async () => {
+describe('on a broker that supports delayed naks, the pipeline', () => {
+  it('naks with the retry delay, and handles the redelivery immediately', async () => {
     const { pipeline, runs } = new PipelineHarness({ ackWaitMs: 1_000 });
     const asked: number[] = [];
     const first = Object.assign(makeMessage(1), { retryAfter: (ms: number) => asked.push(ms) > 0 });
@@ -16,7 +16,7 @@ describe('a broker that keeps the time of a later try', () => {
     expect(runs).toHaveLength(2);
   });
 
-  it('is not asked by a member with maxInFlight: 1, whose early redeliveries do not count as failures', async () => {
+  it('does not nak with maxInFlight: 1, and does not count early redeliveries as failures', async () => {
     const harness = new PipelineHarness({ ackWaitMs: 1_000, maxInFlight: 1, queueGroup: 'orders' });
     const asked: number[] = [];
     const deliver = async (redeliveryCount: number) => {
@@ -35,7 +35,7 @@ describe('a broker that keeps the time of a later try', () => {
     expect(harness.eventsOf('handlerError').map(({ deliveries }) => deliveries)).toEqual([1, 2]);
   });
 
-  it('is not trusted with it once its session has gone: the time is kept here', async () => {
+  it('tracks the retry time itself once the session is lost', async () => {
     const { clock, pipeline, runs } = new PipelineHarness({ ackWaitMs: 1_000 });
     pipeline.accept(Object.assign(makeMessage(1), { retryAfter: () => false }));
     await settled();
@@ -51,8 +51,8 @@ describe('a broker that keeps the time of a later try', () => {
   });
 });
 
-describe('a broker that can be told that a handler is at work', () => {
-  it('is told three times per ack wait while it runs, and no more afterwards', async () => {
+describe('on a broker that supports in-progress acks, the pipeline', () => {
+  it('sends three per ack wait while the handler runs, and none afterwards', async () => {
     const { clock, pipeline, runs } = new PipelineHarness({ ackWaitMs: 3_000 });
     let told = 0;
     pipeline.accept(Object.assign(makeMessage(1), { extend: () => Promise.resolve((told += 1) > 0) }));
@@ -65,7 +65,7 @@ describe('a broker that can be told that a handler is at work', () => {
     expect(clock.pendingCount()).toBe(0);
   });
 
-  it('is told of events that wait for their lane, too', async () => {
+  it('also sends them for events that wait in a lane', async () => {
     const { clock, pipeline } = new PipelineHarness({ ackWaitMs: 3_000, lane: () => 'one' });
     const told: number[] = [];
     for (const sequence of [1, 2]) {
@@ -76,7 +76,7 @@ describe('a broker that can be told that a handler is at work', () => {
     expect(told).toEqual([1, 2]);
   });
 
-  it('lets a later retry stay within the ack wait that started over', async () => {
+  it('allows an in-process retry within the extended ack wait', async () => {
     const { clock, pipeline, runs } = new PipelineHarness({ ackWaitMs: 3_000, retry: { attempts: 2, delayMs: 100 } });
     pipeline.accept(Object.assign(makeMessage(1), { extend: () => Promise.resolve(true) }));
     await settled();
@@ -87,8 +87,11 @@ describe('a broker that can be told that a handler is at work', () => {
   });
 });
 
-describe('a broker that does not hear that events are still here', () => {
-  /** Two events of one lane, the second half a second later. The first runs. `hears` says what the broker hears. */
+describe('when in-progress acks do not reach the broker, the pipeline', () => {
+  /**
+   * Two events of one lane, half a second apart; the first is running. The flag controls whether in-progress acks
+   * arrive.
+   */
   async function cutOff(hears: () => boolean, more: object = {}) {
     const harness = new PipelineHarness({ ackWaitMs: 3_000, lane: () => 'one' });
     const toldAtMs: number[] = [];
@@ -105,7 +108,7 @@ describe('a broker that does not hear that events are still here', () => {
   }
   const takesTurns = { release: () => true };
 
-  it('sends them again, so what has not begun within its ack wait does not begin', async () => {
+  it('does not start an event whose ack wait has expired, since it will be redelivered', async () => {
     const { clock, runs, harness } = await cutOff(() => false);
     await clock.advance(3_000);
     await runs[0]!.succeed();
@@ -114,13 +117,13 @@ describe('a broker that does not hear that events are still here', () => {
     expect(harness.eventsOf('deliverySkipped')).toMatchObject([{ sequence: 2, reason: 'expired' }]);
   });
 
-  it('is not told so after their ack wait, when another member may have them', async () => {
+  it('sends no in-progress ack after the ack wait, when another member may have the event', async () => {
     const { clock, toldAtMs } = await cutOff(() => false);
     await clock.advance(9_000);
     expect(toldAtMs).toEqual([1_000, 1_000, 2_000, 2_000, 3_000]);
   });
 
-  it('may soon have its next member begin, so nothing begins here until it hears again', async () => {
+  it('starts no handler until the broker is reachable again, since another member may take over', async () => {
     let isHeard = false;
     const { clock, runs } = await cutOff(() => isHeard, takesTurns);
     await clock.advance(2_100);
@@ -131,7 +134,7 @@ describe('a broker that does not hear that events are still here', () => {
     expect(runs).toHaveLength(2);
   });
 
-  it('may have its next member begin beside a handler, which is told once', async () => {
+  it('reports once that another member may run concurrently with a handler', async () => {
     const { clock, runs, harness } = await cutOff(() => false, takesTurns);
     await clock.advance(3_500);
     await runs[0]!.succeed();
@@ -140,7 +143,7 @@ describe('a broker that does not hear that events are still here', () => {
   });
 });
 
-describe('a broker that sends events to one member at a time', () => {
+describe('on a broker with a single active consumer, a handover', () => {
   const laneOf = (id: unknown): string => String(Number(id) % 2);
 
   function harnessOf(...ids: number[]) {
@@ -154,7 +157,7 @@ describe('a broker that sends events to one member at a time', () => {
     return { ...harness, pipeline: harness.pipeline, runs: harness.runs, givenBack, accept };
   }
 
-  it('gets back in order what has not begun, while what has begun ends here', async () => {
+  it('releases waiting events in order, and lets running handlers finish', async () => {
     const { pipeline, runs, givenBack } = harnessOf(1, 2, 3, 4, 5);
     await settled();
     pipeline.releaseWaiting();
@@ -164,7 +167,7 @@ describe('a broker that sends events to one member at a time', () => {
     expect(runs.map(({ data }) => data)).toEqual([1, 2]);
   });
 
-  it('keeps the lane of what still runs here if its events come back', async () => {
+  it('keeps the lane of a running handler in case its events return', async () => {
     const { pipeline, runs, accept } = harnessOf(1, 3);
     await settled();
     pipeline.releaseWaiting();
@@ -175,7 +178,7 @@ describe('a broker that sends events to one member at a time', () => {
     expect(runs.map(({ data }) => data)).toEqual([1, 3]);
   });
 
-  it('keeps the lane of an event that has failed, which may come again here', async () => {
+  it('keeps the lane of a failed event, which may be redelivered here', async () => {
     const { pipeline, runs, givenBack, accept } = harnessOf(1, 3);
     await settled();
     await runs[0]!.fail(new Error('not yet'));

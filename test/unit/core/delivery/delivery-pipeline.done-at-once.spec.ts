@@ -3,10 +3,10 @@ import { describe, expect, it } from 'vitest';
 import { settled } from '../../../support/fake-clock.js';
 import { PipelineHarness, makeMessage } from '../../../support/pipeline-harness.js';
 
-/** Enough that one run within the other would go beyond the stack. */
+/** Enough events to overflow the stack if runs were nested. */
 const many = 20_000;
 
-/** The first event runs until the test ends it; those that wait behind it are done when they return. */
+/** The first event runs until the test ends it; the handlers of later events return synchronously. */
 async function waitingBehindOne(
   harness: PipelineHarness,
   arrive: (sequence: number) => ReturnType<typeof makeMessage>,
@@ -24,8 +24,8 @@ async function waitingBehindOne(
 
 const inOrder = Array.from({ length: many - 1 }, (_, index) => index + 2);
 
-describe('a handler that is done when it returns', () => {
-  it('has its event acked before the next one is taken', () => {
+describe('a synchronous handler', () => {
+  it('has its event acked before the next one starts', () => {
     const harness = new PipelineHarness({ concurrency: 1 });
     harness.handleAtOnce = () => undefined;
     const message = makeMessage(1);
@@ -33,7 +33,7 @@ describe('a handler that is done when it returns', () => {
     expect([message.acks, harness.pipeline.runningCount()]).toEqual([1, 0]);
   });
 
-  it('is told with its times, and comes to rest, as any other', () => {
+  it('reports its timing and becomes idle like an async handler', () => {
     const harness = new PipelineHarness();
     harness.hasListeners = true;
     harness.handleAtOnce = () => undefined;
@@ -41,7 +41,7 @@ describe('a handler that is done when it returns', () => {
     expect(harness.eventsOf('handled')).toMatchObject([{ sequence: 1, isAcked: true, tries: 1, tookMs: 0 }]);
   });
 
-  it('comes near ack wait by what came before it in the same read from the network', async () => {
+  it('nears its ack wait because of earlier events in the same socket read', async () => {
     const harness = new PipelineHarness({ ackWaitMs: 10_000 });
     harness.handleAtOnce = () => harness.clock.advanceSync(3_000);
     for (const sequence of [1, 2, 3]) harness.pipeline.accept(makeMessage(sequence));
@@ -52,7 +52,7 @@ describe('a handler that is done when it returns', () => {
     expect(harness.eventsOf('ackWaitNear')).toHaveLength(1);
   });
 
-  it('fails by what it throws, and is tried again', async () => {
+  it('is retried when it throws', async () => {
     const harness = new PipelineHarness({ retry: { attempts: 2, delayMs: 100 } });
     let runs = 0;
     harness.handleAtOnce = () => {
@@ -64,21 +64,21 @@ describe('a handler that is done when it returns', () => {
     expect([runs, message.acks]).toEqual([2, 1]);
   });
 
-  it('lets any number wait for its place, in order', async () => {
+  it('processes any number of events waiting for a slot, in order', async () => {
     const harness = new PipelineHarness({ concurrency: 1, ackWaitMs: 60_000 });
     const { sequences, acks } = await waitingBehindOne(harness, (sequence) => makeMessage(sequence));
     expect(sequences).toEqual(inOrder);
     expect(acks).toBe(many);
   });
 
-  it('lets any number wait in its lane, in order', async () => {
+  it('processes any number of events waiting in a lane, in order', async () => {
     const harness = new PipelineHarness({ lane: () => 'one', ackWaitMs: 60_000, maxInFlight: many });
     const { sequences, acks } = await waitingBehindOne(harness, (sequence) => makeMessage(sequence));
     expect(sequences).toEqual(inOrder);
     expect(acks).toBe(many);
   });
 
-  it('leaves what waits to the server where it stops the app', async () => {
+  it('leaves waiting events for redelivery when it stops the app', async () => {
     const harness = new PipelineHarness({ concurrency: 1 });
     harness.pipeline.accept(makeMessage(1));
     const waiting = [2, 3, 4].map((sequence) => makeMessage(sequence));
@@ -89,7 +89,7 @@ describe('a handler that is done when it returns', () => {
     expect(harness.pipeline.waitingCount()).toBe(0);
   });
 
-  it('needs no word to a broker that it is at work', () => {
+  it('needs no in-progress ack', () => {
     const harness = new PipelineHarness({ ackWaitMs: 3_000 });
     harness.handleAtOnce = () => undefined;
     harness.pipeline.accept(Object.assign(makeMessage(1), { extend: () => Promise.resolve(true) }));

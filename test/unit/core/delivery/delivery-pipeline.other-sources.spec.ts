@@ -4,7 +4,7 @@ import type { StanSubscriptionOptions } from '../../../../lib/core/options/subsc
 import { settled } from '../../../support/fake-clock.js';
 import { PipelineHarness, makeMessage } from '../../../support/pipeline-harness.js';
 
-/** Takes an event that the server has not delivered, and notes what its origin is told. */
+/** Submits an event from a source other than the server, and records the calls to that source. */
 async function take(harness: PipelineHarness, sequence: number, kind: 'parked' | 'replayed', ackWaitLeftMs = Infinity) {
   const told: string[] = [];
   const origin: Origin = {
@@ -22,8 +22,8 @@ async function take(harness: PipelineHarness, sequence: number, kind: 'parked' |
 
 const dead: StanSubscriptionOptions = { deadLetter: { subject: 'dead' } };
 
-describe('an event that the server has not delivered', () => {
-  it('stays during a pause, and runs after it', async () => {
+describe('an event from a source other than the server', () => {
+  it('waits during a pause, and runs after it', async () => {
     const harness = new PipelineHarness();
     harness.pipeline.pause();
     const told = await take(harness, 1, 'parked');
@@ -34,7 +34,7 @@ describe('an event that the server has not delivered', () => {
     expect([harness.pipeline.waitingCount(), told]).toEqual([0, ['settled']]);
   });
 
-  it('waits through a pause that begins behind it, in a lane too', async () => {
+  it('waits through a pause that begins after it was queued, also in a lane', async () => {
     for (const lane of [undefined, () => 'one']) {
       const harness = new PipelineHarness({ concurrency: 1, ...(lane && { lane }) });
       const told = [await take(harness, 1, 'parked'), await take(harness, 2, 'parked')];
@@ -48,7 +48,7 @@ describe('an event that the server has not delivered', () => {
     }
   });
 
-  it('leaves at a stop without a run, and so does one that comes after it', async () => {
+  it('is released without running at a stop, as is one that arrives later', async () => {
     const harness = new PipelineHarness({ concurrency: 1 });
     await take(harness, 1, 'parked');
     const waiting = await take(harness, 2, 'replayed');
@@ -59,7 +59,7 @@ describe('an event that the server has not delivered', () => {
     expect([harness.runs.length, waiting, late]).toEqual([1, ['left'], ['left']]);
   });
 
-  it('does not run after a pause in which another process may have got it', async () => {
+  it('does not run after a pause during which another process may have taken it', async () => {
     const harness = new PipelineHarness();
     harness.pipeline.pause();
     const told = await take(harness, 1, 'replayed', 1_000);
@@ -69,7 +69,7 @@ describe('an event that the server has not delivered', () => {
     expect([harness.runs.length, told]).toEqual([0, ['left']]);
   });
 
-  it('takes no place of `maxInFlight` after a failure, and is no slow one', async () => {
+  it('holds no `maxInFlight` slot after a failure, and is not reported as slow', async () => {
     const harness = new PipelineHarness({ maxInFlight: 1, ackWaitMs: 1_000 });
     const told = await take(harness, 1, 'parked');
     await harness.clock.advance(5_000);
@@ -79,7 +79,7 @@ describe('an event that the server has not delivered', () => {
     expect(harness.eventsOf('handlerError')).toMatchObject([{ next: 'parked' }]);
   });
 
-  it('is a dead letter again after one failure if it is replayed, but not before its retries', async () => {
+  it('is dead-lettered again after one failed delivery if it is a replay, but only after its retries', async () => {
     const harness = new PipelineHarness({ ...dead, retry: { attempts: 2, delayMs: 100, jitter: 0 } });
     const told = await take(harness, 1, 'replayed');
     await harness.lastRun().fail(new Error('not now'));
@@ -89,7 +89,7 @@ describe('an event that the server has not delivered', () => {
     expect([harness.deadLetters.length, told]).toEqual([1, ['settled']]);
   });
 
-  it('leaves its origin once its dead letter is stored, and not before', async () => {
+  it('is removed from its source only after its dead letter is stored', async () => {
     const harness = new PipelineHarness({ ...dead, maxDeliveries: 1 });
     harness.deadLetterFailure = new Error('the server is away');
     const kept = await take(harness, 1, 'parked');

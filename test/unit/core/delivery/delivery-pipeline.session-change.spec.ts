@@ -2,10 +2,9 @@ import { describe, expect, it } from 'vitest';
 
 import { LaterFailure, PipelineHarness } from '../../../support/pipeline-harness.js';
 
-// What a subscription without a durable does with a resume on another server process, which sends everything again from
-// the first event on.
-describe('a resume on another server process', () => {
-  it('hands nothing again to a handler whose events are acked on arrival', async () => {
+// When a non-durable subscription resumes on another server process, that server redelivers every event from the first.
+describe('resuming on another server process', () => {
+  it('delivers no duplicates to a handler whose events are acked on arrival', async () => {
     const harness = new PipelineHarness({ ackMode: 'onDelivery' });
     for (const sequence of [1, 2, 3]) await harness.arrive(sequence);
     expect(harness.pipeline.resumeAt(true)).toBe('first');
@@ -16,7 +15,7 @@ describe('a resume on another server process', () => {
     );
   });
 
-  it('comes back in the session after it to an event that ran all the while and then failed', async () => {
+  it('returns in the next session to an event that ran throughout and then failed', async () => {
     const harness = new PipelineHarness();
     await harness.arrive(1);
     const running = harness.lastRun();
@@ -28,7 +27,7 @@ describe('a resume on another server process', () => {
     expect(harness.pipeline.resumeAt(false)).toEqual({ sequence: 1 });
   });
 
-  it('comes back in the session after it to an event that waits for a later try', async () => {
+  it('returns in the next session to an event that is waiting for a retry', async () => {
     const harness = new PipelineHarness({ ackWaitMs: 5_000 });
     await harness.arrive(1);
     await harness.lastRun().fail(new LaterFailure(60_000));
@@ -40,8 +39,8 @@ describe('a resume on another server process', () => {
   });
 });
 
-describe('what a resume on another server process sends again', () => {
-  it('is acked and not handled where it is older than what was known here', async () => {
+describe('an event redelivered after resuming on another server process', () => {
+  it('is acked without running if it is older than the events already seen', async () => {
     const harness = new PipelineHarness({ startAt: 'new' });
     await harness.arrive(8, { timestampNs: 8_000 });
     await harness.lastRun().succeed();
@@ -50,7 +49,7 @@ describe('what a resume on another server process sends again', () => {
     expect([harness.runs.length, older.acks]).toEqual([1, 1]);
   });
 
-  it('is passed over for good where its handler has acked and runs still', async () => {
+  it('is skipped permanently if its handler has acked and is still running', async () => {
     const harness = new PipelineHarness({ ackMode: 'manual', startAt: 'first' });
     await harness.arrive(1);
     harness.lastRun().delivery.ack();
@@ -62,8 +61,8 @@ describe('what a resume on another server process sends again', () => {
   });
 });
 
-describe('a subscription with a durable', () => {
-  it('starts each session where it was told to: the server knows the rest', async () => {
+describe('a durable subscription', () => {
+  it('starts each session at the configured position, since the server tracks progress', async () => {
     const harness = new PipelineHarness({ durableName: 'orders', startAt: 'first' });
     await harness.arrive(1);
     await harness.lastRun().succeed();
@@ -71,7 +70,7 @@ describe('a subscription with a durable', () => {
     expect(harness.pipeline.resumeAt(true)).toBe('first');
   });
 
-  it('knows what was handled here, and runs nothing twice', async () => {
+  it('remembers handled events, and runs none twice', async () => {
     const harness = new PipelineHarness({ durableName: 'orders', ackMode: 'manual' });
     await harness.arrive(1);
     await harness.arrive(1, { redeliveryCount: 1 });
@@ -84,23 +83,23 @@ describe('a subscription with a durable', () => {
     expect(harness.runs).toHaveLength(2);
   });
 
-  it('hands everything on where the client has acked on arrival, but for what came before', async () => {
+  it('with onDelivery, delivers all events except duplicates', async () => {
     const harness = new PipelineHarness({ durableName: 'orders', ackMode: 'onDelivery' });
     for (const sequence of [1, 2, 1]) await harness.arrive(sequence);
     expect(harness.runs.map(({ sequence }) => sequence)).toEqual([1, 2]);
   });
 });
 
-describe('a subscription to which nothing has come', () => {
-  it('starts its next session as far back as it first began', async () => {
+describe('a subscription that has received nothing', () => {
+  it('starts its next session at its original start time', async () => {
     const harness = new PipelineHarness({ startAt: 'new' });
     await harness.clock.advance(1_500);
     expect(harness.pipeline.resumeAt(false)).toEqual({ agoMs: 1_500 });
   });
 });
 
-describe('a resume on the same server process', () => {
-  it('starts at the first event that never arrived here, and hands out what was handled not again', async () => {
+describe('resuming on the same server process', () => {
+  it('starts at the first event that never arrived, and skips those already handled', async () => {
     const harness = new PipelineHarness({ startAt: 'first' });
     for (const sequence of [1, 3, 4]) {
       await harness.arrive(sequence);
@@ -114,14 +113,14 @@ describe('a resume on the same server process', () => {
     expect(harness.pipeline.resumeAt(false)).toEqual({ sequence: 5 });
   });
 
-  it('starts at the first of all where that one never arrived', async () => {
+  it('starts at the very first event if that one never arrived', async () => {
     const harness = new PipelineHarness({ startAt: 'first' });
     await harness.arrive(2);
     await harness.lastRun().succeed();
     expect(harness.pipeline.resumeAt(false)).toEqual({ sequence: 1 });
   });
 
-  it('does not ask again for what the channel has dropped, once it would have been sent again several times', async () => {
+  it('stops requesting an event that the channel has dropped, after several ack waits', async () => {
     const harness = new PipelineHarness({ startAt: 'first', ackWaitMs: 1_000 });
     for (const sequence of [501, 502]) {
       await harness.arrive(sequence);
@@ -133,7 +132,7 @@ describe('a resume on the same server process', () => {
     expect(harness.pipeline.resumeAt(false)).toEqual({ sequence: 504 });
   });
 
-  it('cannot tell, as a member of a queue group, a lost event from one that another member has', async () => {
+  it("cannot tell a lost event apart from another member's in a queue group", async () => {
     const harness = new PipelineHarness({ startAt: 'first', queueGroup: 'orders' });
     for (const sequence of [1, 3]) {
       await harness.arrive(sequence);
@@ -144,7 +143,7 @@ describe('a resume on the same server process', () => {
 });
 
 describe('a server that lost its state and whose clock is behind', () => {
-  it('has its events handled, whatever their time', async () => {
+  it('has its events handled, whatever their timestamps', async () => {
     const harness = new PipelineHarness({ startAt: 'first' });
     for (const sequence of [1, 2]) {
       await harness.arrive(sequence, { timestampNs: 5_000 + sequence });
@@ -158,7 +157,7 @@ describe('a server that lost its state and whose clock is behind', () => {
     expect(harness.runs.map((run) => run.sequence)).toEqual([1, 2, 1, 2, 3]);
   });
 
-  it('leaves no timer behind a stop, for an event whose sequence it has given to another', async () => {
+  it('leaves no timer after a stop for an event whose sequence it has reused', async () => {
     const harness = new PipelineHarness({
       startAt: 'first',
       ackWaitMs: 60_000,

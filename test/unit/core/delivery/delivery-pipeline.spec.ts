@@ -20,7 +20,7 @@ describe('an event whose handler finishes', () => {
     expect(message.acks).toBe(1);
   });
 
-  it('is acked again, and not handled again, when the server sends it again', async () => {
+  it('is acked again without running when it is redelivered', async () => {
     const harness = new PipelineHarness();
     await harness.arrive(1);
     await harness.lastRun().succeed();
@@ -30,7 +30,7 @@ describe('an event whose handler finishes', () => {
     expect(harness.eventsOf('deliverySkipped')).toMatchObject([{ reason: 'handled', sequence: 1 }]);
   });
 
-  it('is another event under the same sequence when the server has started over', async () => {
+  it('is not confused with a new event that has the same sequence after a server reset', async () => {
     const harness = new PipelineHarness();
     await harness.arrive(1, { timestampNs: 1_000 });
     await harness.lastRun().succeed();
@@ -41,7 +41,7 @@ describe('an event whose handler finishes', () => {
   });
 });
 
-describe('an event that comes again while its handler runs', () => {
+describe('an event that is redelivered while its handler runs', () => {
   it('starts no second run and is acked through the newest session', async () => {
     const harness = new PipelineHarness({ ackWaitMs });
     let firstSessionLives = true;
@@ -53,7 +53,7 @@ describe('an event that comes again while its handler runs', () => {
     expect([first.acks, first.lateAcks, second.acks]).toEqual([0, 0, 1]);
   });
 
-  it('says once that handlers come near ack wait', async () => {
+  it('triggers one warning that handlers are nearing the ack wait', async () => {
     const harness = new PipelineHarness({ ackWaitMs });
     for (const sequence of [1, 2]) {
       await harness.arrive(sequence);
@@ -63,8 +63,8 @@ describe('an event that comes again while its handler runs', () => {
   });
 });
 
-describe('a delivery of an event that runs already', () => {
-  it('counts as one that has failed when the handler fails', async () => {
+describe('a redelivery of a running event', () => {
+  it('counts as a failed delivery when the handler fails', async () => {
     const harness = new PipelineHarness({ ackWaitMs });
     await harness.arrive(1);
     await harness.arrive(1, { redeliveryCount: 1 });
@@ -72,7 +72,7 @@ describe('a delivery of an event that runs already', () => {
     expect(harness.eventsOf('handlerError')).toMatchObject([{ deliveries: 2 }]);
   });
 
-  it('is acked at once where the handler has acked by itself', async () => {
+  it('is acked immediately if the handler has acked manually', async () => {
     const harness = new PipelineHarness({ ackMode: 'manual' });
     const first = await harness.arrive(1);
     harness.lastRun().delivery.ack();
@@ -81,7 +81,7 @@ describe('a delivery of an event that runs already', () => {
     expect(harness.runs).toHaveLength(1);
   });
 
-  it('is another event where a server that started over has given its sequence to one', async () => {
+  it('is treated as a new event if a reset server has reused the sequence', async () => {
     const harness = new PipelineHarness();
     const first = await harness.arrive(1, { timestampNs: 1_000, data: '"old"' });
     const second = await harness.arrive(1, { timestampNs: 2_000, data: '"new"' });
@@ -94,8 +94,8 @@ describe('a delivery of an event that runs already', () => {
   });
 });
 
-describe('how long an event waited and took', () => {
-  it('is told of one that was handled, where somebody listens', async () => {
+describe('the wait time and duration of an event', () => {
+  it('are reported for a handled event if there is a listener', async () => {
     const harness = new PipelineHarness({ concurrency: 1, ackWaitMs });
     harness.hasListeners = true;
     await harness.arrive(1);
@@ -111,7 +111,7 @@ describe('how long an event waited and took', () => {
     ]);
   });
 
-  it('is told of one that failed too, where somebody listens, and of none where nobody does', async () => {
+  it('are reported for a failed event too, but only if there is a listener', async () => {
     for (const hasListeners of [true, false]) {
       const harness = new PipelineHarness({ ackWaitMs });
       harness.hasListeners = hasListeners;
@@ -126,7 +126,7 @@ describe('how long an event waited and took', () => {
     }
   });
 
-  it('is never a wait below zero, also where the event came again after its start', async () => {
+  it('are never negative, even if the event was redelivered after it started', async () => {
     const harness = new PipelineHarness({ ackWaitMs });
     harness.hasListeners = true;
     await harness.arrive(1);
@@ -136,7 +136,7 @@ describe('how long an event waited and took', () => {
     expect(harness.eventsOf('handled')).toMatchObject([{ waitedMs: 0, tookMs: 100, deliveries: 2 }]);
   });
 
-  it('is told without an ack where a handler that acks by itself has not', async () => {
+  it('are reported as unacked if a handler in manual mode has not acked', async () => {
     const harness = new PipelineHarness({ ackMode: 'manual' });
     harness.hasListeners = true;
     for (const sequence of [1, 2]) await harness.arrive(sequence);
@@ -146,8 +146,8 @@ describe('how long an event waited and took', () => {
   });
 });
 
-describe('a deserializer that cannot read an event yet, as it asks a service that is away', () => {
-  it.each([{}, { lane: () => 'a' }])('has it read and handled later, with %o', async (options) => {
+describe('a deserializer that fails because a service it calls is down', () => {
+  it.each([{}, { lane: () => 'a' }])('gets the event again later, with %o', async (options) => {
     const harness = new PipelineHarness({ ...options, ackWaitMs, deadLetter: { subject: 'orders:dead' } });
     harness.decode = () => Promise.reject(new LaterFailure(1_000));
     await harness.arrive(1, { data: '"now"' });
@@ -159,13 +159,13 @@ describe('a deserializer that cannot read an event yet, as it asks a service tha
   });
 });
 
-describe('what a deserializer returns', () => {
+describe('the result of a deserializer', () => {
   const headers = new Map([['tenant', 'a']]);
 
   it.each<[string, () => unknown]>([
     ['data with headers', () => new DecodedEvent({ id: 7 }, headers)],
     ['a promise of data with headers', async () => new DecodedEvent({ id: 7 }, headers)],
-  ])("is what the handler gets, and its headers are the delivery's: %s", async (_what, decode) => {
+  ])("provides the handler's payload and the delivery's headers: %s", async (_what, decode) => {
     const harness = new PipelineHarness();
     harness.decode = decode;
     await harness.arrive(1);
@@ -173,7 +173,7 @@ describe('what a deserializer returns', () => {
     expect(harness.lastRun().delivery.headers).toBe(headers);
   });
 
-  it('is awaited, and its rejection are bytes that cannot be read', async () => {
+  it('is awaited, and a rejection marks the event as undecodable', async () => {
     const harness = new PipelineHarness({ onUndecodable: 'leave' });
     harness.decode = async (bytes) => JSON.parse(bytes.toString()) as unknown;
     await harness.arrive(1, { data: '"fine"' });
@@ -184,8 +184,8 @@ describe('what a deserializer returns', () => {
   });
 });
 
-describe('what is told of an event', () => {
-  it('names its trace where it is known, and has no such field otherwise', async () => {
+describe('the report about an event', () => {
+  it('includes the trace if it is known, and omits the field otherwise', async () => {
     const harness = new PipelineHarness();
     harness.traceId = '4bf92f35';
     await harness.arrive(1);
@@ -198,7 +198,7 @@ describe('what is told of an event', () => {
     expect(unknown).not.toHaveProperty('traceId');
   });
 
-  it('is nothing where the handler need not run', async () => {
+  it('is not sent if the handler does not need to run', async () => {
     const harness = new PipelineHarness();
     harness.hasListeners = true;
     const message = await harness.arrive(1);
@@ -207,7 +207,7 @@ describe('what is told of an event', () => {
     expect(harness.events).toEqual([]);
   });
 
-  it('is the reason of each delivery that is not handed on, with its count', async () => {
+  it('includes the reason and the delivery count for each skipped delivery', async () => {
     const harness = new PipelineHarness({ concurrency: 1, ackWaitMs });
     await harness.arrive(1);
     await harness.arrive(2);
@@ -223,7 +223,7 @@ describe('what is told of an event', () => {
     expect(harness.eventsOf('ackWaitNear')).toMatchObject([{ sequence: 1 }]);
   });
 
-  it('is the error of one that was given up, each time it comes again', async () => {
+  it('includes the error of an abandoned event on each redelivery', async () => {
     const harness = new PipelineHarness();
     const error = new FinalFailure('no such ticket');
     await harness.arrive(1);
@@ -232,7 +232,7 @@ describe('what is told of an event', () => {
     expect(harness.eventsOf('deliverySkipped')).toMatchObject([{ reason: 'givenUp', error, deliveries: 2 }]);
   });
 
-  it('is that it came too early if it would wait for more than three quarters of the ack wait', async () => {
+  it('marks a redelivery as too early if it would wait more than three quarters of the ack wait', async () => {
     const harness = new PipelineHarness({ ackWaitMs });
     await harness.arrive(1);
     await harness.lastRun().fail(new LaterFailure(ackWaitMs));
@@ -246,8 +246,8 @@ describe('what is told of an event', () => {
   });
 });
 
-describe('an event that waits for its next try and then for a free place', () => {
-  it('has not failed by a delivery that comes meanwhile', async () => {
+describe('an event that waits for a retry and then for a free slot', () => {
+  it('does not count a redelivery in the meantime as a failure', async () => {
     const harness = new PipelineHarness({ concurrency: 1, ackWaitMs });
     await harness.arrive(1);
     await harness.lastRun().fail(new LaterFailure(1_000));
@@ -262,7 +262,7 @@ describe('an event that waits for its next try and then for a free place', () =>
   });
 });
 
-describe('the gate', () => {
+describe('the concurrency limit', () => {
   it('runs no more than concurrency handlers at a time, in order of arrival', async () => {
     const harness = new PipelineHarness({ concurrency: 2 });
     for (const sequence of [1, 2, 3, 4]) await harness.arrive(sequence);
@@ -272,7 +272,7 @@ describe('the gate', () => {
     expect(harness.runs.map((run) => run.sequence)).toEqual([1, 2, 3, 4]);
   });
 
-  it('does not start what has waited past its ack wait', async () => {
+  it('does not start an event that has waited past its ack wait', async () => {
     const harness = new PipelineHarness({ concurrency: 1, ackWaitMs });
     await harness.arrive(1);
     const waited = await harness.arrive(2);
@@ -285,7 +285,7 @@ describe('the gate', () => {
     expect(harness.lastRun().sequence).toBe(2);
   });
 
-  it('starts a waiting event that was sent again meanwhile, once', async () => {
+  it('starts a waiting event once, even if it was redelivered meanwhile', async () => {
     const harness = new PipelineHarness({ concurrency: 1, ackWaitMs });
     await harness.arrive(1);
     await harness.arrive(2);
@@ -301,7 +301,7 @@ describe('the gate', () => {
 });
 
 describe('an event whose handler fails', () => {
-  it('is not acked and is handled again when the server sends it again', async () => {
+  it('is not acked, and is handled again on redelivery', async () => {
     const harness = new PipelineHarness();
     const first = await harness.arrive(1);
     await harness.lastRun().fail(new Error('database down'));
@@ -312,7 +312,7 @@ describe('an event whose handler fails', () => {
     expect(second.acks).toBe(1);
   });
 
-  it('is tried again here after growing delays, up to retry.attempts, within ack wait', async () => {
+  it('is retried in process with growing delays, up to retry.attempts, within the ack wait', async () => {
     const harness = new PipelineHarness({ ackWaitMs, retry: { attempts: 3, delayMs: 100, factor: 3, jitter: 0 } });
     const message = await harness.arrive(1);
     await harness.lastRun().fail(new Error('1'));
@@ -331,7 +331,7 @@ describe('an event whose handler fails', () => {
     expect(harness.eventsOf('handlerError').map((event) => event.next)).toEqual(['retry', 'retry', 'redelivery']);
   });
 
-  it('is left to the server where the next try would begin past ack wait', async () => {
+  it('is left for redelivery if the next retry would start after the ack wait', async () => {
     const harness = new PipelineHarness({ ackWaitMs: 1_000, retry: { attempts: 5, delayMs: 1_000, jitter: 0 } });
     await harness.arrive(1);
     await harness.lastRun().fail(new Error('slow to recover'));
@@ -339,7 +339,7 @@ describe('an event whose handler fails', () => {
     expect(harness.eventsOf('handlerError')).toMatchObject([{ next: 'redelivery' }]);
   });
 
-  it('is left to the server where retryOn says no, or throws', async () => {
+  it('is left for redelivery if retryOn returns false or throws', async () => {
     const answers = [() => false, () => JSON.parse('{') as boolean];
     for (const retryOn of answers) {
       const harness = new PipelineHarness({ retry: { retryOn } });
@@ -349,7 +349,7 @@ describe('an event whose handler fails', () => {
     }
   });
 
-  it('frees its place for others while it waits for its next try', async () => {
+  it('frees its slot while it waits for a retry', async () => {
     const harness = new PipelineHarness({ concurrency: 1, retry: { attempts: 2, delayMs: 500, jitter: 0 } });
     await harness.arrive(1);
     await harness.arrive(2);
@@ -364,7 +364,7 @@ describe('an event whose handler fails', () => {
 describe('maxDeliveries', () => {
   const options = { maxDeliveries: 2, deadLetter: { subject: 'orders:dead' } };
 
-  it('are not used up while the event store is away, so that no handler runs', async () => {
+  it('is not used up while the event store is down and no handler runs', async () => {
     const harness = new PipelineHarness(options);
     const away = new EventStoreError('count an event', { cause: new Error('ECONNREFUSED') });
     for (const redeliveryCount of [0, 1, 2, 3]) {
@@ -381,7 +381,7 @@ describe('maxDeliveries', () => {
     expect(harness.deadLetters).toHaveLength(1);
   });
 
-  it('count a commit that fails after the handler has run, since the event may be the reason', async () => {
+  it('counts a commit that fails after the handler has run, since the event may be the cause', async () => {
     const harness = new PipelineHarness({ ...options, maxDeliveries: 1 });
     await harness.arrive(1);
     await harness.lastRun().fail(new EventStoreError('count an event', {}, true));
@@ -412,7 +412,7 @@ describe('maxDeliveries', () => {
     expect(harness.eventsOf('deadLettered')).toMatchObject([{ deadLetterSubject: 'orders:dead', deliveries: 2 }]);
   });
 
-  it('leaves the original in place when the dead letter cannot be stored, and tries again', async () => {
+  it('leaves the event unacked when the dead letter cannot be stored, and retries', async () => {
     const harness = new PipelineHarness({ ...options, maxDeliveries: 1 });
     harness.deadLetterFailure = new Error('disk full');
     const first = await harness.arrive(1);
@@ -426,7 +426,7 @@ describe('maxDeliveries', () => {
     expect(harness.deadLetters).toHaveLength(1);
   });
 
-  it('without a dead-letter subject ends the tries here and never acks', async () => {
+  it('stops retrying and never acks if there is no dead-letter subject', async () => {
     const harness = new PipelineHarness({ maxDeliveries: 1 });
     await harness.arrive(1);
     await harness.lastRun().fail(new Error('no'));
@@ -436,7 +436,7 @@ describe('maxDeliveries', () => {
     expect(harness.eventsOf('handlerError')).toMatchObject([{ next: 'givenUp' }]);
   });
 
-  it('counts on where the server forgot its count in a restart', async () => {
+  it('keeps counting when a server restart resets the delivery count', async () => {
     const harness = new PipelineHarness(options);
     await harness.arrive(1);
     await harness.lastRun().fail(new Error('no'));
@@ -446,8 +446,8 @@ describe('maxDeliveries', () => {
   });
 });
 
-describe('a failure that no try can mend', () => {
-  it('goes to the dead-letter subject at once, whatever retry says', async () => {
+describe('a permanent failure', () => {
+  it('is dead-lettered immediately, regardless of retry', async () => {
     const harness = new PipelineHarness({ retry: {}, maxDeliveries: 9, deadLetter: { subject: 'orders:dead' } });
     const message = await harness.arrive(1);
     await harness.lastRun().fail(new FinalFailure('no such ticket type'));
@@ -455,7 +455,7 @@ describe('a failure that no try can mend', () => {
     expect(harness.deadLetters).toMatchObject([{ deliveries: 1, error: { message: 'no such ticket type' } }]);
   });
 
-  it('without a dead-letter subject is left, and the others go on', async () => {
+  it('is left unacked without a dead-letter subject, and other events continue', async () => {
     const harness = new PipelineHarness({ concurrency: 1 });
     const poison = await harness.arrive(1);
     await harness.lastRun().fail(new FinalFailure('poison'));
@@ -467,8 +467,8 @@ describe('a failure that no try can mend', () => {
   });
 });
 
-describe('a handler that asks for a later try', () => {
-  it('runs again here after the delay where ack wait allows it', async () => {
+describe('a handler that asks to retry later', () => {
+  it('runs again in process after the delay if the ack wait allows it', async () => {
     const harness = new PipelineHarness({ ackWaitMs });
     await harness.arrive(1);
     await harness.lastRun().fail(new LaterFailure(2_000));
@@ -489,7 +489,7 @@ describe('a handler that asks for a later try', () => {
     expect(harness.runs).toHaveLength(2);
   });
 
-  it('passes over redeliveries that could not wait so long', async () => {
+  it('skips redeliveries whose ack wait would expire before the delay is over', async () => {
     const harness = new PipelineHarness({ ackWaitMs });
     await harness.arrive(1);
     await harness.lastRun().fail(new LaterFailure(20_000));
@@ -500,8 +500,8 @@ describe('a handler that asks for a later try', () => {
   });
 });
 
-describe('bytes that cannot be decoded', () => {
-  it('never reach the handler and go to the dead-letter subject where there is one', async () => {
+describe('undecodable events', () => {
+  it('never reach the handler, and are dead-lettered if there is a dead-letter subject', async () => {
     const harness = new PipelineHarness({ deadLetter: { subject: 'orders:dead' } });
     const message = await harness.arrive(1, { data: '{broken' });
     expect(harness.runs).toEqual([]);
@@ -510,7 +510,7 @@ describe('bytes that cannot be decoded', () => {
     expect(harness.deadLetters[0]!.error.name).toBe('UndecodablePayloadError');
   });
 
-  it('are acked under the policy ack and left under the policy leave, and the next event flows', async () => {
+  it('are acked with "ack" and left unacked with "leave", without blocking the next event', async () => {
     for (const [onUndecodable, acks] of [
       ['ack', 1],
       ['leave', 0],
@@ -525,10 +525,10 @@ describe('bytes that cannot be decoded', () => {
   });
 });
 
-describe('the policy for bytes that cannot be read', () => {
+describe('onUndecodable', () => {
   const deadLetter = { subject: 'orders:dead' };
 
-  it('leave: gives the event up, and tells why when it comes again', async () => {
+  it('leave: abandons the event, and reports the reason on redelivery', async () => {
     const harness = new PipelineHarness({ onUndecodable: 'leave', deadLetter });
     await harness.arrive(1, { data: '{broken' });
     const again = await harness.arrive(1, { data: '{broken', redeliveryCount: 1 });
@@ -544,7 +544,7 @@ describe('the policy for bytes that cannot be read', () => {
     expect([message.acks, harness.deadLetters.length]).toEqual([1, 0]);
   });
 
-  it('deadLetter: tries again, with its count, where the letter cannot be stored', async () => {
+  it('deadLetter: retries and keeps the count if the dead letter cannot be stored', async () => {
     const harness = new PipelineHarness({ onUndecodable: 'deadLetter', deadLetter });
     harness.deadLetterFailure = new Error('disk full');
     const first = await harness.arrive(1, { data: '{broken' });
@@ -556,7 +556,7 @@ describe('the policy for bytes that cannot be read', () => {
     expect(harness.deadLetters).toMatchObject([{ deliveries: 2 }]);
   });
 
-  it('is told with the error of the deserializer: its own where it is of that kind, else as the cause', async () => {
+  it("reports the deserializer's error directly if it is a decode error, and as the cause otherwise", async () => {
     const own = new UndecodablePayloadError('ticket:created', 1);
     const invalid = new InvalidPayloadError({
       subject: 'ticket:created',
@@ -579,7 +579,7 @@ describe('the policy for bytes that cannot be read', () => {
 });
 
 describe('ack mode manual', () => {
-  it('acks when the handler says so, once, and not when it ends', async () => {
+  it('acks once when the handler calls ack, and not when it returns', async () => {
     const harness = new PipelineHarness({ ackMode: 'manual' });
     const message = await harness.arrive(1);
     harness.lastRun().delivery.ack();
@@ -633,8 +633,8 @@ describe('ack mode onDelivery', () => {
   });
 });
 
-describe('a handler that comes near its ack wait', () => {
-  it('is told from four fifths of it on, counted from the arrival, once', async () => {
+describe('a handler that nears its ack wait', () => {
+  it('is reported once, at four fifths of the ack wait after the event arrived', async () => {
     const harness = new PipelineHarness({ concurrency: 1, ackWaitMs });
     await harness.arrive(1);
     await harness.clock.advance(4_000);
@@ -655,7 +655,7 @@ describe('a handler that comes near its ack wait', () => {
     expect(harness.eventsOf('ackWaitNear')).toHaveLength(1);
   });
 
-  it('is of no interest where the client acks on arrival', async () => {
+  it('is not reported if events are acked on arrival', async () => {
     const harness = new PipelineHarness({ ackMode: 'onDelivery', ackWaitMs });
     await harness.arrive(1);
     await harness.clock.advance(2 * ackWaitMs);
@@ -665,7 +665,7 @@ describe('a handler that comes near its ack wait', () => {
 });
 
 describe('a listener that throws', () => {
-  it('keeps nothing from being settled', async () => {
+  it('does not prevent events from being settled', async () => {
     const harness = new PipelineHarness({ maxDeliveries: 1, deadLetter: { subject: 'dead' } });
     harness.hasListeners = true;
     harness.onEvent = () => {
@@ -697,7 +697,7 @@ describe('stopping', () => {
     expect([running.acks, waiting.acks, late.acks]).toEqual([1, 0, 0]);
   });
 
-  it('cancels tries that wait for their time, so that no timer keeps the process alive', async () => {
+  it('cancels scheduled retries, so that no timer keeps the process alive', async () => {
     const harness = new PipelineHarness({ retry: { delayMs: 100 } });
     await harness.arrive(1);
     await harness.lastRun().fail(new Error('no'));
@@ -706,7 +706,7 @@ describe('stopping', () => {
     expect(harness.clock.pendingCount()).toBe(0);
   });
 
-  it('tries nothing again here', async () => {
+  it('starts no more in-process retries', async () => {
     const harness = new PipelineHarness({ retry: { delayMs: 100 } });
     await harness.arrive(1);
     harness.pipeline.stop();
@@ -715,7 +715,7 @@ describe('stopping', () => {
     expect(harness.eventsOf('handlerError')).toMatchObject([{ next: 'redelivery' }]);
   });
 
-  it('tries nothing again of what fails as it stops, so that no timer keeps the process alive', async () => {
+  it('schedules no retry for a handler that fails during the stop, so that no timer keeps the process alive', async () => {
     const harness = new PipelineHarness({ retry: { delayMs: 100 } });
     harness.onEvent = () => harness.pipeline.stop();
     await harness.arrive(1);
@@ -724,7 +724,7 @@ describe('stopping', () => {
     expect(harness.clock.pendingCount()).toBe(0);
   });
 
-  it('acks through the newest session what comes again while its handler finishes', async () => {
+  it('acks through the newest session an event that is redelivered while its handler finishes', async () => {
     const harness = new PipelineHarness();
     let firstSessionLives = true;
     await harness.arrive(1, { isReachable: () => firstSessionLives });
@@ -735,7 +735,7 @@ describe('stopping', () => {
     expect([harness.runs.length, again.acks]).toEqual([1, 1]);
   });
 
-  it('starts nothing that comes afterwards, also where places are free', async () => {
+  it('starts no event that arrives afterwards, even with free slots', async () => {
     const harness = new PipelineHarness({ concurrency: 2 });
     harness.pipeline.stop();
     const late = await harness.arrive(1);
@@ -743,7 +743,7 @@ describe('stopping', () => {
     await harness.pipeline.whenIdle();
   });
 
-  it('may be awaited several times, at once and one after the other', async () => {
+  it('can be awaited several times, concurrently or in sequence', async () => {
     const harness = new PipelineHarness();
     for (const sequence of [1, 2]) {
       await harness.arrive(sequence);
@@ -755,7 +755,7 @@ describe('stopping', () => {
     expect(harness.pipeline.laneCount()).toBe(0);
   });
 
-  it('still acks again what was handled before', async () => {
+  it('still acks redeliveries of handled events', async () => {
     const harness = new PipelineHarness();
     await harness.arrive(1);
     await harness.lastRun().succeed();
@@ -764,7 +764,7 @@ describe('stopping', () => {
     expect([harness.runs.length, again.acks]).toEqual([1, 1]);
   });
 
-  it('still handles what was acked on arrival, since it never comes again', async () => {
+  it('still handles events that were acked on arrival, since they are never redelivered', async () => {
     const harness = new PipelineHarness({ ackMode: 'onDelivery', concurrency: 1 });
     await harness.arrive(1);
     await harness.arrive(2);

@@ -24,38 +24,38 @@ function remembering(capacity: number, ...sequences: number[]): FailureMemory {
 const known = (memory: FailureMemory, ...sequences: number[]): number[] =>
   sequences.filter((sequence) => memory.get(sequence, sequence) !== undefined);
 
-describe('the memory of failed messages', () => {
-  it('knows a message by its sequence and its time stamp', () => {
+describe('FailureMemory', () => {
+  it('identifies a message by its sequence and timestamp', () => {
     const memory = remembering(10, 7);
     expect(memory.get(7, 7)).toEqual(failure(7));
     expect(memory.get(7, 8)).toBeUndefined();
     expect(memory.get(8, 7)).toBeUndefined();
   });
 
-  it('keeps the newest failure of a message, in one place', () => {
+  it('keeps one entry per message, with the latest failure', () => {
     const memory = remembering(2, 1, 2);
     memory.set(2, failure(2, 5));
     expect(memory.get(2, 2)?.deliveries).toBe(5);
     expect(known(memory, 1, 2)).toEqual([1, 2]);
   });
 
-  it('keeps as many as its capacity, and forgets the oldest first', () => {
+  it('evicts the oldest entry when it is full', () => {
     expect(known(remembering(3, 1, 2, 3), 1, 2, 3)).toEqual([1, 2, 3]);
     expect(known(remembering(3, 1, 2, 3, 4), 1, 2, 3, 4)).toEqual([2, 3, 4]);
   });
 
-  it('counts a message that has failed again as the newest', () => {
+  it('treats a message that fails again as the newest', () => {
     expect(known(remembering(3, 1, 2, 3, 1, 4), 1, 2, 3, 4)).toEqual([1, 3, 4]);
   });
 
-  it('forgets a message that was settled, and no other', () => {
+  it('removes only the message that was settled', () => {
     const memory = remembering(3, 1, 2);
     memory.delete(1);
     memory.delete(9);
     expect(known(memory, 1, 2)).toEqual([2]);
   });
 
-  it('has room for one more after one was settled', () => {
+  it('frees an entry when a message is settled', () => {
     const memory = remembering(2, 1, 2);
     memory.delete(2);
     memory.set(3, failure(3));

@@ -11,7 +11,7 @@ import { nextTurn } from '../../../support/wait.js';
 
 const classifier = { isFinal: () => false, retryLaterMs: () => undefined };
 
-/** The waits before the second, third … run, as long as there is one. */
+/** The delays before each retry, until the policy allows no more. */
 function waitsOf(retry: RetryOptions, { random = 0, ackWaitLeftMs = 60_000 } = {}): number[] {
   const policy = new FailurePolicy(resolveSubscriptionOptions({ retry }, undefined), classifier, () => random);
   const waits: number[] = [];
@@ -29,27 +29,27 @@ function waitsOf(retry: RetryOptions, { random = 0, ackWaitLeftMs = 60_000 } = {
   }
 }
 
-describe('the waits between the runs of one delivery', () => {
-  it('grow by factor, and no further than maxDelayMs', () => {
+describe('in-process retry delays', () => {
+  it('grow by factor, up to maxDelayMs', () => {
     expect(waitsOf({ attempts: 6, delayMs: 100, factor: 3, maxDelayMs: 1_000, jitter: 0 })).toEqual([
       100, 300, 900, 1_000, 1_000,
     ]);
   });
 
-  it('are shorter by a random share up to jitter, also the longest', () => {
+  it('are reduced by a random fraction up to jitter, even at the maximum', () => {
     const retry = { attempts: 4, delayMs: 100, factor: 10, maxDelayMs: 1_000, jitter: 0.5 };
     expect(waitsOf(retry, { random: 1 })).toEqual([50, 500, 500]);
     expect(waitsOf(retry, { random: 0.5 })).toEqual([75, 750, 750]);
   });
 
-  it('end before the server sends the event again', () => {
+  it('end before the server redelivers the event', () => {
     expect(
       waitsOf({ attempts: 9, delayMs: 100, factor: 10, maxDelayMs: 10_000, jitter: 0 }, { ackWaitLeftMs: 1_000 }),
     ).toEqual([100]);
   });
 });
 
-describe('what follows a failure', () => {
+describe('after a failure, the policy', () => {
   const failed: FailedDelivery = {
     error: new Error('no'),
     deliveries: 3,
@@ -69,27 +69,27 @@ describe('what follows a failure', () => {
     });
   };
 
-  it('is the wait that the handler asks for, whatever retry says', () => {
+  it('uses the delay that the handler asks for, regardless of retry', () => {
     expect(after({ retry: { attempts: 5, delayMs: 10 } }, {}, () => 700)).toEqual({ action: 'retry', afterMs: 700 });
   });
 
-  it('is a try of the server if a quarter of the ack wait would not be left for the run', () => {
+  it('waits for redelivery if less than a quarter of the ack wait would remain for the run', () => {
     expect(after({}, {}, () => 750)).toEqual({ action: 'retry', afterMs: 750 });
     expect(after({ retry: { delayMs: 751, jitter: 0 } })).toEqual({ action: 'leave' });
     for (const laterMs of [751, 999, 1_001])
       expect(after({}, {}, () => laterMs)).toEqual({ action: 'leave', notBeforeMs: laterMs });
   });
 
-  it('is a try of the server where nothing may be started here', () => {
+  it('waits for redelivery if no handler may start in this process', () => {
     expect(after({}, { mayRetryHere: false }, () => 10)).toEqual({ action: 'leave', notBeforeMs: 10 });
     expect(after({ retry: { delayMs: 10 } }, { mayRetryHere: false })).toEqual({ action: 'leave' });
   });
 
-  it('is a try of the server without retry and without a limit of deliveries, however many have failed', () => {
+  it('always waits for redelivery without retry and maxDeliveries', () => {
     expect(after({}, { deliveries: 1_000_000 })).toEqual({ action: 'leave' });
   });
 
-  it('ends with the last of maxDeliveries, also where the handler asks for a later try', () => {
+  it('gives up at maxDeliveries, even if the handler asks to retry later', () => {
     expect(after({ maxDeliveries: 4 })).toEqual({ action: 'leave' });
     expect(after({ maxDeliveries: 3 })).toEqual({ action: 'giveUp' });
     expect(after({ maxDeliveries: 3, deadLetter: { subject: 'dead' } }, {}, () => 10)).toEqual({
@@ -97,12 +97,12 @@ describe('what follows a failure', () => {
     });
   });
 
-  it('is no try here for an event of a newer version than this process knows', () => {
+  it('does not retry an event with a newer version than this process supports', () => {
     const error = new NewerEventVersionError('ticket:created', 1, 3, 2);
     expect(after({ retry: { delayMs: 10 } }, { error })).toEqual({ action: 'leave' });
   });
 
-  it('is decided by what the handler has thrown if the event store reports what became of its transaction', () => {
+  it("decides by the handler's error when the event store wraps it with the transaction's outcome", () => {
     const final = new Error('the card was refused');
     const asked = { isFinal: (error: unknown) => error === final, retryLaterMs: () => undefined };
     const policy = new FailurePolicy(resolveSubscriptionOptions({}, undefined), asked);
@@ -112,13 +112,13 @@ describe('what follows a failure', () => {
     expect(decide(new TransactionTimeoutError('transaction_timeout', '10s'))).toBe('leave');
   });
 
-  it('is left to the server where a function of the user throws or answers a promise that rejects, and nobody is hurt', async () => {
+  it('waits for redelivery if a user callback throws or rejects, without an unhandled error', async () => {
     const unhandled: unknown[] = [];
     const onUnhandled = (reason: unknown) => unhandled.push(reason);
     process.on('unhandledRejection', onUnhandled);
     const rejected = (): never => Promise.reject(new Error('later')) as never;
     const throwing = (): never => {
-      // What a user's function throws may be a promise too.
+      // A user callback may also throw a promise.
       // eslint-disable-next-line @typescript-eslint/only-throw-error
       throw rejected();
     };

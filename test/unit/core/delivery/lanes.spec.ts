@@ -9,7 +9,7 @@ import { latch } from '../../../support/wait.js';
 const ackWaitMs = 5_000;
 const lane = (event: { readonly id?: string }) => event.id;
 
-/** A pipeline with lanes by the id of the payload. */
+/** A pipeline that uses the payload's id as the lane key. */
 class Lanes extends PipelineHarness {
   constructor(options: StanSubscriptionOptions = {}) {
     super({ ackWaitMs, lane, ...options });
@@ -33,7 +33,7 @@ class Lanes extends PipelineHarness {
     return run;
   }
 
-  /** What is left of lanes and timers. */
+  /** The remaining lanes and timers. */
   left() {
     const { pipeline, clock } = this;
     return { lanes: pipeline.laneCount(), waiting: pipeline.waitingCount(), timers: clock.pendingCount() };
@@ -43,7 +43,7 @@ class Lanes extends PipelineHarness {
 const nothing = { lanes: 0, waiting: 0, timers: 0 };
 
 describe('a lane', () => {
-  it('runs the events of one key one at a time, in order, and other keys beside them', async () => {
+  it('runs events with the same key one at a time, in order, and other keys concurrently', async () => {
     const harness = new Lanes();
     for (const [sequence, id] of [...'aabab'].entries()) await harness.send(sequence + 1, id);
     expect(harness.started()).toEqual([1, 3]);
@@ -57,7 +57,7 @@ describe('a lane', () => {
     expect(harness.left()).toEqual(nothing);
   });
 
-  it('holds no place in concurrency while it waits for its turn', async () => {
+  it('holds no concurrency slot for events that are waiting', async () => {
     const harness = new Lanes({ concurrency: 2 });
     for (const [sequence, id] of [...'aaaab'].entries()) await harness.send(sequence + 1, id);
     expect(harness.started()).toEqual([1, 5]);
@@ -73,14 +73,14 @@ describe('a lane', () => {
     expect(harness.started()).toEqual([1, 2]);
   });
 
-  it('is none for an event whose key is undefined', async () => {
+  it('is not used for an event whose key is undefined', async () => {
     const harness = new Lanes();
     for (const sequence of [1, 2]) await harness.arrive(sequence, { data: '{}' });
     expect(harness.started()).toEqual([1, 2]);
     expect(harness.pipeline.laneCount()).toBe(0);
   });
 
-  it('goes on when a handler acks by itself only once that handler has ended', async () => {
+  it('advances after a manual ack only once the handler has returned', async () => {
     const harness = new Lanes({ ackMode: 'manual' });
     for (const sequence of [1, 2]) await harness.send(sequence, 'a');
     harness.run(1).delivery.ack();
@@ -89,7 +89,7 @@ describe('a lane', () => {
     expect(harness.started()).toEqual([1, 2]);
   });
 
-  it('goes on by an ack that comes after the handler has ended', async () => {
+  it('advances on an ack that comes after the handler has returned', async () => {
     const harness = new Lanes({ ackMode: 'manual' });
     for (const sequence of [1, 2]) await harness.send(sequence, 'a');
     await harness.run(1).succeed();
@@ -118,7 +118,7 @@ describe('a lane', () => {
 });
 
 describe('a failing event', () => {
-  it('keeps its lane through its retries here', async () => {
+  it('keeps its lane during in-process retries', async () => {
     const harness = new Lanes({ retry: { attempts: 2, delayMs: 100, jitter: 0 } });
     for (const sequence of [1, 2]) await harness.send(sequence, 'a');
     await harness.send(3, 'b');
@@ -129,7 +129,7 @@ describe('a failing event', () => {
     expect(harness.started()).toEqual([1, 3, 1, 2]);
   });
 
-  it('keeps its lane until its redelivery has been handled; those behind it are renewed and do not expire', async () => {
+  it('keeps its lane until its redelivery is handled, while the events behind it are renewed', async () => {
     const harness = new Lanes();
     for (const sequence of [1, 2, 3]) await harness.send(sequence, 'a');
     await harness.run(1).fail(new Error('once'));
@@ -162,7 +162,7 @@ describe('a failing event', () => {
     expect(harness.started()).toEqual([1, 1, 2]);
   });
 
-  it('has not failed by the deliveries in which it waited for its turn', async () => {
+  it('is not charged for deliveries during which it waited in its lane', async () => {
     const harness = new Lanes({ maxDeliveries: 2, deadLetter: { subject: 'dead' } });
     for (const sequence of [1, 2]) await harness.send(sequence, 'a');
     for (let round = 1; round <= 3; round += 1) {
@@ -185,7 +185,7 @@ describe('a failing event', () => {
     expect(harness.started()).toEqual([1, 2]);
   });
 
-  it('leaves its lane when it is given up, and keeps it while it cannot be dead-lettered', async () => {
+  it('leaves its lane when it is abandoned, but keeps it while dead-lettering fails', async () => {
     const given = new Lanes();
     for (const sequence of [1, 2]) await given.send(sequence, 'a');
     await given.run(1).fail(new FinalFailure());
@@ -198,7 +198,7 @@ describe('a failing event', () => {
     expect(kept.started()).toEqual([1]);
   });
 
-  it('gives its lane up after two ack waits in which the server did not send it again', async () => {
+  it('releases its lane after two ack waits without a redelivery', async () => {
     const harness = new Lanes();
     for (const sequence of [1, 2]) await harness.send(sequence, 'a');
     await harness.run(1).fail(new Error('once'));
@@ -207,7 +207,7 @@ describe('a failing event', () => {
     await harness.clock.advance(ackWaitMs - 1);
     expect(harness.started()).toEqual([1]);
     await harness.clock.advance(1);
-    // Past its own ack wait by now: it starts when it comes again.
+    // Its own ack wait has expired by now, so it starts on redelivery.
     await harness.again(2, 'a');
     expect(harness.started()).toEqual([1, 2]);
     await harness.run(2).succeed();
@@ -216,7 +216,7 @@ describe('a failing event', () => {
 });
 
 describe('an event that was left for redelivery', () => {
-  it('is held until its time when it comes too early, in its lane and without one', async () => {
+  it('is held until it is due if it is redelivered early, with or without a lane', async () => {
     for (const id of ['a', undefined]) {
       const harness = new Lanes();
       const data = JSON.stringify({ id });
@@ -233,7 +233,7 @@ describe('an event that was left for redelivery', () => {
     }
   });
 
-  it('does not start before it comes again when an earlier one that went first has ended', async () => {
+  it('waits for its redelivery even after an earlier event in its lane has finished', async () => {
     const harness = new Lanes();
     await harness.send(5, 'a');
     await harness.run(5).fail(new Error('once'));
@@ -246,7 +246,7 @@ describe('an event that was left for redelivery', () => {
     expect(harness.left()).toEqual(nothing);
   });
 
-  it('starts like a new one when it comes after its lane was given up', async () => {
+  it('starts like a new event if it is redelivered after its lane was released', async () => {
     const harness = new Lanes();
     await harness.send(1, 'a');
     await harness.run(1).fail(new Error('once'));
@@ -259,8 +259,8 @@ describe('an event that was left for redelivery', () => {
   });
 });
 
-describe('an event whose turn comes past its ack wait', () => {
-  it('starts when the server sends it again, not before', async () => {
+describe('an event that reaches the head of its lane after its ack wait', () => {
+  it('starts only when it is redelivered', async () => {
     const harness = new Lanes();
     for (const sequence of [1, 2]) await harness.send(sequence, 'a');
     await harness.clock.advance(ackWaitMs);
@@ -272,7 +272,7 @@ describe('an event whose turn comes past its ack wait', () => {
     expect(harness.left()).toEqual(nothing);
   });
 
-  it('is let go after another ack wait, since it went to somebody else', async () => {
+  it('is dropped after another ack wait, since another member has received it', async () => {
     const harness = new Lanes();
     for (const sequence of [1, 2]) await harness.send(sequence, 'a');
     await harness.clock.advance(ackWaitMs);
@@ -287,7 +287,7 @@ describe('an event whose turn comes past its ack wait', () => {
     expect(harness.started()).toEqual([1, 3]);
   });
 
-  it('lets an earlier one go first that comes meanwhile', async () => {
+  it('yields to an earlier event that arrives meanwhile', async () => {
     const harness = new Lanes();
     for (const sequence of [2, 3]) await harness.send(sequence, 'a');
     await harness.clock.advance(ackWaitMs);
@@ -303,7 +303,7 @@ describe('an event whose turn comes past its ack wait', () => {
 });
 
 describe('the order of a lane', () => {
-  it('is the one in which the server stored its events, also on a server that lost its store', async () => {
+  it('is the order in which the server stored the events, even after it lost its store', async () => {
     const harness = new Lanes();
     await harness.send(7, 'a', { timestampNs: 1_000 });
     await harness.send(9, 'a', { timestampNs: 3_000 });
@@ -313,14 +313,14 @@ describe('the order of a lane', () => {
     expect(harness.started()).toEqual([7, 8, 9, 1]);
   });
 
-  it('goes by the sequence where events were stored at the same time', async () => {
+  it('follows the sequence for events with the same timestamp', async () => {
     const harness = new Lanes();
     for (const sequence of [1, 4, 2, 3]) await harness.send(sequence, 'a', { timestampNs: 1_000 });
     for (const sequence of [1, 2, 3, 4]) await harness.run(sequence).succeed();
     expect(harness.started()).toEqual([1, 2, 3, 4]);
   });
 
-  it('lets nothing pass that runs: an earlier event that comes late waits for its end', async () => {
+  it('makes an earlier event that arrives late wait for the running one', async () => {
     const harness = new Lanes();
     await harness.send(5, 'a');
     for (const sequence of [3, 6, 4]) await harness.send(sequence, 'a');
@@ -330,7 +330,7 @@ describe('the order of a lane', () => {
     expect(harness.left()).toEqual(nothing);
   });
 
-  it('is kept by an earlier event that came while a later one waited to be sent again, and that one was given up', async () => {
+  it('is kept for an earlier event that arrived while a later one, since abandoned, awaited redelivery', async () => {
     const harness = new Lanes();
     await harness.send(5, 'a');
     await harness.run(5).fail(new Error('once'));
@@ -345,7 +345,7 @@ describe('the order of a lane', () => {
     expect(harness.left()).toEqual(nothing);
   });
 
-  it('is kept where a deserializer takes longer for one event than for the next', async () => {
+  it('is kept when the deserializer takes longer for one event than for the next', async () => {
     const harness = new Lanes();
     const isFirstRead = latch();
     harness.decode = async (bytes) => {
@@ -364,7 +364,7 @@ describe('the order of a lane', () => {
     expect(harness.left()).toEqual(nothing);
   });
 
-  it('is held up by a deserializer that does not answer for one ack wait, and no longer', async () => {
+  it('is blocked by a hanging deserializer for at most one ack wait', async () => {
     const harness = new Lanes();
     const read = latch();
     harness.decode = (bytes) => (bytes.toString().includes('slow') ? read.promise : decodeJson(bytes));
@@ -377,8 +377,8 @@ describe('the order of a lane', () => {
   });
 });
 
-describe('a deserializer that takes its time', () => {
-  /** Events whose reading ends when the test says so. */
+describe('with a slow deserializer, the pipeline', () => {
+  /** Events whose deserialization finishes when the test resolves it. */
   function slowly(options: StanSubscriptionOptions = {}) {
     const harness = new Lanes(options);
     const reads = new Map<string, () => void>();
@@ -398,7 +398,7 @@ describe('a deserializer that takes its time', () => {
     return { harness, send, finish };
   }
 
-  it('hands on in the order of arrival, whichever it has read first, again and again', async () => {
+  it('always runs events in arrival order, whichever is decoded first', async () => {
     const { harness, send, finish } = slowly();
     await send(1, 'one', 'a');
     await send(2, 'two', 'b');
@@ -416,7 +416,7 @@ describe('a deserializer that takes its time', () => {
     expect(harness.left()).toEqual(nothing);
   });
 
-  it('has its event handled as soon as it has read it, where the server has sent it again meanwhile', async () => {
+  it('handles an event as soon as it is decoded if it was redelivered meanwhile', async () => {
     const { harness, send, finish } = slowly();
     await send(1, 'slow', 'a');
     await harness.clock.advance(ackWaitMs);
@@ -427,7 +427,7 @@ describe('a deserializer that takes its time', () => {
     expect(harness.left()).toEqual(nothing);
   });
 
-  it('has its event left to the server where it took longer than ack wait, with a lane and without', async () => {
+  it('leaves an event for redelivery if decoding outlasts the ack wait, with or without a lane', async () => {
     for (const id of ['a', undefined]) {
       const { harness, send, finish } = slowly();
       await send(1, 'slow', id);
@@ -440,7 +440,7 @@ describe('a deserializer that takes its time', () => {
     }
   });
 
-  it('starts nothing and leaves no timer behind a stop, in time or too late', async () => {
+  it('starts nothing and leaves no timer after a stop, whether decoding finishes in time or not', async () => {
     for (const waitMs of [0, ackWaitMs]) {
       const { harness, send, finish } = slowly();
       await send(1, 'slow', 'a');
@@ -453,7 +453,7 @@ describe('a deserializer that takes its time', () => {
     }
   });
 
-  it('keeps a stop waiting where the client has acked on arrival', async () => {
+  it('delays a stop for events that were acked on arrival', async () => {
     const { harness, send, finish } = slowly({ ackMode: 'onDelivery' });
     await send(1, 'slow', 'a');
     harness.pipeline.stop();
@@ -467,10 +467,10 @@ describe('a deserializer that takes its time', () => {
   });
 });
 
-describe('the key of a lane', () => {
+describe('the lane key', () => {
   it.each([
     [
-      'a throw',
+      'an exception',
       () => {
         throw new Error('no id');
       },
@@ -482,7 +482,7 @@ describe('the key of a lane', () => {
     ['more than 200 characters', () => 'x'.repeat(201), ''],
     ['a NUL character', () => 'a\0b', ''],
     ['half of a surrogate pair', () => '\ud800', ''],
-  ])('is unusable as %s: the handler does not run, and the event has failed', async (_what, unusable, received) => {
+  ])('fails the event without running the handler if it is %s', async (_what, unusable, received) => {
     const harness = new Lanes({ lane: unusable });
     await harness.send(1, 'a');
     expect(harness.runs).toEqual([]);
@@ -500,7 +500,7 @@ describe('the key of a lane', () => {
     expect(harness.pipeline.laneCount()).toBe(1);
   });
 
-  it('that the function cannot tell is told with what it has thrown', async () => {
+  it('is reported with the thrown error if the key function throws', async () => {
     const cause = new Error('no id');
     const harness = new Lanes({
       lane: () => {
@@ -511,7 +511,7 @@ describe('the key of a lane', () => {
     expect(harness.eventsOf('handlerError')).toMatchObject([{ error: { code: 'STAN_UNUSABLE_KEY', cause } }]);
   });
 
-  it('is not asked for bytes that cannot be read: they go the way of onUndecodable', async () => {
+  it('is not computed for undecodable events, which follow onUndecodable', async () => {
     const harness = new Lanes({ onUndecodable: 'ack' });
     const message = await harness.arrive(1, { data: 'no JSON' });
     expect(harness.eventsOf('undecodable')).toHaveLength(1);
@@ -519,7 +519,7 @@ describe('the key of a lane', () => {
     expect(harness.left()).toEqual(nothing);
   });
 
-  it('is asked for once per event; each run gets data of its own', async () => {
+  it('is computed once per event, and each run gets its own copy of the data', async () => {
     let asked = 0;
     const harness = new Lanes({
       lane: ({ id }: { id: string }) => ((asked += 1), id),
@@ -539,8 +539,8 @@ describe('the key of a lane', () => {
   });
 });
 
-describe('a stop', () => {
-  it('forgets the lanes and starts nothing of what waits in them', async () => {
+describe('stopping', () => {
+  it('clears the lanes, and starts none of their waiting events', async () => {
     const harness = new Lanes();
     for (const sequence of [1, 2]) await harness.send(sequence, 'a');
     await harness.send(3, 'b');

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { LostEvents } from '../../../../lib/core/delivery/lost-events.js';
 
-/** What is told when these `[lastSent, lost]` are seen one after the other. */
+/** The reports produced by this series of `[lastSent, lost]` observations. */
 function told(...looks: [number, number][]) {
   const events: [number, number, number][] = [];
   const lostEvents = new LostEvents(({ from, to, count }) => events.push([from, to, count]));
@@ -10,12 +10,12 @@ function told(...looks: [number, number][]) {
   return events;
 }
 
-describe('lost events are told', () => {
-  it('once, however often somebody looks', () => {
+describe('lost events', () => {
+  it('are reported once, however often they are checked', () => {
     expect(told([64, 237], [64, 237], [301, 0])).toEqual([[65, 301, 237]]);
   });
 
-  it('as they become more, and again after the service has read on', () => {
+  it('are reported again when their number grows, or after the service has advanced', () => {
     expect(told([10, 5], [10, 8], [50, 1], [10, 5])).toEqual([
       [11, 15, 5],
       [16, 18, 3],
@@ -23,5 +23,5 @@ describe('lost events are told', () => {
     ]);
   });
 
-  it('never if there are none', () => expect(told([0, 0], [7, 0])).toEqual([]));
+  it('are not reported if there are none', () => expect(told([0, 0], [7, 0])).toEqual([]));
 });

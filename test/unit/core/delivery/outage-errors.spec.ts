@@ -64,7 +64,7 @@ it.each<[string, unknown]>([
   ['a validation message', new HttpException('timeout must be a number', 400)],
   ['a malformed statement', errorWith({ code: '08P01', routine: 'exec_bind_message' })],
   ["another library's code 8 or 50", new AggregateError([errorWith({ code: 8 }), errorWith({ code: 50 })])],
-])('does not take %s for an outage', (_what, error) => {
+])('does not mistake %s for an outage', (_what, error) => {
   expect(isOutageError(error)).toBe(false);
 });
 

@@ -9,8 +9,8 @@ const at = (startAt: ConstructorParameters<typeof ResumePosition>[0]) => {
   return { clock, position: new ResumePosition(startAt, () => clock.nowMs) };
 };
 
-describe('on the same server', () => {
-  it('resumes after the last settled sequence', () => {
+describe('the resume position on the same server', () => {
+  it('is after the last settled sequence', () => {
     const { position } = at('new');
     for (const sequence of [4, 5, 6]) {
       position.received(makeMessage(sequence));
@@ -19,7 +19,7 @@ describe('on the same server', () => {
     expect(position.resumeAt(false)).toEqual({ sequence: 7 });
   });
 
-  it('resumes at the oldest event that is not settled', () => {
+  it('is the oldest unsettled event', () => {
     const { position } = at('new');
     for (const sequence of [4, 5, 6]) position.received(makeMessage(sequence));
     position.settled(makeMessage(4));
@@ -27,13 +27,13 @@ describe('on the same server', () => {
     expect(position.resumeAt(false)).toEqual({ sequence: 5 });
   });
 
-  it('goes back as far as the time since it first subscribed where nothing has arrived yet', () => {
+  it('is the time of the first subscribe if nothing has arrived yet', () => {
     const { clock, position } = at('new');
     clock.nowMs = 1_234.5;
     expect(position.resumeAt(false)).toEqual({ agoMs: 1_235 });
   });
 
-  it('keeps what was asked for where nothing has arrived yet', () => {
+  it('is the configured start position if nothing has arrived yet', () => {
     const { clock, position } = at({ agoMs: 1_000 });
     clock.nowMs = 500;
     expect(position.resumeAt(false)).toEqual({ agoMs: 1_500 });
@@ -43,8 +43,8 @@ describe('on the same server', () => {
   });
 });
 
-describe('on a server that may have started over', () => {
-  it('starts from the first event and passes over those older than the settled ones', () => {
+describe('resuming on a server that may have been reset', () => {
+  it('starts from the first event, and skips events older than the settled ones', () => {
     const { position } = at('new');
     position.received(makeMessage(8, { timestampNs: 8_000 }));
     position.settled(makeMessage(8, { timestampNs: 8_000 }));
@@ -53,7 +53,7 @@ describe('on a server that may have started over', () => {
     expect(position.shouldSkip(makeMessage(1, { timestampNs: 9_000 }))).toBe(false);
   });
 
-  it('does not pass over what was not settled', () => {
+  it('does not skip unsettled events', () => {
     const { position } = at('new');
     position.received(makeMessage(7, { timestampNs: 7_000 }));
     position.received(makeMessage(8, { timestampNs: 8_000 }));
@@ -63,7 +63,7 @@ describe('on a server that may have started over', () => {
     expect(position.shouldSkip(makeMessage(6, { timestampNs: 6_000 }))).toBe(true);
   });
 
-  it('does not take an event of the server before for the one that has its sequence now', () => {
+  it('does not confuse an event of the previous server with a new one that has the same sequence', () => {
     const { position } = at('new');
     position.received(makeMessage(5, { timestampNs: 500 }));
     position.resumeAt(true);
@@ -92,8 +92,8 @@ describe('on a server that may have started over', () => {
   });
 });
 
-describe('what it remembers', () => {
-  it('is every event settled behind a gap, however many', () => {
+describe('the resume state', () => {
+  it('includes every event settled after a gap, however many there are', () => {
     const position = new ResumePosition('first', () => 0, { handled: new HandledMemory(100) });
     for (let sequence = 2; sequence <= 5_000; sequence += 1) {
       position.received(makeMessage(sequence));
@@ -105,14 +105,14 @@ describe('what it remembers', () => {
     expect(position.shouldSkip(makeMessage(5_000))).toBe(true);
   });
 
-  it('holds no more unsettled events than the server lets out, so that other members of a group cannot make it grow', () => {
+  it('holds at most the in-flight limit of unsettled events, so that other group members cannot make it grow', () => {
     const position = new ResumePosition('first', () => 0, { isGroupMember: true, maxInFlight: 2 });
     for (let sequence = 1; sequence <= 100; sequence += 1) position.received(makeMessage(sequence));
     expect(position.resumeAt(false)).toEqual({ sequence: 97 });
   });
 });
 
-/** A position whose events have their sequence as their time, in a memory of the newest 100. */
+/** A position that remembers the newest 100 events, whose timestamps equal their sequences. */
 function remembering(startAt: ConstructorParameters<typeof ResumePosition>[0], settled: { from: number; to: number }) {
   const position = new ResumePosition(startAt, () => 0, { handled: new HandledMemory(100) });
   for (let sequence = settled.from; sequence <= settled.to; sequence += 1) {
@@ -125,8 +125,8 @@ function remembering(startAt: ConstructorParameters<typeof ResumePosition>[0], s
 const passes = (position: ResumePosition, sequence: number, timestampNs = sequence): boolean =>
   position.shouldSkip({ sequence, timestampNs });
 
-describe('what another server sends of long ago', () => {
-  it('is passed over where all of it was settled, also where no memory of it is left', () => {
+describe('old events redelivered by another server', () => {
+  it('are skipped if all were settled, even after they were evicted from memory', () => {
     for (const [startAt, from] of [
       ['first', 1],
       [{ sequence: 101 }, 101],
@@ -138,14 +138,14 @@ describe('what another server sends of long ago', () => {
     }
   });
 
-  it('is passed over up to the first that is not settled', () => {
+  it('are skipped up to the first unsettled one', () => {
     const position = remembering('first', { from: 1, to: 600 });
     position.received({ sequence: 601, timestampNs: 601 });
     position.resumeAt(true);
     expect([300, 600, 601].map((sequence) => passes(position, sequence))).toEqual([true, true, false]);
   });
 
-  it('is another event where its time is that of a later one, or the same as that of what is known', () => {
+  it('are treated as new if their timestamp is later than, or equal to, that of the known events', () => {
     const position = remembering('first', { from: 1, to: 600 });
     position.resumeAt(true);
     expect(passes(position, 300, 590)).toBe(false);
@@ -157,7 +157,7 @@ describe('what another server sends of long ago', () => {
     expect([passes(other, 7, 7), passes(other, 7, 8)]).toEqual([true, false]);
   });
 
-  it('is still passed over where the server changes again before it has come by', () => {
+  it('are still skipped if the server changes again before they have all arrived', () => {
     const position = remembering('new', { from: 8, to: 8 });
     position.resumeAt(true);
     position.skipped({ sequence: 1, timestampNs: 1 });
@@ -165,7 +165,7 @@ describe('what another server sends of long ago', () => {
     expect([2, 7, 8, 9].map((sequence) => passes(position, sequence))).toEqual([true, true, true, false]);
   });
 
-  it('grows with what was settled between two changes of the server', () => {
+  it('include the events settled between two server changes', () => {
     const position = remembering('new', { from: 8, to: 8 });
     position.resumeAt(true);
     for (let sequence = 1; sequence <= 600; sequence += 1) {
@@ -177,7 +177,7 @@ describe('what another server sends of long ago', () => {
   });
 });
 
-describe('a session that starts behind the place it asked for', () => {
+describe('a session whose first delivery is later than the requested position', () => {
   const ackWaitMs = 1_000;
 
   function starting(startAt: ConstructorParameters<typeof ResumePosition>[0] = 'first') {
@@ -192,7 +192,7 @@ describe('a session that starts behind the place it asked for', () => {
     return { clock, position, handle };
   }
 
-  it('has lost its first deliveries, until they would have come again: four ack waits', () => {
+  it('treats the missing events as lost deliveries for four ack waits', () => {
     const { clock, position, handle } = starting();
     position.received(makeMessage(501));
     clock.nowMs += 4 * ackWaitMs - 1;
@@ -200,7 +200,7 @@ describe('a session that starts behind the place it asked for', () => {
     expect(position.resumeAt(false)).toEqual({ sequence: 1 });
   });
 
-  it('has found them gone after that, and goes on with the first that came', () => {
+  it('then treats them as deleted, and continues from the first event received', () => {
     const { clock, position, handle } = starting();
     position.received(makeMessage(501));
     clock.nowMs += 4 * ackWaitMs;
@@ -208,7 +208,7 @@ describe('a session that starts behind the place it asked for', () => {
     expect(position.resumeAt(false)).toEqual({ sequence: 501 });
   });
 
-  it('counts as the first the lowest that has come meanwhile', () => {
+  it('uses the lowest sequence received so far as the first', () => {
     const { clock, position, handle } = starting();
     handle(501);
     position.received(makeMessage(500));
@@ -217,7 +217,7 @@ describe('a session that starts behind the place it asked for', () => {
     expect(position.resumeAt(false)).toEqual({ sequence: 500 });
   });
 
-  it('counts anew in the next session', () => {
+  it('restarts the wait in the next session', () => {
     const { clock, position, handle } = starting();
     handle(501);
     clock.nowMs += 3 * ackWaitMs;
@@ -228,7 +228,7 @@ describe('a session that starts behind the place it asked for', () => {
     expect(position.resumeAt(false)).toEqual({ sequence: 1 });
   });
 
-  it('asks again for the sequence it was to start at where that one never came', () => {
+  it('requests its start sequence again if that event never arrived', () => {
     const { position, handle } = starting({ sequence: 6 });
     handle(7);
     expect(position.resumeAt(false)).toEqual({ sequence: 6 });
@@ -236,13 +236,13 @@ describe('a session that starts behind the place it asked for', () => {
     expect(position.resumeAt(false)).toEqual({ sequence: 8 });
   });
 
-  it('goes on behind the first that came where it began at a time', () => {
+  it('resumes after the first event received if it started at a time', () => {
     const { position, handle } = starting({ agoMs: 1_000 });
     handle(7, 8);
     expect(position.resumeAt(false)).toEqual({ sequence: 9 });
   });
 
-  it('goes back to the first that came where that one alone is not settled', () => {
+  it('returns to the first event received if only that one is unsettled', () => {
     for (const startAt of ['new', 'lastReceived', { agoMs: 1_000 }] as const) {
       const { position, handle } = starting(startAt);
       position.received(makeMessage(7));
@@ -251,7 +251,7 @@ describe('a session that starts behind the place it asked for', () => {
     }
   });
 
-  it('goes back by the time since it subscribed, whatever the clock showed then', () => {
+  it('rewinds by the time elapsed since it subscribed, regardless of the wall clock', () => {
     const { clock, position } = starting('new');
     clock.nowMs += 700;
     expect(position.resumeAt(false)).toEqual({ agoMs: 700 });
@@ -261,7 +261,7 @@ describe('a session that starts behind the place it asked for', () => {
 describe('a member of a queue group', () => {
   const member = () => new ResumePosition('new', () => 0, { isGroupMember: true });
 
-  it('resumes at the oldest that has arrived and is not settled, in whatever order they came', () => {
+  it('resumes at the oldest unsettled event it received, in whatever order they arrived', () => {
     for (const order of [
       [3, 5, 9],
       [9, 5, 3],
@@ -274,7 +274,7 @@ describe('a member of a queue group', () => {
     }
   });
 
-  it('passes over what another server sends of before its first event', () => {
+  it('skips events from another server that precede its first event', () => {
     const position = member();
     position.received({ sequence: 8, timestampNs: 8 });
     position.settled({ sequence: 8, timestampNs: 8 });
@@ -282,7 +282,7 @@ describe('a member of a queue group', () => {
     expect([3, 8, 9].map((sequence) => passes(position, sequence))).toEqual([true, true, false]);
   });
 
-  it('resumes behind the newest where all are settled', () => {
+  it('resumes after the newest event if all are settled', () => {
     const position = member();
     for (const sequence of [9, 3, 5]) {
       position.received(makeMessage(sequence));
@@ -292,7 +292,7 @@ describe('a member of a queue group', () => {
   });
 });
 
-describe('a subscription with many events under way', () => {
+describe('a subscription with many events in flight', () => {
   it('remembers as many gaps as the server can leave', () => {
     const setup = { maxInFlight: 2_000, handled: new HandledMemory(10) };
     const position = new ResumePosition('first', () => 0, setup);

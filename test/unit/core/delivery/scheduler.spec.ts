@@ -19,8 +19,8 @@ function takeAll(queue: DeliveryQueue): number[] {
   return taken;
 }
 
-describe('the deliveries that wait for a free place', () => {
-  it('come out in the order in which they went in, also where they come and go', () => {
+describe('the queue of deliveries waiting for a slot', () => {
+  it('is first in, first out, also with interleaved adds and removals', () => {
     const queue = queueOf(1, 2, 3);
     expect(queue.take()?.message.sequence).toBe(1);
     queue.push(deliveryOf(4));
@@ -30,7 +30,7 @@ describe('the deliveries that wait for a free place', () => {
     expect(takeAll(queue)).toEqual([5, 6]);
   });
 
-  it('are counted', () => {
+  it('reports its size', () => {
     const queue = queueOf();
     const counts = () => [queue.count(), queue.isEmpty()];
     expect(counts()).toEqual([0, true]);
@@ -45,7 +45,7 @@ describe('the deliveries that wait for a free place', () => {
     expect(counts()).toEqual([0, true]);
   });
 
-  it('are forgotten by clear, and the next ones begin anew', () => {
+  it('is emptied by clear, and can be reused', () => {
     const queue = queueOf(1, 2, 3);
     queue.clear();
     expect(queue.count()).toBe(0);
@@ -53,7 +53,7 @@ describe('the deliveries that wait for a free place', () => {
     expect(takeAll(queue)).toEqual([4]);
   });
 
-  it('may wait again after they were taken or cleared', () => {
+  it('accepts a delivery again after it was taken or cleared', () => {
     const [one, two] = [deliveryOf(1), deliveryOf(2)];
     const queue = new DeliveryQueue();
     queue.push(one);

@@ -13,7 +13,7 @@ const steps = fc.array(
 );
 
 describe('SequenceMap', () => {
-  it('holds what a Map holds, in the same order, however many come and go', () => {
+  it('matches a Map, including its order, after any number of inserts and deletes', () => {
     fc.assert(
       fc.property(steps, (taken) => {
         const map = new SequenceMap<number | undefined>();

@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest';
 
 import { HandledMemory, SettledRanges } from '../../../../lib/core/delivery/settled-memory.js';
 
-describe('the memory of handled messages', () => {
-  it('knows a message by its sequence and its time stamp', () => {
+describe('SettledMemory', () => {
+  it('identifies a message by its sequence and timestamp', () => {
     const memory = new HandledMemory(1_000);
     memory.remember(7, 70);
     expect(memory.has(7, 70)).toBe(true);
@@ -14,11 +14,11 @@ describe('the memory of handled messages', () => {
     expect(memory.has(7, 71)).toBe(true);
   });
 
-  it('knows nothing of a message without a time before it was handled', () => {
+  it('does not report a message without a timestamp as handled before it is added', () => {
     expect(new HandledMemory(1_000).has(7, 0)).toBe(false);
   });
 
-  it('keeps the newest ones, and no older one pushes them out', () => {
+  it('keeps the newest messages, and never evicts them for an older one', () => {
     const memory = new HandledMemory(1_000);
     for (let sequence = 10_000; sequence < 11_000; sequence += 1) memory.remember(sequence, sequence);
     for (let sequence = 1; sequence < 9_000; sequence += 1) memory.remember(sequence, sequence);
@@ -26,7 +26,7 @@ describe('the memory of handled messages', () => {
     expect(memory.has(1, 1)).toBe(false);
   });
 
-  it('knows the newest ones up to its capacity at any time, wherever they begin', () => {
+  it('always holds the newest messages up to its capacity, whatever the first sequence is', () => {
     for (const [capacity, start] of [
       [1, 1],
       [33, 40],
@@ -42,7 +42,7 @@ describe('the memory of handled messages', () => {
     }
   });
 
-  it('takes bounded memory: of events far from each other it knows the newest few', () => {
+  it('uses bounded memory by keeping only the newest of widely spaced sequences', () => {
     const sequences = Array.from({ length: 20 }, (_, index) => 32 * index + 5);
     const memory = new HandledMemory(64);
     const counts = sequences.map((added) => {
@@ -54,7 +54,7 @@ describe('the memory of handled messages', () => {
     expect(memory.lowest()).toEqual({ sequence: sequences.at(-4), timestampNs: sequences.at(-4) });
   });
 
-  it('knows no message that was forgotten meanwhile, not even the one that was asked for last', () => {
+  it('does not report an evicted message, even if it was the last one looked up', () => {
     const memory = new HandledMemory(1);
     for (const sequence of [5, 105, 205]) {
       memory.remember(sequence, sequence);
@@ -62,7 +62,7 @@ describe('the memory of handled messages', () => {
     }
   });
 
-  it('keeps sparse sequences side by side, whatever the distance between them', () => {
+  it('keeps sparse sequences, whatever the distance between them', () => {
     const memory = new HandledMemory(65_536);
     const sequences = [1, 1_025, 2_049, 65_537, 1_000_001, 2 ** 40];
     for (const sequence of sequences) memory.remember(sequence, sequence * 2);
@@ -70,7 +70,7 @@ describe('the memory of handled messages', () => {
     expect(memory.lowest()).toEqual({ sequence: 1, timestampNs: 2 });
   });
 
-  it('tells the lowest message, whatever order they came in', () => {
+  it('returns the lowest message, whatever the insertion order', () => {
     const memory = new HandledMemory(1_000);
     for (const sequence of [70, 40, 100, 37, 38]) memory.remember(sequence, sequence * 10);
     expect(memory.lowest()).toEqual({ sequence: 37, timestampNs: 370 });
@@ -99,7 +99,7 @@ describe('settled ranges', () => {
     [[2, 3, 1, 5], 3],
     [[1, 1, 1], 1],
     [[4, 2, 1, 3, 2], 4],
-  ])('join in whatever order they come: %j', (sequences, end) => {
+  ])('merge in any insertion order: %j', (sequences, end) => {
     expect(ranges(...sequences).endOfRun(1)).toEqual({ sequence: end, timestampNs: end * 10 });
   });
 
@@ -118,17 +118,17 @@ describe('settled ranges', () => {
     ]);
   });
 
-  it('join those that come between two of the last', () => {
+  it('merge when a sequence fills a gap between recent ranges', () => {
     expect(ranges(1, 3, 5, 4).endOfRun(3)?.sequence).toBe(5);
     expect(ranges(1, 3, 5, 2).endOfRun(1)?.sequence).toBe(3);
   });
 
-  it('do not hold a message of a gap, whatever its time', () => {
+  it('do not contain a message in a gap, whatever its timestamp', () => {
     const settled = ranges(1, 2, 4, 5);
     for (const timestampNs of [20, 30, 40, 45, 50]) expect(has(settled, 3, timestampNs)).toBe(false);
   });
 
-  it('do not hold a message of another time', () => {
+  it('do not contain a message with a different timestamp', () => {
     const settled = ranges(1, 2, 3);
     expect(has(settled, 2, 9)).toBe(false);
     expect(has(settled, 2, 10)).toBe(true);
@@ -137,17 +137,17 @@ describe('settled ranges', () => {
   });
 
   it.each([
-    ['one after the other', [1, 2, 3]],
+    ['in order', [1, 2, 3]],
     ['backwards', [3, 2, 1]],
-    ['the middle last', [1, 3, 2]],
-    ['the end after something later', [9, 1, 2, 3]],
-  ])('know the times of both ends, filled %s', (_order, sequences) => {
+    ['with the middle last', [1, 3, 2]],
+    ['with the end after a later sequence', [9, 1, 2, 3]],
+  ])('track the timestamps of both ends when filled %s', (_order, sequences) => {
     const settled = ranges(...sequences);
     expect([9, 10, 30, 31].map((timestampNs) => has(settled, 2, timestampNs))).toEqual([false, true, true, false]);
     expect(settled.endOfRun(1)).toEqual({ sequence: 3, timestampNs: 30 });
   });
 
-  it('hold whatever is added in whatever order, each with its own end', () => {
+  it('contain everything added in any order, each range with its own end', () => {
     const order = [50, 10, 30, 20, 70, 60, 11, 29, 31, 51, 49, 12, 28, 10, 70];
     const settled = ranges(...order);
     const held = new Set(order);
@@ -159,7 +159,7 @@ describe('settled ranges', () => {
     }
   });
 
-  it('hold nothing once they are cleared', () => {
+  it('are empty after clear', () => {
     const settled = ranges(1, 2, 4);
     settled.clear();
     expect(settled.endOfRun(1)).toBeUndefined();
@@ -168,11 +168,11 @@ describe('settled ranges', () => {
     expect(has(settled, 1)).toBe(false);
   });
 
-  it('forget some where there are too many, and never claim one that is not settled', () => {
+  it('are evicted when there are too many, and never include an unsettled message', () => {
     const settled = new SettledRanges(4);
     for (const sequence of [1, 3, 5, 7, 9, 11]) settled.add({ sequence, timestampNs: sequence });
     const known = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11].filter((sequence) => has(settled, sequence, sequence));
-    // The first ones tell where to begin again, the last one where the events are now.
+    // The first ranges give the resume position, and the last one gives the current position.
     expect(known).toEqual([1, 3, 5, 11]);
   });
 });

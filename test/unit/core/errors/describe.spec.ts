@@ -20,11 +20,11 @@ describe('describeValue', () => {
     [Object.create(null), '{  }'],
     [describeValue, 'function describeValue'],
     [() => 1, 'function (anonymous)'],
-  ])('tells %o in a few words', (value, words) => {
+  ])('describes %o briefly', (value, words) => {
     expect(describeValue(value)).toBe(words);
   });
 
-  it('cuts what is long', () => {
+  it('truncates long values', () => {
     expect(describeValue('x'.repeat(1_000)).length).toBeLessThan(100);
     expect(describeValue(Object.fromEntries(Array.from({ length: 99 }, (_, i) => [`key${i}`, i]))).length).toBeLessThan(
       100,
@@ -47,20 +47,20 @@ describe('errorText', () => {
   const refused = new AggregateError([new Error('connect ECONNREFUSED ::1:80'), new Error('no route')]);
   it.each<[unknown, string]>([
     [new Error('no such table'), 'no such table'],
-    ['a thrown text', 'a thrown text'],
+    ['a thrown string', 'a thrown text'],
     [refused, 'connect ECONNREFUSED ::1:80; no route'],
     [new TypeError('fetch failed', { cause: refused }), 'fetch failed: connect ECONNREFUSED ::1:80; no route'],
     [undefined, 'undefined'],
-  ])('gives the reason of %o', (thrown, text) => {
+  ])('returns the message for %o', (thrown, text) => {
     expect(errorText(thrown)).toBe(text);
   });
 
-  it('leaves a thrown promise handled', () => {
+  it('marks a thrown promise as handled', () => {
     expect(errorText(Promise.reject(new Error('later')))).toBe('a promise');
   });
 });
 
-it('a list of names in a message ends with the number of the rest', () => {
+it('a long list of names in a message ends with the number of omitted names', () => {
   expect(listed(['a', 'b', 'a'])).toBe('a, b');
   expect(listed(Array.from({ length: 1_000 }, (_, index) => `c${index}`))).toMatch(/^c0, c1, .*c19 and 980 more$/);
 });

@@ -20,7 +20,7 @@ interface Row {
   readonly says: readonly string[];
 }
 
-/** One row per class; the type demands that no code is left out. */
+/** One row per class; the type ensures that every code is covered. */
 const table: Record<base.StanErrorCode, Row> = {
   STAN_UNUSABLE_KEY: {
     error: new errors.UnusableKeyError('ticket:updated', 7, 'version.key', 'text', 'undefined', { cause }),
@@ -303,7 +303,7 @@ describe('every exported error', () => {
     ).toEqual(exported.sort());
   });
 
-  it.each(Object.entries(table))('%s carries its code, name, cause and facts in readable words', (code, row) => {
+  it.each(Object.entries(table))('%s has its code, name, cause, details and a readable message', (code, row) => {
     const { error } = row;
     expect(error).toBeInstanceOf(errors.StanError);
     expect(error.code).toBe(code);
@@ -322,27 +322,27 @@ describe('every exported error', () => {
   });
 });
 
-describe('a drain that ran out of time', () => {
+describe('a drain timeout error', () => {
   it.each([
     [1, 0, '1 handler still running; raise drainTimeoutMs above the slowest handler'],
     [2, 1, '2 handlers still running, 1 publish pending; raise drainTimeoutMs above the slowest handler'],
     [0, 1, '1 publish pending; check that the server can be reached, or raise drainTimeoutMs'],
     [0, 2, '2 publishes pending; check that the server can be reached, or raise drainTimeoutMs'],
     [0, 0, 'some events are not settled yet; raise drainTimeoutMs'],
-  ])('names what is left of %i handlers and %i publishes, and what to do about it', (handlers, publishes, rest) => {
+  ])('reports %i remaining handlers and %i publishes, and what to do', (handlers, publishes, rest) => {
     const { message } = new errors.DrainTimeoutError(500, handlers, publishes);
     expect(message).toBe(`not drained within 500 ms: ${rest}`);
   });
 });
 
-describe('an error made with the least that it takes', () => {
+describe('an error created with only the required arguments', () => {
   it('has no cause', () => {
     expect(new errors.ConnectFailedError(['nats://h:1'], 'refused')).not.toHaveProperty('cause');
     expect(new errors.InvalidOptionError('a', 'b', 1)).not.toHaveProperty('cause');
     expect(new errors.MonitoringError('http://h', 'refused')).toMatchObject({ status: undefined, reason: 'refused' });
   });
 
-  it('counts a refused connection as retryable and a publish that was never sent as not stored', () => {
+  it('treats a refused connection as retryable, and an unsent publish as not stored', () => {
     expect(new errors.ConnectFailedError(['nats://h:1'], 'refused').retryable).toBe(true);
     const unsent = { subject: 's', timeoutMs: 1, attempts: 0, mayBeStored: false };
     expect(new errors.PublishTimeoutError(unsent).message).toContain('it is not stored');

@@ -12,7 +12,7 @@ describe('the nearest known name', () => {
     ['tls', ['host', 'limits'], undefined],
     ['ackWaitMs', ['clientId', 'maxPingsOut'], undefined],
     ['x', [], undefined],
-  ])('of %s among %j is %s', (name, known, nearest) => {
+  ])('to %s among %j is %s', (name, known, nearest) => {
     expect(nearestName(name, known)).toBe(nearest);
   });
 });

@@ -2,14 +2,14 @@ import { execFileSync } from 'node:child_process';
 import { expect, it } from 'vitest';
 import { shellQuote, formatShellCommand, formatShellOption } from '../../../../lib/core/errors/shell-command.js';
 
-it('a shell reads a name as it is meant', () => {
+it('quotes a name so that a shell reads it literally', () => {
   const names = ['orders', 'ticket:created', 'заказы', 'two words', "it's", '$HOME', 'a;b', '*', 'a\\b', '"'];
   const read = execFileSync('sh', ['-c', `printf '%s\\n' ${names.map(shellQuote).join(' ')}`], { encoding: 'utf8' });
   expect(read.split('\n').slice(0, -1)).toEqual(names);
   expect(names.slice(0, 3).map(shellQuote)).toEqual(names.slice(0, 3));
 });
 
-it('a name that begins with "-" cannot be taken for an option', () => {
+it('keeps a name that begins with "-" from being parsed as an option', () => {
   expect(formatShellCommand('resume', ['ticket:created'], [formatShellOption('service', 'mail room')])).toBe(
     "resume ticket:created --service 'mail room'",
   );

@@ -21,7 +21,7 @@ const entity = (over: Partial<ResolvedVersionOptions>, data: unknown = {}) =>
   getEntity(versionOptions(over), 'orders', data, message);
 
 describe('the entity and version of an event', () => {
-  it('are what the options take from its payload', () => {
+  it('are extracted from the payload by the configured options', () => {
     const key = ({ id }: { id: string }) => id;
     const version = ({ n }: { n: number }) => n;
     expect(entity({ key, version }, { id: 'k'.repeat(200), n: 5 })).toEqual({
@@ -30,13 +30,13 @@ describe('the entity and version of an event', () => {
     });
   });
 
-  it('may have the first version of the stream, and none below', () => {
+  it("may be the stream's first version, but not a lower one", () => {
     expect(entity({ first: 5, version: () => 5 }).version).toBe(5);
     expect(() => entity({ first: 5, version: () => 4 })).toThrow(/version\.version.*a safe integer from 5.*4/);
   });
 
   for (const version of [undefined, '3', 1.5, -1, Number.NaN, 2 ** 53]) {
-    it(`have no version ${String(version)} of type ${typeof version}`, () => {
+    it(`reject the version ${String(version)} of type ${typeof version}`, () => {
       expect(() => entity({ version: () => version as number })).toThrow(
         expect.objectContaining({ code: 'STAN_UNUSABLE_KEY', subject: 'ticket:updated', sequence: 7 }),
       );
@@ -44,14 +44,14 @@ describe('the entity and version of an event', () => {
   }
 
   for (const key of notKeys) {
-    it(`have no key ${JSON.stringify([key]).slice(0, 12)}`, () => {
+    it(`reject the key ${JSON.stringify([key]).slice(0, 12)}`, () => {
       expect(() => entity({ key: () => key as string })).toThrow(
         expect.objectContaining({ code: 'STAN_UNUSABLE_KEY', option: 'version.key' }),
       );
     });
   }
 
-  it('are unusable where the option throws, with what it has thrown as the cause', () => {
+  it('are rejected if the option throws, with the thrown error as the cause', () => {
     const cause = new TypeError('no id');
     const key = () => {
       throw cause;
@@ -64,26 +64,26 @@ describe('the id of an event', () => {
   const idOf = (id: InboxOptions['id'], headers?: ReadonlyMap<string, string>, data: unknown = {}) =>
     getMessageId({ id }, data, { message, headers, ack: () => undefined, isSettled: () => false });
 
-  it('is the one in its headers', () => {
+  it('can come from its headers', () => {
     expect(idOf('header', new Map([['id', 'e1']]))).toBe('e1');
   });
 
-  it('is missed in its headers by subject and sequence', () => {
+  it('is reported with subject and sequence when it is missing from the headers', () => {
     expect(() => idOf('header')).toThrow(
       expect.objectContaining({ code: 'STAN_MISSING_EVENT_ID', subject: 'ticket:updated', sequence: 7 }),
     );
   });
 
-  it('is that of its delivery: subject, sequence and the nanosecond it was stored at', () => {
+  it('can come from its delivery: subject, sequence and timestamp in nanoseconds', () => {
     expect(idOf('delivery')).toBe('ticket:updated/7@1700000000000000000');
   });
 
-  it('is what the function takes from its payload', () => {
+  it('can come from a function of its payload', () => {
     expect(idOf((data: { id: string }) => data.id, undefined, { id: 'p1' })).toBe('p1');
   });
 
   for (const id of notKeys) {
-    it(`is not ${JSON.stringify([id]).slice(0, 12)}`, () => {
+    it(`cannot be ${JSON.stringify([id]).slice(0, 12)}`, () => {
       expect(() => idOf(() => id as string)).toThrow(expect.objectContaining({ code: 'STAN_UNUSABLE_KEY' }));
     });
   }

@@ -7,7 +7,7 @@ import { FakeClock, settled } from '../../../support/fake-clock.js';
 
 class Conflict extends Error {}
 
-/** A store whose conflicts are told by their class. */
+/** A store that recognizes conflicts by their error class. */
 class ConflictingStore extends MemoryEventStore {
   override isConflict(error: unknown): boolean {
     return error instanceof Conflict;
@@ -16,8 +16,8 @@ class ConflictingStore extends MemoryEventStore {
 
 const store = new ConflictingStore();
 
-describe('a transaction of the event store', () => {
-  it('is run again after a conflict, a while later', async () => {
+describe('an event store transaction', () => {
+  it('is retried after a delay on a conflict', async () => {
     const clock = new FakeClock();
     let runs = 0;
     const outcome = inTransaction(
@@ -36,7 +36,7 @@ describe('a transaction of the event store', () => {
     expect(runs).toBe(2);
   });
 
-  it('is run six times at most, whether it is the handler or the store that meets the conflict', async () => {
+  it('runs at most six times, whether the handler or the store hits the conflict', async () => {
     for (const isHandler of [true, false]) {
       let runs = 0;
       const conflict = new Conflict();
@@ -55,9 +55,9 @@ describe('a transaction of the event store', () => {
     }
   });
 
-  it('rejects with what the handler has thrown, as it was thrown, and runs no second time', async () => {
+  it("rejects with the handler's error unchanged, and is not retried", async () => {
     let runs = 0;
-    // No Error: what a handler throws is its own affair.
+    // A handler may throw a value that is not an Error.
     const thrown: unknown = 'sold out';
     const outcome = inTransaction(store, 'count an event', (_tx, run) => {
       runs += 1;
@@ -70,7 +70,7 @@ describe('a transaction of the event store', () => {
     expect(runs).toBe(1);
   });
 
-  it('tells a failure of the store from one of the handler, and what it was doing', async () => {
+  it('distinguishes a store failure from a handler failure, and names the failed step', async () => {
     const cause = new Error('the connection is lost');
     const outcome = inTransaction(store, 'park an early event', () => Promise.reject(cause));
     await expect(outcome).rejects.toBeInstanceOf(EventStoreError);
@@ -78,7 +78,7 @@ describe('a transaction of the event store', () => {
     await expect(outcome).rejects.toThrow(/park an early event/);
   });
 
-  it('rejects with the timeout that has ended it while the handler ran; any other time the store is away', async () => {
+  it('rejects with the timeout if it expired during the handler, and as a store outage otherwise', async () => {
     const timeout = new TransactionTimeoutError('transaction_timeout', '10s');
     const slow = new MemoryEventStore();
     slow.transaction = async (work) => {
@@ -90,7 +90,7 @@ describe('a transaction of the event store', () => {
     await expect(parking).rejects.toMatchObject({ code: 'STAN_EVENT_STORE_FAILED', cause: timeout });
   });
 
-  it('forgets what the handler has failed with if the store repeats the work by itself', async () => {
+  it("discards the handler's error if the store retries the transaction itself", async () => {
     const cause = new Error('the connection is lost');
     const repeating = new MemoryEventStore();
     repeating.transaction = async (work) => {

@@ -18,7 +18,7 @@ type Options = Partial<StanSubscriptionOptions> & { readonly waitMs?: number; re
 
 class FinalFailure extends Error {}
 
-/** A store that can be away. */
+/** A store that can simulate an outage. */
 class Store extends MemoryEventStore {
   away: Error | undefined;
   pruned = 0;
@@ -35,7 +35,7 @@ class Store extends MemoryEventStore {
   }
 }
 
-/** The gates of a service "orders" with one handler, over a store in memory and a clock that stands still. */
+/** The gates of a service "orders" with one handler, an in-memory store and a fake clock. */
 class Orders {
   readonly clock = new FakeClock();
   readonly problems = new ProblemRegistry(this.clock);
@@ -45,15 +45,14 @@ class Orders {
   readonly letters: unknown[] = [];
   readonly acked: string[] = [];
   readonly sweepFailures: unknown[] = [];
-  /** Its events wait for ever. */
+  /** Its events wait forever. */
   pausedSubject: string | undefined;
   /** Thrown by the handler, by key and version. */
   readonly failures = new Map<string, Error>();
-  /** What the handler waits for. */
   isReady: Promise<void> | undefined;
   readonly counting: Gates;
   private readonly handler: GatedHandler;
-  /** The way in of parked events. */
+  /** The entry point for parked events. */
   readonly pipeline: DeliveryPipeline;
 
   constructor(
@@ -109,7 +108,7 @@ class Orders {
     return this.counting.createGate(this.handler)(data, delivery);
   }
 
-  /** As the server does it, on the whole way to the handler. */
+  /** Delivers an event through the whole pipeline, as the server does. */
   deliver(key: string, version: number, redeliveryCount: number): void {
     this.pipeline.accept({ ...this.messageOf([key, version], redeliveryCount), ack: () => true });
   }
@@ -122,7 +121,7 @@ class Orders {
     };
   }
 
-  /** Handles an event, and has the parked ones run that follow it. */
+  /** Handles an event, then runs the parked events that follow it. */
   async handleAndGoOn(key: string, version: number): Promise<void> {
     await this.handle(key, version);
     await this.untilAtRest();
@@ -147,7 +146,7 @@ afterEach(async () => {
   for (const counting of afterEachTest.splice(0)) await counting.stop();
 });
 
-/** The entity whose events these tests park, as the store knows it. */
+/** The store's key for the entity whose events these tests park. */
 const rules = {
   consumer: 'orders',
   stream: 'ticket',
@@ -157,7 +156,7 @@ const rules = {
   unknownKey: 'first',
 } as const;
 
-/** Version 1 of a ticket, parked by a process that has died after version 0 had counted. */
+/** Version 1 of a ticket, parked by a process that died after version 0 was applied. */
 async function leaveDue(store: Store, key: string, subject: string): Promise<void> {
   const event = {
     ...{ ...rules, key, version: 1, handler: 'Tickets.updated', subject, sequence: 2, timestampNs: 1, headerText: '' },
@@ -175,13 +174,13 @@ async function storeWithDue(count: number, subject = 'ticket:updated'): Promise<
 }
 
 describe('the version gate', () => {
-  it('runs what is next and acks it once it is committed', async () => {
+  it('runs the next version, and acks it after the commit', async () => {
     const orders = new Orders();
     await expect(orders.handle('a', 0)).resolves.toBeUndefined();
     expect([orders.ran, orders.acked, orders.events]).toEqual([['a.0'], ['a.0'], []]);
   });
 
-  it('runs nothing for what is stale, and says which version of what', async () => {
+  it('skips a stale event, and reports its entity and version', async () => {
     const orders = new Orders();
     await orders.handle('a', 0);
     await expect(orders.handle('a', 0)).resolves.toBe('skipped');
@@ -190,7 +189,7 @@ describe('the version gate', () => {
     expect(orders.events).toEqual([expect.objectContaining({ type: 'deliverySkipped', reason: 'stale', counted })]);
   });
 
-  it('rejects with the failure of the handler, which leaves nothing: its next run counts', async () => {
+  it("rejects with the handler's error and rolls back, so that the next run is applied", async () => {
     const orders = new Orders();
     const failure = new Error('sold out');
     orders.failures.set('a.0', failure);
@@ -201,7 +200,7 @@ describe('the version gate', () => {
     expect(orders.ran).toEqual(['a.0']);
   });
 
-  it('counts one run of an event as one, however often the server has sent it again meanwhile', async () => {
+  it('counts one run once, however often the event was redelivered meanwhile', async () => {
     const orders = new Orders({ deadLetter: { subject: 'dead' }, maxDeliveries: 3 });
     orders.failures.set('a.0', new Error('the database does not answer'));
     for (const redeliveryCount of [0, 1, 2, 3]) orders.deliver('a', 0, redeliveryCount);
@@ -212,7 +211,7 @@ describe('the version gate', () => {
     );
   });
 
-  it('parks what is early once its wait is over, and runs it right after its predecessor', async () => {
+  it('parks an early event after its wait, and runs it right after its predecessor', async () => {
     const orders = new Orders({ waitMs: 150 });
     const early = orders.handle('a', 1);
     await orders.clock.advance(149);
@@ -226,7 +225,7 @@ describe('the version gate', () => {
     expect(await orders.parked()).toEqual([]);
   });
 
-  it('runs an event that waits in memory as soon as its predecessor has counted here', async () => {
+  it('runs an event waiting in memory as soon as this process applies its predecessor', async () => {
     const orders = new Orders({ waitMs: 150 });
     const early = orders.handle('a', 1);
     await settled();
@@ -236,7 +235,7 @@ describe('the version gate', () => {
     expect([orders.types(), orders.clock.pendingCount()]).toEqual([[], 0]);
   });
 
-  it('parks at once, without a wait, after a stop', async () => {
+  it('parks without waiting after a stop', async () => {
     const orders = new Orders({ waitMs: 150 });
     const early = orders.handle('a', 1);
     await settled();
@@ -245,7 +244,7 @@ describe('the version gate', () => {
     expect(await orders.parked()).toEqual([1]);
   });
 
-  it('looks again, after longer and longer pauses, where the store refuses to park for now', async () => {
+  it('checks again with growing delays while the store refuses to park', async () => {
     const orders = new Orders();
     let refusals = 0;
     const park = orders.store.park.bind(orders.store);
@@ -268,8 +267,8 @@ describe('the version gate', () => {
   });
 });
 
-describe('a store that is away', () => {
-  it('is a problem until an event counts again, or until no event has failed for two ack waits', async () => {
+describe('a store outage', () => {
+  it('is reported until an event is applied, or until no event has failed for two ack waits', async () => {
     const orders = new Orders({ ackWaitMs: 1_000 });
     const fail = async () => {
       orders.store.away = new Error('connect ECONNREFUSED');
@@ -289,8 +288,8 @@ describe('a store that is away', () => {
   });
 });
 
-describe('a store whose database takes no writes', () => {
-  it('is a problem without an event, until it takes them again', async () => {
+describe('a read-only database', () => {
+  it('is reported even without events, until it accepts writes again', async () => {
     const orders = new Orders();
     let isReadOnly = true;
     orders.store.assertWritable = () => (isReadOnly ? Promise.reject(new StoreReadOnlyError()) : Promise.resolve());
@@ -303,7 +302,7 @@ describe('a store whose database takes no writes', () => {
   });
 });
 
-it('a store that does not answer is a problem, and keeps no service from its end', async () => {
+it('an unresponsive store is reported, and does not block shutdown', async () => {
   const orders = new Orders();
   orders.store.assertWritable = () => new Promise(() => undefined);
   orders.counting.start();
@@ -350,7 +349,7 @@ it('rolls back a hanging run that returns after its event was dead-lettered on r
   expect(orders.ran).toEqual(['a.0', 'a.0']);
 });
 
-it('a store that takes long to find gaps is no problem', async () => {
+it('a slow gap query is not reported as a problem', async () => {
   const orders = new Orders();
   orders.store.gaps = () => new Promise(() => undefined);
   orders.counting.start();
@@ -361,8 +360,8 @@ it('a store that takes long to find gaps is no problem', async () => {
   await orders.counting.stop();
 });
 
-describe('the next look for due events', () => {
-  /** Counts the looks; each takes as long as `timeOf` says for its number. */
+describe('the next poll for due events', () => {
+  /** Counts the polls. The callback gives the duration of each poll from its number. */
   function watchLooks(orders: Orders, timeOf: (look: number) => number) {
     const { dueParked } = orders.store;
     const looks: number[] = [];
@@ -376,7 +375,7 @@ describe('the next look for due events', () => {
     return looks;
   }
 
-  it('comes at once after one that has waited for a database that was away', async () => {
+  it('starts immediately after a poll that was blocked by a database outage', async () => {
     const orders = new Orders();
     const looks = watchLooks(orders, (look) => (look === 3 ? 60_000 : 0));
     await orders.clock.advance(61_000);
@@ -384,7 +383,7 @@ describe('the next look for due events', () => {
     await orders.counting.stop();
   });
 
-  it('comes ten seconds later if all of them take long', async () => {
+  it('starts ten seconds later if every poll is slow', async () => {
     const orders = new Orders();
     const looks = watchLooks(orders, () => 1_000);
     await orders.clock.advance(60_000);
@@ -394,7 +393,7 @@ describe('the next look for due events', () => {
   });
 });
 
-it('a store is not asked whether it takes writes while events count', async () => {
+it('the store is not probed for writability while events are being applied', async () => {
   const orders = new Orders();
   let looks = 0;
   orders.store.assertWritable = () => Promise.resolve(void (looks += 1));
@@ -409,7 +408,7 @@ it('a store is not asked whether it takes writes while events count', async () =
 });
 
 describe('a parked event', () => {
-  it('whose handler fails stays parked, and what follows it too', async () => {
+  it('stays parked if its handler fails, as do its successors', async () => {
     const orders = new Orders({ retry: { delayMs: 60_000, maxDelayMs: 60_000, jitter: 0 } });
     for (const version of [1, 2]) await orders.handle('a', version);
     orders.failures.set('a.1', new Error('sold out'));
@@ -432,7 +431,7 @@ describe('a parked event', () => {
     expect(orders.types()).toEqual(['parked', 'parked', 'handlerError', 'deadLettered']);
   });
 
-  it('is dead-lettered after `maxDeliveries` runs where its failures cannot be stored, which is said once', async () => {
+  it('is dead-lettered after `maxDeliveries` runs if its failures cannot be stored, which is reported once', async () => {
     const orders = new Orders({ maxDeliveries: 3, deadLetter: { subject: 'ticket:dead' }, retry: { delayMs: 0 } });
     const refusal = new Error('invalid byte sequence');
     orders.store.failParked = () => Promise.reject(refusal);
@@ -448,7 +447,7 @@ describe('a parked event', () => {
     expect(orders.sweepFailures).toEqual([expect.objectContaining({ cause: refusal })]);
   });
 
-  it('is dead-lettered where its transaction can never be committed after its handler has run', async () => {
+  it('is dead-lettered if its commit always fails after the handler has run', async () => {
     const orders = new Orders({ maxDeliveries: 1, deadLetter: { subject: 'ticket:dead' } });
     const { transaction } = orders.store;
     await orders.handle('a', 1);
@@ -466,7 +465,7 @@ describe('a parked event', () => {
     expect(orders.letters).toHaveLength(1);
   });
 
-  it('keeps the text of its failure as it can be stored and printed', async () => {
+  it('stores its error message in a form that is safe to store and print', async () => {
     const orders = new Orders();
     orders.failures.set('a.1', new Error('unexpected text: "a\u0000b"'));
     await orders.handle('a', 1);
@@ -476,7 +475,7 @@ describe('a parked event', () => {
     expect(parked?.lastError).toBe('Error: unexpected text: "a\\u0000b"');
   });
 
-  it('that a later run finds counted already leaves the store as stale', async () => {
+  it('is removed as stale if a later run finds it already applied', async () => {
     const orders = new Orders();
     await orders.handle('a', 1);
     for (const version of [0, 1])
@@ -488,7 +487,7 @@ describe('a parked event', () => {
     expect(orders.events.at(-1)).toMatchObject({ type: 'unparked', outcome: 'stale' });
   });
 
-  it('finds its handler by the subject where the method was renamed since', async () => {
+  it('finds its handler by subject if the method has been renamed', async () => {
     const store = new Store({ sweepMs: 100 });
     const before = new Orders({}, store, 'Tickets.changed');
     await before.handle('a', 1);
@@ -499,7 +498,7 @@ describe('a parked event', () => {
 });
 
 describe('the sweeper', () => {
-  it('runs what another process has left due, in order', async () => {
+  it('runs due events left by another process, in order', async () => {
     const store = new Store({ sweepMs: 100 });
     const dead = new Orders({}, store);
     for (const version of [1, 2]) await dead.handle('a', version);
@@ -513,7 +512,7 @@ describe('the sweeper', () => {
     expect(orders.ran).toEqual(['a.1', 'a.2']);
   });
 
-  it('has all run that is due, and takes no more than a handler needs while that is paused', async () => {
+  it('runs all due events, but fetches only a limited number for a paused handler', async () => {
     const orders = new Orders({}, await storeWithDue(450));
     orders.pipeline.pause();
     orders.counting.start();
@@ -529,7 +528,7 @@ describe('the sweeper', () => {
     });
   });
 
-  it('does not leave an event behind those that wait for the handler of another subject', async () => {
+  it("does not block an event behind those waiting for another subject's handler", async () => {
     const store = await storeWithDue(1_500, 'ticket:paused');
     await leaveDue(store, 'last', 'ticket:updated');
     const orders = new Orders({}, store);
@@ -554,7 +553,7 @@ describe('the sweeper', () => {
     expect(orders.counting.openGapCount).toBe(0);
   });
 
-  it('reports an outage of the store once, and goes on after it', async () => {
+  it('reports a store outage once, and resumes after it', async () => {
     const orders = new Orders();
     orders.store.away = new Error('the database is away');
     orders.counting.start();

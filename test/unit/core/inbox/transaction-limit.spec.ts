@@ -3,14 +3,14 @@ import { checkTransactionLimit } from '../../../../lib/core/inbox/transaction-li
 import { resolveSubscriptionOptions } from '../../../../lib/core/options/resolve-subscription.js';
 import { MemoryEventStore } from '../../../../lib/testing/memory-event-store.js';
 
-describe('a handler that may run for longer than the database lets a transaction live', () => {
+describe("a handler that may outlast the database's transaction time limit", () => {
   const store = new MemoryEventStore();
   const handlers = [5_000, 30_000, 60_000].map((ackWaitMs, index) => ({
     name: `Orders.handler${index}`,
     options: resolveSubscriptionOptions({ ackWaitMs }, undefined),
   }));
 
-  it('is named with the setting', async () => {
+  it('is reported with the name of the setting', async () => {
     const limit = { setting: 'transaction_timeout', value: '10s', ms: 10_000 };
     const limited = Object.assign(new MemoryEventStore(), { transactionLimit: async () => limit });
     const warning = await checkTransactionLimit(limited, handlers);
@@ -18,7 +18,7 @@ describe('a handler that may run for longer than the database lets a transaction
     expect(await checkTransactionLimit(limited, handlers.slice(0, 1))).toBeUndefined();
   });
 
-  it('is not known if the database does not answer, or has no limit', async () => {
+  it('is not reported if the database does not respond, or has no limit', async () => {
     const away = Object.assign(new MemoryEventStore(), { transactionLimit: () => Promise.reject(new Error('away')) });
     expect(await checkTransactionLimit(away, handlers)).toBeUndefined();
     expect(await checkTransactionLimit(store, handlers)).toBeUndefined();

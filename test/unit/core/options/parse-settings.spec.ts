@@ -9,20 +9,20 @@ import {
   parseKeyword,
 } from '../../../../lib/core/options/parse-settings.js';
 
-describe('a setting as people type it', () => {
-  it.each([' shop ', '"shop"', "'shop'", '\uFEFFshop', 'shop\r\n', '" shop "\r'])('%j is read as shop', (text) => {
+describe('parsing a user-typed setting', () => {
+  it.each([' shop ', '"shop"', "'shop'", '\uFEFFshop', 'shop\r\n', '" shop "\r'])('reads %j as shop', (text) => {
     expect([parseText(text), parsePath(text), parseKeyword(text.toUpperCase())]).toEqual(['shop', 'shop', 'shop']);
   });
 
-  it('keeps the quotes that belong to it', () => {
+  it('keeps quotes that are part of the value', () => {
     expect(['"a" or "b"', '"a', `"it's"`].map(parseText)).toEqual(['"a" or "b"', '"a', "it's"]);
   });
 
-  it('keeps the blanks and quotes of a secret, and no line end', () => {
+  it('keeps the spaces and quotes of a secret, but strips the line ending', () => {
     expect([' a b \n', '" a"\r', '\uFEFFa'].map(parseSecret)).toEqual([' a b ', '" a"', 'a']);
   });
 
-  it('finds files in the home folder', () => {
+  it('resolves paths in the home directory', () => {
     expect(['~/nats/user.creds', '~', '~other/x', 'a/~/b'].map(parsePath)).toEqual([
       join(homedir(), 'nats/user.creds'),
       homedir(),
@@ -31,7 +31,7 @@ describe('a setting as people type it', () => {
     ]);
   });
 
-  it.each(['a,b', ' a , b ,', '"a, b",', `'a','b'`, ',a,,b\r\n'])('%j is a list of a and b', (list) => {
+  it.each(['a,b', ' a , b ,', '"a, b",', `'a','b'`, ',a,,b\r\n'])('reads %j as a list of a and b', (list) => {
     expect(parseList(list)).toEqual(['a', 'b']);
   });
 });

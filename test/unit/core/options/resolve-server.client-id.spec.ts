@@ -4,7 +4,7 @@ import { durableQueue } from '../../../../lib/core/options/resolve-subscription.
 import { uniqueClientId } from '../../../../lib/core/options/connection.js';
 
 describe('uniqueClientId', () => {
-  it('makes a function whose every call is another legal client id that begins with the prefix', () => {
+  it('returns a function that generates a new valid client id with the prefix on each call', () => {
     const next = uniqueClientId('orders');
     const ids = Array.from({ length: 1_000 }, next);
     expect(new Set(ids).size).toBe(ids.length);
@@ -15,7 +15,7 @@ describe('uniqueClientId', () => {
     expect(uniqueClientId('x'.repeat(64))().length).toBeLessThanOrEqual(110);
   });
 
-  it.each(['', 'a b', 'a.b', 'ž', 'x'.repeat(65), undefined, 7])('refuses the prefix %o', (prefix) => {
+  it.each(['', 'a b', 'a.b', 'ž', 'x'.repeat(65), undefined, 7])('rejects the prefix %o', (prefix) => {
     const make = () => uniqueClientId(prefix as string);
     expect(make).toThrow(InvalidOptionError);
     expect(make).toThrow(/option "prefix" of uniqueClientId\(\)/);
@@ -23,13 +23,13 @@ describe('uniqueClientId', () => {
 });
 
 describe('durableQueue', () => {
-  it('is the frozen trio that belongs together', () => {
+  it('returns a frozen set of the three related options', () => {
     const trio = durableQueue('orders');
     expect(trio).toEqual({ queueGroup: 'orders', durableName: 'orders', startAt: 'first' });
     expect(Object.isFrozen(trio)).toBe(true);
   });
 
-  it.each(['', ' ', 'a:b', undefined, 7])('refuses the name %o', (name) => {
+  it.each(['', ' ', 'a:b', undefined, 7])('rejects the name %o', (name) => {
     const make = () => durableQueue(name as string);
     expect(make).toThrow(InvalidOptionError);
     expect(make).toThrow(/option "name" of durableQueue\(\)/);

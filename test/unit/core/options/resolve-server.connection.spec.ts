@@ -22,7 +22,7 @@ function refusal(options: object): InvalidOptionError {
 }
 
 describe('resolveConnectionOptions', () => {
-  it('completes the least that can be given with the defaults', () => {
+  it('fills in defaults for minimal options', () => {
     expect(resolveConnectionOptions(required, stanOptionNames)).toEqual({
       clusterId: 'test-cluster',
       clientId: 'orders-0',
@@ -42,7 +42,7 @@ describe('resolveConnectionOptions', () => {
     });
   });
 
-  it('keeps what was given and skips what is undefined', () => {
+  it('keeps given values and ignores undefined', () => {
     const resolved = resolveWith({
       connectTimeoutMs: 1,
       pingIntervalMs: undefined,
@@ -57,7 +57,7 @@ describe('resolveConnectionOptions', () => {
     expect(resolved.reconnect).toMatchObject({ jitter: 0, maxDelayMs: 10_000, giveUpAfterMs: 9 });
   });
 
-  it('calls a clientId function once and says that the id was generated', () => {
+  it('calls a clientId function once, and marks the id as generated', () => {
     let callCount = 0;
     const clientId = () => `id-${String(++callCount)}`;
     expect(resolveWith({ clientId })).toMatchObject({ clientId: 'id-1', clientIdIsGenerated: true });
@@ -65,7 +65,7 @@ describe('resolveConnectionOptions', () => {
     expect(resolveWith({ clientId: uniqueClientId('orders') }).clientId).toMatch(/^orders-/);
   });
 
-  it('is frozen and shares nothing with the input, which it leaves as it was', () => {
+  it('returns a frozen copy, and does not modify the input', () => {
     const input = { ...required, servers: ['a:1'], reconnect: { jitter: 0.1 }, connection: { user: 'app' } };
     const before = structuredClone(input);
     const resolved = resolveConnectionOptions(input, stanOptionNames);
@@ -113,16 +113,16 @@ describe('resolveConnectionOptions', () => {
       ['a', 'tls://b:2'],
       ['nats://a:4222', 'tls://b:2'],
     ],
-  ])('completes servers %o to %o', (servers, urls) => {
+  ])('normalizes servers %o to %o', (servers, urls) => {
     expect(resolveWith({ servers }).servers).toEqual(urls);
   });
 
-  it('lifts the longest delay to a longer initial one that was given alone', () => {
+  it('raises the maximum delay when only a longer initial delay is given', () => {
     expect(resolveWith({ reconnect: { initialDelayMs: 20_000 } }).reconnect.maxDelayMs).toBe(20_000);
   });
 });
 
-describe('an illegal connection option is refused by name', () => {
+describe('an invalid connection option is rejected by name', () => {
   it.each<[string, unknown]>([
     ['clusterId', undefined],
     ['clusterId', ''],
@@ -191,18 +191,18 @@ describe('an illegal connection option is refused by name', () => {
     [{ reconnect: { delayMs: 5 } }, 'reconnect.delayMs', 'maxDelayMs'],
     [{ connection: { url: 'nats://h' } }, 'connection.url', 'servers'],
     [{ connection: { stanPingInterval: 1 } }, 'connection.stanPingInterval', 'pingIntervalMs'],
-  ])('%o: unknown or not here, and the nearest known name is told', (extra, option, nearest) => {
+  ])('%o: unknown or misplaced, with the closest known name suggested', (extra, option, nearest) => {
     expect(refusal({ ...required, ...extra })).toMatchObject({ option, nearest });
   });
 
-  it('refuses under connection what this package sets and has no option for', () => {
+  it('a client option under connection that this package sets itself', () => {
     expect(refusal({ ...required, connection: { nc: {} } })).toMatchObject({
       option: 'connection.nc',
       nearest: undefined,
     });
   });
 
-  it.each([undefined, null, 'nats://h', [required], 7])('refuses %o as the options themselves', (options) => {
+  it.each([undefined, null, 'nats://h', [required], 7])('%o as the whole options object', (options) => {
     expect(refusal(options as unknown as object).option).toBe('options');
   });
 
@@ -213,7 +213,7 @@ describe('an illegal connection option is refused by name', () => {
     'http://secret@h:8222',
     ['nats://app:secret@h/x'],
     'a:se cret@h',
-  ])('never shows the credentials in %o', (servers) => {
+  ])('without printing the credentials in %o', (servers) => {
     const error = refusal({ ...required, servers });
     expect(`${error.message} ${error.received} ${String(error.cause)} ${error.stack ?? ''}`).not.toMatch(/se ?cret@/);
   });

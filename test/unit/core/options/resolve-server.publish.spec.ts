@@ -3,7 +3,7 @@ import type { StanPublishOptions } from '../../../../lib/core/options/publish.js
 import { resolvePublishOptions } from '../../../../lib/core/options/resolve-server.js';
 
 describe('resolvePublishOptions', () => {
-  it('completes nothing at all with the defaults, frozen', () => {
+  it('returns frozen defaults when no options are given', () => {
     const resolved = resolvePublishOptions();
     expect(resolved).toEqual({
       maxPublishInFlight: 1_024,
@@ -14,7 +14,7 @@ describe('resolvePublishOptions', () => {
     expect(Object.isFrozen(resolved)).toBe(true);
   });
 
-  it('keeps what was given', () => {
+  it('keeps given values', () => {
     const given = { maxPublishInFlight: 1, maxPendingPublishBytes: 1, publishTimeoutMs: 1, ackTimeoutMs: 1 };
     expect(resolvePublishOptions(given)).toEqual(given);
   });
@@ -29,7 +29,7 @@ describe('resolvePublishOptions', () => {
     ['publishTimeoutMs', '30000'],
     ['publishTimeoutMs', 2 ** 31],
     ['publishTimeout', 5],
-  ])('refuses %s: %o by name', (option, value) => {
+  ])('rejects %s: %o, and names the option', (option, value) => {
     const input = { [option]: value } as StanPublishOptions;
     expect(() => resolvePublishOptions(input)).toThrow(new RegExp(`option "${option}": expected`));
   });

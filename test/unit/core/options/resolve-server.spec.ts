@@ -24,7 +24,7 @@ function refusal(resolve: () => unknown): InvalidOptionError {
 }
 
 describe('resolveServerOptions', () => {
-  it('completes the least that can be given, in groups, frozen', () => {
+  it('fills in defaults for minimal options, grouped and frozen', () => {
     const resolved = resolveServerOptions(required, stanOptionNames);
     expect(resolved).toEqual({
       connection: resolveConnectionOptions(required, stanOptionNames),
@@ -37,7 +37,7 @@ describe('resolveServerOptions', () => {
     expect(Object.isFrozen(resolved)).toBe(true);
   });
 
-  it('sorts what was given into its groups and copies the defaults for handlers', () => {
+  it('groups the given options, and copies the handler defaults', () => {
     const subscription = { ...durableQueue('orders'), retry: { attempts: 2 } };
     const input = {
       ...required,
@@ -74,14 +74,14 @@ describe('resolveServerOptions', () => {
     ['clientId', { clientId: 'a b' }, undefined],
     ['drainTimeout', { drainTimeout: 5 }, 'drainTimeoutMs'],
     ['subscriptions', { subscriptions: {} }, 'subscription'],
-  ])('refuses %s by name in %o', (option, extra, nearest) => {
+  ])('rejects and names %s in %o', (option, extra, nearest) => {
     const error = refusal(() => resolveServerOptions({ ...required, ...extra }, stanOptionNames));
     expect(error).toMatchObject({ option, nearest, owner: 'ServerStan' });
   });
 });
 
 describe('resolveClientOptions', () => {
-  it('completes the least that can be given, in groups, frozen', () => {
+  it('fills in defaults for minimal options, grouped and frozen', () => {
     const resolved = resolveClientOptions(required, stanOptionNames);
     expect(resolved).toEqual({
       connection: resolveConnectionOptions(required, stanOptionNames),
@@ -102,7 +102,7 @@ describe('resolveClientOptions', () => {
     ['serializer', { serializer: {} }],
     ['drainTimeoutMs', { drainTimeoutMs: 1.5 }],
     ['maxPublishInFlight', { maxPublishInFlight: 0 }],
-  ])('refuses %s by name in %o', (option, extra) => {
+  ])('rejects and names %s in %o', (option, extra) => {
     const error = refusal(() => resolveClientOptions({ ...required, ...extra }, stanOptionNames));
     expect(error).toMatchObject({ option, owner: 'ClientStan' });
   });

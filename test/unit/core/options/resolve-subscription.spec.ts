@@ -21,7 +21,7 @@ function refusal(own: object, inherited: object = {}): InvalidOptionError {
 }
 
 describe('resolveSubscriptionOptions', () => {
-  it('completes nothing at all with the defaults, frozen', () => {
+  it('returns frozen defaults when no options are given', () => {
     const resolved = resolveSubscriptionOptions(undefined, undefined);
     expect(resolved).toEqual({
       queueGroup: undefined,
@@ -39,7 +39,7 @@ describe('resolveSubscriptionOptions', () => {
     expect(Object.isFrozen(resolved)).toBe(true);
   });
 
-  it("lays the handler's options over the server's, and those over the defaults, skipping undefined", () => {
+  it('prefers handler options to server options, and those to the defaults, ignoring undefined', () => {
     const own = { ackWaitMs: 5_000, maxInFlight: undefined } as unknown as StanSubscriptionOptions;
     const inherited = { ...durableQueue('orders'), ackWaitMs: 9_000, maxInFlight: 8 };
     expect(resolveSubscriptionOptions(own, inherited)).toMatchObject({
@@ -54,7 +54,7 @@ describe('resolveSubscriptionOptions', () => {
   });
 
   it.each(['queueGroup', 'durableName', 'retry', 'maxDeliveries', 'deadLetter', 'lane'] as const)(
-    'switches the default %s of the server off by false',
+    "disables the server's default %s with false",
     (name) => {
       const inherited = { ...durableQueue('orders'), retry: {}, maxDeliveries: 3, deadLetter, lane: () => 'a' };
       expect(resolveSubscriptionOptions({}, inherited)[name]).toBeDefined();
@@ -62,14 +62,14 @@ describe('resolveSubscriptionOptions', () => {
     },
   );
 
-  it('switches retry on with its defaults by an empty object', () => {
+  it('enables retry with its defaults for an empty object', () => {
     const { retry } = resolveSubscriptionOptions({ retry: {} }, undefined);
     expect(retry).toMatchObject({ attempts: 3, delayMs: 200, factor: 2, maxDelayMs: 5_000, jitter: 0.2 });
     expect(retry?.retryOn(new Error('any'))).toBe(true);
     expect(Object.isFrozen(retry)).toBe(true);
   });
 
-  it("lays the handler's retry options over the server's one by one, unless one of them is off", () => {
+  it("merges the handler's retry options over the server's, unless either is disabled", () => {
     const inherited = { retry: { attempts: 9, delayMs: 1 } };
     expect(resolveSubscriptionOptions({ retry: { delayMs: 2 } }, inherited).retry).toMatchObject({
       attempts: 9,
@@ -78,11 +78,11 @@ describe('resolveSubscriptionOptions', () => {
     expect(resolveSubscriptionOptions({ retry: {} }, { retry: false }).retry).toMatchObject({ attempts: 3 });
   });
 
-  it('lifts the longest retry delay to a longer first one that was given alone', () => {
+  it('raises the maximum retry delay when only a longer initial delay is given', () => {
     expect(resolveSubscriptionOptions({ retry: { delayMs: 9_000 } }, undefined).retry?.maxDelayMs).toBe(9_000);
   });
 
-  it('sends undecodable bytes to the dead letters where there are any, unless told otherwise', () => {
+  it('dead-letters undecodable events by default if dead letters are configured', () => {
     expect(resolveSubscriptionOptions({ deadLetter }, undefined).onUndecodable).toBe('deadLetter');
     expect(resolveSubscriptionOptions({ deadLetter, onUndecodable: 'ack' }, undefined).onUndecodable).toBe('ack');
     expect(resolveSubscriptionOptions({ deadLetter: false }, { deadLetter }).onUndecodable).toBe('leave');
@@ -93,7 +93,7 @@ describe('resolveSubscriptionOptions', () => {
     expect(resolveSubscriptionOptions({ maxInFlight: 8 }, { concurrency: 2 }).concurrency).toBe(2);
   });
 
-  it('takes maxDeliveries without deadLetter, and a durable name with ":" without a queue group', () => {
+  it('accepts maxDeliveries without deadLetter, and a durable name with ":" without a queue group', () => {
     expect(resolveSubscriptionOptions({ maxDeliveries: 5 }, undefined)).toMatchObject({
       maxDeliveries: 5,
       onUndecodable: 'leave',
@@ -101,7 +101,7 @@ describe('resolveSubscriptionOptions', () => {
     expect(resolveSubscriptionOptions({ durableName: 'a:b' }, undefined).durableName).toBe('a:b');
   });
 
-  it('shares nothing with its inputs, which it leaves as they were', () => {
+  it('neither modifies nor shares objects with its inputs', () => {
     const time = new Date(1_000);
     const own = { startAt: { time }, retry: { attempts: 2 }, deadLetter: { subject: 'orders:dead' } };
     const resolved = resolveSubscriptionOptions(own, undefined);
@@ -124,12 +124,12 @@ describe('resolveSubscriptionOptions', () => {
     { agoMs: 0 },
     { agoMs: 86_400_000 },
     { sequence: 5, time: undefined },
-  ] as unknown as NonNullable<StanSubscriptionOptions['startAt']>[])('takes startAt %o', (startAt) => {
+  ] as unknown as NonNullable<StanSubscriptionOptions['startAt']>[])('accepts startAt %o', (startAt) => {
     expect(resolveSubscriptionOptions({ startAt }, undefined).startAt).toEqual(startAt);
   });
 });
 
-describe('an illegal subscription option is refused by name, and its owner is told', () => {
+describe('an invalid subscription option is rejected with its name and owner', () => {
   it.each<[string, unknown]>([
     ['queueGroup', ''],
     ['queueGroup', true],
@@ -234,11 +234,11 @@ describe('an illegal subscription option is refused by name, and its owner is to
     [{ maxInflight: 5 }, 'maxInflight', 'maxInFlight'],
     [{ retry: { attempt: 2 } }, 'retry.attempt', 'attempts'],
     [{ deadLetter: { subjcet: 'x' } }, 'deadLetter.subjcet', 'subject'],
-  ])('%o: an unknown name, with the nearest known one', (options, option, nearest) => {
+  ])('%o: an unknown name, with the closest known name suggested', (options, option, nearest) => {
     expect(refusal(options)).toMatchObject({ option, nearest });
   });
 
-  it("names the server's own option as the server has it", () => {
+  it('a server-level option is named by its path in the server options', () => {
     expect(refusal({}, { ackWaitMs: 1 })).toMatchObject({ option: 'subscription.ackWaitMs', owner: undefined });
     expect(refusal({}, { retry: { attempts: 0 } }).option).toBe('subscription.retry.attempts');
   });
@@ -262,7 +262,7 @@ describe('an illegal subscription option is refused by name, and its owner is to
     ['singleActive', { singleActive: true, lane: String, ackMode: 'onDelivery' }, durableQueue('orders')],
     ['concurrency', { concurrency: 9 }, { maxInFlight: 8 }],
     ['concurrency', {}, { concurrency: 9, maxInFlight: 8 }],
-  ])('%s makes no sense in %o over %o', (option, own, inherited) => {
+  ])('%s conflicts when %o overrides %o', (option, own, inherited) => {
     expect(refusal(own, inherited)).toMatchObject({ option, owner: 'Tickets.created' });
   });
 });
@@ -274,7 +274,7 @@ describe('assertSubscribable', () => {
   const subject = 'ticket:created';
   const resolve = (options: StanSubscriptionOptions) => resolveSubscriptionOptions(options, undefined);
 
-  it('takes a durable with a fixed client id, a durable queue with any, and neither with any', () => {
+  it('accepts a durable with a fixed client id, and a durable queue or a plain subscription with any id', () => {
     for (const [options, connection] of [
       [{ durableName: 'd' }, fixed],
       [durableQueue('orders'), random],
@@ -286,7 +286,7 @@ describe('assertSubscribable', () => {
     }
   });
 
-  it('refuses a durable without a queue group under a random client id', () => {
+  it('rejects a durable without a queue group if the client id is random', () => {
     const check = () => {
       assertSubscribable({ subject, subscription: resolve({ durableName: 'd' }), connection: random, where });
     };
@@ -294,20 +294,20 @@ describe('assertSubscribable', () => {
     expect(check).toThrow(/option "clientId" of Tickets.created.*durableName "d"/);
   });
 
-  it('refuses an illegal subject', () => {
+  it('rejects an invalid subject', () => {
     expect(() => {
       assertSubscribable({ subject: 'a.>', subscription: resolve({}), connection: fixed });
     }).toThrow(InvalidSubjectError);
   });
 
-  it('refuses singleActive on NATS Streaming', () => {
+  it('rejects singleActive on NATS Streaming', () => {
     const subscription = resolve({ ...durableQueue('orders'), singleActive: true, concurrency: 1 });
     expect(() => {
       assertSubscribable({ subject, subscription, connection: fixed, where });
     }).toThrow(/"singleActive" of.*use version there/);
   });
 
-  it('refuses dead letters that would come back to the handler', () => {
+  it('rejects a dead-letter subject that the handler itself subscribes to', () => {
     const subscription = resolve({ deadLetter: { subject } });
     expect(() => {
       assertSubscribable({ subject, subscription, connection: fixed, where });

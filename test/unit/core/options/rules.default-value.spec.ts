@@ -16,7 +16,7 @@ import { StanMonitoringOptions } from '../../../../lib/monitoring/monitoring-opt
 
 const folder = new URL('../../../../lib/core/options/', import.meta.url);
 
-/** Said in words, since they depend on another option; resolve-subscription.spec.ts shows them. */
+/** These defaults are documented in prose because they depend on another option; see resolve-subscription.spec.ts. */
 const dependent: Readonly<Record<string, string>> = {
   concurrency: 'maxInFlight',
   consumer: 'service and subject, as `orders/payment:created`',
@@ -63,7 +63,7 @@ function written(value: unknown): string {
 describe.each([...groups, ...brokerGroups])('%s, %o', (file, group) => {
   const options = documentedOptions(file, group.name);
 
-  it('documents every default as it is, and no other', () => {
+  it('documents exactly the actual defaults', () => {
     const documented = options.flatMap(({ name, text }) => {
       const value = /^@defaultValue (.+)$/m.exec(text)?.[1];
       return value === undefined ? [] : [[name, value] as const];

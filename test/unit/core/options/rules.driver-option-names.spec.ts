@@ -9,14 +9,14 @@ import { stanOptionNames } from '../../../../lib/drivers/stan/stan-option-names.
 const core = new URL('../../../../lib/core/', import.meta.url);
 const { passedOn, setByDriver, otherNames } = stanOptionNames;
 
-/** Names of ours too: the subject that a replay belongs to, and a setting of a subscription at the port. */
+/** Core uses these names too: for the subject of a replay, and for a subscription setting in the driver interface. */
 const ours = ['deadLetterSubject', 'manualAck'];
 
-/** A single word, such as `url` or `timeout`, says nothing about whose it is. */
+/** A single word, such as `url` or `timeout`, is not specific to a client. */
 const isDistinctive = (name: string) => /[a-z][A-Z]/.test(name) && !ours.includes(name);
 
-describe('the option names of a client', () => {
-  it('stand beside its driver: core has none of them', () => {
+describe('client-specific option names', () => {
+  it('appear only in their driver, never in core', () => {
     const theirs = [...passedOn, ...setByDriver, ...Object.values(otherNames).flat()].filter(isDistinctive);
     const files = readdirSync(core, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.ts'));
     const found = files.flatMap((file) => {
@@ -28,7 +28,7 @@ describe('the option names of a client', () => {
     expect(found).toEqual([]);
   });
 
-  it('lead to options that there are', () => {
+  it('map to existing options', () => {
     const groups = [...serverOptionGroups, ...clientOptionGroups];
     const known = [...groups, ReconnectOptions, StanSubscriptionOptions, RetryOptions].flatMap(getOptionNames);
     const unknown = Object.keys(otherNames).filter((name) => !known.includes(name) && !passedOn.includes(name));

@@ -25,7 +25,7 @@ const handler = (options: object) =>
     resolveSubscriptionOptions(options, undefined, createOptionLocation('handler', 'Orders.created', stanOptionNames)),
   );
 
-describe("an option of ServerStan at the wrong place, or under another client's name", () => {
+describe("a ServerStan option that is misplaced or uses another client's name", () => {
   it.each<[object, string, string]>([
     [{ ackWaitMs: 5_000 }, 'ackWaitMs', 'subscription.ackWaitMs'],
     [{ ackWait: 5_000 }, 'ackWait', 'subscription.ackWaitMs'],
@@ -62,26 +62,26 @@ describe("an option of ServerStan at the wrong place, or under another client's 
     [{ connection: { clusterId: 'c' } }, 'connection.clusterId', 'clusterId'],
     [{ connection: { url: 'nats://h' } }, 'connection.url', 'servers'],
     [{ connection: { ackTimeout: 5 } }, 'connection.ackTimeout', 'publishTimeoutMs'],
-  ])('%j is refused with the right one', (options, option, nearest) => {
+  ])('%j is rejected with the correct option suggested', (options, option, nearest) => {
     const error = server(options);
     expect(error).toMatchObject({ code: 'STAN_INVALID_OPTION', option, nearest });
     expect((error as Error).message).not.toContain('secret');
   });
 });
 
-describe('an option of ClientStan', () => {
+describe('a misplaced ClientStan option', () => {
   it.each<[object, string]>([
     [{ tls: {} }, 'connection.tls'],
     [{ jitter: 0.1 }, 'reconnect.jitter'],
     [{ ackWaitMs: 5 }, 'subscription.ackWaitMs of ServerStan'],
     [{ subscription: {} }, 'subscription of ServerStan'],
     [{ deserializer: {} }, 'deserializer of ServerStan'],
-  ])('%j is refused with the right one', (options, nearest) => {
+  ])('%j is rejected with the correct option suggested', (options, nearest) => {
     expect(client(options)).toMatchObject({ code: 'STAN_INVALID_OPTION', nearest });
   });
 });
 
-describe('an option of a handler', () => {
+describe('a misplaced handler option', () => {
   it.each<[object, string, string]>([
     [{ ackWait: 5_000 }, 'ackWait', 'ackWaitMs'],
     [{ durable: 'orders' }, 'durable', 'durableName'],
@@ -91,14 +91,14 @@ describe('an option of a handler', () => {
     [{ retry: { gapWarnMs: 5 } }, 'retry.gapWarnMs', 'version.gapWarnMs'],
     [{ clientId: 'a' }, 'clientId', 'clientId of ServerStan'],
     [{ retry: { maxInFlight: 5 } }, 'retry.maxInFlight', 'maxInFlight'],
-  ])('%j is refused with the right one', (options, option, nearest) => {
+  ])('%j is rejected with the correct option suggested', (options, option, nearest) => {
     expect(handler(options)).toMatchObject({ code: 'STAN_INVALID_OPTION', option, nearest, owner: 'Orders.created' });
   });
 });
 
-describe('an option that is like none', () => {
+describe('an option that resembles no known one', () => {
   it.each([{ colour: 1 }, { x: 1 }, { subscription: { foo: 1 } }, { reconnect: { zzz: 1 } }])(
-    '%j is refused without a guess',
+    '%j is rejected without a suggestion',
     (options) => {
       const error = server(options);
       expect(error).toMatchObject({ code: 'STAN_INVALID_OPTION', nearest: undefined });
@@ -106,7 +106,7 @@ describe('an option that is like none', () => {
     },
   );
 
-  it("is handed on where it is the NATS client's affair", () => {
+  it('is passed through if it belongs to the NATS client', () => {
     expect(server({ connection: { reconnect: false, name: 'orders', somethingNew: 1 } })).toBeUndefined();
   });
 });

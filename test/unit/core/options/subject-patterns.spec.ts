@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { covers } from '../../../../lib/core/options/subject-patterns.js';
 import { handledSubjectProblem } from '../../../../lib/core/options/subscription.js';
 
-describe('a pattern', () => {
+describe('a subject pattern', () => {
   it.each([
     ['orders.*.created', 'orders.de.created', true],
     ['orders.*.created', 'orders.created', false],
@@ -15,7 +15,7 @@ describe('a pattern', () => {
     ['>', 'ticket:created', true],
     ['ticket:created', 'ticket:created', true],
     ['ticket:created', 'ticket:updated', false],
-  ])('%s covers %s: %s', (pattern, subject, isCovered) => {
+  ])('%s matches %s: %s', (pattern, subject, isCovered) => {
     expect(covers(pattern, subject)).toBe(isCovered);
   });
 
@@ -25,11 +25,11 @@ describe('a pattern', () => {
     ['a.>.b', /">" matches all remaining tokens/],
     ['a..*', /empty token/],
     ['a b.*', /blank/],
-  ])('%s is refused with what is wrong', (pattern, problem) => {
+  ])('%s is rejected with the reason', (pattern, problem) => {
     expect(handledSubjectProblem(pattern, true)).toMatch(problem);
   });
 
-  it('needs a broker that has them', () => {
+  it('requires a broker that supports wildcards', () => {
     expect(handledSubjectProblem('orders.*', true)).toBeUndefined();
     expect(handledSubjectProblem('orders.*', false)).toMatch(/needs? driver: jetstream\(\)/);
   });

@@ -4,7 +4,7 @@ import { assertSubject } from '../../../../lib/core/options/subscription.js';
 
 describe('assertSubject', () => {
   it.each(['ticket:created', 'ticket.created', 'a', 'a.b.c', 'žluť.🐎', '$x-y_z', 'x'.repeat(2_048)])(
-    'takes %o',
+    'accepts %o',
     (subject) => {
       expect(() => {
         assertSubject(subject);
@@ -35,7 +35,7 @@ describe('assertSubject', () => {
     [undefined, /not a string/],
     [7, /not a string/],
     [{ cmd: 'x' }, /not a string/],
-  ])('refuses %o and says why', (subject, reason) => {
+  ])('rejects %o with the reason', (subject, reason) => {
     expect(() => {
       assertSubject(subject);
     }).toThrow(InvalidSubjectError);
@@ -44,7 +44,7 @@ describe('assertSubject', () => {
     }).toThrow(reason);
   });
 
-  it('refuses an object that cannot be turned into text without failing on it', () => {
+  it('rejects an object that cannot be converted to a string with the usual error', () => {
     expect(() => {
       assertSubject(Object.create(null));
     }).toThrow(InvalidSubjectError);

@@ -18,7 +18,7 @@ interface Publish {
   readonly done: (error?: Error) => void;
 }
 
-/** Lets a round that is under way finish before time moves. */
+/** Lets a running round finish before time advances. */
 class RelayClock extends FakeClock {
   override async advance(ms: number): Promise<void> {
     await super.advance(0);

@@ -9,20 +9,20 @@ const corrupt = { code: 'STAN_BROKER_STORE_CORRUPT' };
 const fileHeadBytes = 20;
 
 describe('the write-ahead log of a store that was not closed', () => {
-  it('is refused when a file of it is missing', async () => {
+  it('is rejected when one of its files is missing', async () => {
     const copy = await copyOfOpen(3);
     rmSync(join(copy, 'broker.mdb-wal0'));
     await expectRefusal(copy, /broker\.mdb-wal0 is missing or belongs to another data file/);
   });
 
-  it('is refused when it is that of another store, though its numbers would fit', async () => {
+  it('is rejected when it belongs to another store, even with matching record numbers', async () => {
     const copy = await copyOfOpen(2);
     const other = await copyOfOpen(5);
     for (const file of ['broker.mdb-wal0', 'broker.mdb-wal1']) cpSync(join(other, file), join(copy, file));
     await expectRefusal(copy, /belongs to another data file/);
   });
 
-  it('is refused when its salt has changed, by which its records would not be found', async () => {
+  it('is rejected when its salt has changed, which would hide its records', async () => {
     const copy = await copyOfOpen(3);
     const path = join(copy, 'broker.mdb-wal0');
     const bytes = readFileSync(path);
@@ -31,13 +31,13 @@ describe('the write-ahead log of a store that was not closed', () => {
     await expectRefusal(copy, /is missing or belongs to another data file/);
   });
 
-  it('is refused without the data file that belongs to it', async () => {
+  it('is rejected without its data file', async () => {
     const copy = await copyOfOpen(3);
     rmSync(join(copy, 'broker.mdb'));
     await expectRefusal(copy, /write-ahead log is there, and the data file that belongs to it is not/);
   });
 
-  it('gives everything before its last record, wherever that was cut', { timeout: 60_000 }, async () => {
+  it('recovers all earlier records, wherever the last one was truncated', { timeout: 60_000 }, async () => {
     const copy = await copyOfOpen(2);
     const { size } = statSync(join(copy, 'broker.mdb-wal0'));
     for (const left of [size - 1, size - 60, size - 120, size - 160]) {
@@ -49,7 +49,7 @@ describe('the write-ahead log of a store that was not closed', () => {
 });
 
 describe('the write-ahead log of a store that was closed', () => {
-  it('is empty, and the store is whole without it', async () => {
+  it('is empty, and the store is complete without it', async () => {
     const { directory, store } = await openStore(5);
     await store.close();
     const logs = ['broker.mdb-wal0', 'broker.mdb-wal1'].map((file) => join(directory, file));
@@ -58,7 +58,7 @@ describe('the write-ahead log of a store that was closed', () => {
     expect(await lastSequenceIn(directory)).toBe(5);
   });
 
-  it('takes nothing in from the log of another store', async () => {
+  it("is not replayed when replaced by another store's log", async () => {
     const { directory, store } = await openStore(5);
     await store.close();
     const other = await copyOfOpen(9);
@@ -66,7 +66,7 @@ describe('the write-ahead log of a store that was closed', () => {
     expect(await lastSequenceIn(directory)).toBe(5);
   });
 
-  it('is of use again when the store is opened', async () => {
+  it('is used again after the store is reopened', async () => {
     const { directory, store } = await openStore(5);
     await store.close();
     const again = new LmdbStore({ directory });
@@ -78,8 +78,8 @@ describe('the write-ahead log of a store that was closed', () => {
   });
 });
 
-describe('a store', () => {
-  it('that was opened and never written is new when it is opened again', async () => {
+describe('the LMDB store', () => {
+  it('is still new when reopened without any writes', async () => {
     const directory = freshDirectory();
     for (let times = 0; times < 2; times += 1) {
       const store = new LmdbStore({ directory });
@@ -89,7 +89,7 @@ describe('a store', () => {
     }
   });
 
-  it('says which file it is when a directory is in the place of its log', async () => {
+  it('names the path when its log file is a directory', async () => {
     const directory = freshDirectory();
     mkdirSync(join(directory, 'broker.mdb-wal1'));
     await expect(lastSequenceIn(directory)).rejects.toMatchObject({
@@ -113,7 +113,7 @@ async function openStore(messages: number): Promise<{ directory: string; store: 
   return { directory, store };
 }
 
-/** What a process that was killed leaves. */
+/** The files that a killed process leaves behind. */
 async function copyOfOpen(messages: number): Promise<string> {
   return copyOf((await openStore(messages)).directory);
 }

@@ -11,26 +11,26 @@ import { eventually } from '../../../../support/wait.js';
 const CORRUPT = { code: 'STAN_BROKER_STORE_CORRUPT' };
 const startFailed = { code: 'STAN_BROKER_START_FAILED' };
 
-describe('a data file that cannot be trusted', () => {
-  it('is refused when it is not an LMDB file', async () => {
+describe('a corrupt data file', () => {
+  it('is rejected when it is not an LMDB file', async () => {
     const { directory, file } = freshDirectory();
     writeFileSync(file, 'nothing of the kind\n'.repeat(1_000));
     await expectRefusal(directory, /not an LMDB file/);
   });
 
-  it('is refused when another program wrote it', async () => {
+  it('is rejected when another program wrote it', async () => {
     const { directory, file } = freshDirectory();
     await edit(file, (database) => database.put(Buffer.from('k'), Buffer.from('v')));
     await expectRefusal(directory, /no broker wrote/);
   });
 
-  it.each([0.1, 0.5, 0.9])('is refused when only %f of it is left', async (share) => {
+  it.each([0.1, 0.5, 0.9])('is rejected when truncated to %f of its size', async (share) => {
     const { directory, file } = await filled();
     truncateSync(file, Math.floor(statSync(file).size * share));
     await expectRefusal(directory, /cut short|meta pages/);
   });
 
-  it('is refused when a message has changed', async () => {
+  it('is rejected when a message was modified', async () => {
     const { directory, file } = await filled();
     const bytes = readFileSync(file);
     const at = bytes.indexOf('message number 7 ');
@@ -40,7 +40,7 @@ describe('a data file that cannot be trusted', () => {
     await expectRefusal(directory, /message 10 of channel orders has a wrong checksum/);
   });
 
-  it('is refused when a message is missing from the middle', async () => {
+  it('is rejected when a message is missing from the middle', async () => {
     const { directory, file } = await filled();
     await edit(file, async (database) => {
       const keys = [...database.getKeys({ start: Buffer.from('M'), end: Buffer.from('N') })];
@@ -49,7 +49,7 @@ describe('a data file that cannot be trusted', () => {
     await expectRefusal(directory, /message 11 of channel orders is missing/);
   });
 
-  it('is refused when the newest message is missing', async () => {
+  it('is rejected when the newest message is missing', async () => {
     const { directory, file } = await filled();
     await edit(file, async (database) => {
       const keys = [...database.getKeys({ start: Buffer.from('M'), end: Buffer.from('N') })];
@@ -58,7 +58,7 @@ describe('a data file that cannot be trusted', () => {
     await expectRefusal(directory, /ends at 90 and not at 100/);
   });
 
-  it('is refused when the deliveries that a subscription has not acked have changed', async () => {
+  it("is rejected when a subscription's unacked deliveries were modified", async () => {
     const { directory, file } = await filled();
     await edit(file, async (database) => {
       const [key] = [...database.getKeys({ start: Buffer.from('P'), end: Buffer.from('Q') })];
@@ -69,7 +69,7 @@ describe('a data file that cannot be trusted', () => {
     await expectRefusal(directory, /unacked deliveries of subscription 1 has a wrong checksum/);
   });
 
-  it('leaves the directory free for the next attempt, and can be cleared', async () => {
+  it('leaves the directory unlocked, and can be cleared', async () => {
     const { directory, file } = freshDirectory();
     writeFileSync(file, 'nothing of the kind\n'.repeat(1_000));
     const store = new LmdbStore({ directory });
@@ -81,8 +81,8 @@ describe('a data file that cannot be trusted', () => {
   });
 });
 
-describe('a directory', () => {
-  it('serves one store at a time', async () => {
+describe('the store directory', () => {
+  it('can be opened by only one store at a time', async () => {
     const { directory } = freshDirectory();
     const first = new LmdbStore({ directory });
     await first.open();
@@ -94,9 +94,9 @@ describe('a directory', () => {
   });
 
   it.each([
-    ['a process that is gone', { pid: 4_194_303, startedAt: '1', token: 'x' }],
-    ['a process that had the id of this one', { pid: process.pid, startedAt: '1', token: 'x' }],
-    ['nobody that can be told', 'garbage'],
+    ['a dead process', { pid: 4_194_303, startedAt: '1', token: 'x' }],
+    ['an earlier process with the same pid', { pid: process.pid, startedAt: '1', token: 'x' }],
+    ['an unidentifiable owner', 'garbage'],
   ])('is taken over from %s', async (_who, holder) => {
     const { directory } = freshDirectory();
     writeFileSync(join(directory, 'broker.lock'), JSON.stringify(holder));
@@ -106,7 +106,7 @@ describe('a directory', () => {
     await store.close();
   });
 
-  it('is taken over by one of many stores that find it left behind', async () => {
+  it('is taken over by exactly one of several stores when its lock is stale', async () => {
     const { directory } = freshDirectory();
     writeFileSync(join(directory, 'broker.lock'), JSON.stringify({ pid: 4_194_303, startedAt: '1', token: 'x' }));
     const rivals = Array.from({ length: 8 }, () => new LmdbStore({ directory }));
@@ -123,7 +123,7 @@ describe('a directory', () => {
     await store.close();
   });
 
-  it('is locked under a long path as well', async () => {
+  it('is locked even when its path is long', async () => {
     const { directory } = freshDirectory();
     const deep = join(directory, 'a'.repeat(120), 'b'.repeat(120));
     const first = new LmdbStore({ directory: deep });
@@ -135,11 +135,11 @@ describe('a directory', () => {
   });
 
   it.each([
-    ['cannot be made', '/proc/nope'],
-    ['cannot be made, nor the one above it', '/proc/nope/data'],
+    ['cannot be created', '/proc/nope'],
+    ['has a parent that cannot be created', '/proc/nope/data'],
     ['is a device', '/dev/null'],
-    ['lies below a file', '/dev/null/data'],
-  ])('that %s is refused at once, and named', async (_what, path) => {
+    ['is below a regular file', '/dev/null/data'],
+  ])('is rejected immediately, with its path, when it %s', async (_what, path) => {
     await expect(new LmdbStore({ directory: path }).open()).rejects.toMatchObject({
       ...startFailed,
       message: expect.stringContaining(`"${path}"`) as string,
@@ -147,7 +147,7 @@ describe('a directory', () => {
   });
 
   it.each(['broker.mdb', 'broker.mdb-lock', 'broker.mdb-wal0', 'broker.mdb-wal1'])(
-    'with a directory or a named pipe as %s is refused, and the file named',
+    'is rejected, with the file name, when %s is a directory or a named pipe',
     async (name) => {
       for (const make of [(path: string) => mkdirSync(path), (path: string) => execFileSync('mkfifo', [path])]) {
         const { directory } = freshDirectory();
@@ -160,7 +160,7 @@ describe('a directory', () => {
     },
   );
 
-  it('keeps a client whose id is longer than a key of the data file', async () => {
+  it('stores a client whose id is longer than an LMDB key', async () => {
     const { directory } = freshDirectory();
     const store = new LmdbStore({ directory });
     await store.open();
@@ -183,7 +183,7 @@ describe('a directory', () => {
     await store.close();
   });
 
-  it('is made where it is missing', async () => {
+  it('is created if it is missing', async () => {
     const { directory } = freshDirectory();
     const store = new LmdbStore({ directory: join(directory, 'a', 'b') });
     expect(await store.open()).toBeUndefined();
@@ -191,7 +191,7 @@ describe('a directory', () => {
   });
 });
 
-describe('without the package lmdb', () => {
+describe('without the lmdb package', () => {
   it('the store says which package to install', async () => {
     const missing = Object.assign(new Error("Cannot find package 'lmdb'"), { code: 'ERR_MODULE_NOT_FOUND' });
     const { directory } = freshDirectory();
@@ -206,7 +206,7 @@ describe('without the package lmdb', () => {
 });
 
 describe('deleted channels', () => {
-  it('leave no row behind, however many messages they had', async () => {
+  it('leave no rows behind, however many messages they had', async () => {
     const { directory, file } = freshDirectory();
     const store = await opened(directory);
     const { messages } = store.createChannel('large');
@@ -222,7 +222,7 @@ describe('deleted channels', () => {
     });
   });
 
-  it('are swept on after a restart in the middle of it', async () => {
+  it('are still cleaned up after a restart interrupts the cleanup', async () => {
     const { directory } = freshDirectory();
     const store = await opened(directory);
     const { messages } = store.createChannel('large');
@@ -244,7 +244,7 @@ describe('deleted channels', () => {
 });
 
 describe('flushing', () => {
-  it('has nothing to wait for while nothing was written', async () => {
+  it('resolves immediately when nothing was written', async () => {
     const { directory } = freshDirectory();
     const store = await opened(directory);
     await store.flush();
@@ -252,7 +252,7 @@ describe('flushing', () => {
     await store.close();
   });
 
-  it('settles calls that overlap in the order of their writes', async () => {
+  it('resolves overlapping calls in write order', async () => {
     const { directory } = freshDirectory();
     const store = await opened(directory);
     const { messages } = store.createChannel('orders');
@@ -266,7 +266,7 @@ describe('flushing', () => {
     await store.close();
   });
 
-  it('is refused on a store that is closed', async () => {
+  it('is rejected on a closed store', async () => {
     const { directory } = freshDirectory();
     const store = await opened(directory);
     const { messages } = store.createChannel('orders');
@@ -297,7 +297,7 @@ async function opened(directory: string): Promise<LmdbStore> {
   return store;
 }
 
-/** A store with a hundred messages, of which a subscription has not acked the first, closed in good order. */
+/** A cleanly closed store with a hundred messages, and a subscription that has not acked the first. */
 async function filled(): Promise<{ directory: string; file: string }> {
   const place = freshDirectory();
   const store = await opened(place.directory);
@@ -332,7 +332,7 @@ async function expectRefusal(directory: string, finding: RegExp): Promise<void> 
 
 type Database = ReturnType<typeof open<Buffer, Buffer>>;
 
-/** Opens the data file past the store, as somebody else might. */
+/** Opens the data file directly, bypassing the store. */
 async function edit(file: string, change: (database: Database) => unknown): Promise<void> {
   const database = open<Buffer, Buffer>({ path: file, noSubdir: true, encoding: 'binary', keyEncoding: 'binary' });
   try {

@@ -18,14 +18,14 @@ import { unpackStore } from '../../../../released/file-store/unpack.js';
 
 const newestLayout = 2;
 
-describe('a store of a released layout', () => {
-  it.each(['1/closed', '1/killed', '2/closed', '2/killed'] as const)('opens whole: %s', async (name) => {
+describe('a store written by an earlier release', () => {
+  it.each(['1/closed', '1/killed', '2/closed', '2/killed'] as const)('opens with all its data: %s', async (name) => {
     const { directory, state } = unpackStore(name);
     expect(await stateIn(directory)).toEqual(state);
     expect(await stateIn(directory), 'when it is opened again').toEqual(state);
   });
 
-  it.each(['1/closed', '2/killed'] as const)('takes new events: %s', async (name) => {
+  it.each(['1/closed', '2/killed'] as const)('accepts new events: %s', async (name) => {
     const { directory } = unpackStore(name);
     const store = new LmdbStore({ directory });
     const orders = channelOf(await store.open(), 'order:placed');
@@ -37,8 +37,8 @@ describe('a store of a released layout', () => {
   });
 });
 
-describe('a store of layout 1', () => {
-  it('keeps its file beside the new one, and the log says so', async () => {
+describe('a layout 1 store', () => {
+  it('keeps the old file next to the migrated one, and logs it', async () => {
     const { directory, file } = unpackStore('1/closed');
     const before = readFileSync(file);
     const lines: string[] = [];
@@ -55,25 +55,25 @@ describe('a store of layout 1', () => {
     expect(lines, 'the next time').toEqual([]);
   });
 
-  it('keeps the rights of its file', async () => {
+  it('keeps its file permissions', async () => {
     const { directory, file } = unpackStore('1/closed');
     chmodSync(file, 0o600);
     await stateIn(directory);
     expect(statSync(file).mode & 0o777).toBe(0o600);
   });
 
-  it('is migrated again after a way back, and no kept file is written over', async () => {
+  it('is migrated again after a rollback, without overwriting a backup', async () => {
     const { directory, file, state } = unpackStore('1/closed');
     const before = readFileSync(file);
     await stateIn(directory);
     for (const log of ['wal0', 'wal1']) rmSync(`${file}-${log}`);
     renameSync(`${file}-layout1`, file);
-    copyFileSync(file, `${file}-layout1`); // another file with the same name, as the user may have one
+    copyFileSync(file, `${file}-layout1`); // a user's own file with the backup's name
     expect(await stateIn(directory)).toEqual(state);
     for (const kept of [`${file}-layout1`, `${file}-layout1-2`]) expect(readFileSync(kept).equals(before)).toBe(true);
   });
 
-  it('loses what is left of its deleted channels', async () => {
+  it('drops the remains of deleted channels', async () => {
     const { directory, file, state } = unpackStore('1/closed');
     const channel = Buffer.from([0, 0, 0, 9]);
     await edit(file, async (rows) => {
@@ -90,7 +90,7 @@ describe('a store of layout 1', () => {
   it.each([
     ['a changed message', /wrong checksum/, (key: string) => key.startsWith('M'), () => Buffer.from('something else')],
     ['a missing message', /message \d+ of channel [a-z:]+ is missing/, (key: string) => key.startsWith('M'), undefined],
-  ])('with %s is refused, and stays as it is', async (_what, finding, isChanged, change) => {
+  ])('with %s is rejected and left unchanged', async (_what, finding, isChanged, change) => {
     const { directory, file } = unpackStore('1/closed');
     await edit(file, async (rows) => {
       const key = [...rows.getKeys({})].filter((one) => isChanged(one.toString('latin1')))[5]!;
@@ -102,7 +102,7 @@ describe('a store of layout 1', () => {
     expect(readFileSync(file).equals(before)).toBe(true);
   });
 
-  it('is left alone while a broker of that release has it open', async () => {
+  it('is not migrated while an old broker has it open', async () => {
     const { directory, file } = unpackStore('1/closed');
     const stat = readFileSync(`/proc/${process.ppid}/stat`, 'utf8');
     const startedAt = stat.slice(stat.lastIndexOf(')') + 2).split(' ')[19];
@@ -117,7 +117,7 @@ describe('a store of layout 1', () => {
     expect(readFileSync(file).length).toBeGreaterThan(0);
   });
 
-  it('is migrated once when several stores open it at one moment', async () => {
+  it('is migrated once when several stores open it concurrently', async () => {
     const { directory, state } = unpackStore('1/killed');
     const rivals = Array.from({ length: 4 }, () => new LmdbStore({ directory }));
     const outcomes = await Promise.allSettled(rivals.map((rival) => rival.open()));
@@ -130,8 +130,8 @@ describe('a store of layout 1', () => {
   });
 });
 
-describe('a store of a newer release', () => {
-  it('is refused by name, and stays as it is', async () => {
+describe('a store written by a newer release', () => {
+  it('is rejected with a clear error and left unchanged', async () => {
     const { directory, file } = unpackStore('2/closed');
     const stamp = sealRecord({ format: 'nestjs-stan broker', version: newestLayout + 1 });
     await edit(file, (rows) => rows.put(Buffer.from('F'), stamp));
@@ -160,14 +160,14 @@ function channelOf(state: Awaited<ReturnType<LmdbStore['open']>>, name: string) 
   return state?.channels.find(({ store }) => store.name === name)?.store.messages;
 }
 
-/** Without LMDB's own lock file, which stays. */
+/** Excludes LMDB's own lock file, which is never removed. */
 function filesOf(directory: string): string[] {
   return readdirSync(directory).filter((file) => file !== 'broker.mdb-lock').sort(); // prettier-ignore
 }
 
 type Rows = ReturnType<typeof open<Buffer, Buffer>>;
 
-/** Opens the data file past the store. */
+/** Opens the data file directly, bypassing the store. */
 async function edit(path: string, change: (rows: Rows) => unknown): Promise<void> {
   const rows = open<Buffer, Buffer>({ path, noSubdir: true, encoding: 'binary', keyEncoding: 'binary' });
   try {

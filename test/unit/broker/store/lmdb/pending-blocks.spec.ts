@@ -24,8 +24,8 @@ class Rows {
   }
 }
 
-describe('the unacked sequences of a subscription in the file', () => {
-  it('are those added and not removed, through any mix of writes and restarts', () => {
+describe("a subscription's stored unacked sequences", () => {
+  it('match those added and not removed, after any mix of writes and restarts', () => {
     const sequence = fc.oneof(
       fc.integer({ min: 1, max: 40 }),
       fc.integer({ min: blockSequences - 3, max: blockSequences + 3 }),
@@ -55,7 +55,7 @@ describe('the unacked sequences of a subscription in the file', () => {
     );
   });
 
-  it('take one write for a thousand of them', () => {
+  it('need one write per thousand sequences', () => {
     const rows = new Rows();
     const blocks = new PendingBlocks();
     for (let sequence = 0; sequence < blockSequences; sequence += 1) blocks.add(sequence);
@@ -64,7 +64,7 @@ describe('the unacked sequences of a subscription in the file', () => {
     expect(rows.sequences).toHaveLength(blockSequences);
   });
 
-  it('are not written where all of them are acked before the write', () => {
+  it('are not written if all are acked before the write', () => {
     const rows = new Rows();
     const blocks = new PendingBlocks();
     for (let sequence = 1; sequence <= 100; sequence += 1) blocks.add(sequence);

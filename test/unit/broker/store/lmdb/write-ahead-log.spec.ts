@@ -10,7 +10,7 @@ import { cleanUpAfterTest } from '../../../../support/cleanup.js';
 const row = (text: string) => ({ key: Buffer.from(`k${text}`), row: Buffer.from(text) });
 
 describe('a write-ahead log', () => {
-  it('gives back what was appended and is not in the data file yet, in order and over both files', async () => {
+  it('returns the records that are not in the data file yet, in order across both files', async () => {
     const { path, log } = await freshLog();
     await log.append([row('one'), { key: Buffer.from('gone'), row: undefined }]);
     log.switchFile();
@@ -22,7 +22,7 @@ describe('a write-ahead log', () => {
     expect((await WriteAheadLog.read(path, 1)).map(({ changes }) => changes)).toEqual([[row('two')], []]);
   });
 
-  it('leaves out a last record that a crash has cut short', async () => {
+  it('skips a last record that a crash truncated', async () => {
     const { path, log } = await freshLog();
     await log.append([row('one')]);
     await log.append([row('two')]);
@@ -30,7 +30,7 @@ describe('a write-ahead log', () => {
     expect((await WriteAheadLog.read(path, 0)).map(({ number }) => number)).toEqual([1]);
   });
 
-  it('leaves out the records of an earlier pass behind the newest ones', async () => {
+  it('skips stale records from an earlier pass that follow the newest ones', async () => {
     const { path, log } = await freshLog();
     for (let count = 0; count < 5; count += 1) await log.append([row('long '.repeat(20))]);
     log.switchFile();
@@ -41,7 +41,7 @@ describe('a write-ahead log', () => {
     expect((await WriteAheadLog.read(path, 5)).map(({ number }) => number)).toEqual([6, 7]);
   });
 
-  it('goes on behind the records that it had before', async () => {
+  it('appends after its existing records when reopened', async () => {
     const { path, log } = await freshLog();
     await log.append([row('one')]);
     const again = await WriteAheadLog.begin(path, 1);
@@ -50,7 +50,7 @@ describe('a write-ahead log', () => {
     expect((await WriteAheadLog.read(path, 1)).map(({ changes }) => changes)).toEqual([[row('two')]]);
   });
 
-  it('is refused when a record before the last one is damaged', async () => {
+  it('is rejected when a record before the last one is corrupt', async () => {
     const { path, log } = await freshLog();
     for (const text of ['one', 'two', 'three']) await log.append([row(text)]);
     const bytes = readFileSync(`${path}-wal0`);
@@ -59,7 +59,7 @@ describe('a write-ahead log', () => {
     await expect(WriteAheadLog.read(path, 0)).rejects.toThrow(/record 2 of its write-ahead log is missing or damaged/);
   });
 
-  it('is refused when it does not begin where the data file ends', async () => {
+  it('is rejected when it does not begin at the end of the data file', async () => {
     const { path, log } = await freshLog();
     await log.append([row('one')]);
     await log.append([row('two')]);
@@ -69,13 +69,13 @@ describe('a write-ahead log', () => {
     await expect(WriteAheadLog.read(path, 0)).rejects.toThrow(/record 1 of its write-ahead log is missing/);
   });
 
-  it('is refused when a file of it is something else', async () => {
+  it('is rejected when one of its files is not a log file', async () => {
     const { path } = await freshLog();
     writeFileSync(`${path}-wal1`, 'nothing of the kind');
     await expect(WriteAheadLog.read(path, 0)).rejects.toThrow(/is something else/);
   });
 
-  it('takes no payload for a record', async () => {
+  it('does not mistake a payload for a record', async () => {
     const { path, log } = await freshLog();
     const forged = encodeRecord(Buffer.from([1, 2, 3, 4]), 2, [row('forged')]);
     await log.append([row('one')]);
@@ -105,7 +105,7 @@ describe('a store that was closed', () => {
 });
 
 describe('a store that was never closed', () => {
-  it('holds what was flushed, whether or not it has reached the data file', { timeout: 60_000 }, async () => {
+  it('recovers flushed writes, whether or not they reached the data file', { timeout: 60_000 }, async () => {
     const directory = freshDirectory();
     const store = new LmdbStore({ directory });
     cleanUpAfterTest(() => store.close());
@@ -113,7 +113,7 @@ describe('a store that was never closed', () => {
     store.saveServer({ clusterId: 'c' });
     const { messages } = store.createChannel('orders');
     const payload = Buffer.alloc(100_000, 'x');
-    // More than the log takes before its rows go into the data file.
+    // Enough to trigger a checkpoint of the log into the data file.
     for (let sequence = 1; sequence <= 60; sequence += 1) {
       payload.writeUInt32BE(sequence);
       messages.append(sequence, BigInt(sequence), payload);
@@ -125,7 +125,7 @@ describe('a store that was never closed', () => {
   });
 });
 
-/** What another process finds that opens the files as they are. */
+/** What another process would recover from the files in their current state. */
 async function expectCopy(directory: string, first: number, last: number): Promise<void> {
   const copy = freshDirectory();
   cpSync(directory, copy, { recursive: true, filter: (source) => !source.includes('lock') });

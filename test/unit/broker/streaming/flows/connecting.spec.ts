@@ -4,7 +4,7 @@ import { encode, decode, StanPeer } from '../../support/stan-peer.js';
 import { startBroker } from '../../support/test-broker.js';
 
 describe('connecting', () => {
-  it('gives the subjects of the cluster, and those of pings from protocol 1 on', async () => {
+  it("returns the cluster's subjects, and the ping subjects from protocol 1 onwards", async () => {
     const broker = await startBroker({ clusterId: 'orders' });
     const modern = await new StanPeer('modern', broker).connect(1);
     const old = await new StanPeer('old', broker).connect(0);
@@ -43,21 +43,21 @@ describe('connecting', () => {
       { heartbeatInbox: 'hb' },
       'stan: invalid clientID: only alphanumeric and `-` or `_` characters allowed',
     ],
-  ])('is refused with %s', async (_, fields, error) => {
+  ])('is rejected with %s', async (_, fields, error) => {
     const broker = await startBroker();
     const peer = new StanPeer('peer', broker);
     const answer = await peer.request('_STAN.discover.test-cluster', encode('ConnectRequest', fields));
     expect(decode('ConnectResponse', answer).get('error')).toBe(error);
   });
 
-  it('is refused with bytes that are no request', async () => {
+  it('is rejected with a malformed request', async () => {
     const broker = await startBroker();
     const peer = new StanPeer('peer', broker);
     const answer = await peer.request('_STAN.discover.test-cluster', Buffer.from([0x0a, 0xff]));
     expect(decode('ConnectResponse', answer).get('error')).toBe('stan: invalid connection request');
   });
 
-  it('is refused while another client with the id answers', async () => {
+  it('is rejected while another client with the same id is responding', async () => {
     const broker = await startBroker();
     const first = await StanPeer.connected('same', broker);
     const second = await new StanPeer('same', broker).connect();
@@ -65,7 +65,7 @@ describe('connecting', () => {
     expect(await first.ping()).toBe('');
   });
 
-  it('replaces a client with the id that is gone, at once', async () => {
+  it('immediately replaces a disconnected client with the same id', async () => {
     const broker = await startBroker();
     const first = await StanPeer.connected('same', broker);
     first.nats.destroy();
@@ -74,7 +74,7 @@ describe('connecting', () => {
     expect(await second.ping()).toBe('');
   });
 
-  it('replaces a client with the id that does not answer for half a second', async () => {
+  it('replaces a client with the same id that does not respond within half a second', async () => {
     const broker = await startBroker();
     const first = await StanPeer.connected('same', broker);
     first.answersHeartbeats = false;
@@ -88,7 +88,7 @@ describe('connecting', () => {
     expect(await first.publish('a')).toBe('stan: invalid publish request');
   });
 
-  it('is impossible with another cluster id: nobody answers', async () => {
+  it('gets no response with the wrong cluster id', async () => {
     const broker = await startBroker();
     const peer = new StanPeer('a', broker, 'elsewhere');
     peer.nats.send('CONNECT {"headers":true,"no_responders":true}\r\nSUB answer 9\r\n');
@@ -99,7 +99,7 @@ describe('connecting', () => {
 });
 
 describe('closing', () => {
-  it('forgets the client', async () => {
+  it('unregisters the client', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     expect(await peer.close()).toBe('');
@@ -108,7 +108,7 @@ describe('closing', () => {
     expect((await peer.connect()).get('error')).toBe('');
   });
 
-  it('comes after what was published before it', async () => {
+  it('is processed after earlier publishes', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const order: string[] = [];
@@ -119,7 +119,7 @@ describe('closing', () => {
     expect(order).toEqual(['publish ', 'close ']);
   });
 
-  it('is refused with bytes that are no request', async () => {
+  it('is rejected with a malformed request', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const answer = await peer.request('_STAN.close.test-cluster', Buffer.from([0xff]));
@@ -130,7 +130,7 @@ describe('closing', () => {
 describe('heartbeats', () => {
   const heartbeat = { heartbeatIntervalMs: 5_000, heartbeatTimeoutMs: 5_000, maxFailedHeartbeats: 2 };
 
-  it('come every interval, and a client that answers stays', async () => {
+  it('are sent every interval, and keep a responding client registered', async () => {
     const broker = await startBroker(heartbeat);
     const peer = await StanPeer.connected('a', broker);
     await broker.advance('4999ms');
@@ -142,7 +142,7 @@ describe('heartbeats', () => {
     expect(await peer.ping()).toBe('');
   });
 
-  it('close a client that fails one more in a row than it may', async () => {
+  it('close a client that exceeds the limit of consecutive misses', async () => {
     const broker = await startBroker(heartbeat);
     const peer = await StanPeer.connected('a', broker);
     peer.answersHeartbeats = false;
@@ -152,7 +152,7 @@ describe('heartbeats', () => {
     expect(await peer.publish('a')).toBe('stan: invalid publish request');
   });
 
-  it('do not wait for a client whose connection is gone', async () => {
+  it('fail immediately for a client whose connection is closed', async () => {
     const broker = await startBroker(heartbeat);
     const peer = await StanPeer.connected('a', broker);
     const other = await StanPeer.connected('b', broker);
@@ -161,7 +161,7 @@ describe('heartbeats', () => {
     expect(await other.ping(peer.connId)).toBe('client has been replaced or is no longer registered');
   });
 
-  it('begin anew after one that was answered', async () => {
+  it('reset the miss count after a reply', async () => {
     const broker = await startBroker(heartbeat);
     const peer = await StanPeer.connected('a', broker);
     peer.answersHeartbeats = false;
@@ -173,7 +173,7 @@ describe('heartbeats', () => {
     expect(await peer.ping()).toBe('');
   });
 
-  it('come at once after a ping of a client that failed some', async () => {
+  it('are sent immediately when a client with missed heartbeats pings', async () => {
     const broker = await startBroker(heartbeat);
     const peer = await StanPeer.connected('a', broker);
     peer.answersHeartbeats = false;

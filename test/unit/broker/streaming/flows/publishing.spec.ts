@@ -23,7 +23,7 @@ describe('publishing', () => {
     expect(y.messages).toMatchObject([{ sequence: 1, subject: 'y', data: '', redelivered: false, redeliveryCount: 0 }]);
   });
 
-  it('answers with the guid of the message', async () => {
+  it('acks with the guid of the message', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const message = encode('PubMsg', {
@@ -36,7 +36,7 @@ describe('publishing', () => {
     expect([ack.get('guid'), ack.get('error')]).toEqual(['my-guid', '']);
   });
 
-  it('takes a client of protocol 0 by its client id', async () => {
+  it('identifies a protocol 0 client by its client id', async () => {
     const broker = await startBroker();
     const peer = new StanPeer('old', broker);
     await peer.connect(0);
@@ -52,14 +52,14 @@ describe('publishing', () => {
     ['no channel', { clientId: 'a', guid: 'g' }],
     ['an unknown client', { clientId: 'nobody', guid: 'g', subject: 'x' }],
     ['an unknown connection', { clientId: 'a', guid: 'g', subject: 'x', connId: Buffer.from('unknown') }],
-  ])('refuses %s', async (_, fields) => {
+  ])('rejects %s', async (_, fields) => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const ack = decode('PubAck', await peer.request('_STAN.pub.test-cluster.x', encode('PubMsg', fields)));
     expect(ack.get('error')).toBe('stan: invalid publish request');
   });
 
-  it('hands a message on before it acknowledges it', async () => {
+  it('delivers a message before acknowledging it', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     await peer.subscribe('x');
@@ -69,7 +69,7 @@ describe('publishing', () => {
     expect(subjects.at(-1)).toMatch(/^_INBOX\.re/);
   });
 
-  it('gives timestamps that never go back', async () => {
+  it('assigns timestamps that never decrease', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     await peer.publishAll('x', 20);
@@ -80,7 +80,7 @@ describe('publishing', () => {
     expect(times).toHaveLength(20);
   });
 
-  it('keeps any bytes', async () => {
+  it('preserves arbitrary bytes', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const subscription = await peer.subscribe('x');
@@ -99,7 +99,7 @@ describe('publishing', () => {
 });
 
 describe('limits', () => {
-  it('refuses one channel too many', async () => {
+  it('rejects a channel beyond the channel limit', async () => {
     const broker = await startBroker({ limits: { maxChannels: 1 } });
     const peer = await StanPeer.connected('a', broker);
     expect(await peer.publish('x')).toBe('');
@@ -108,7 +108,7 @@ describe('limits', () => {
     expect(await peer.publish('x')).toBe('');
   });
 
-  it('refuses a channel that differs from another by case alone', async () => {
+  it('rejects a channel that differs from another only by case', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     await peer.publish('orders.created');
@@ -117,14 +117,14 @@ describe('limits', () => {
     );
   });
 
-  it('drops the oldest messages of a channel past its number', async () => {
+  it("drops the oldest messages beyond a channel's message limit", async () => {
     const broker = await startBroker({ limits: { maxMessages: 3 } });
     const peer = await StanPeer.connected('a', broker);
     await peer.publishAll('x', 5);
     expect((await peer.subscribe('x')).sequences).toEqual([3, 4, 5]);
   });
 
-  it('drops the oldest messages of a channel past its bytes, but never the last one', async () => {
+  it("drops the oldest messages beyond a channel's byte limit, but never the last one", async () => {
     const broker = await startBroker({ limits: { maxBytes: 500 } });
     const peer = await StanPeer.connected('a', broker);
     for (let i = 0; i < 3; i += 1) await peer.publish('x', 'x'.repeat(200));
@@ -134,7 +134,7 @@ describe('limits', () => {
     expect((await peer.subscribe('y')).sequences).toEqual([2]);
   });
 
-  it('drops messages past their age, and goes on numbering', async () => {
+  it('drops expired messages, and continues the sequence', async () => {
     const broker = await startBroker({ limits: { maxAgeMs: 10_000 } });
     const peer = await StanPeer.connected('a', broker);
     await peer.publishAll('x', 2);
@@ -149,7 +149,7 @@ describe('limits', () => {
     expect(late.sequences).toEqual([4]);
   });
 
-  it('deletes a channel that nobody uses any more, and starts its numbers anew', async () => {
+  it('deletes an inactive channel, and restarts its sequence', async () => {
     const broker = await startBroker({ limits: { maxInactivityMs: 10_000 } });
     const peer = await StanPeer.connected('a', broker);
     const subscription = await peer.subscribe('x');
@@ -169,7 +169,7 @@ describe('limits', () => {
     expect((await peer.subscribe('x')).sequences).toEqual([]);
   });
 
-  it('takes the narrowest pattern that covers a channel, and the wider ones for what it leaves open', async () => {
+  it('applies the most specific matching pattern, and inherits unset limits from wider ones', async () => {
     const channels = {
       'a.>': { maxMessages: 2, maxBytes: 100_000 },
       'a.b': { maxMessages: 4 },

@@ -7,8 +7,8 @@ import { eventually } from '../../../../support/wait.js';
 import { StanPeer } from '../../support/stan-peer.js';
 import { startBroker } from '../../support/test-broker.js';
 
-describe('a restart that keeps its state', () => {
-  it('knows clients and connections by their ids, and goes on numbering', async () => {
+describe('a broker restart that keeps state', () => {
+  it('keeps client and connection ids, and continues the sequence', async () => {
     const broker = await startBroker();
     const before = await StanPeer.connected('a', broker);
     await before.publishAll('x', 2);
@@ -21,7 +21,7 @@ describe('a restart that keeps its state', () => {
     expect((await after.subscribe('x')).sequences).toEqual([1, 2, 3]);
   });
 
-  it('sends again what was unacked, and not what was acked', async () => {
+  it('redelivers only unacked messages', async () => {
     const broker = await startBroker();
     const before = await StanPeer.connected('a', broker);
     const subscription = await before.subscribe('x', { ackWaitSecs: 5 });
@@ -44,7 +44,7 @@ describe('a restart that keeps its state', () => {
     expect(subscription.sequences).toEqual([1, 3]);
   });
 
-  it('gives what expired meanwhile to the member of a group that had it', async () => {
+  it('redelivers messages whose ack wait expired meanwhile to the same group member', async () => {
     const broker = await startBroker();
     const before = await StanPeer.connected('a', broker);
     const group = { queueGroup: 'q', ackWaitSecs: 5 };
@@ -61,7 +61,7 @@ describe('a restart that keeps its state', () => {
     expect(delivered).toEqual(held);
   });
 
-  it('lets new messages follow to a group and to a subscription that had some unacked', async () => {
+  it('delivers new messages to a group and a subscription that had unacked ones', async () => {
     const broker = await startBroker();
     const before = await StanPeer.connected('a', broker);
     await before.subscribe('x', { queueGroup: 'q' });
@@ -79,7 +79,7 @@ describe('a restart that keeps its state', () => {
     ]);
   });
 
-  it('keeps an offline durable and an offline durable group, with what they have pending', async () => {
+  it('keeps an offline durable and an offline durable group, with their pending messages', async () => {
     const broker = await startBroker();
     const before = await StanPeer.connected('a', broker);
     const durable = await before.subscribe('x', { durableName: 'd' });
@@ -94,7 +94,7 @@ describe('a restart that keeps its state', () => {
     expect((await after.subscribe('x', { durableName: 'd', queueGroup: 'q' })).sequences).toEqual([2]);
   });
 
-  it('keeps the position of a durable group whose foremost member had left', async () => {
+  it('keeps the position of a durable group after its most advanced member has left', async () => {
     const broker = await startBroker();
     const before = await StanPeer.connected('a', broker);
     const group = { durableName: 'd', queueGroup: 'q' };
@@ -108,7 +108,7 @@ describe('a restart that keeps its state', () => {
     expect((await after.subscribe('x', group)).sequences).toEqual([]);
   });
 
-  it('closes clients that do not come back', async () => {
+  it('closes clients that do not reconnect', async () => {
     const broker = await startBroker({ heartbeatIntervalMs: 1_000, heartbeatTimeoutMs: 1_000, maxFailedHeartbeats: 2 });
     const before = await StanPeer.connected('a', broker);
     await broker.restart({ state: 'keep' });
@@ -118,7 +118,7 @@ describe('a restart that keeps its state', () => {
     expect(await other.ping(before.connId)).toBe('client has been replaced or is no longer registered');
   });
 
-  it('keeps messages apart from their age: they expire when they would have', async () => {
+  it('expires messages at their original time', async () => {
     const broker = await startBroker({ limits: { maxAgeMs: 10_000 } });
     const before = await StanPeer.connected('a', broker);
     await before.publish('x');
@@ -131,8 +131,8 @@ describe('a restart that keeps its state', () => {
   });
 });
 
-describe('a restart that loses its state', () => {
-  it('knows neither clients nor messages', async () => {
+describe('a broker restart that loses state', () => {
+  it('forgets all clients and messages', async () => {
     const broker = await startBroker();
     const before = await StanPeer.connected('a', broker);
     await before.publish('x');
@@ -158,7 +158,7 @@ describe('a broker', () => {
     expect([broker.url, broker.isRunning]).toEqual([url, true]);
   });
 
-  it('waits for its port where somebody else has it for a moment', async () => {
+  it('waits for its port when another process holds it briefly', async () => {
     const broker = await startBroker({ port: 0 });
     const { port } = broker;
     await broker.stop();
@@ -171,14 +171,14 @@ describe('a broker', () => {
     expect(broker.port).toBe(port);
   });
 
-  it('closes once, however often it is asked to, and does not come back', async () => {
+  it('closes once on repeated calls, and cannot be restarted', async () => {
     const broker = await startBroker({ port: 0, monitoringPort: 0 });
     await Promise.all([broker.close(), broker.close()]);
     await broker.close();
     await expect(broker.restart({ state: 'keep' })).rejects.toMatchObject({ code: 'STAN_BROKER_START_FAILED' });
   });
 
-  it('does not start on a port that is taken', async () => {
+  it('fails to start when its port is in use', async () => {
     const broker = await startBroker({ port: 0 });
     await expect(StanBroker.start({ port: broker.port })).rejects.toMatchObject({ code: 'STAN_BROKER_START_FAILED' });
     await expect(StanBroker.start({ port: 0, monitoringPort: broker.port })).rejects.toMatchObject({
@@ -186,7 +186,7 @@ describe('a broker', () => {
     });
   });
 
-  it('does not start on the store of another cluster', async () => {
+  it('fails to start on the store of another cluster', async () => {
     const store = new MemoryStore();
     const first = await startBroker({ store, clusterId: 'one' });
     await first.close();

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { decode, StanPeer } from '../../support/stan-peer.js';
 import { startBroker } from '../../support/test-broker.js';
 
-describe('a start position', () => {
+describe('the start position', () => {
   it.each([
     ['new only', { start: 0 }, []],
     ['the last message', { start: 1 }, [5]],
@@ -11,10 +11,10 @@ describe('a start position', () => {
     ['a sequence before the first', { start: 3, startSequence: 0 }, [1, 2, 3, 4, 5]],
     ['a sequence after the last', { start: 3, startSequence: 99 }, []],
     ['the first message', { start: 4 }, [1, 2, 3, 4, 5]],
-    ['a time ago', { start: 2, startTimeDelta: 25_000_000_000 }, [4, 5]],
+    ['a time delta', { start: 2, startTimeDelta: 25_000_000_000 }, [4, 5]],
     ['a time before the first message', { start: 2, startTimeDelta: 3_600_000_000_000 }, [1, 2, 3, 4, 5]],
-    ['no time ago', { start: 2, startTimeDelta: 0 }, []],
-  ])('of %s begins there', async (_, options, expected) => {
+    ['a time delta of zero', { start: 2, startTimeDelta: 0 }, []],
+  ])('"%s" starts at the expected message', async (_, options, expected) => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     for (let i = 0; i < 5; i += 1) {
@@ -24,7 +24,7 @@ describe('a start position', () => {
     expect((await peer.subscribe('x', options)).sequences).toEqual(expected);
   });
 
-  it.each([0, 1, 2, 3, 4])('number %i on an empty channel gets the first message to come', async (start) => {
+  it.each([0, 1, 2, 3, 4])('%i on an empty channel delivers the first new message', async (start) => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const subscription = await peer.subscribe('x', { start, startSequence: 7, startTimeDelta: 1_000 });
@@ -46,20 +46,20 @@ describe('a subscription', () => {
       { queueGroup: 'q', durableName: 'a:b' },
       "stan: durable name of a durable queue subscriber can't contain the character ':'",
     ],
-  ])('is refused for %s', async (_, { clientId = 'a', channel = 'x', ...options }: Record<string, unknown>, error) => {
+  ])('is rejected for %s', async (_, { clientId = 'a', channel = 'x', ...options }: Record<string, unknown>, error) => {
     const broker = await startBroker();
     const peer = clientId === 'a' ? await StanPeer.connected('a', broker) : new StanPeer(clientId as string, broker);
     expect((await peer.subscribe(channel as string, options)).error).toBe(error);
   });
 
-  it('is refused with bytes that are no request', async () => {
+  it('is rejected for a malformed request', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const answer = await peer.request('_STAN.sub.test-cluster', Buffer.from([0xff]));
     expect(decode('SubscriptionResponse', answer).get('error')).toBe('stan: invalid subscription request');
   });
 
-  it('is refused when its channel has as many as it may, offline durables included', async () => {
+  it("is rejected at the channel's subscription limit, which counts offline durables", async () => {
     const broker = await startBroker({ limits: { maxSubscriptions: 2 } });
     const peer = await StanPeer.connected('a', broker);
     const durable = await peer.subscribe('x', { durableName: 'd' });
@@ -71,7 +71,7 @@ describe('a subscription', () => {
     expect((await peer.subscribe('x')).error).toBe('');
   });
 
-  it('gets no message before the answer to its request', async () => {
+  it('receives no message before the subscription response', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     await peer.publishAll('x', 3);
@@ -81,7 +81,7 @@ describe('a subscription', () => {
     expect(subjects).toEqual([false, true, true, true]);
   });
 
-  it('gets no more than its max in flight until it acks', async () => {
+  it('receives at most max in flight messages until it acks', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     await peer.publishAll('x', 5);
@@ -95,7 +95,7 @@ describe('a subscription', () => {
     expect(subscription.sequences).toEqual([1, 2, 3, 4, 5]);
   });
 
-  it('gets nothing after its close, nor after the close of its client', async () => {
+  it('receives nothing after it or its client is closed', async () => {
     const broker = await startBroker();
     const [peer, other] = [await StanPeer.connected('a', broker), await StanPeer.connected('b', broker)];
     const [closed, swept] = [await peer.subscribe('x'), await other.subscribe('x')];
@@ -106,7 +106,7 @@ describe('a subscription', () => {
     expect([closed.sequences, swept.sequences]).toEqual([[], []]);
   });
 
-  it.each(['close', 'unsubscribe'] as const)('that is unknown is told so on %s', async (end) => {
+  it.each(['close', 'unsubscribe'] as const)('that is unknown gets an error on %s', async (end) => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const subscription = await peer.subscribe('x');
@@ -116,7 +116,7 @@ describe('a subscription', () => {
     expect(await subscription[end]()).toBe('stan: unknown channel');
   });
 
-  it('of another client is not ended', async () => {
+  it('cannot be closed by another client', async () => {
     const broker = await startBroker();
     const [peer, other] = [await StanPeer.connected('a', broker), await StanPeer.connected('b', broker)];
     const subscription = await peer.subscribe('x');
@@ -128,7 +128,7 @@ describe('a subscription', () => {
 });
 
 describe('redelivery', () => {
-  it('comes after ack wait and not before, with its count', async () => {
+  it('happens when the ack wait expires, with a redelivery count', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const subscription = await peer.subscribe('x', { ackWaitSecs: 10 });
@@ -144,7 +144,7 @@ describe('redelivery', () => {
     ]);
   });
 
-  it('ends with the ack', async () => {
+  it('stops after the ack', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     const subscription = await peer.subscribe('x', { ackWaitSecs: 1 });
@@ -155,7 +155,7 @@ describe('redelivery', () => {
     expect(subscription.sequences).toEqual([1, 2, 2]);
   });
 
-  it('does not wait for max in flight', async () => {
+  it('is not limited by max in flight', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     await peer.publishAll('x', 3);
@@ -164,7 +164,7 @@ describe('redelivery', () => {
     expect(subscription.sequences).toEqual([1, 2, 3, 1, 2, 3]);
   });
 
-  it('lets go of a message that limits have dropped', async () => {
+  it('stops for a message that limits have dropped', async () => {
     const broker = await startBroker({ limits: { maxMessages: 2 } });
     const peer = await StanPeer.connected('a', broker);
     const subscription = await peer.subscribe('x', { ackWaitSecs: 1, maxInFlight: 1 });
@@ -173,7 +173,7 @@ describe('redelivery', () => {
     expect(subscription.sequences).toEqual([1, 3]);
   });
 
-  it('waits while the client of a plain subscription misses heartbeats', async () => {
+  it('is suspended while the client of a plain subscription misses heartbeats', async () => {
     const broker = await startBroker({ heartbeatIntervalMs: 1_000, heartbeatTimeoutMs: 500, maxFailedHeartbeats: 100 });
     const peer = await StanPeer.connected('a', broker);
     const subscription = await peer.subscribe('x', { ackWaitSecs: 5 });
