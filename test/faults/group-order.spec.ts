@@ -23,7 +23,12 @@ contract(
           controllers: [listenerFor(subject, options, (entry: string) => (started.push(entry), handle(entry)))],
         });
         cleanUpAfterTest(() => release.open());
-        return { ...app, proxy };
+        const reconnect = () =>
+          new Promise<void>((resolve) => {
+            app.server.on('transportRestored', () => resolve());
+            proxy.cut();
+          });
+        return { ...app, proxy, reconnect };
       };
       const hangAt = (stuck: string) => (entry: string) => (entry === stuck ? release.promise : undefined);
       const emit = (...entries: string[]) => emitAll(client, subject, entries);
@@ -43,11 +48,11 @@ contract(
 
     it.each([1, 8])('come first when one is lost with the connection, at maxInFlight %i', async (maxInFlight) => {
       const { join, emit, untilStarted } = await createGroup(maxInFlight);
-      const { proxy } = await join();
+      const { proxy, reconnect } = await join();
       proxy.loseNext('"lost"');
       await emit('lost');
       await eventually(() => proxy.hasNothingToLose);
-      proxy.cut();
+      await reconnect();
       await emit('next');
       await untilStarted('lost', 'next');
     });
@@ -71,10 +76,8 @@ contract(
       await emit('b');
       await untilStarted('a', 'b');
 
-      const reconnected = new Promise<void>((resolve) => early.server.on('transportRestored', () => resolve()));
       late.proxy.refuse();
-      early.proxy.cut();
-      await reconnected;
+      await early.reconnect();
       busy.open();
       await emit('c');
       await untilStarted('a', 'b', 'c');

@@ -217,7 +217,7 @@ export class FollowedStream {
     if (this.state !== 'copy') this.state = isDrained ? 'drained' : 'origin';
     if (isDrained) {
       const { created, config } = before.stream;
-      this.left.set(config.name, { created, sentTo: before.consumer?.delivered.stream_seq ?? 0 });
+      this.left.set(config.name, { created, sentTo: before.consumer.delivered.stream_seq });
     }
     if (!hasLostSubject || (before.consumer !== undefined && !isDrained)) {
       this.clearProblem();
