@@ -18,7 +18,7 @@ const printHeapOnSignal = `data:text/javascript,process.on('SIGUSR2', () => { gc
 // Two sizes, to show that time and memory grow at most linearly.
 export default ['stan', 'jetstream'].flatMap((kind) =>
   [50_000, 500_000].map((fullCount) => ({
-    name: `tools/dashboard/${kind}/${fullCount}`,
+    name: `tools/dashboard/${fullCount}/${kind}`,
     title: `\`dashboard\` on ${kind}: ${subscriptionCount} subscriptions, ${fullCount.toLocaleString('en-US')} dead letters`,
     rows: [
       { metric: 's to index' },
@@ -111,6 +111,7 @@ const median = (values) => values.toSorted((a, b) => a - b)[values.length >> 1];
 /** Ten services with twenty subjects each, which stop and leave their durables behind, each with an event to handle. */
 async function createSubscriptions(broker) {
   const { ClientStan, ServerStan } = await import('nestjs-stan');
+  (await import('@nestjs/common')).Logger.overrideLogger(false);
   const subjects = Array.from({ length: subscriptionCount / 10 }, (_, index) => `order.type${index}`);
   for (let index = 0; index < 10; index += 1) {
     const service = index === 0 ? 'billing' : `service${index}`;

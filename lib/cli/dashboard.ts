@@ -46,7 +46,7 @@ export function runDashboard(argv: readonly string[], io: CliIo): Promise<number
     .option(
       '--database <url>',
       'a Postgres or MongoDB event store, for outbox and parked events (repeatable)',
-      (url, urls: string[] = []) => [...urls, parseText(url)],
+      (url, urls?: string[]) => [...(urls ?? []), parseText(url)],
     )
     .option('--schema <name>', 'the schema of its tables, or the prefix of its collections', parseText, 'nestjs_stan');
   onRun(program, (flags: DashboardFlags) => serve(flags, io));

@@ -45,7 +45,7 @@ export class DashboardHost implements OnApplicationBootstrap, OnApplicationShutd
 
   private getAdminOptions(): StanAdminOptions {
     const { admin = {} } = this.settings;
-    const { servers, driver, clusterId, connection } = this.app;
+    const { servers, driver, clusterId, connection } = this.app as StanAdminOptions;
     const isStan = (admin.driver ?? driver) === undefined;
     const monitoring = isStan ? readVariable(this.env, 'NATS_MONITORING_URL') : undefined;
     const defaults = {

@@ -38,7 +38,7 @@ export function createController(mount: StanDashboardMount, guards: readonly Sta
     const descriptor = {
       writable: true,
       configurable: true,
-      value(this: StanDashboardController, request: Native<IncomingMessage>, response: unknown) {
+      value: function (this: StanDashboardController, request: Native<IncomingMessage>, response: unknown) {
         return this.respond(route, request, response);
       },
     };

@@ -26,7 +26,9 @@ export function post(route: string, body: object): Promise<ActionResponse> {
 
 /** Rejects with a message for the user. */
 async function request<Result>(path: string, init: RequestInit): Promise<Result> {
-  const response = await fetch(new URL(path, base), { ...init, signal: AbortSignal.timeout(timeoutMs) }).catch(() => {
+  // Under helmet's `no-referrer`, some browsers would send `Origin: null`.
+  const options: RequestInit = { ...init, referrerPolicy: 'same-origin', signal: AbortSignal.timeout(timeoutMs) };
+  const response = await fetch(new URL(path, base), options).catch(() => {
     throw new Error("The dashboard's server does not respond.");
   });
   const body = (await response.json().catch(() => undefined)) as { message?: unknown } | null | undefined;

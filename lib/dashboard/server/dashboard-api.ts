@@ -1,8 +1,7 @@
 import pLimit from 'p-limit';
 import { StanAdmin } from '../../admin/index.js';
 import type { Overview, StanAdminOptions } from '../../admin/index.js';
-import { systemClock } from '../../core/clock.js';
-import type { Clock } from '../../core/clock.js';
+import { isDoneWithin, systemClock } from '../../core/clock.js';
 import type { ActionResponse, DashboardInfo } from './api-types.js';
 import { HttpError } from './http-error.js';
 import { invalidParameter, readParameters } from './parameters.js';
@@ -16,11 +15,12 @@ export interface DashboardApiOptions {
   readonly admin: StanAdminOptions;
   readonly redact: readonly string[];
   readonly payloads: boolean;
-  readonly clock?: Clock;
 }
 
 const snapshotMs = 5_000;
 const instancesAndStoresMs = 15_000;
+/** Below the time after which the page gives up. */
+const maxReadMs = 25_000;
 const maxRunningSearches = 2;
 const maxWaitingSearches = 8;
 const limits = { timeMs: 5_000, actionEntries: 1_000, searchedEvents: 50_000, payloadBytes: 65_536 };
@@ -29,15 +29,14 @@ const limits = { timeMs: 5_000, actionEntries: 1_000, searchedEvents: 50_000, pa
 export class DashboardApi {
   readonly info: Pick<DashboardInfo, 'driver' | 'payloads' | 'stores'>;
   private readonly admin: StanAdmin;
-  private readonly shared: SharedResults;
+  private readonly shared = new SharedResults(systemClock);
   private readonly searches = pLimit(maxRunningSearches);
   private hasActed = false;
 
-  constructor({ admin, redact, payloads, clock = systemClock }: DashboardApiOptions) {
+  constructor({ admin, redact, payloads }: DashboardApiOptions) {
     const redactor = new Redactor(redact);
     // The admin's own `redact` runs first, and cannot turn the dashboard's off.
     const own = admin.redact ?? { payload: (data) => data, headers: (headers) => headers };
-    this.shared = new SharedResults(clock);
     this.admin = new StanAdmin({
       ...admin,
       timeoutMs: admin.timeoutMs ?? limits.timeMs,
@@ -56,12 +55,12 @@ export class DashboardApi {
   async read(route: ReadRoute, input: Input): Promise<object> {
     if (route === 'overview') {
       readParameters(input, {}, {});
-      return this.shared.get(route, snapshotMs, () => this.readOverview());
+      return this.shared.get(route, snapshotMs, () => limitTime(this.readOverview()));
     }
     if (!this.info.payloads && 'where' in input)
       throw invalidParameter('parameter "where": this dashboard does not show or search payloads');
     const key = JSON.stringify([route, input]);
-    const read = async (): Promise<object> => reads[route](this.admin, input);
+    const read = async (): Promise<object> => limitTime<object>(reads[route](this.admin, input));
     const isSearch = route === 'events' || 'q' in input;
     return isSearch ? this.shared.get(key, 0, () => this.search(read)) : this.shared.get(key, snapshotMs, read);
   }
@@ -93,4 +92,10 @@ export class DashboardApi {
       throw new HttpError(503, 'STAN_UNAVAILABLE', 'too many searches are running; try again in a few seconds');
     return this.searches(read);
   }
+}
+
+/** The admin limits each of its requests, but a read makes many. All viewers wait for a shared one. */
+async function limitTime<Result>(read: Promise<Result>): Promise<Result> {
+  if (await isDoneWithin(maxReadMs, read)) return read;
+  throw new HttpError(503, 'STAN_UNAVAILABLE', `the broker or a database did not respond within ${maxReadMs / 1_000} s`);
 }

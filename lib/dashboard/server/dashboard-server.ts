@@ -111,7 +111,7 @@ export class DashboardServer {
     if (auth === 'none') assertKnownHost(raw.headers, allowedHosts);
     if (typeof auth === 'object') assertPassword(raw.headers, auth.password);
     // An app's function may return a numeric id.
-    const named: string | number | undefined = user?.(native as never);
+    const named = user?.(native as never) as string | number | undefined;
     return printable(
       (String(named ?? '') || readCredentials(raw.headers).user || currentUser()).slice(0, maxUserLength),
     );

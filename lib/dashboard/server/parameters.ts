@@ -94,7 +94,7 @@ const unitsMs: Readonly<Record<string, number>> = { '': 1_000, s: 1_000, m: 60_0
 export const duration: Rule<number> = {
   expected: 'a duration such as 30s, 5m, 1h or 2d',
   parse(value) {
-    const [, count, unit = ''] = (typeof value === 'string' && /^([1-9]\d{0,4})([smhd]?)$/.exec(value)) || [];
+    const [, count, unit = ''] = /^([1-9]\d{0,4})([smhd]?)$/.exec(typeof value === 'string' ? value : '') ?? [];
     return count === undefined ? undefined : Number(count) * (unitsMs[unit] ?? 0);
   },
 };

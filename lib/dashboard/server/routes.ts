@@ -75,7 +75,7 @@ function readQueueParameters<Required extends Rules, Optional extends Rules>(
 ): Values<Required> & Partial<Values<Optional>> {
   const values = readParameters(input, required, { ...optional, service: text, queue: subject });
   if (!('service' in input || 'queue' in input)) throw invalidParameter('expected the parameter "service" or "queue"');
-  return values as Values<Required> & Partial<Values<Optional>>;
+  return values;
 }
 
 function assertSelection(request: object): void {

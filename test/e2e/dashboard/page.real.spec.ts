@@ -243,7 +243,7 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
       await page.getByRole('button', { name: 'Stop refreshing' }).click();
       await shows(table, /second .* first/);
       rows = [subscription('third', 1)];
-      for (const _ of upTo(3)) await page.clock.runFor(6_000);
+      for (let refresh = 0; refresh < 3; refresh += 1) await page.clock.runFor(6_000);
       await shows(table, /second .* first/);
       await page.getByRole('button', { name: 'Resume refreshing' }).click();
       await shows(table, /third/);
