@@ -24,15 +24,24 @@ export function post(route: string, body: object): Promise<ActionResponse> {
   return request(route, { method: 'POST', headers, body: JSON.stringify(body) });
 }
 
-/** Rejects with a message for the user. */
+/** The message is for the user. `status` is absent if there was no response. */
+export class ApiError extends Error {
+  constructor(
+    message: string,
+    readonly status?: number,
+  ) {
+    super(message);
+  }
+}
+
 async function request<Result>(path: string, init: RequestInit): Promise<Result> {
   // Under helmet's `no-referrer`, some browsers would send `Origin: null`.
   const options: RequestInit = { ...init, referrerPolicy: 'same-origin', signal: AbortSignal.timeout(timeoutMs) };
   const response = await fetch(new URL(path, base), options).catch(() => {
-    throw new Error("The dashboard's server does not respond.");
+    throw new ApiError("The dashboard's server does not respond.");
   });
   const body = (await response.json().catch(() => undefined)) as { message?: unknown } | null | undefined;
   if (response.ok && body !== undefined) return body as Result;
-  if (typeof body?.message === 'string') throw new Error(body.message);
-  throw new Error(`Unexpected response with status ${response.status}. If your session has expired, reload the page.`);
+  if (typeof body?.message === 'string') throw new ApiError(body.message, response.status);
+  throw new ApiError(`Unexpected response with status ${response.status}. If your session has expired, reload the page.`);
 }

@@ -27,6 +27,8 @@ export function Tag({ tone, children }: { tone: Tone; children: ComponentChildre
   );
 }
 
+const failureLabels: Readonly<Record<number, string>> = { 400: 'Invalid', 401: 'Denied', 403: 'Denied', 404: 'Not found' };
+
 interface LoadedProps<Data> {
   resource: Resource<Data>;
   /** What is loaded, such as "Dead letters". */
@@ -40,9 +42,9 @@ export function Loaded<Data>({ resource: { data, error, reload }, name, children
     <>
       {error !== undefined && (
         <div class="failure row" role="alert">
-          <Tag tone="error">Unavailable</Tag>
+          <Tag tone="error">{failureLabels[error.status ?? 0] ?? 'Unavailable'}</Tag>
           <p class="grow">
-            <b>{name} could not be loaded.</b> {capitalize(error)}
+            <b>{name} could not be loaded.</b> {capitalize(error.message)}
             {data !== undefined && <span class="block small">The data below is outdated.</span>}
           </p>
           <button onClick={reload}>Try again</button>

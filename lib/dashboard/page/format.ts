@@ -37,4 +37,6 @@ export const timeZone = new Date().toLocaleTimeString('en-US', { timeZoneName: '
 export const formatError = ({ name, message, cause }: DeadLetterCause): string =>
   `${name}: ${message}${cause === undefined ? '' : ` (caused by ${cause})`}`;
 
-export const capitalize = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
+/** Leaves a text that starts with a URL or a command as it is. */
+export const capitalize = (text: string): string =>
+  text.replace(/^[a-z](?=[a-z]*( |,|$))/, (initial) => initial.toUpperCase());

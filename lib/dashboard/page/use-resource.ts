@@ -1,12 +1,12 @@
 import { createContext } from 'preact';
 import { useContext, useEffect, useRef, useState } from 'preact/hooks';
 import { get, toSearch } from './api.js';
-import type { Query } from './api.js';
+import type { ApiError, Query } from './api.js';
 
 /** Neither field is set while it loads. Both are set if a refresh has failed. */
 export interface Resource<Data> {
   readonly data?: Data | undefined;
-  readonly error?: string | undefined;
+  readonly error?: ApiError | undefined;
   readonly reload: () => void;
 }
 
@@ -30,7 +30,7 @@ export function useResource<Data>(
 ): Resource<Data> {
   const { isRefreshing, revision } = useContext(RefreshContext);
   const path = route === undefined ? undefined : route + toSearch(query);
-  const [state, setState] = useState<{ path?: string; data?: Data | undefined; error?: string }>({});
+  const [state, setState] = useState<{ path?: string; data?: Data | undefined; error?: ApiError }>({});
   const [reloads, setReloads] = useState(0);
   const isPolling = useRef(false);
   isPolling.current = polls && isRefreshing;
@@ -45,9 +45,9 @@ export function useResource<Data>(
       try {
         const data = isWanted() ? await get<Data>(path) : undefined;
         if (data !== undefined && isWanted()) setState({ path, data });
-      } catch (error) {
-        const { message } = error as Error;
-        if (isCurrent) setState((last) => ({ path, data: last.path === path ? last.data : undefined, error: message }));
+      } catch (failure) {
+        const error = failure as ApiError;
+        if (isCurrent) setState((last) => ({ path, data: last.path === path ? last.data : undefined, error }));
       }
       if (isCurrent && polls) timer = window.setTimeout(() => void load(true), refreshMs);
     };

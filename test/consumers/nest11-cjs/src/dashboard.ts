@@ -4,9 +4,8 @@ import assert from 'node:assert/strict';
 import { Module } from '@nestjs/common';
 import type { CanActivate, ExecutionContext } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
-import { StanModule } from 'nestjs-stan';
+import { ClientStan, StanModule } from 'nestjs-stan';
 import { StanBroker } from 'nestjs-stan/broker';
 import { StanDashboardModule } from 'nestjs-stan/dashboard';
 
@@ -22,7 +21,7 @@ class UserGuard implements CanActivate {
 
 async function main(): Promise<void> {
   const broker = await StanBroker.start({ port: 0, monitoringPort: 0 });
-  for (const adapter of [new ExpressAdapter(), new FastifyAdapter()]) {
+  for (const isFastify of [false, true]) {
     @Module({
       imports: [
         StanModule.forRoot({ service: 'orders', servers: broker.url, clusterId: broker.clusterId }),
@@ -35,7 +34,10 @@ async function main(): Promise<void> {
     })
     class AppModule {}
 
-    const app = await NestFactory.create(AppModule, adapter, { logger: false });
+    const app = isFastify
+      ? await NestFactory.create(AppModule, new FastifyAdapter(), { logger: false })
+      : await NestFactory.create(AppModule, { logger: false });
+    await app.get(ClientStan).emitAsync('order.created', { id: 'a', token: 'b' });
     await app.setGlobalPrefix('v1').listen(0, '127.0.0.1');
     const url = `${await app.getUrl()}/v1/stan`;
     const headers = { 'x-user': 'on-call', 'content-type': 'application/json' };
@@ -46,7 +48,7 @@ async function main(): Promise<void> {
     assert.match(await get('/app.js'), /Dead letters/);
     assert.match(await get('/api/info'), /"user":"on-call"/);
     assert.match(await get('/api/overview'), /"unavailable":\[\]/);
-    assert.match(await get('/api/dead-letters?service=orders'), /"items":\[\]/);
+    assert.match(await get('/api/events?subject=order.created&id=a'), /\[redacted\]/);
     const refused = await fetch(`${url}/api/pause`, { method: 'POST', headers, body: '{}' });
     assert.match(await refused.text(), /STAN_READ_ONLY/);
     await app.close();
