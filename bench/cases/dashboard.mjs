@@ -13,7 +13,7 @@ const refreshMs = 5_000;
 /** What a viewer of the dead-letter screen requests on each refresh. */
 const polledRoutes = ['overview', 'dead-letters/groups?service=billing', 'dead-letters?service=billing&limit=8'];
 
-const printHeapOnSignal = `data:text/javascript,process.on('SIGUSR2', () => { gc(); const { heapUsed, arrayBuffers } = process.memoryUsage(); console.log(heapUsed + arrayBuffers) })`;
+const printUsageOnSignal = `data:text/javascript,process.on('SIGUSR2', () => { gc(); const { heapUsed, arrayBuffers } = process.memoryUsage(); console.log(JSON.stringify({ heapBytes: heapUsed + arrayBuffers, ...process.cpuUsage() })) })`;
 
 // Two sizes, to show that time and memory grow at most linearly.
 export default ['stan', 'jetstream'].flatMap((kind) =>
@@ -22,6 +22,7 @@ export default ['stan', 'jetstream'].flatMap((kind) =>
     title: `\`dashboard\` on ${kind}: ${subscriptionCount} subscriptions, ${fullCount.toLocaleString('en-US')} dead letters`,
     rows: [
       { metric: 's to index' },
+      { metric: 's of CPU to index' },
       { metric: 'ms, slowest warm route', ...(fullCount === 50_000 && { atMost: 200 }) },
       { metric: 'MB of heap' },
       { metric: 'kB from the broker per refresh, one viewer' },
@@ -48,7 +49,7 @@ async function measure(env, broker, count) {
     ...[
       '--expose-gc',
       '--import',
-      printHeapOnSignal,
+      printUsageOnSignal,
       join(root, 'bin', 'nestjs-stan.js'),
       'dashboard',
       '--listen',
@@ -67,11 +68,19 @@ async function measure(env, broker, count) {
     return response.json();
   };
 
+  const readUsage = async () => {
+    child.kill('SIGUSR2');
+    const { heapBytes, user, system } = JSON.parse(await readLine());
+    return { heapBytes, cpuSeconds: (user + system) / 1e6 };
+  };
+
+  const idle = await readUsage();
   const startedAt = performance.now();
   let groups;
   do groups = await get(polledRoutes[1]);
   while (groups.partial);
   const indexSeconds = (performance.now() - startedAt) / 1_000;
+  const indexed = await readUsage();
   const open = groups.items.reduce((sum, group) => sum + group.open, 0);
   const { subscriptions } = await get('overview');
   if (open !== count || subscriptions.length !== subscriptionCount)
@@ -96,11 +105,11 @@ async function measure(env, broker, count) {
     ten.push(await refresh(10));
   }
 
-  child.kill('SIGUSR2');
   return {
     's to index': indexSeconds,
+    's of CPU to index': indexed.cpuSeconds - idle.cpuSeconds,
     'ms, slowest warm route': Math.max(...[...timesMs.values()].map(median)),
-    'MB of heap': Number(await readLine()) / 1e6,
+    'MB of heap': (await readUsage()).heapBytes / 1e6,
     'kB from the broker per refresh, one viewer': median(one) / 1e3,
     'broker traffic, ten viewers / one': median(ten) / median(one),
   };

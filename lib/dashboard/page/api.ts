@@ -43,5 +43,7 @@ async function request<Result>(path: string, init: RequestInit): Promise<Result>
   const body = (await response.json().catch(() => undefined)) as { message?: unknown } | null | undefined;
   if (response.ok && body !== undefined) return body as Result;
   if (typeof body?.message === 'string') throw new ApiError(body.message, response.status);
-  throw new ApiError(`Unexpected response with status ${response.status}. If your session has expired, reload the page.`);
+  throw new ApiError(
+    `Unexpected response with status ${response.status}. If your session has expired, reload the page.`,
+  );
 }

@@ -27,7 +27,12 @@ export function Tag({ tone, children }: { tone: Tone; children: ComponentChildre
   );
 }
 
-const failureLabels: Readonly<Record<number, string>> = { 400: 'Invalid', 401: 'Denied', 403: 'Denied', 404: 'Not found' };
+const failureLabels: Readonly<Record<number, string>> = {
+  400: 'Invalid',
+  401: 'Denied',
+  403: 'Denied',
+  404: 'Not found',
+};
 
 interface LoadedProps<Data> {
   resource: Resource<Data>;

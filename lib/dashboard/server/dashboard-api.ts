@@ -97,5 +97,9 @@ export class DashboardApi {
 /** The admin limits each of its requests, but a read makes many. All viewers wait for a shared one. */
 async function limitTime<Result>(read: Promise<Result>): Promise<Result> {
   if (await isDoneWithin(maxReadMs, read)) return read;
-  throw new HttpError(503, 'STAN_UNAVAILABLE', `the broker or a database did not respond within ${maxReadMs / 1_000} s`);
+  throw new HttpError(
+    503,
+    'STAN_UNAVAILABLE',
+    `the broker or a database did not respond within ${maxReadMs / 1_000} s`,
+  );
 }
