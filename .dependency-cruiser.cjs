@@ -72,8 +72,8 @@ module.exports = {
     only(
       'clock-and-event-store-port',
       { path: [clock, encodedData, eventStore, channelFacts] },
-      ['^lib/core/(clock|outbox-store)\\.ts$'],
-      'These import only the clock, except that the event store names its outbox',
+      ['^lib/core/(clock|outbox-store|store-admin)\\.ts$'],
+      'These import only the clock, except that the event store names its outbox and its admin',
     ),
     only('publishing', { path: folder('core/publishing') }, [
       clock,

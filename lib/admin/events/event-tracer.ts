@@ -1,7 +1,14 @@
 import { getServiceName, ownSubscriptions } from '../../core/channel-info.js';
 import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-info.js';
-import { isFromSubscription, replaySubject } from '../../core/delivery/dead-letter.js';
+import {
+  isFromSubscription,
+  newerDeadLetterVersion,
+  parseDeadLetter,
+  parseDoneMarker,
+  replaySubject,
+} from '../../core/delivery/dead-letter.js';
 import type { DeadLetter, DoneMarker } from '../../core/delivery/dead-letter.js';
+import type { Driver } from '../../core/driver/driver.js';
 import { AdminError } from '../../core/errors/admin.js';
 import type { FailingEvent } from '../../core/failing-events.js';
 import { inParallel } from '../../core/in-parallel.js';
@@ -11,7 +18,7 @@ import { toCause } from '../dead-letters/dead-letter-entry.js';
 import type { DeadLetterIndexes } from '../dead-letters/dead-letter-index.js';
 import { findDeadLetterChannels } from '../dead-letters/find-dead-letter-channels.js';
 import { isSubscriptionFor } from '../doctor/failing-events.js';
-import { readChannel, readConcurrency } from '../shared/channel-reader.js';
+import { readChannel, readConcurrency, readLast } from '../shared/channel-reader.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
 import type { AdminContext } from '../shared/context.js';
 import type { Deadline } from '../shared/deadline.js';
@@ -68,12 +75,14 @@ export class EventTracer {
     const { queue, failures, deadline } = this.setup;
     const source = await this.context.session.channels();
     const { driver } = await this.context.session.connect();
-    const channels =
-      queue === undefined
-        ? findDeadLetterChannels(await readChannels(source, failures.onUnavailable), /dead/i)
-        : [await requireChannel(source, queue, ignoreUnavailable)];
-    const indexed = await inParallel(channels, readConcurrency, (channel) =>
+    const all = queue === undefined ? await readChannels(source, failures.onUnavailable) : [];
+    const known =
+      queue === undefined ? findDeadLetterChannels(all) : [await requireChannel(source, queue, ignoreUnavailable)];
+    const channels = new Set([...known, ...findDeadLetterChannels(all, /dead/i)]);
+    const indexed = await inParallel([...channels], readConcurrency, (channel) =>
       failures.attempt('dead-letters', channel.subject, async () => {
+        // A name such as "deadline.set" must not make the index hold a channel of ordinary events.
+        if (!known.includes(channel) && !(await endsWithDeadLetter(driver, channel))) return undefined;
         if (await deadline.waitFor(this.indexes.get(channel.subject).refresh(driver, channel), graceMs))
           return channel.subject;
         throw new AdminError('STAN_UNAVAILABLE', `"${channel.subject}" is still being indexed; try again`);
@@ -182,6 +191,12 @@ const maxSearchedForCopy = 10_000;
 const clockSkewMs = 10_000;
 /** The search itself may have used up the time. */
 const graceMs = 1_000;
+
+async function endsWithDeadLetter(driver: Driver, { subject, events }: ChannelInfo): Promise<boolean> {
+  const last = events === 0 ? undefined : await readLast(driver, subject);
+  if (last === undefined) return false;
+  return (parseDeadLetter(last.data) ?? parseDoneMarker(last.data) ?? newerDeadLetterVersion(last.data)) !== undefined;
+}
 
 function toEventDeadLetter({ queue, sequence, deadLetter, done }: FoundDeadLetter): EventDeadLetter {
   return {
