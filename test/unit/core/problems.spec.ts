@@ -4,7 +4,7 @@ import { describeStall, ProblemRegistry, stalledForMs } from '../../../lib/core/
 import { FakeClock } from '../../support/fake-clock.js';
 
 describe('ProblemRegistry', () => {
-  it('lists a problem until it is cleared, and says when it is new, changed or over', () => {
+  it('lists a problem until it is cleared, and reports when it is new, changed or resolved', () => {
     const problems = new ProblemRegistry(new FakeClock());
     expect(['down', 'down', 'read-only'].map((text) => problems.report('store', text))).toEqual([true, false, true]);
     expect(problems.list()).toEqual(['read-only']);

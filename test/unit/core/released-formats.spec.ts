@@ -19,15 +19,15 @@ const marks1 = read('done-marks/1.json') as { sequence: number; action: string }
 const pauses1 = read('pauses/1.json') as { paused: object[] };
 const bytesOf = (value: object) => Buffer.from(JSON.stringify(value));
 
-describe('dead letters that a release left', () => {
+describe('dead letters written by an earlier release', () => {
   it.each(letters1.map((letter) => [`${letter.subject} of ${letter.handler}`, letter] as const))(
-    'are read whole: %s',
+    'are parsed completely: %s',
     (_title, letter) => {
       expect(parseDeadLetter(bytesOf(letter))).toEqual(letter);
     },
   );
 
-  it('give back the original bytes and headers', () => {
+  it('return the original bytes and headers', () => {
     const binary = letters1.find(({ subject }) => subject === 't:binary')!;
     expect(decodePayload(binary.payload)).toEqual(Buffer.from([255, 0, 123, 254]));
     const withHeaders = letters1.find(({ subject }) => subject === 't:headers')!;
@@ -52,7 +52,7 @@ describe('dead letters that a release left', () => {
     expect(view.payload(bytesOf(large2.parts[0]!))).toMatchObject({ encoding: 'hidden', text: '' });
   });
 
-  it('are named, and left as they are, if a newer release wrote them', () => {
+  it('are reported and left unchanged if a newer release wrote them', () => {
     const data = bytesOf({ ...letters1[0], version: 3 });
     const entry = toEntry({ sequence: 1, storedAt: new Date(0), data }, undefined);
     expect(entry).toMatchObject({ deadLetter: undefined, bytes: data });
@@ -61,8 +61,8 @@ describe('dead letters that a release left', () => {
   });
 });
 
-describe('marks of dead letters that a release left', () => {
-  it('still say that their letters are done', () => {
+describe('done markers written by an earlier release', () => {
+  it('still mark their dead letters as done', () => {
     const messages = [...letters1.slice(0, 4), ...marks1].map((value, index) => ({
       ...{ sequence: index + 1, storedAt: new Date(0), data: bytesOf(value) },
     }));
@@ -71,12 +71,12 @@ describe('marks of dead letters that a release left', () => {
   });
 });
 
-describe('pauses that a release left', () => {
-  it('are read whole', () => {
+describe('pauses written by an earlier release', () => {
+  it('are parsed completely', () => {
     expect(parsePauses(bytesOf(pauses1))).toEqual(pauses1.paused);
   });
 
-  it('are known by their number if a newer release wrote them', () => {
+  it('are recognized by their version if a newer release wrote them', () => {
     const newer = { ...pauses1, version: 2 };
     expect(parsePauses(bytesOf(newer))).toBeUndefined();
     expect(
@@ -101,13 +101,13 @@ describe('recurring events that a release published', () => {
   });
 });
 
-describe('headers that a release sent', () => {
-  it('are read whole', () => {
+describe('headers sent by an earlier release', () => {
+  it('are parsed completely', () => {
     expect(Object.fromEntries(decodeHeaders(headers1.text))).toEqual(headers1.headers);
   });
 
   it('are left out with one warning that names them if a newer release sent them', async () => {
-    vi.resetModules(); // another file may have had the warning, which comes once in a process
+    vi.resetModules(); // The warning is logged once per process, so another test file may have triggered it.
     const fresh = await import('../../../lib/core/payload/headers.js');
     const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
     const newer = headers1.text.replace('/1?', '/2?');

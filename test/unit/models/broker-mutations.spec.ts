@@ -12,14 +12,14 @@ import { startBroker } from '../broker/support/test-broker.js';
 import { forMinutes, pick, randomFrom } from './mutation-source.js';
 import type { Random } from './mutation-source.js';
 
-/** Rounds of one test where no duration is asked for. */
+/** The number of rounds per test when no duration is set. */
 const shortRounds = 150;
 const names = ['x', 'y.z', '__proto__', 'constructor', 'a'.repeat(300), 'ü', 'x y', 'x\r\ny', '*', '>', '..', ''];
 const inboxes = ['in.1', 'in.2', '_STAN.discover.test-cluster', '_STAN.pub.test-cluster.x', 'a b', 'a\r\nb', '>', ''];
 const ids = ['evil', 'evil-2', '__proto__', 'c'.repeat(2_500), 'good', 'no id', ''];
 const numbers = [0, 1, -1, 5, 2_147_483_647, -2_147_483_648];
 
-/** One request of a client that knows the protocol and keeps to nothing. */
+/** A request from a client that knows the message formats but follows no protocol rules. */
 function request(random: Random): { readonly subject: string; readonly bytes: Buffer } {
   const clientId = pick(random, ids);
   const subject = pick(random, names);
@@ -62,7 +62,7 @@ function request(random: Random): { readonly subject: string; readonly bytes: Bu
   return { subject: to.replace(/[\s]/g, '_'), bytes: encode(type, fields as Record<string, unknown>) };
 }
 
-/** Changes, removes, doubles and adds bytes: nothing at all in half of the cases. */
+/** Changes, removes, duplicates and inserts bytes. Half of the time it changes nothing. */
 function mutate(random: Random, bytes: Buffer): Buffer {
   let mutated = Buffer.from(bytes);
   for (let changes = random() % 2 === 0 ? 0 : 1 + (random() % 4); changes > 0; changes -= 1) {
@@ -80,7 +80,7 @@ function mutate(random: Random, bytes: Buffer): Buffer {
   return mutated;
 }
 
-/** One frame of the NATS protocol that carries the request, changed as well now and then. */
+/** A NATS frame that carries the request, and is sometimes mutated too. */
 function frame(random: Random): Buffer {
   const { subject, bytes } = request(random);
   const payload = mutate(random, bytes);
@@ -117,7 +117,7 @@ describe.each([
   ['memory', (): 'memory' | Store => 'memory'],
   ['a file store', () => new LmdbStore({ directory: mkdtempSync(join(tmpdir(), 'stan-mutations-')) })],
 ])('a broker with %s under mutated frames', (_name, store) => {
-  it('serves others, fails at nothing, and holds no more than its limits allow', async () => {
+  it('keeps serving other clients, has no internal errors, and stays within its limits', async () => {
     const failures: string[] = [];
     const quiet = (): void => undefined;
     const broker = await startBroker({
@@ -128,7 +128,7 @@ describe.each([
       maxFailedHeartbeats: 1,
       limits: { maxChannels: 20, maxMessages: 100, maxSubscriptions: 20 },
       logger: {
-        // A refusal is one line; a stack is a failure that something caught.
+        // A rejection is logged as one line; a stack trace means that an internal error was caught.
         error: (line) => {
           if (/\n\s+at /.test(line)) failures.push(line);
         },
@@ -157,7 +157,7 @@ describe.each([
     >;
     expect(held['channels']).toBeLessThanOrEqual(20);
     expect(held['total_msgs']).toBeLessThanOrEqual(20 * 100);
-    // [STAN-HB-4] The server answers an empty message to one of its own subjects, and so such a client stays.
+    // [STAN-HB-4] The server replies to an empty message on its own subjects, so such a client stays registered.
     const isAnswered = ({ hb_inbox: inbox }: ListedClient): boolean =>
       inbox === good.heartbeatInbox || inbox.startsWith('_STAN.');
     const listed = await fetch(`${broker.monitoringUrl ?? ''}/streaming/clientsz?limit=100000`);

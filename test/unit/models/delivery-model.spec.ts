@@ -9,7 +9,7 @@ import { modelRuns, modelTimeoutMs } from '../../support/model-runs.js';
 
 const ackWaitMs = 1_000;
 const maxInFlight = 4;
-/** A delivery that is lost again and again looks like an event that the channel has dropped. */
+/** A delivery that is lost repeatedly looks like an event that the channel has dropped. */
 const mostDrops = 2;
 
 type Step =
@@ -55,13 +55,13 @@ interface Stored {
   readonly timestampNs: number;
 }
 
-/** What the server knows of a subscription in one session. */
+/** The server's state for a subscription in one session. */
 interface Session {
   next: number;
   readonly unacked: Map<number, { sentAtMs: number; count: number }>;
 }
 
-/** A pipeline at the driver port, and a model of the server at the other side of it. */
+/** A pipeline connected to a model of the server through the driver interface. */
 class Play {
   readonly harness: PipelineHarness;
   private log: Stored[] = [];
@@ -124,7 +124,7 @@ class Play {
     this.expectRules();
   }
 
-  /** No faults any more: everything must come to its end. */
+  /** Stops injecting faults, after which every event must settle. */
   async comeToRest(): Promise<void> {
     this.acksAreLost = false;
     for (let round = 0; round < 40; round += 1) {
@@ -137,7 +137,7 @@ class Play {
       await settled();
       this.expectRules();
     }
-    // Events that were given up stay unacked on the server: as many as max in flight, and it sends no others.
+    // Abandoned events stay unacked on the server, which sends no more once they fill max in flight.
     const givenUp = this.log.filter(({ sequence }) => this.isGivenUp(sequence)).length;
     if (givenUp < maxInFlight) expect(this.log.filter(({ id }) => !this.isDone(id)).map(({ id }) => id)).toEqual([]);
     expect([...(this.session?.unacked.keys() ?? [])].filter((sequence) => !this.isGivenUp(sequence))).toEqual([]);
@@ -148,7 +148,7 @@ class Play {
 
   private publish(): void {
     const sequence = this.log.length + 1;
-    // The server's clock never goes back within its life, and no two servers store an event at the very same nanosecond.
+    // A server's clock never goes back, and no two servers store an event in the same nanosecond.
     const nowNs = 1_700_000_000_000_000_000 + this.harness.clock.nowMs() * 1_000_000 + this.skewNs + this.epoch * 1_024;
     const timestampNs = Math.max(nowNs, this.log.at(-1)?.timestampNs ?? 0);
     this.log.push({ id: `${String(this.epoch)}:${String(sequence)}`, sequence, timestampNs });
@@ -270,7 +270,7 @@ const options: fc.Arbitrary<StanSubscriptionOptions> = fc.record({
 });
 
 it(
-  'acks nothing that has not run to its end, skips nothing, and leaves nothing behind, whatever the server and the wire do',
+  'acks only completed events, skips none and leaks nothing, under any server and network faults',
   async () => {
     await fc.assert(
       fc.asyncProperty(options, fc.array(step, { maxLength: 60, size: 'max' }), async (chosen, steps) => {

@@ -1,7 +1,7 @@
-/** The next number of a repeatable run, from 0 to 2^31 - 1. */
+/** The next pseudo-random number, from 0 to 2^31 - 1. */
 export type Random = () => number;
 
-/** A repeatable source; without a seed it takes one, to be printed where a test fails. */
+/** A seeded random source. Without a seed it picks one, to be printed if a test fails. */
 export function randomFrom(given: string | undefined): { readonly seed: number; readonly random: Random } {
   const seed = given === undefined ? Math.floor(Math.random() * 2 ** 31) : Number(given);
   let state = seed >>> 0;
@@ -19,7 +19,7 @@ export function pick<T>(random: Random, from: readonly T[]): T {
   return from[random() % from.length] as T;
 }
 
-/** Runs `round` a number of times, or for as long as MODEL_MINUTES says. */
+/** Runs `round` a fixed number of times, or for MODEL_MINUTES if that is set. */
 export async function forMinutes(rounds: number, round: (index: number) => Promise<void>): Promise<number> {
   const minutes = Number(process.env['MODEL_MINUTES'] ?? 0);
   const end = performance.now() + minutes * 60_000;

@@ -13,7 +13,7 @@ interface Reply {
 
 let server: Server | undefined;
 
-/** A port on loopback that answers as told, and what it was asked. */
+/** A loopback HTTP server with scripted responses, and the requests it has received. */
 async function serve(reply: (request: IncomingMessage) => Reply | undefined) {
   const asked: string[] = [];
   const headers: (string | undefined)[] = [];
@@ -46,14 +46,14 @@ afterEach(async () => {
 });
 
 describe('StanMonitoring', () => {
-  it("returns what the server says in the server's own words", async () => {
+  it("returns the server's response with its original field names", async () => {
     const serverz = { cluster_id: 'c', version: '0.25.6', clients: 2 };
     const { url, asked } = await serve(() => ({ body: serverz }));
     expect(await new StanMonitoring({ url: `http://${url}` }).serverz()).toEqual(serverz);
     expect(asked).toEqual(['/streaming/serverz']);
   });
 
-  it('asks for pages, rows and subscriptions as the endpoints want it', async () => {
+  it('sends the query parameters for pages, single rows and subscriptions', async () => {
     const page = { total: 0, clients: [], limits: {}, id: 'a', name: 'a' };
     const { url, asked } = await serve(() => ({ body: page }));
     const monitoring = new StanMonitoring({ url: `http://${url}/` });
@@ -71,7 +71,7 @@ describe('StanMonitoring', () => {
     ]);
   });
 
-  it('walks through all pages', async () => {
+  it('iterates over all pages', async () => {
     const names = Array.from({ length: 2_500 }, (_, index) => ({ id: `c${index}`, name: `c${index}` }));
     const { url, asked } = await serve((request) => {
       const offset = Number(new URL(request.url ?? '', 'http://h').searchParams.get('offset'));
@@ -88,14 +88,14 @@ describe('StanMonitoring', () => {
     expect(asked).toHaveLength(6);
   });
 
-  it('reads no channels at all, where the server leaves the list out', async () => {
+  it('returns no channels if the server omits the list', async () => {
     const { url } = await serve(() => ({ body: { total: 0 } }));
     const found: unknown[] = [];
     for await (const channel of new StanMonitoring({ url: `http://${url}` }).channels()) found.push(channel);
     expect(found).toEqual([]);
   });
 
-  it('knows a row that is not there from a port that is not the right one', async () => {
+  it('distinguishes a missing row from a wrong port', async () => {
     const { url } = await serve(({ url: path }) => ({
       status: 404,
       body: path?.includes('=gone')
@@ -109,7 +109,7 @@ describe('StanMonitoring', () => {
     expect(await failureOf(monitoring.serverz())).toMatchObject({ status: 404 });
   });
 
-  it('sends credentials as a header, and never shows them', async () => {
+  it('sends credentials in a header, and never prints them', async () => {
     const { url, headers } = await serve(() => ({ status: 500, body: 'no' }));
     const error = await failureOf(new StanMonitoring({ url: `http://app:s%40cret@${url}` }).serverz());
     expect(headers).toEqual([`Basic ${Buffer.from('app:s@cret').toString('base64')}`]);
@@ -119,22 +119,22 @@ describe('StanMonitoring', () => {
 
   it.each([
     ['text', 'hello'],
-    ['another service', '{"ok":true}'],
-    ['no object', '7'],
-  ])('refuses an answer that is %s', async (_what, body) => {
+    ['from another service', '{"ok":true}'],
+    ['not an object', '7'],
+  ])('rejects a response that is %s', async (_what, body) => {
     const { url } = await serve(() => ({ body }));
     expect((await failureOf(new StanMonitoring({ url: `http://${url}` }).serverz())).reason).toContain(
       'without "version"',
     );
   });
 
-  it('gives up on an answer that does not come', async () => {
+  it('times out if there is no response', async () => {
     const { url } = await serve(() => undefined);
     const error = await failureOf(new StanMonitoring({ url: `http://${url}`, timeoutMs: 30 }).serverz());
     expect(error.reason).toBe('no response within 30 ms');
   });
 
-  it('says why where nobody listens', async () => {
+  it('reports the reason if the connection is refused', async () => {
     const { url } = await serve(() => undefined);
     await new Promise((resolve) => server?.close(resolve));
     expect((await failureOf(new StanMonitoring({ url: `http://${url}` }).serverz())).message).toContain('ECONNREFUSED');
@@ -145,7 +145,7 @@ describe('StanMonitoring', () => {
     [{ url: 'h:8222' }, 'url'],
     [{ timeoutMs: 0 }, 'timeoutMs'],
     [{ timeout: 5 }, 'timeout'],
-  ])('refuses %o by name', (options, name) => {
+  ])('rejects %o, and names the option', (options, name) => {
     const make = () => new StanMonitoring(options as object);
     expect(make).toThrow(InvalidOptionError);
     expect(make).toThrow(new RegExp(`option "${name}" of StanMonitoring`));
@@ -154,7 +154,7 @@ describe('StanMonitoring', () => {
 
 describe('StanMonitoring with the addresses of several servers', () => {
   const row = (name: string) => ({ name, subs_count: 1 });
-  /** One port, at which each server has a path of its own. */
+  /** One port that serves each server under its own path. */
   async function serveAll(servers: Record<string, { serverz: object; channels: string[] }>) {
     const { url } = await serve(({ url: asked = '' }) => {
       const { pathname, searchParams } = new URL(asked, 'http://host');
@@ -173,7 +173,7 @@ describe('StanMonitoring with the addresses of several servers', () => {
     return names;
   };
 
-  it('believes the leader of a cluster', async () => {
+  it('uses the leader of a cluster', async () => {
     const monitoring = await serveAll({
       a: { serverz: { server_id: 'a', state: 'CLUSTERED', role: 'Follower' }, channels: ['old'] },
       b: { serverz: { server_id: 'b', state: 'CLUSTERED', role: 'Leader' }, channels: ['old', 'new'] },
@@ -194,7 +194,7 @@ describe('StanMonitoring with the addresses of several servers', () => {
     expect((await failureOf(monitoring.serverz())).message).toContain(reason);
   });
 
-  it('puts the channels of servers together that have a part of them each', async () => {
+  it('merges the channels of partitioned servers', async () => {
     const monitoring = await serveAll({
       a: { serverz: { server_id: 'a', state: 'STANDALONE' }, channels: ['a', 'd'] },
       b: { serverz: { server_id: 'b', state: 'STANDALONE' }, channels: ['b', 'c'] },
@@ -204,7 +204,7 @@ describe('StanMonitoring with the addresses of several servers', () => {
     expect(page).toMatchObject({ total: 4, count: 2, offset: 1, channels: [row('b'), row('c')] });
   });
 
-  it('refuses servers of different clusters, and one of a partitioned system that is away', async () => {
+  it('rejects servers of different clusters, and a partitioned setup with a server down', async () => {
     const mixed = await serveAll({
       a: { serverz: { server_id: 'a', state: 'STANDALONE', cluster_id: 'shop' }, channels: [] },
       b: { serverz: { server_id: 'b', state: 'STANDALONE', cluster_id: 'test' }, channels: [] },

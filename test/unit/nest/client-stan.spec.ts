@@ -23,7 +23,7 @@ import { FakeDriver } from '../../support/fake-driver.js';
 import { collectingLogger } from '../../support/stan-app.js';
 import { eventually, latch, nextTurn } from '../../support/wait.js';
 
-/** A client over fake drivers, with what it told. */
+/** A client over fake drivers, and the events it has reported. */
 function makeClient(options: Partial<StanClientOptions> = {}, driverOptions: FakeDriverOptions = { acksAtOnce: true }) {
   const drivers: FakeDriver[] = [];
   const client = new ClientStan({ clusterId: 'test-cluster', clientId: 'tickets-0', ...options }, () => {
@@ -52,7 +52,7 @@ beforeEach(() => {
 afterEach(() => Logger.overrideLogger(false));
 
 describe('emitAsync', () => {
-  it('warns of an option that events do not have, also in a record, and publishes the event', async () => {
+  it('warns about an unknown option, also in a record, and still publishes', async () => {
     const { client, sent } = makeClient();
     await client.emitAsync('ticket:created', 1, { delay: 5_000 } as never);
     await client.emitAsync('ticket:created', new StanRecord(2, { ttl: 5 } as never));
@@ -92,7 +92,7 @@ describe('emitAsync', () => {
     ['', '""'],
     [false, 'false'],
     [[], '[]'],
-  ])('sends the JSON of the data alone: %j', async (data, payload) => {
+  ])('sends plain JSON without an envelope: %j', async (data, payload) => {
     const { client, sent } = makeClient();
     await client.emitAsync('ticket:created', data);
     expect(sent()).toEqual([payload]);
@@ -101,7 +101,7 @@ describe('emitAsync', () => {
   const circular: Record<string, unknown> = {};
   circular['self'] = circular;
   it.each([[undefined], [circular], [1n], [() => 1]])(
-    'rejects what JSON cannot say, and sends nothing',
+    'rejects data that cannot be encoded as JSON, and sends nothing',
     async (data) => {
       const { client, sent } = makeClient();
       await expect(client.emitAsync('ticket:created', data)).rejects.toBeInstanceOf(SerializationFailedError);
@@ -110,7 +110,7 @@ describe('emitAsync', () => {
   );
 
   it.each([['a b'], ['a.*'], [''], [undefined], [null], [Symbol('x')], [{ cmd: 'a.>' }]])(
-    'rejects a pattern that is no legal subject',
+    'rejects a pattern that is not a valid subject',
     async (pattern) => {
       const { client } = makeClient();
       await expect(client.emitAsync(pattern, 1)).rejects.toBeInstanceOf(InvalidSubjectError);
@@ -124,7 +124,7 @@ describe('emitAsync', () => {
     ['nothing', undefined],
     ['null', null],
     ['a function', () => 'a'],
-  ])('refuses a pattern that is %s, as the handlers do', async (_name, pattern) => {
+  ])('rejects a pattern that is %s, as handlers do', async (_name, pattern) => {
     const { client, drivers } = makeClient();
     await expect(client.emitAsync(pattern, 1)).rejects.toMatchObject({ code: 'STAN_INVALID_SUBJECT' });
     expect(drivers).toHaveLength(0);
@@ -132,13 +132,13 @@ describe('emitAsync', () => {
 });
 
 describe('emit', () => {
-  it('sends without anybody subscribing', async () => {
+  it('publishes without a subscriber', async () => {
     const { client, sent } = makeClient();
     client.emit('ticket:created', 1);
     await eventually(() => sent().length === 1);
   });
 
-  it('sends once, however many subscribe, and gives each the receipt', async () => {
+  it('publishes once for any number of subscribers, and gives each the receipt', async () => {
     const { client, sent } = makeClient();
     const emitted = client.emit('ticket:created', 1);
     const receipts = await Promise.all([firstValueFrom(emitted), lastValueFrom(emitted.pipe(toArray()))]);
@@ -147,19 +147,19 @@ describe('emit', () => {
     expect(sent()).toHaveLength(1);
   });
 
-  it('takes null, which Nest itself refuses', async () => {
+  it('accepts null, which Nest itself rejects', async () => {
     const { client, sent } = makeClient();
     await firstValueFrom(client.emit('ticket:created', null));
     expect(sent()).toEqual(['null']);
   });
 
-  it('errors for the subscriber, and then nothing is logged', async () => {
+  it('passes a failure to the subscriber, and logs nothing', async () => {
     const { client, publishErrors } = makeClient();
     await expect(firstValueFrom(client.emit('a b', 1))).rejects.toBeInstanceOf(InvalidSubjectError);
     expect([publishErrors, errorLines()]).toEqual([[], []]);
   });
 
-  it('logs and tells a failure that nobody subscribed to, once', async () => {
+  it('logs and reports a failure once if there is no subscriber', async () => {
     const { client, publishErrors } = makeClient();
     client.emit('a b', { id: 7 });
     await nextTurn();
@@ -169,7 +169,7 @@ describe('emit', () => {
     expect(errorLines()).toHaveLength(1);
   });
 
-  it('logs and tells a failure for a subscriber without an error callback, whom rxjs would have end the process', async () => {
+  it('logs and reports a failure if the subscriber has no error callback, instead of letting rxjs end the process', async () => {
     const { client, publishErrors } = makeClient();
     const emitted = client.emit('a b', 1);
     emitted.subscribe();
@@ -190,7 +190,7 @@ describe('emit', () => {
 });
 
 describe('requests', () => {
-  it('are refused with what to use instead', async () => {
+  it('are rejected, with an alternative suggested', async () => {
     const { client } = makeClient();
     // @ts-expect-error -- it does not compile either
     const sent = client.send('sum', [1, 2]);
@@ -206,7 +206,7 @@ describe('connecting', () => {
     expect(drivers.map(({ calls }) => calls.connect)).toEqual([1]);
   });
 
-  it('starts when the application has started, without holding it up', async () => {
+  it('starts at application bootstrap, without blocking it', async () => {
     const { client, drivers } = makeClient({}, { connectsAtOnce: false });
     client.onApplicationBootstrap();
     expect(drivers).toHaveLength(1);
@@ -214,7 +214,7 @@ describe('connecting', () => {
     await client.connect();
   });
 
-  it('that fails rejects connect() and what was emitted meanwhile, and the next event tries again', async () => {
+  it('that fails rejects connect() and the events emitted meanwhile, and the next event retries', async () => {
     const { client, drivers } = makeClient({}, { connectsAtOnce: false, acksAtOnce: true });
     const [connecting, emitting] = [client.connect(), client.emitAsync('a', 1)];
     const cause = new ConnectTimeoutError(['nats://127.0.0.1:4222'], 60_000);
@@ -230,13 +230,13 @@ describe('connecting', () => {
     expect(await again).toMatchObject({ subject: 'a' });
   });
 
-  it('without a broker lets an event run out of its own time first', async () => {
+  it('without a broker lets an event reach its own timeout first', async () => {
     const { client } = makeClient({ publishTimeoutMs: 10 }, { connectsAtOnce: false });
     await expect(client.emitAsync('a', 1)).rejects.toBeInstanceOf(PublishTimeoutError);
     await client.close();
   });
 
-  it('that was given up later refuses events, until connect() opens a new one', async () => {
+  it('that was given up after a loss rejects events until connect() is called again', async () => {
     const { client, drivers } = makeClient();
     await client.connect();
     drivers[0]!.giveUp();
@@ -247,7 +247,7 @@ describe('connecting', () => {
     expect(drivers[0]!.listenerCount).toBe(0);
   });
 
-  it('is refused with the name of an option that is wrong', () => {
+  it('fails with the name of an invalid option', () => {
     expect(() => new ClientStan({ clusterId: 'c', clientId: 'bad id' })).toThrow(InvalidOptionError);
   });
 });
@@ -268,14 +268,14 @@ describe('status and events', () => {
     expect(told).toEqual(['STAN_SESSION_LOST', 'restored after 1']);
   });
 
-  it('unwrap() gives the client of the session, and throws without one', async () => {
+  it("unwrap() returns the session's client, and throws without a session", async () => {
     const { client } = makeClient();
     expect(() => client.unwrap()).toThrow(NotConnectedError);
     await client.connect();
     expect(client.unwrap()).toEqual({ fakeSession: 1 });
   });
 
-  it('a listener that throws is logged and stops nothing', async () => {
+  it('a listener that throws is logged, and has no other effect', async () => {
     const { client, publishErrors } = makeClient();
     client.on('publishError', () => {
       throw new Error('listener');
@@ -288,7 +288,7 @@ describe('status and events', () => {
 });
 
 describe('close', () => {
-  it('lets what was emitted have its outcome, then closes the driver', async () => {
+  it('waits for emitted events to settle, then closes the driver', async () => {
     const { client, drivers } = makeClient({}, { acksAtOnce: false });
     await client.connect();
     const emitted = client.emitAsync('a', 1);
@@ -302,7 +302,7 @@ describe('close', () => {
     expect(drivers[0]!.listenerCount).toBe(0);
   });
 
-  it('rejects what has no outcome after drainTimeoutMs, and says so', async () => {
+  it('rejects and reports events that are unsettled after drainTimeoutMs', async () => {
     const { client } = makeClient({ drainTimeoutMs: 10 }, { acksAtOnce: false });
     await client.connect();
     const emitted = client.emitAsync('a', 1);
@@ -314,7 +314,7 @@ describe('close', () => {
     );
   });
 
-  it('refuses what is emitted from then on, without opening anything', async () => {
+  it('rejects later events without opening a connection', async () => {
     const { client, drivers } = makeClient();
     const closing = client.close();
     await expect(client.emitAsync('a', 1)).rejects.toBeInstanceOf(StanClosedError);
@@ -325,7 +325,7 @@ describe('close', () => {
     expect(await firstValueFrom(client.status)).toBe('closed');
   });
 
-  it('is idempotent, and during connect() it ends that with StanClosedError', async () => {
+  it('is idempotent, and fails a pending connect() with StanClosedError', async () => {
     const { client, drivers } = makeClient({}, { connectsAtOnce: false });
     const connecting = client.connect();
     const rejected = expect(connecting).rejects.toBeInstanceOf(StanClosedError);
@@ -336,7 +336,7 @@ describe('close', () => {
     expect(await firstValueFrom(client.status)).toBe('closed');
   });
 
-  it('can be followed by connect(), which opens the client again', async () => {
+  it('can be followed by connect(), which reopens the client', async () => {
     const { client, drivers } = makeClient();
     await client.emitAsync('a', 1);
     await client.close();
@@ -346,7 +346,7 @@ describe('close', () => {
     await client.close();
   });
 
-  it('stands where connect() was called before it and is not done', async () => {
+  it('wins over an earlier connect() that is still pending', async () => {
     const { client, drivers } = makeClient();
     await client.connect();
     drivers[0]!.giveUp();
@@ -358,7 +358,7 @@ describe('close', () => {
 });
 
 describe('serializers and hooks', () => {
-  it('a plugged-in serializer gets the packet and makes the payload', async () => {
+  it('a custom serializer receives the packet and produces the payload', async () => {
     const packets: unknown[] = [];
     const serializer = { serialize: (packet: unknown) => (packets.push(packet), Buffer.from('bytes')) };
     const { client, sent } = makeClient({ serializer });
@@ -367,7 +367,7 @@ describe('serializers and hooks', () => {
     expect(sent()).toEqual(['bytes']);
   });
 
-  it('asynchronous serializers keep the order of the events, whichever is done first', async () => {
+  it('async serializers keep the event order, whichever finishes first', async () => {
     const slow = latch<string>();
     const serializer = { serialize: (packet: unknown) => ((packet as ReadPacket).data === 1 ? slow.promise : 'fast') };
     const { client, sent } = makeClient({ serializer });
@@ -379,7 +379,7 @@ describe('serializers and hooks', () => {
     expect(sent()).toEqual(['slow', 'fast']);
   });
 
-  it('an asynchronous serializer that fails rejects its own event alone', async () => {
+  it('an async serializer that fails rejects only its own event', async () => {
     const serializer = {
       serialize: async (packet: unknown) => {
         if ((packet as ReadPacket).data === 1) throw new Error('no');
@@ -393,7 +393,7 @@ describe('serializers and hooks', () => {
     expect(sent()).toEqual(['yes']);
   });
 
-  it('close() rejects what a serializer never finishes', async () => {
+  it('close() rejects an event whose serializer never finishes', async () => {
     const serializer = { serialize: () => latch<string>().promise };
     const { client } = makeClient({ serializer, drainTimeoutMs: 10 });
     const rejected = expect(client.emitAsync('a', 1)).rejects.toBeInstanceOf(StanClosedError);
@@ -419,7 +419,7 @@ describe('serializers and hooks', () => {
 });
 
 describe('as customClass of ClientsModule', () => {
-  it('takes the raw options', () => {
+  it('accepts the raw options', () => {
     const options = { clusterId: 'c', clientId: 'tickets-0' };
     expect(ClientProxyFactory.create({ customClass: ClientStan, options })).toBeInstanceOf(ClientStan);
   });

@@ -13,7 +13,7 @@ import { FakeDriver } from '../../support/fake-driver.js';
 
 const values = Object.entries(exoticValues);
 
-/** What would have ended the process. */
+/** Errors that would have ended the process. */
 const fatal: unknown[] = [];
 const note = (error: unknown): unknown => fatal.push(error);
 const silent: LoggerService = { log: () => undefined, warn: () => undefined, error: () => undefined };
@@ -54,8 +54,6 @@ async function serve(handler: Handler, options: Partial<StanServerOptions> = {})
 }
 
 const raise = (value: unknown): never => {
-  // What is thrown is the point here.
-
   throw value;
 };
 
@@ -63,7 +61,7 @@ describe.each(values)('%s', (_name, make) => {
   /** Async functions reject with whatever they throw. */
   const rejecting = async (): Promise<never> => raise(make());
 
-  it('thrown by a handler is a failure as any other: dead-lettered, readable, and the next event runs', async () => {
+  it('thrown by a handler is an ordinary failure: dead-lettered and readable, and the next event runs', async () => {
     const seen: unknown[] = [];
     const { driver, listen, deliver } = await serve(
       (data) => {
@@ -83,7 +81,7 @@ describe.each(values)('%s', (_name, make) => {
     expect(letters[0]!.data.byteLength).toBeLessThan(100_000);
   });
 
-  it('thrown by a listener, a hook, the logger and retryOn is not the fate of an event', async () => {
+  it('thrown by a listener, a hook, the logger or retryOn does not affect the event', async () => {
     const log = (): void => raise(make());
     Logger.overrideLogger({ log, warn: log, error: log, debug: log });
     const { server, listen, deliver } = await serve((data) => (data === 1 ? raise(make()) : undefined), {
@@ -105,14 +103,14 @@ describe.each(values)('%s', (_name, make) => {
     await server.close();
   });
 
-  it('thrown by a start hook before it starts anything leaves the handler to run', async () => {
+  it('thrown by a start hook before it starts the handler still lets the handler run', async () => {
     const { server, listen, deliver } = await serve(() => undefined);
     server.setOnProcessingStartHook(() => raise(make()));
     await listen();
     expect((await deliver('1')).acks).toBe(1);
   });
 
-  it('thrown by a deserializer is an undecodable event', async () => {
+  it('thrown by a deserializer makes the event undecodable', async () => {
     const { listen, deliver } = await serve(() => undefined, {
       deserializer: { deserialize: () => raise(make()) },
       subscription: { onUndecodable: 'ack' },
@@ -121,7 +119,7 @@ describe.each(values)('%s', (_name, make) => {
     expect((await deliver('1')).acks).toBe(1);
   });
 
-  it('thrown by a serializer, or given as its promise, fails that event alone, with a StanError', async () => {
+  it('thrown or rejected by a serializer fails only that event, with a StanError', async () => {
     const driver = new FakeDriver({ acksAtOnce: true });
     const serializer: StanClientOptions['serializer'] = {
       serialize: ({ data }: { data: unknown }) => {
@@ -138,7 +136,7 @@ describe.each(values)('%s', (_name, make) => {
     await client.close();
   });
 
-  it('emitted, or used as a pattern, has an outcome, heard or not', async () => {
+  it('emitted, or used as a pattern, settles with or without a subscriber', async () => {
     const driver = new FakeDriver({ acksAtOnce: true, maxPayloadBytes: 1_048_576 });
     const client = new ClientStan({ clusterId: 'test-cluster', clientId: 'pub' }, () => driver);
     client.on('publishError', () => raise(make()));
@@ -155,7 +153,7 @@ describe.each(values)('%s', (_name, make) => {
     await client.close();
   });
 
-  it('thrown by a listener of a client does not disturb the client', async () => {
+  it("thrown by a client's listener does not affect the client", async () => {
     const driver = new FakeDriver({ acksAtOnce: true });
     const client = new ClientStan({ clusterId: 'test-cluster', clientId: 'pub' }, () => driver);
     for (const type of ['sessionLost', 'sessionRestored'] as const) client.on(type, () => raise(make()));
@@ -168,7 +166,7 @@ describe.each(values)('%s', (_name, make) => {
   });
 });
 
-it('a promise of another realm, as Node gives one to a test in Jest, may reject in a listener and in telemetry', async () => {
+it('a promise from another realm, as in Jest, can reject in a listener and in telemetry', async () => {
   const rejecting = () => runInNewContext("Promise.reject(new Error('the disk is full'))") as Promise<never>;
   const errors: string[] = [];
   Logger.overrideLogger({ ...silent, error: (text) => errors.push(String(text)) });

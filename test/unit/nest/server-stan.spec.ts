@@ -70,12 +70,12 @@ async function listen(server: ServerStan): Promise<void> {
   if (failure instanceof Error) throw failure;
 }
 
-describe('a stream that a handler returns', () => {
+describe('an observable that a handler returns', () => {
   it.each([
-    ['of no value', of(), 1],
-    ['of many values', from([1, 2, 3]), 1],
+    ['with no value', of(), 1],
+    ['with many values', from([1, 2, 3]), 1],
     [
-      'that errs after a value',
+      'that errors after a value',
       concat(
         of(1),
         throwError(() => new Error('late')),
@@ -91,16 +91,16 @@ describe('a stream that a handler returns', () => {
   });
 });
 
-describe('a handler that throws what is no error', () => {
+describe('a handler that throws a non-Error', () => {
   const circular: { self?: unknown } = {};
   circular.self = circular;
 
   it.each([
-    ['an object that holds itself', circular],
+    ['a circular object', circular],
     ['a bigint', 7n],
     ['nothing', undefined],
     ['a symbol', Symbol('no')],
-  ])('fails as any other does, and leaves its place to the next event: %s', async (_, thrown) => {
+  ])('fails normally, and frees its slot for the next event: %s', async (_, thrown) => {
     const seen: number[] = [];
     const { driver } = await startServer(
       {
@@ -144,7 +144,7 @@ describe('processing hooks', () => {
     expect(ended[0]).toBeInstanceOf(StanContext);
   });
 
-  it('that start a handler and look away do not hear of its failure', async () => {
+  it('that start a handler without awaiting it do not see its failure', async () => {
     const { server, driver } = makeServer();
     server.addHandler(
       'ticket:created',
@@ -162,7 +162,7 @@ describe('processing hooks', () => {
     expect([told, message!.acks]).toEqual([['done'], 0]);
   });
 
-  it('that are async and reject together with the handler leave the event unacked and harm nothing', async () => {
+  it('that reject together with the handler leave the event unacked, with no other effect', async () => {
     const { server, driver } = makeServer();
     server.addHandler(
       'ticket:created',
@@ -181,7 +181,7 @@ describe('processing hooks', () => {
 });
 
 describe('on()', () => {
-  it('tells each failure with its cause, and goes on when a listener throws or rejects', async () => {
+  it('reports each failure with its cause, and continues when a listener throws or rejects', async () => {
     const { server, driver } = await startServer({ 'ticket:created': () => Promise.reject(new Error('no')) });
     const events: HandlerErrorEvent[] = [];
     server.on('handlerError', () => {
@@ -198,7 +198,7 @@ describe('on()', () => {
 });
 
 describe('the log', () => {
-  it('tells a poison event at its 1st, 2nd, 4th and 8th delivery, not at each', async () => {
+  it('reports a poison event only at its 1st, 2nd, 4th and 8th delivery', async () => {
     const { driver } = await startServer({ 'ticket:created': () => Promise.reject(new Error('poison')) });
     for (let redeliveryCount = 0; redeliveryCount < 10; redeliveryCount += 1) {
       driver.subscriptionOf('ticket:created').deliver({ sequence: 1, redeliveryCount });
@@ -208,7 +208,7 @@ describe('the log', () => {
     expect(told).toEqual(['1', '2', '4', '8']);
   });
 
-  it('tells an event that is to come later as a warning, and as no error', async () => {
+  it('reports a deferred event as a warning, not an error', async () => {
     const later = new RetryLaterException(1_000, 'its seat is not known yet');
     const { driver } = await startServer({ 'ticket:created': () => Promise.reject(later) });
     driver.subscriptionOf('ticket:created').deliver();
@@ -217,7 +217,7 @@ describe('the log', () => {
     expect(told.map((line) => line.split(' ')[0])).toEqual(['warn']);
   });
 
-  it('tells an event that was given up, with its cause, in the same growing intervals', async () => {
+  it('reports an abandoned event with its cause, at the same growing intervals', async () => {
     const { driver } = await startServer(
       { 'ticket:created': () => Promise.reject(new Error('poison')) },
       { subscription: { maxDeliveries: 2 } },
@@ -236,7 +236,7 @@ describe('the log', () => {
 });
 
 describe('status', () => {
-  it('tells what happens to the connection, as it happens', async () => {
+  it('emits connection changes as they happen', async () => {
     const { server, driver } = makeServer();
     const seen: StanStatus[] = [];
     server.status.subscribe((status) => seen.push(status));
@@ -249,7 +249,7 @@ describe('status', () => {
 });
 
 describe('a start that fails', () => {
-  it('closes what it opened and hands on the error', async () => {
+  it('closes what it opened, and passes on the error', async () => {
     const { server, driver } = makeServer();
     driver.subscribeErrors.push(new SubscribeFailedError('ticket:created', 'stan: too many subscriptions'));
     server.addHandler(
@@ -261,7 +261,7 @@ describe('a start that fails', () => {
     expect(driver.calls.close).toBe(1);
   });
 
-  it('is ended by a close() that came before it, as when an app is closed while it starts', async () => {
+  it('is aborted by an earlier close(), as when an app is closed while it starts', async () => {
     const { server, driver } = makeServer();
     await server.close();
     await expect(listen(server)).rejects.toMatchObject({ code: 'STAN_CLOSED' });
@@ -284,7 +284,7 @@ describe('a start that fails', () => {
     expect(driver.subscriptions).toEqual([]);
   });
 
-  it('names both handlers that would share a place on the server, before anything is connected', async () => {
+  it('names both handlers that would share a subscription on the server, before connecting', async () => {
     const { server, driver } = makeServer({ subscription: { queueGroup: 'orders', durableName: 'orders' } });
     server.addHandler(
       'ticket:created',
@@ -300,7 +300,7 @@ describe('a start that fails', () => {
     expect(driver.calls.connect).toBe(0);
   });
 
-  it('does not refuse handlers side by side that the server gives every event each', async () => {
+  it('is not caused by handlers on one subject that each receive every event', async () => {
     const { server, driver } = makeServer();
     server.addHandler(
       'ticket:created',
@@ -325,14 +325,14 @@ describe('on()', () => {
     ['publishError', 'one of connectAttemptFailed, '],
     ['constructor', 'one of connectAttemptFailed, '],
     [Symbol('x'), 'one of connectAttemptFailed, '],
-  ])("warns of an event that never comes, as Nest's docs listen to some: %s", (name, hint) => {
+  ])("warns about a listener for an event that is never emitted, as in Nest's docs: %s", (name, hint) => {
     const { server } = makeServer();
     server.on(name as never, (() => undefined) as never);
     expect(lines).toEqual([expect.stringContaining(`warn on("${String(name)}"): this transport has no such event`)]);
     expect(lines[0]).toContain(hint);
   });
 
-  it('refuses a listener that cannot be called', () => {
+  it('rejects a listener that is not a function', () => {
     const { server } = makeServer();
     expect(() => server.on('sessionLost', undefined as never)).toThrow(
       'option "listener" of ServerStan.on("sessionLost"): expected a function, got undefined',
@@ -341,7 +341,7 @@ describe('on()', () => {
 });
 
 describe('unwrap()', () => {
-  it('gives the client of the session, and a typed error where there is none', async () => {
+  it("returns the session's client, and throws a typed error without a session", async () => {
     const { server } = makeServer();
     expect(() => server.unwrap()).toThrow(expect.objectContaining({ code: 'STAN_NOT_CONNECTED' }));
     await listen(server);
@@ -349,17 +349,17 @@ describe('unwrap()', () => {
   });
 });
 
-describe('a dead letter that comes back', () => {
+describe('a replayed dead letter', () => {
   const subscription = { queueGroup: 'orders', durableName: 'orders', deadLetter: { subject: 'orders:dead' } };
 
-  /** Lets an event fail for good and returns its letter as it was published. */
+  /** Fails an event permanently, and returns the published dead letter. */
   async function failOnce({ driver }: Started): Promise<Uint8Array> {
     driver.subscriptionOf('ticket:created').deliver({ sequence: 41, data: '{"id":7}' });
     await settled();
     return driver.attempts.at(-1)!.data;
   }
 
-  it('runs the one handler that gave it up, with the event as it was', async () => {
+  it('runs only the handler that failed, with the original event', async () => {
     const seen: unknown[] = [];
     const started = await startServer(
       {
@@ -380,7 +380,7 @@ describe('a dead letter that comes back', () => {
     expect(replay!.acks).toBe(1);
   });
 
-  it('goes back as the original event when it fails again, with the new cause and all deliveries counted', async () => {
+  it('is dead-lettered as the original event when it fails again, with the new cause and the total deliveries', async () => {
     let tries = 0;
     const started = await startServer(
       {
@@ -403,7 +403,7 @@ describe('a dead letter that comes back', () => {
     });
   });
 
-  it('is taken back without a durable where the service is named by a client id that the next start will not have', async () => {
+  it('is received without a durable if the service is named by a client id that changes at each start', async () => {
     const { driver } = await startServer(
       { 'ticket:created': () => undefined },
       { clientId: () => 'orders-x7', subscription: { deadLetter: { subject: 'orders:dead' } } },
@@ -412,7 +412,7 @@ describe('a dead letter that comes back', () => {
     expect(request).toMatchObject({ queueGroup: undefined, durableName: undefined, startAt: 'new' });
   });
 
-  it.each(['{}', 'not json'])('is left to the service that gave it up, readable or not: %s', async (data) => {
+  it.each(['{}', 'not json'])('is left to the service that dead-lettered it, readable or not: %s', async (data) => {
     let runs = 0;
     const started = await startServer({ 'ticket:created': () => (runs += 1) }, { subscription });
     const letter = JSON.stringify({

@@ -4,8 +4,8 @@ import { describe, expect, it } from 'vitest';
 import { StanContext } from '../../../lib/index.js';
 import { FakeMessage } from '../../support/fake-driver.js';
 
-describe('a context in a log', () => {
-  it('shows the event, and nothing of the connection that it came by', () => {
+describe('a logged StanContext', () => {
+  it('shows the event, but nothing of its connection', () => {
     const message = new FakeMessage('ticket', 7, 1e18, true, 2, Buffer.from('{}'), () => true, 'stan-headers/1 id=a');
     const connection: Record<string, unknown> = { url: 'nats://joe:secret@host' };
     connection.itself = connection;

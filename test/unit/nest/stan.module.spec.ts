@@ -80,7 +80,7 @@ describe('StanModule', () => {
     expect(app.get(getStanClientToken('billing'))).toBe(billing);
   });
 
-  it('lets every module inject the client where isGlobal is set', async () => {
+  it('lets every module inject the client if isGlobal is set', async () => {
     @Injectable()
     class Publisher {
       constructor(@InjectStanClient() readonly client: ClientStan) {}
@@ -95,7 +95,7 @@ describe('StanModule', () => {
     await expect(local).rejects.toThrow(/ClientStan/);
   });
 
-  it('refuses a wrong option by its name', async () => {
+  it('rejects an invalid option, and names it', async () => {
     const module = StanModule.registerAsync({ useFactory: () => ({ ...options, clientID: 'x' }) as StanClientOptions });
     await expect(compile(module)).rejects.toThrow(InvalidOptionError);
     const nothing = StanModule.registerAsync({ useFactory: () => undefined as unknown as StanClientOptions });

@@ -12,7 +12,7 @@ import { listenerFor } from '../../support/contract.js';
 import { collectingLogger, moduleOf } from '../../support/stan-app.js';
 
 describe('startService', () => {
-  it('names the missing variable if nobody answers', async () => {
+  it('names the missing variable if no server responds', async () => {
     const servers = `127.0.0.1:${String(await closedPort())}`;
     const forRoot = StanModule.forRoot({ service: 'orders', servers, reconnect: { firstConnectTimeoutMs: 600 } });
     const controllers = [listenerFor('tickets', {}, () => undefined)];
@@ -77,7 +77,7 @@ describe('startService', () => {
     await expect(startService({} as INestApplication, options as never)).rejects.toThrow(message);
   });
 
-  it('says what the app needs', async () => {
+  it('reports what the app is missing', async () => {
     const app = await NestFactory.create(moduleOf({}), { logger: false });
     cleanUpAfterTest(() => app.close());
     await expect(startService(app)).rejects.toThrow('an app whose module imports StanModule.forRoot({ service');
@@ -85,7 +85,7 @@ describe('startService', () => {
   });
 });
 
-it('health among the providers says that the module brings its own', async () => {
+it('explains that the module already provides health if it is listed as a provider', async () => {
   @Module({ providers: [StanHealthIndicator] })
   class OrdersModule {}
   await expect(

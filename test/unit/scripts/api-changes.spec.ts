@@ -22,7 +22,7 @@ function modes: () => readonly ('fast' | 'safe')[]
 function remove: (id: string) => void
 `;
 
-it('lets the API grow: exports, members, optional parameters, wider unions', () => {
+it('accepts API additions: exports, members, optional parameters, wider unions', () => {
   const grown = released
     .replace('data: unknown)', 'data: unknown, options?: { readonly id?: string })')
     .replace("'safe'\n", "'safe' | 'slow'\n  readonly region?: string\n")
@@ -34,27 +34,27 @@ it('lets the API grow: exports, members, optional parameters, wider unions', () 
 });
 
 it.each([
-  ['an export that is gone', 'function remove: (id: string) => void\n', '', 'shop: remove is gone'],
-  ['a member that is gone', '  protected readonly log: string\n', '', 'shop: Client.log is gone'],
-  ['an option that takes less', "'fast' | 'safe'\n", "'fast'\n", 'shop: Options.mode takes or gives something else'],
+  ['a removed export', 'function remove: (id: string) => void\n', '', 'shop: remove is gone'],
+  ['a removed member', '  protected readonly log: string\n', '', 'shop: Client.log is gone'],
+  ['a narrowed option', "'fast' | 'safe'\n", "'fast'\n", 'shop: Options.mode takes or gives something else'],
+  ['a narrowed parameter', 'id: string | number', 'id: string', 'shop: Client.find takes or gives something else'],
   [
-    'a parameter that takes less',
-    'id: string | number',
-    'id: string',
-    'shop: Client.find takes or gives something else',
+    'a new required parameter',
+    '(id: string) =>',
+    '(id: string, why: string) =>',
+    'shop: remove takes or gives something else',
   ],
-  ['a parameter more', '(id: string) =>', '(id: string, why: string) =>', 'shop: remove takes or gives something else'],
   [
-    'a required option more',
+    'a new required option',
     '  readonly name: string\n',
     '  readonly name: string\n  readonly region: string\n',
     'shop: Options.region is required',
   ],
-])('refuses %s', (_what, before, after, expected) => {
+])('rejects %s', (_what, before, after, expected) => {
   expect(compare(released.replace(before, after))).toEqual([expect.stringContaining(expected)]);
 });
 
-/** The declarations are those of `today`, as a build would have them. */
+/** Uses the declarations in `today` as the build output. */
 function compare(today) {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-api-'));
   cleanUpAfterTest(() => rmSync(folder, { recursive: true }));

@@ -26,7 +26,7 @@ function dial(port: number): { socket: Socket; heard: () => string; isClosed: ()
 }
 
 describe('the TCP proxy', () => {
-  it('passes bytes both ways', async () => {
+  it('forwards bytes in both directions', async () => {
     const echo = await startEcho();
     const proxy = await startTcpProxy(() => echo);
     const client = dial(proxy.port);
@@ -35,7 +35,7 @@ describe('the TCP proxy', () => {
     expect(proxy.openCount).toBe(1);
   });
 
-  it('cuts what is open and lets new connections through', async () => {
+  it('cuts open connections, and accepts new ones', async () => {
     const echo = await startEcho();
     const proxy = await startTcpProxy(() => echo);
     const client = dial(proxy.port);
@@ -47,7 +47,7 @@ describe('the TCP proxy', () => {
     await eventually(() => next.heard() === 'again');
   });
 
-  it('refuses until it is restored', async () => {
+  it('refuses connections until it is restored', async () => {
     const echo = await startEcho();
     const proxy = await startTcpProxy(() => echo);
     proxy.refuse();
@@ -60,7 +60,7 @@ describe('the TCP proxy', () => {
     expect(proxy.acceptedCount).toBe(2);
   });
 
-  it('swallows one direction with the connection open, and breaks that connection when restored', async () => {
+  it('drops one direction while the connection stays open, and closes that connection when restored', async () => {
     const echo = await startEcho();
     const proxy = await startTcpProxy(() => echo);
     const client = dial(proxy.port);
@@ -73,7 +73,7 @@ describe('the TCP proxy', () => {
     await eventually(client.isClosed, { what: 'the broken connection to be closed' });
   });
 
-  it('delays in order, also across a restore', async () => {
+  it('delays data in order, also across a restore', async () => {
     const echo = await startEcho();
     const proxy = await startTcpProxy(() => echo);
     const client = dial(proxy.port);

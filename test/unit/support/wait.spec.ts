@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { eventually, latch } from '../../support/wait.js';
 
 describe('eventually', () => {
-  it('returns what the check returned once it holds', async () => {
+  it("returns the check's result once it passes", async () => {
     let looks = 0;
     const found = await eventually(() => {
       looks += 1;
@@ -13,21 +13,21 @@ describe('eventually', () => {
     expect(looks).toBe(3);
   });
 
-  it('takes false for "not yet" and undefined for "holds"', async () => {
+  it('treats false as "not yet" and undefined as a pass', async () => {
     const answers = [false, undefined] as const;
     let looks = 0;
     await expect(eventually(() => answers[looks++])).resolves.toBeUndefined();
     expect(looks).toBe(2);
   });
 
-  it('names what was waited for and the last failure', async () => {
+  it('times out with its description and the last failure', async () => {
     const never = eventually(() => Promise.reject(new Error('7 of 9')), { what: 'nine events', timeoutMs: 30 });
     await expect(never).rejects.toThrow('gave up waiting for nine events after 30 ms: 7 of 9');
   });
 });
 
 describe('latch', () => {
-  it('gives its value to whoever waits, before or after it is opened', async () => {
+  it('resolves waiters with its value, whether they wait before or after it opens', async () => {
     const gate = latch<number>();
     const early = gate.wait();
     gate.open(7);
@@ -35,7 +35,7 @@ describe('latch', () => {
     expect(await Promise.all([early, gate.wait()])).toEqual([7, 7]);
   });
 
-  it('fails by name when it stays shut', async () => {
+  it('times out with its name if it never opens', async () => {
     await expect(latch().wait({ what: 'the handler to start', timeoutMs: 10 })).rejects.toThrow(
       'gave up waiting for the handler to start after 10 ms',
     );

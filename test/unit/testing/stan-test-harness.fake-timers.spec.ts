@@ -23,7 +23,7 @@ class OrdersModule {}
 const start = (server = {}) =>
   StanTestHarness.start({ module: OrdersModule, server: { subscription: durableQueue('orders'), ...server } });
 
-// Those that Vitest replaces unless told otherwise, and one more that Jest does.
+// The timers that Vitest fakes by default, and one more that Jest fakes.
 const toFake = [
   'setTimeout',
   'clearTimeout',
@@ -40,7 +40,7 @@ const useFakeTimers = () => vi.useFakeTimers({ toFake: [...toFake] });
 describe('a harness in a test with fake timers', () => {
   afterEach(() => vi.useRealTimers());
 
-  it.each(['before', 'after'])('works to its end where they were put in %s it started', async (when) => {
+  it.each(['before', 'after'])('works if they were installed %s it started', async (when) => {
     runs = 0;
     if (when === 'before') useFakeTimers();
     const harness = await start();
@@ -54,7 +54,7 @@ describe('a harness in a test with fake timers', () => {
     await harness.close();
   });
 
-  it('closes where the broker does not answer', async () => {
+  it('closes even if the broker does not respond', async () => {
     const harness = await start({ connectTimeoutMs: 100 });
     useFakeTimers();
     harness.broker.faults.freeze();

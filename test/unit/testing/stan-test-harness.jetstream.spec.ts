@@ -1,4 +1,4 @@
-// An app on JetStream: two services of a small shop, with a pattern, a duplicate, retries and a dead letter.
+// An app on JetStream: two services of a small shop, with a wildcard, a duplicate, retries and a dead letter.
 import { Controller, Inject, Injectable, Module } from '@nestjs/common';
 import { Ctx, Payload } from '@nestjs/microservices';
 import { ClientStan, RetryLaterException, StanContext, StanEventPattern, StanModule } from 'nestjs-stan';
@@ -49,8 +49,8 @@ async function start(): Promise<StanTestHarness> {
   return harness;
 }
 
-describe('the harness as JetStream', () => {
-  it('has a handler by pattern get the events of another service, each under its own subject, a duplicate once', async () => {
+describe('the harness in JetStream mode', () => {
+  it("delivers another service's events to a wildcard handler with their own subjects, and a duplicate once", async () => {
     const harness = await start();
     await harness.emit('orders.de.placed', { id: 'a' }, { id: 'order-a' });
     await harness.emit('orders.de.placed', { id: 'a' }, { id: 'order-a' });
@@ -61,7 +61,7 @@ describe('the harness as JetStream', () => {
     expect(harness.timeline()).toContain('orders.fr.placed #2 sent to mail');
   });
 
-  it('brings an event that is to come later when the clock is moved there, and not before', async () => {
+  it('redelivers a deferred event when the clock reaches its time, and not before', async () => {
     const harness = await start();
     harness.get(Mails).isServerAway = true;
     await harness.emit('orders.de.placed', { id: 'a' });
@@ -74,7 +74,7 @@ describe('the harness as JetStream', () => {
     expect(harness.get(Mails).sent).toEqual(['orders.de.placed a']);
   });
 
-  it('brings an event that goes out later when its time has come, unless it was cancelled', async () => {
+  it('delivers a delayed event when it is due, unless it was cancelled', async () => {
     const harness = await start();
     const delayMs = 24 * 60 * 60_000;
     for (const id of ['a', 'b']) await harness.emit('orders.de.placed', { id }, { id, delayMs });
@@ -97,7 +97,7 @@ describe('the harness as JetStream', () => {
     expect(harness.get(Mails).sent).toEqual(['orders.de.placed overdue']);
   });
 
-  it('waits for the facts of all subjects that fit a pattern', async () => {
+  it('waits for events on all subjects that match a pattern', async () => {
     const harness = await start();
     for (const country of ['de', 'fr']) await harness.emit(`orders.${country}.placed`, { id: country });
     await harness.acked('orders.*.placed', undefined, { times: 2 });
@@ -106,12 +106,12 @@ describe('the harness as JetStream', () => {
     expect(harness.facts('handled', 'orders.*.paid')).toEqual([]);
   });
 
-  it('is named by the error if a test has left it out for an app that needs it', async () => {
+  it('is suggested by the error if a test omits it for an app that needs it', async () => {
     const start = StanTestHarness.start({ module: MailModule });
     await expect(start).rejects.toThrow(/no wildcards.*StanTestHarness.*broker: 'jetstream'/);
   });
 
-  it('keeps events and positions over a restart of the broker, or loses them', async () => {
+  it('keeps or loses events and positions across a broker restart, as requested', async () => {
     const harness = await start();
     await harness.emit('orders.de.placed', { id: 'a' });
     await harness.acked('orders.de.placed');
@@ -124,7 +124,7 @@ describe('the harness as JetStream', () => {
     expect(await harness.emitted<Order>('orders.de.placed', ({ id }) => id === 'c')).toMatchObject({ sequence: 1 });
   });
 
-  it('loses acks and cuts connections if it is told to, and refuses faults that JetStream does not know', async () => {
+  it('drops acks and cuts connections on request, and rejects faults that JetStream does not support', async () => {
     const harness = await start();
     const { faults } = harness.broker;
     faults.drop('ack', { times: 1 });
@@ -138,7 +138,7 @@ describe('the harness as JetStream', () => {
     expect(() => faults.forgetClient('mail')).toThrow(/cutConnections/);
   });
 
-  it('has the events of a key handled in order with singleActive', async () => {
+  it('handles the events of a key in order with singleActive', async () => {
     const seen: string[] = [];
     @Controller()
     class Ledger {
@@ -156,14 +156,14 @@ describe('the harness as JetStream', () => {
     expect(seen).toEqual(['a 1', 'a 2', 'a 3']);
   });
 
-  it('stores a dead letter once an event has failed as often as it may', async () => {
+  it('stores a dead letter once an event reaches its delivery limit', async () => {
     const harness = await start();
     await harness.emit('orders.de.placed', { id: 'a', total: -1 });
     await harness.failed('orders.de.placed');
-    // Its tries within the process are over.
+    // Its in-process retries are used up.
     await harness.advance('5s');
     await harness.failed('orders.de.placed', undefined, { times: 3 });
-    // If every event fails, the reason may be elsewhere, and none is given up.
+    // If every event fails, an outage is assumed and none is dead-lettered.
     await harness.emit('orders.fr.placed', { id: 'b' });
     await harness.acked('orders.fr.placed');
     await harness.advance('31s');

@@ -47,7 +47,7 @@ describe.each([
     expect(runs).toHaveLength(3);
   });
 
-  it('make up the latest due time after a pause', async () => {
+  it('catch up on the latest due time after a pause', async () => {
     const { harness, runs } = await startJob('0 * * * *');
     await harness.get(ServerStan).pause({ subject: 'jobs' });
     await harness.advance('5h');

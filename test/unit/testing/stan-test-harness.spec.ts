@@ -66,7 +66,7 @@ class PaymentsModule {}
 const isTicket = (id: string) => (ticket: Ticket) => ticket.id === id;
 
 describe('the harness', () => {
-  it('says why an event did not come to its handler', async () => {
+  it('explains why an event did not reach its handler', async () => {
     const server = { subscription: durableQueue('payments'), store: new MemoryEventStore() };
     const harness = await start({ module: PaymentsModule, server });
     await harness.emit('payment:created', { orderId: 'a' });
@@ -79,7 +79,7 @@ describe('the harness', () => {
     expect(harness.timeline()).toContain('payment:created #3 not handled: duplicate');
   });
 
-  it('brings an event that RetryLaterException has put off when the clock is moved there, and not before', async () => {
+  it('redelivers an event deferred by RetryLaterException when the clock reaches its time, and not before', async () => {
     let isEarly = true;
     const seen: boolean[] = [];
     @Controller()
@@ -116,14 +116,14 @@ describe('the harness', () => {
     expect(harness.facts('redelivered', 'ticket:created')).toEqual([]);
   });
 
-  it('tests an app that runs on JetStream elsewhere on its own broker', async () => {
+  it("runs an app configured for JetStream on the harness's own broker", async () => {
     const server = { subscription: durableQueue('tickets'), driver: jetstream() };
     const harness = await start({ module: TicketsModule, server });
     await harness.emit('ticket:created', { id: 'a' });
     expect(await harness.acked('ticket:created', isTicket('a'))).toMatchObject({ sequence: 1 });
   });
 
-  it('lets half a minute pass at once, so that an event that failed comes again', async () => {
+  it('advances half a minute instantly, so that a failed event is redelivered', async () => {
     const harness = await start();
     await harness.emit('ticket:created', { id: 'a', fails: 1 });
     const { error } = await harness.failed('ticket:created', isTicket('a'));
@@ -135,7 +135,7 @@ describe('the harness', () => {
     await harness.acked('ticket:created', isTicket('a'));
   });
 
-  it('has the first event handled after a restart that loses the state of the broker', async () => {
+  it("handles the first event after a restart that loses the broker's state", async () => {
     const harness = await start();
     await harness.emit('ticket:created', { id: 'before' });
     await harness.acked('ticket:created', isTicket('before'));
@@ -144,14 +144,14 @@ describe('the harness', () => {
     expect(await harness.handled('ticket:created', isTicket('after'))).toMatchObject({ sequence: 1 });
   });
 
-  it('waits for the n-th fact that fits', async () => {
+  it('waits for the nth matching event', async () => {
     const harness = await start();
     for (const id of ['a', 'b', 'a', 'c', 'a']) await harness.emit('ticket:created', { id });
     const third = await harness.handled<Ticket>('ticket:created', isTicket('a'), { times: 3 });
     expect(third.sequence).toBe(5);
   });
 
-  it('tells of a handler that returns a generator once that has ended', async () => {
+  it('reports a handler that returns a generator once the generator has finished', async () => {
     const work = latch();
     @Controller()
     class Steps {
@@ -177,7 +177,7 @@ describe('the harness', () => {
     expect(harness.facts('handled', 'ticket:created')).toHaveLength(1);
   });
 
-  it('gives the providers of the app', async () => {
+  it('exposes the providers of the app', async () => {
     const harness = await start();
     await harness.emit('ticket:created', { id: 'a' });
     await harness.acked('ticket:created');
@@ -195,7 +195,7 @@ describe('the harness', () => {
     expect(fake.seen).toHaveLength(1);
   });
 
-  it('starts an app that publishes, once it knows where the broker is', async () => {
+  it("starts a publishing app once the broker's address is known", async () => {
     const harness = await start({
       moduleFor: ({ url, clusterId }) => ({
         module: TicketsModule,
@@ -206,7 +206,7 @@ describe('the harness', () => {
     expect(await harness.emitted('ticket:updated', isTicket('z'))).toMatchObject({ clientId: 'publisher' });
   });
 
-  it("takes an app that was started in the test's own way", async () => {
+  it('accepts an app that the test has started itself', async () => {
     const harness = await start({
       app: async ({ strategy }) => {
         const app = await NestFactory.createMicroservice(TicketsModule, { strategy, logger: false });
@@ -218,7 +218,7 @@ describe('the harness', () => {
     await harness.handled('ticket:created', isTicket('a'));
   });
 
-  it("shows the bytes of what the app's deserializer does not take", async () => {
+  it("shows the bytes of a payload that the app's deserializer rejects", async () => {
     const deserialize = () => {
       throw new Error('not a ticket');
     };
@@ -240,13 +240,13 @@ describe('the harness', () => {
     await next.close();
   });
 
-  it('says so when there is nothing to test', async () => {
+  it('fails with an explanation when there is nothing to test', async () => {
     await expect(StanTestHarness.start({})).rejects.toThrow('needs a module to test');
   });
 });
 
-describe('a fact that does not come', () => {
-  it('fails with what was waited for and a timeline of what happened', async () => {
+describe('waiting for an event that never occurs', () => {
+  it('fails with the expectation and a timeline of what happened', async () => {
     const harness = await start();
     await harness.emit('ticket:created', { id: 'a', fails: 9 });
     await harness.failed('ticket:created');
@@ -264,7 +264,7 @@ describe('a fact that does not come', () => {
     expect(message).toContain('30 s  ticket:created #1 sent again (1) to app (queue tickets:tickets)');
   });
 
-  it('fails at once when the predicate throws', async () => {
+  it('fails immediately when the predicate throws', async () => {
     const harness = await start();
     await harness.emit('ticket:created', { id: 'a' });
     const broken = () => {
@@ -274,7 +274,7 @@ describe('a fact that does not come', () => {
     await expect(harness.emitted('ticket:created', broken)).rejects.toThrow('a broken predicate');
   });
 
-  it('tells a dead-lettered event from one that is handled', async () => {
+  it('distinguishes a dead-lettered event from a handled one', async () => {
     @Controller()
     class Refusing {
       @StanEventPattern('ticket:created', { deadLetter: { subject: 'dead' } })
@@ -292,7 +292,7 @@ describe('a fact that does not come', () => {
   });
 });
 
-describe('a harness with the module of a service', () => {
+describe("a harness with a service's module", () => {
   @Controller()
   class RefusingListener {
     @StanEventPattern('ticket:refused')
@@ -302,14 +302,14 @@ describe('a harness with the module of a service', () => {
   }
 
   @Module({
-    // Never asked: in a test the harness's broker wins.
+    // Never used: the harness's broker overrides it.
     imports: [StanModule.forRoot({ service: 'orders', servers: 'nats://127.0.0.1:1', driver: jetstream() })],
     controllers: [TicketsListener, RefusingListener],
     providers: [Tickets],
   })
   class AppModule {}
 
-  it('runs it on its own broker, with the rules of production', async () => {
+  it("runs it on the harness's broker, with production rules", async () => {
     const harness = await start({ module: AppModule, server: {} });
     await harness.get(ClientStan).emitAsync('ticket:created', { id: 'a' });
     expect(await harness.handled('ticket:created')).toMatchObject({ data: { id: 'a' } });
@@ -317,7 +317,7 @@ describe('a harness with the module of a service', () => {
     await harness.emitted('orders:dead');
   });
 
-  it('takes a testing module as its builder', async () => {
+  it('accepts a testing module builder', async () => {
     const tickets = new Tickets();
     const module = Test.createTestingModule({ imports: [AppModule] })
       .overrideProvider(Tickets)

@@ -26,7 +26,7 @@ describe('finding control channel changes that a later write overwrote', () => {
       ['a', 'b', 'c'],
     ],
     [
-      'handles a resume between a change and its repetition',
+      'finds only the pause when a resume lies between a change and its repetition',
       [event(undefined), event('a', 'a'), event('b', 'b'), event('b'), event('', 'a', 'b')],
       ['a'],
     ],

@@ -126,7 +126,7 @@ describe('the wait time and duration of an event', () => {
     }
   });
 
-  it('are never negative, even if the event was redelivered after it started', async () => {
+  it('have a wait of zero, not a negative one, if the event was redelivered after it started', async () => {
     const harness = new PipelineHarness({ ackWaitMs });
     harness.hasListeners = true;
     await harness.arrive(1);

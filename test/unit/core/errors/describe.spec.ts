@@ -47,7 +47,7 @@ describe('errorText', () => {
   const refused = new AggregateError([new Error('connect ECONNREFUSED ::1:80'), new Error('no route')]);
   it.each<[unknown, string]>([
     [new Error('no such table'), 'no such table'],
-    ['a thrown string', 'a thrown text'],
+    ['a thrown text', 'a thrown text'],
     [refused, 'connect ECONNREFUSED ::1:80; no route'],
     [new TypeError('fetch failed', { cause: refused }), 'fetch failed: connect ECONNREFUSED ::1:80; no route'],
     [undefined, 'undefined'],

@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 
 import { decodeJson, decodeJsonMessage } from '../../../../lib/core/payload/codec.js';
 
-/** What a call gives, or what it throws. */
+/** The return value of a call, or the error it throws. */
 function outcomeOf(read: () => unknown): unknown {
   try {
     return { value: read() };
@@ -17,7 +17,7 @@ const outcomesOf = (data: Buffer): unknown[] => [
   outcomeOf(() => decodeJson(data)),
 ];
 
-it('reads a message whose text is known as its bytes say, for random data', () => {
+it("decodes a message's cached text the same as its bytes, for random data", () => {
   const json = fc.jsonValue().map((value) => Buffer.from(JSON.stringify(value)));
   const bytes = fc.uint8Array({ maxLength: 40 }).map((array) => Buffer.from(array));
   const check = fc.property(fc.oneof(json, bytes), (data) => {
@@ -29,10 +29,10 @@ it('reads a message whose text is known as its bytes say, for random data', () =
 
 it.each([
   ['nothing', Buffer.alloc(0)],
-  ['a replacement character that the publisher meant', Buffer.from('"a \ufffd b"')],
-  ['bytes that are no UTF-8, within quotes', Buffer.from([0x22, 0xff, 0x22])],
+  ['an intentional replacement character', Buffer.from('"a \ufffd b"')],
+  ['invalid UTF-8 inside quotes', Buffer.from([0x22, 0xff, 0x22])],
   ['a byte-order mark', Buffer.from('\ufeff1')],
-])('reads %s as its bytes say', (_, data) => {
+])('decodes %s the same from text and from bytes', (_, data) => {
   const [byText, byBytes] = outcomesOf(data);
   expect(byText).toEqual(byBytes);
 });

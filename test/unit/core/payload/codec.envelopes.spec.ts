@@ -12,7 +12,7 @@ describe('a deserializer whose result has the fields pattern and data', () => {
     return { data: decoder.decode('fabrics', Buffer.alloc(0)), warnings };
   }
 
-  it('passes a message with other fields on whole, and warns once', () => {
+  it('passes a message with extra fields through unchanged, and warns once', () => {
     expect(decodeTwice(fabric)).toEqual({ data: fabric, warnings: [expect.stringContaining('the whole object')] });
   });
 

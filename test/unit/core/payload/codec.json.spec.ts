@@ -5,7 +5,7 @@ import { decodeJson, encodeJson } from '../../../../lib/core/payload/codec.js';
 const circle: { self?: unknown } = {};
 circle.self = circle;
 
-/** As an entity has it whose relation is not loaded. */
+/** Like an entity whose relation is not loaded. */
 const unloaded = (how: 'get' | 'toJSON'): object => {
   const fail = () => {
     throw new Error('not loaded');
@@ -21,7 +21,7 @@ describe('encodeJson', () => {
     ['žluťoučký 🐎', '"žluťoučký 🐎"'],
     [{ id: 1, at: new Date(0), left: undefined }, '{"id":1,"at":"1970-01-01T00:00:00.000Z"}'],
     [[1, undefined], '[1,null]'],
-  ])('writes %o as the JSON of the data alone', (data, json) => {
+  ])('encodes %o as plain JSON, without an envelope', (data, json) => {
     expect(encodeJson(data).toString()).toBe(json);
   });
 
@@ -32,8 +32,8 @@ describe('encodeJson', () => {
     ['a BigInt', { price: 1n }, /"price": .*BigInt/],
     ['a BigInt in a list', { items: [{ id: 1 }, { id: 2n }] }, /"items\.1\.id": .*BigInt/],
     ['a getter that throws', { order: { id: 1, price: unloaded('get') } }, /"order\.price\.amount": not loaded/],
-    ['a toJSON in it that throws', { order: [unloaded('toJSON')] }, /"order\.0": not loaded/],
-    ['a circle', circle, /"\w+": .*circular/],
+    ['a nested toJSON that throws', { order: [unloaded('toJSON')] }, /"order\.0": not loaded/],
+    ['a circular reference', circle, /"\w+": .*circular/],
     [
       'a toJSON that throws',
       {
@@ -44,7 +44,7 @@ describe('encodeJson', () => {
       /no/,
     ],
     [
-      'a toJSON that throws text',
+      'a toJSON that throws a string',
       {
         toJSON: () => {
           throw 'text' as unknown as Error;
@@ -52,7 +52,7 @@ describe('encodeJson', () => {
       },
       /text/,
     ],
-  ])('refuses %s in one line', (_what, data, reason) => {
+  ])('rejects %s with a one-line error', (_what, data, reason) => {
     const encode = () => encodeJson(data);
     expect(encode).toThrow(SerializationFailedError);
     expect(encode).toThrow(reason);
@@ -61,15 +61,15 @@ describe('encodeJson', () => {
 });
 
 describe('decodeJson', () => {
-  it.each([null, 0, '', 'žluťoučký 🐎', { id: 1, list: [true, null] }])('reads %o back as it was', (data) => {
+  it.each([null, 0, '', 'žluťoučký 🐎', { id: 1, list: [true, null] }])('round-trips %o', (data) => {
     expect(decodeJson(Buffer.from(encodeJson(data)))).toEqual(data);
   });
 
-  it('reads no bytes at all as undefined', () => {
+  it('decodes an empty payload as undefined', () => {
     expect(decodeJson(Buffer.alloc(0))).toBeUndefined();
   });
 
-  it('reads a view into larger memory, and never more than the view', () => {
+  it('reads only the bytes of a view into a larger buffer', () => {
     const memory = Buffer.from('xx{"id":1}xx');
     expect(decodeJson(new Uint8Array(memory.buffer, memory.byteOffset + 2, 8))).toEqual({ id: 1 });
   });
@@ -81,14 +81,14 @@ describe('decodeJson', () => {
   it.each<[string, Buffer]>([
     ['a lone continuation byte', Buffer.from([0x22, 0x80, 0x22])],
     ['an overlong form', Buffer.from([0x22, 0xc0, 0xaf, 0x22])],
-    ['a cut sequence', Buffer.from([0x22, 0xf0, 0x9f, 0x22])],
+    ['a truncated sequence', Buffer.from([0x22, 0xf0, 0x9f, 0x22])],
     ['Latin-1', Buffer.from('"é"', 'latin1')],
-  ])('refuses %s rather than reading replacement characters', (_what, bytes) => {
+  ])('rejects %s instead of decoding replacement characters', (_what, bytes) => {
     expect(() => decodeJson(bytes)).toThrow(/UTF-8/);
   });
 
   it.each(['{', 'ticket', '{"id":1}x', 'NaN', ' ', '\uFF5B{"id":1}', '{"id":1}\uFEFF'])(
-    'refuses %o, which is not JSON',
+    'rejects %o as invalid JSON',
     (text) => {
       expect(() => decodeJson(Buffer.from(text))).toThrow(SyntaxError);
     },

@@ -11,31 +11,35 @@ const pending: [string, () => unknown, RegExp][] = [
   ['a promise', () => Promise.resolve(1), /it is a promise; await it first/],
   ['a promise that rejects', () => Promise.reject(new Error('later')), /it is a promise/],
   ['a thenable', () => ({ then: () => undefined }), /it is a promise/],
-  ['a promise whose then is hidden', () => Object.assign(Promise.resolve(1), { then: undefined }), /it is a promise/],
+  [
+    'a promise with a non-enumerable then',
+    () => Object.assign(Promise.resolve(1), { then: undefined }),
+    /it is a promise/,
+  ],
   ['an observable', () => of(1), /it is an observable; emit its value/],
   ['an iterator', () => [1][Symbol.iterator](), /it is an iterator; emit its values/],
   ['a generator', () => (function* () {})(), /it is an iterator/],
   ['an async generator', () => (async function* () {})(), /it is an iterator/],
 ];
 
-/** What only resembles the above, and is plain data. */
+/** Plain data that only resembles the values above. */
 const resembling: [string, object][] = [
   ['an object with a method "subscribe"', { subscribe: () => undefined }],
   ['an object with a method "pipe"', { pipe: () => undefined }],
   ['an object with a method "next"', { next: () => undefined }],
-  ['an object with "then" as text', { then: 'tomorrow' }],
+  ['an object whose "then" is a string', { then: 'tomorrow' }],
   ['an object with an empty method name', { '': () => undefined }],
   ['a list', [1, 2]],
 ];
 
-describe('an event whose data is still to come', () => {
-  it.each(pending)('is refused as data: %s', (_what, make, reason) => {
+describe('an async or lazy value', () => {
+  it.each(pending)('is rejected as event data: %s', (_what, make, reason) => {
     expect(() => assertEmittable(make())).toThrow(SerializationFailedError);
     expect(() => assertEmittable(make())).toThrow(reason);
   });
 
   it.each(pending)(
-    'is stored as JSON does it inside of data, and reported with its name: %s',
+    'is serialized like JSON.stringify when nested, and reported with its property name: %s',
     (_what, make, reason) => {
       const losses: unknown[] = [];
       const bytes = encodeJson({ list: [{ price: make() }] }, (...loss) => losses.push(loss), 'orders');
@@ -44,19 +48,19 @@ describe('an event whose data is still to come', () => {
     },
   );
 
-  it.each(resembling)('is not seen in %s', (_what, data) => {
+  it.each(resembling)('is not detected in %s', (_what, data) => {
     expect(() => assertEmittable(data)).not.toThrow();
     expect(encodeJson(data).toString()).toBe(JSON.stringify(data));
   });
 
   it.each([undefined, null, 7, 'text', true, 1n, () => 1])(
-    'is not seen in %s, for which a serializer may care',
+    'is not detected in %s, which a serializer may handle',
     (data) => {
       expect(() => assertEmittable(data)).not.toThrow();
     },
   );
 
-  it('is not looked for behind a proxy, whose traps are code of the user', () => {
+  it('is not searched for behind a proxy, whose traps are user code', () => {
     const trapped = new Proxy(
       {},
       {
@@ -74,12 +78,12 @@ describe('data that JSON would turn into {}', () => {
     ['a Map', new Map([[1, 2]]), /cannot represent a Map or a Set; emit an array or an object/],
     ['a Set', new Set([1]), /cannot represent a Map or a Set/],
     ['an Error', new Error('no seats'), /cannot represent an Error; emit its message/],
-  ])('is refused where it is %s', (_what, value, reason) => {
+  ])('is rejected if it is %s', (_what, value, reason) => {
     expect(() => encodeJson(value)).toThrow(reason);
     expect(() => encodeJson(value)).not.toThrow(/in "/);
   });
 
-  it('is stored inside of data, with one warning per subject and property', () => {
+  it('is stored when nested, with one warning per subject and property', () => {
     const warnings: string[] = [];
     const encoder = createEncoder(undefined, (text) => warnings.push(text));
     const event = { id: 1, tags: new Set(['a']), seats: new Map() };
@@ -92,14 +96,14 @@ describe('data that JSON would turn into {}', () => {
     );
   });
 
-  it('is warned of through a serializer that returns data as well', () => {
+  it('also triggers the warning when a serializer returns it', () => {
     const warnings: string[] = [];
     const encoder = createEncoder({ serialize: ({ data }) => data }, (text) => warnings.push(text));
     expect(textOf(encoder.encode('orders', { tags: new Set() }))).toBe('{"tags":{}}');
     expect(warnings).toHaveLength(1);
   });
 
-  it('fills no memory with the names of properties that are always new', () => {
+  it('uses bounded memory when property names are always new', () => {
     const warnings: string[] = [];
     const encoder = createEncoder(undefined, (text) => warnings.push(text));
     for (let at = 0; at < 1_000; at += 1) void encoder.encode('orders', { [`tag${String(at)}`]: new Set() });
@@ -108,17 +112,17 @@ describe('data that JSON would turn into {}', () => {
 
   it.each<[string, unknown, string]>([
     ['an empty object', {}, '{}'],
-    ['an empty object beside values', { a: {}, b: 'text', c: null, d: 7 }, '{"a":{},"b":"text","c":null,"d":7}'],
-    ['an empty object beside nothing', { a: {}, b: undefined, c: [undefined] }, '{"a":{},"c":[null]}'],
+    ['an empty object next to values', { a: {}, b: 'text', c: null, d: 7 }, '{"a":{},"b":"text","c":null,"d":7}'],
+    ['an empty object next to empty values', { a: {}, b: undefined, c: [undefined] }, '{"a":{},"c":[null]}'],
     ['a Map that has fields', Object.assign(new Map(), { size2: 0 }), '{"size2":0}'],
-    ['an Error with fields of its own', Object.assign(new Error('x'), { code: 7, at: {} }), '{"code":7,"at":{}}'],
-    ['an Error that says its JSON', Object.assign(new Error('x'), { toJSON: () => ({}) }), '{}'],
-    ['text that contains {}', '{}', '"{}"'],
-  ])('is written where it is %s', (_what, value, json) => {
+    ['an Error with its own fields', Object.assign(new Error('x'), { code: 7, at: {} }), '{"code":7,"at":{}}'],
+    ['an Error with toJSON', Object.assign(new Error('x'), { toJSON: () => ({}) }), '{}'],
+    ['a string that contains {}', '{}', '"{}"'],
+  ])('is encoded if it is %s', (_what, value, json) => {
     expect(encodeJson(value).toString()).toBe(json);
   });
 
-  it('is looked for only where the JSON contains {}: other data is walked once', () => {
+  it('is searched for only if the JSON contains {}, so other data is traversed once', () => {
     let reads = 0;
     const counting = {
       get price() {
@@ -130,7 +134,7 @@ describe('data that JSON would turn into {}', () => {
     expect(reads).toBe(1);
   });
 
-  it('keeps what a toJSON throws as the cause, and the reason of a nested emit as it is', () => {
+  it('keeps a toJSON error as the cause, and the error of a nested emit unchanged', () => {
     const thrown = new RangeError('too long');
     const failing = {
       toJSON: () => {
@@ -147,7 +151,7 @@ describe('data that JSON would turn into {}', () => {
     expect(() => encodeJson(refusing)).toThrow(own);
   });
 
-  it('has what an observable gives as its data, not the observable', () => {
+  it('rejects an observable as data', () => {
     expect(() => encodeJson(from([1]))).toThrow(/it is an observable/);
   });
 });

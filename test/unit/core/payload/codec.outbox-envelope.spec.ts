@@ -15,7 +15,7 @@ const envelope = {
 const decode = (value: unknown) => createDecoder(outboxEnvelope()).decode(subject, json(value));
 
 describe("an event in the envelope of Nest's outbox", () => {
-  it('is its payload, with id, key and headers beside it', () => {
+  it('decodes to its payload, with id, key and headers', () => {
     const headers = new Map([
       ['tenant', 'a'],
       ['id', '0197a'],
@@ -24,7 +24,7 @@ describe("an event in the envelope of Nest's outbox", () => {
     expect(decode(envelope)).toEqual(new DecodedEvent({ orderId: 1 }, headers));
   });
 
-  it('has no key where it was given none, and may have no payload, as JSON leaves out undefined', () => {
+  it('may lack a key and a payload, since JSON omits undefined', () => {
     const { payload, ...bare } = envelope;
     expect(payload).toBeDefined();
     expect(decode({ ...bare, key: null, headers: {} })).toEqual(
@@ -35,24 +35,24 @@ describe("an event in the envelope of Nest's outbox", () => {
   it.each<[string, unknown]>([
     ['an object with an id', { id: '1', payload: 7 }],
     ['an envelope without its id', { ...envelope, id: undefined }],
-    ['one whose key is a number', { ...envelope, key: 7 }],
-    ['one without headers', { ...envelope, headers: null }],
-    ['one whose headers are text', { ...envelope, headers: 'tenant=a' }],
-    ['one with another time', { ...envelope, createdAt: '2026-11-26' }],
-    ['one without a topic', { ...envelope, topic: 7 }],
+    ['an envelope with a numeric key', { ...envelope, key: 7 }],
+    ['an envelope without headers', { ...envelope, headers: null }],
+    ['an envelope whose headers are a string', { ...envelope, headers: 'tenant=a' }],
+    ['an envelope with a different time format', { ...envelope, createdAt: '2026-11-26' }],
+    ['an envelope whose topic is not a string', { ...envelope, topic: 7 }],
     ['data that looks like a packet', { pattern: 'x', data: 7, metadata: { id: '1' } }],
     ['null', null],
     ['a list', [envelope]],
-  ])('is no such event, but data: %s', (_what, value) => {
+  ])('is not detected in plain data: %s', (_what, value) => {
     expect(decode(value)).toEqual(JSON.parse(JSON.stringify(value)));
   });
 
-  it('reads the same wherever the subject is not given', () => {
+  it('decodes the same when no subject is given', () => {
     expect(outboxEnvelope().deserialize(json(7))).toEqual({ pattern: undefined, data: 7 });
     expect(outboxEnvelope().deserialize(json(7), { channel: subject })).toEqual({ pattern: subject, data: 7 });
   });
 
-  it('is undefined where there are no bytes, and refused where they are no JSON', () => {
+  it('decodes an empty payload as undefined, and rejects invalid JSON', () => {
     expect(createDecoder(outboxEnvelope()).decode(subject, Buffer.alloc(0))).toBeUndefined();
     expect(() => createDecoder(outboxEnvelope()).decode(subject, Buffer.from('{'))).toThrow(SyntaxError);
   });
@@ -62,7 +62,7 @@ describe('the metadata of a packet', () => {
   const decodePacket = (metadata: unknown) =>
     createDecoder({ deserialize: () => ({ pattern: subject, data: 1, metadata }) }).decode(subject, Buffer.alloc(1));
 
-  it('gives headers, by names in lower case; what is no header is left out', () => {
+  it('provides headers with lower-case names, and skips invalid ones', () => {
     const headers = { 'X-Tenant': 'a', 'no name': 'b', number: 7, id: 'no id', key: 'no key', __proto__x: 'c' };
     const expected = new DecodedEvent(1, new Map([['x-tenant', 'a']]));
     expect(decodePacket({ headers })).toEqual(expected);
@@ -74,7 +74,7 @@ describe('the metadata of a packet', () => {
   });
 
   it.each([undefined, null, 'text', 7, {}, { id: 7, key: '' }, { headers: 'text' }, { tenant: 'a' }])(
-    'is nothing where it says none: %j',
+    'provides no headers for %j',
     (metadata) => {
       expect(decodePacket(metadata)).toBe(1);
     },
@@ -86,7 +86,7 @@ describe('the metadata of a packet', () => {
     expect(await createDecoder(deserializer).decode(subject, Buffer.alloc(1))).toEqual(expected);
   });
 
-  it('goes over the headers that were sent beside the payload, one by one', () => {
+  it('overrides the transport headers by name', () => {
     const beside = encodeHeaders(
       subject,
       new Map([

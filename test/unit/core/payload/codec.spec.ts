@@ -6,11 +6,11 @@ import { createDecoder, createEncoder, isPromise, jsonCodec } from '../../../../
 
 const subject = 'ticket:created';
 const json = (value: unknown) => Buffer.from(JSON.stringify(value));
-/** Short ASCII is encoded as text, which is sent as it is. */
+/** Short ASCII is encoded as a string, which is sent unchanged. */
 const sent = (encoded: unknown) => Buffer.from(encoded as string);
 
-describe('without plugins', () => {
-  it('both directions are JSON and synchronous', () => {
+describe('without a serializer or deserializer', () => {
+  it('the codec encodes and decodes JSON synchronously', () => {
     expect(createEncoder(undefined)).toBe(jsonCodec);
     expect(createDecoder(undefined)).toBe(jsonCodec);
     const bytes = sent(jsonCodec.encode(subject, { id: 1 }));
@@ -19,7 +19,7 @@ describe('without plugins', () => {
   });
 });
 
-describe('a plugged-in serializer', () => {
+describe('a custom serializer', () => {
   it('gets the packet and the subject as Nest passes them', () => {
     const seen: unknown[] = [];
     const encoder = createEncoder({ serialize: (...received) => (seen.push(...received), 'x') });
@@ -28,7 +28,7 @@ describe('a plugged-in serializer', () => {
     expect(Object.keys(seen[0] as object)).toEqual(['pattern', 'data']);
   });
 
-  it('sees what a dispatch hook has put beside the data', () => {
+  it('receives the fields that a dispatch hook has added to the packet', () => {
     const seen: unknown[] = [];
     const encoder = createEncoder({ serialize: (packet) => (seen.push(packet), 'x') });
     expect(sent(encoder.encode(subject, { id: 1 }, { tenant: 'a' }))).toEqual(Buffer.from('x'));
@@ -37,7 +37,7 @@ describe('a plugged-in serializer', () => {
 
   it.each<[string, unknown, Buffer]>([
     ['bytes are sent as they are', new Uint8Array([0, 255]), Buffer.from([0, 255])],
-    ['no bytes at all are an empty payload', new Uint8Array(0), Buffer.alloc(0)],
+    ['zero bytes are sent as an empty payload', new Uint8Array(0), Buffer.alloc(0)],
     ['text is sent as UTF-8', 'é', Buffer.from('é')],
     ['a packet is sent as the JSON of its data', { pattern: subject, data: { id: 2 } }, json({ id: 2 })],
     ['any other value is sent as its JSON', { id: 3 }, json({ id: 3 })],
@@ -48,7 +48,7 @@ describe('a plugged-in serializer', () => {
     expect(sent(await later)).toEqual(bytes);
   });
 
-  it("may be Nest's own identity serializer, and then the payload is plain JSON", () => {
+  it("can be Nest's identity serializer, which produces plain JSON", () => {
     expect(sent(createEncoder(new IdentitySerializer()).encode(subject, { id: 4 }))).toEqual(json({ id: 4 }));
   });
 
@@ -66,7 +66,7 @@ describe('a plugged-in serializer', () => {
     await expect(later).rejects.toBeInstanceOf(SerializationFailedError);
   });
 
-  it('fails with a typed error when what it returns cannot be written, and keeps a typed error as it is', async () => {
+  it('fails with a typed error when its result cannot be encoded, and passes a typed error through', async () => {
     expect(() => createEncoder({ serialize: () => undefined }).encode(subject, 1)).toThrow(SerializationFailedError);
     await expect(
       createEncoder({ serialize: () => Promise.resolve(undefined) }).encode(subject, 1),
@@ -82,7 +82,7 @@ describe('a plugged-in serializer', () => {
   });
 });
 
-describe('a plugged-in deserializer', () => {
+describe('a custom deserializer', () => {
   it('gets the bytes and the subject', () => {
     const seen: unknown[] = [];
     createDecoder({ deserialize: (...received) => seen.push(...received) }).decode(subject, Buffer.from('x'));
@@ -90,9 +90,9 @@ describe('a plugged-in deserializer', () => {
   });
 
   it.each<[string, unknown, unknown]>([
-    ['a packet gives its data', { pattern: subject, data: { id: 1 } }, { id: 1 }],
+    ['a packet is unwrapped to its data', { pattern: subject, data: { id: 1 } }, { id: 1 }],
     ['bytes are data', Buffer.from([0, 255]), Buffer.from([0, 255])],
-    ['an object that is no packet is the data', { id: 3, price: 5 }, { id: 3, price: 5 }],
+    ['a non-packet object is data', { id: 3, price: 5 }, { id: 3, price: 5 }],
     ['null is data', null, null],
     ['a number is data', 7, 7],
   ])('%s, sync or async', async (_what, output, data) => {
@@ -103,14 +103,14 @@ describe('a plugged-in deserializer', () => {
   });
 
   it.each([new IdentityDeserializer(), new IncomingRequestDeserializer()])(
-    "may be one of Nest's own that only hand on the bytes, and then the handler gets the bytes",
+    "can be one of Nest's pass-through deserializers, which gives the handler the bytes",
     (deserializer) => {
       const bytes = Buffer.from([0, 255]);
       expect(createDecoder(deserializer).decode(subject, bytes)).toBe(bytes);
     },
   );
 
-  it('passes on what it throws or rejects with, as the cause of an undecodable payload', async () => {
+  it('has its error or rejection reported as the cause of an undecodable payload', async () => {
     const fail = () => {
       throw new RangeError('bad schema');
     };
@@ -122,7 +122,7 @@ describe('a plugged-in deserializer', () => {
 });
 
 describe('isPromise', () => {
-  it('knows promises and thenables, and nothing that JSON can say', () => {
+  it('detects promises and thenables, and no JSON value', () => {
     expect(isPromise(Promise.resolve(1))).toBe(true);
     expect(isPromise({ then: () => undefined })).toBe(true);
     for (const value of [undefined, null, 1, 'x', [], {}, { then: 'text' }]) expect(isPromise(value)).toBe(false);

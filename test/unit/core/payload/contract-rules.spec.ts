@@ -43,7 +43,7 @@ const issuesOf = (refused: Promise<unknown>) =>
   );
 
 describe('a contract', () => {
-  it('gives the same outcome with zod, valibot, arktype and class-validator [C15]', async () => {
+  it('gives the same outcome with zod, valibot, arktype and class-validator', async () => {
     const part = fc.oneof(fc.string(), fc.integer(), fc.constant(null), fc.boolean());
     const anything = fc.record(
       { id: part, price: part, seat: fc.oneof(fc.record({ row: part }), part) },
@@ -51,7 +51,7 @@ describe('a contract', () => {
     );
     await fc.assert(
       fc.asyncProperty(anything, async (data) => {
-        // class-validator's @IsOptional() takes null as well, which the others do not.
+        // class-validator's @IsOptional() also accepts null, unlike the others.
         fc.pre(data.seat !== null);
         const outcomes = await Promise.all(
           Object.entries(libraries).map(async ([name, schema]) => {
@@ -65,13 +65,13 @@ describe('a contract', () => {
     );
   });
 
-  it.each(Object.entries(libraries))('names the path of what is wrong: %s', async (_name, schema) => {
+  it.each(Object.entries(libraries))('reports the path of the invalid value: %s', async (_name, schema) => {
     const contract = defineEvents({ ticket: schema });
     const paths = await issuesOf(contract.check('ticket', { id: '1', price: 'free', seat: { row: 4 } }));
     expect(paths).toEqual(expect.arrayContaining(['price', 'seat.row']));
   });
 
-  it('reads a DTO as an instance, without what the class does not declare', async () => {
+  it('decodes a DTO as a class instance, without undeclared properties', async () => {
     const given = { id: '1', price: 2, seat: { row: 'A', secret: 1 }, extra: true };
     const ticket = await defineEvents({ ticket: TicketDto }).read('ticket', given);
     expect(ticket).toBeInstanceOf(TicketDto);
@@ -79,7 +79,7 @@ describe('a contract', () => {
     expect(JSON.parse(JSON.stringify(ticket))).toEqual({ id: '1', price: 2, seat: { row: 'A' } });
   });
 
-  it('waits for validators of a DTO that work asynchronously', async () => {
+  it('awaits async DTO validators', async () => {
     @ValidatorConstraint({ async: true })
     class NeverValid {
       async validate(): Promise<boolean> {
@@ -93,14 +93,14 @@ describe('a contract', () => {
     expect(await issuesOf(defineEvents({ x: Checked }).check('x', { id: '1' }))).toEqual(['id']);
   });
 
-  it('waits for the answer of a schema that is a promise of another realm, as Node gives one to a test in Jest', async () => {
+  it('awaits a schema result that is a promise from another realm, as in Jest', async () => {
     const validate = () =>
       runInNewContext("Promise.resolve({ issues: [{ message: 'sold out', path: ['id'] }] })") as never;
     const schema = { '~standard': { version: 1, vendor: 'own', validate } } as const;
     expect(await issuesOf(defineEvents({ x: schema }).check('x', {}))).toEqual(['id']);
   });
 
-  it('sends the data of its caller, untouched, and the version only from 2 on [C7]', () => {
+  it("sends the caller's data unchanged, and adds the version only from version 2", () => {
     const one = defineEvents({ x: z.object({ at: z.string().transform((text) => new Date(text)) }) });
     const given = { at: '2026-01-01', more: 1 };
     expect(one.toWire('x', given)).toBe(given);
@@ -111,7 +111,7 @@ describe('a contract', () => {
     expect(data).toEqual({ id: 1 });
   });
 
-  it('refuses data that has the version field itself, and data that is no object where there are versions', async () => {
+  it('rejects data that contains the version field, and non-object data for a versioned event', async () => {
     const two = defineEvents({ x: firstVersion(payload<object>()).next(payload<object>(), (old) => old) });
     expect(await issuesOf(two.check('x', { schemaVersion: 1 }))).toEqual(['schemaVersion']);
     expect(await issuesOf(two.check('x', [] as never))).toEqual(['']);
@@ -132,7 +132,7 @@ describe('a contract', () => {
         .next(v3, (old) => ({ ...old, price: 0 })),
     });
 
-    it('reads every version as the newest [C10]', async () => {
+    it('upcasts every version to the newest', async () => {
       const newest = { title: 'opera', price: 0 };
       expect(await contract.read('x', { name: 'opera' })).toEqual(newest);
       expect(await contract.read('x', { name: 'opera', schemaVersion: 1 })).toEqual(newest);
@@ -140,21 +140,21 @@ describe('a contract', () => {
       expect(await contract.read('x', { title: 'opera', price: 3, schemaVersion: 3 })).toEqual({ ...newest, price: 3 });
     });
 
-    it.each([0, '2', 1.5, null, -1, {}])('refuses %j as a version [C14]', async (schemaVersion) => {
+    it.each([0, '2', 1.5, null, -1, {}])('rejects the version %j', async (schemaVersion) => {
       expect(await issuesOf(contract.read('x', { name: 'opera', schemaVersion }))).toEqual(['schemaVersion']);
     });
 
-    it.each([[[1, 2]], ['text'], [null], [4]])('refuses %j, which is no object [C14]', async (data) => {
+    it.each([[[1, 2]], ['text'], [null], [4]])('rejects the non-object %j', async (data) => {
       expect(await issuesOf(contract.read('x', data))).toEqual(['']);
     });
 
-    it('leaves a newer version to a process that knows it', async () => {
+    it('leaves a newer version to a process that supports it', async () => {
       await expect(contract.read('x', { schemaVersion: 4 })).rejects.toMatchObject({
         ...{ code: 'STAN_NEWER_EVENT_VERSION', received: 4, newest: 3, retryable: true },
       });
     });
 
-    it('keeps what an upcast threw, and refuses what it made wrong [C11]', async () => {
+    it('keeps the error that an upcast throws, and rejects an invalid upcast result', async () => {
       const thrown = new Error('no title');
       const failing = defineEvents({
         x: firstVersion(v1).next(v2, () => {
@@ -169,7 +169,7 @@ describe('a contract', () => {
     });
   });
 
-  it('refuses what cannot work where it is defined [C18]', () => {
+  it('rejects an invalid definition immediately', () => {
     class Bare {
       readonly id = 1;
     }
@@ -187,7 +187,7 @@ describe('a contract', () => {
       expect(define).toThrow(expect.objectContaining({ code: 'STAN_INVALID_OPTION', owner: 'defineEvents' }));
   });
 
-  it('names the nearest subject for one that it does not have [C6]', async () => {
+  it('suggests the closest subject for an unknown one', async () => {
     const shop = defineEvents({ 'order:created': payload<object>(), 'ticket:created': payload<object>() });
     const some = shop.pick('order:created');
     expect(some.subjects).toEqual(['order:created']);
@@ -198,7 +198,7 @@ describe('a contract', () => {
     expect(() => shop.EventPattern('toString' as never)).toThrow(/not a subject/);
   });
 
-  it('keeps at most 20 issues, and cuts long ones', async () => {
+  it('keeps at most 20 issues, and truncates long ones', async () => {
     const item = z.object({ n: z.number({ error: 'x'.repeat(1_000) }) });
     const contract = defineEvents({ x: z.array(item) });
     const error = await contract
@@ -209,7 +209,7 @@ describe('a contract', () => {
     expect(issues[0]?.message.length).toBeLessThan(310);
   });
 
-  it('takes a schema that throws as one that refuses', async () => {
+  it('treats a schema that throws as a validation failure', async () => {
     const throwing = {
       '~standard': {
         version: 1,
@@ -228,7 +228,7 @@ describe('a contract', () => {
       });
   });
 
-  it('is free of any check when it is declared only', () => {
+  it('validates nothing if it only declares types', () => {
     expect(Object.keys(declareEvents<{ x: 1 }>())).toEqual(['EventPattern']);
     const standard = { version: 1, vendor: 'own', validate: (value: unknown) => ({ value }) } as const;
     const schemaClass = Object.assign(
@@ -240,7 +240,7 @@ describe('a contract', () => {
     expect(defineEvents({ x: schemaClass })).toBeInstanceOf(EventContract);
   });
 
-  it('checks whole numbers as the class says', async () => {
+  it('validates integers as the class declares', async () => {
     class Counted {
       @IsInt()
       readonly count!: number;

@@ -4,7 +4,7 @@ import { InvalidHeadersError } from '../../../../lib/core/errors/publish.js';
 import { decodeHeaders, encodeWithAdded } from '../../../../lib/core/payload/headers.js';
 
 const subject = 'ticket:created';
-/** Leaves room for one header of about that many bytes below the limit of 4096. */
+/** Leaves room for one header of about this size below the 4096-byte limit. */
 const fillingUpTo = (bytes: number) => 'x'.repeat(4_096 - bytes);
 
 function sent(own: Record<string, string>, added: Record<string, unknown>): Record<string, string> {
@@ -13,7 +13,7 @@ function sent(own: Record<string, string>, added: Record<string, unknown>): Reco
 }
 
 describe('headers that telemetry adds', () => {
-  it("travel beside the publisher's own", () => {
+  it("are sent alongside the publisher's own", () => {
     expect(sent({ tenant: 'a' }, { traceparent: '00-1', tracestate: 's' })).toEqual({
       tenant: 'a',
       traceparent: '00-1',
@@ -22,14 +22,14 @@ describe('headers that telemetry adds', () => {
   });
 
   it.each<[string, Record<string, unknown>]>([
-    ['whose name is not a header name', { 'X-B3': '1' }],
-    ['whose value is not text', { sampled: 1 }],
-    ['whose value is missing', { sampled: undefined }],
-  ])('are left out where there is one %s, and the rest is sent', (_what, bad) => {
+    ['with an invalid name', { 'X-B3': '1' }],
+    ['with a non-string value', { sampled: 1 }],
+    ['without a value', { sampled: undefined }],
+  ])('are sent except for a header %s', (_what, bad) => {
     expect(sent({ tenant: 'a' }, { ...bad, traceparent: '00-1' })).toEqual({ tenant: 'a', traceparent: '00-1' });
   });
 
-  it("are left out until the publisher's own fit: vendors' headers first, then baggage, tracestate, traceparent", () => {
+  it("are dropped until the publisher's own fit: vendor headers first, then baggage, tracestate, traceparent", () => {
     const added = { traceparent: 't'.repeat(50), tracestate: 's'.repeat(50), baggage: 'b'.repeat(50), vendor: 'v' };
     const leftWithRoomFor = (bytes: number) => Object.keys(sent({ own: fillingUpTo(bytes) }, added)).slice(1);
     expect(leftWithRoomFor(300)).toEqual(['traceparent', 'tracestate', 'baggage', 'vendor']);
@@ -39,7 +39,7 @@ describe('headers that telemetry adds', () => {
     expect(leftWithRoomFor(40)).toEqual([]);
   });
 
-  it("never make room by leaving out the publisher's own", () => {
+  it("never displace the publisher's own", () => {
     const tooLong = { own: 'x'.repeat(5_000) };
     expect(() => sent(tooLong, { traceparent: '00-1' })).toThrow(InvalidHeadersError);
     expect(() => sent(tooLong, {})).toThrow(/4096/);

@@ -7,20 +7,20 @@ import { decodeHeaders, encodeHeaders, toHeaders } from '../../../../lib/core/pa
 const subject = 'ticket:created';
 const headersOf = (options: object) => toHeaders(subject, options);
 
-describe('the text form of headers', () => {
-  it('is a prefix with a version, and pairs as in a query', () => {
+describe('the encoded form of headers', () => {
+  it('is a versioned prefix followed by query-style pairs', () => {
     const headers = headersOf({ id: '01J', key: 'order 7', headers: { tenant: 'köln & co' } });
     expect(encodeHeaders(subject, headers)).toBe('stan-headers/1?id=01J&key=order+7&tenant=k%C3%B6ln+%26+co');
   });
 
-  it('is empty where there is nothing to say', () => {
+  it('is empty when there are no headers', () => {
     for (const options of [{}, { headers: {} }, { headers: new Map() }, { id: undefined, headers: { a: undefined } }])
       expect(encodeHeaders(subject, headersOf(options))).toBe('');
     expect(headersOf({ headers: {} })).toBeUndefined();
     expect(encodeHeaders(subject, new Map())).toBe('');
   });
 
-  it('comes back as it was given, and is ASCII, whatever the values are', () => {
+  it('round-trips and is ASCII for any values', () => {
     const name = fc.stringMatching(/^[a-z0-9][a-z0-9._-]{0,15}$/).filter((text) => text !== 'id' && text !== 'key');
     const headers = fc.dictionary(name, fc.string({ unit: 'binary', maxLength: 20 }), { maxKeys: 8 });
     fc.assert(
@@ -32,7 +32,7 @@ describe('the text form of headers', () => {
     );
   });
 
-  it('takes 4096 bytes, and one more is refused', () => {
+  it('may have 4096 bytes, and is rejected above that', () => {
     const ofLength = (length: number) => encodeHeaders(subject, headersOf({ id: 'x'.repeat(length - 18) }));
     expect(ofLength(4_096)).toHaveLength(4_096);
     expect(decodeHeaders(ofLength(4_096)).get('id')).toHaveLength(4_078);
@@ -41,13 +41,13 @@ describe('the text form of headers', () => {
   });
 
   it.each(['', 'inbox.123', 'stan-headers/2?id=1', 'Stan-headers/1?id=1', ` stan-headers/1?id=1`])(
-    'is not %j, which reads as no headers',
+    'is not recognized in %j, which decodes to no headers',
     (text) => {
       expect(decodeHeaders(text).size).toBe(0);
     },
   );
 
-  it('reads whatever somebody else has put there, and keeps only what is a header', () => {
+  it('decodes any foreign input, and keeps only valid headers', () => {
     const read = decodeHeaders('stan-headers/1?__proto__=x&Tenant=x&%ZZ=1&=&ok=%ZZ&ok=2&a%20b=1');
     expect([...read]).toEqual([['ok', '2']]);
     expect(decodeHeaders(`stan-headers/1?id=${'x'.repeat(5_000)}`).size).toBe(0);
@@ -55,8 +55,8 @@ describe('the text form of headers', () => {
   });
 });
 
-describe('what a publisher gives as headers', () => {
-  it('is an object or a map', () => {
+describe('headers passed by a publisher', () => {
+  it('can be an object or a Map', () => {
     expect([...(headersOf({ headers: new Map([['a', '1']]) }) ?? [])]).toEqual([['a', '1']]);
     for (const headers of [7, 'a=1', null]) {
       expect(() => headersOf({ headers })).toThrow(InvalidHeadersError);
@@ -64,20 +64,20 @@ describe('what a publisher gives as headers', () => {
     }
   });
 
-  it.each(['', 'Tenant', 'a b', '__proto__', '-a', 'ü', 'a'.repeat(65)])('has no name such as %j', (name) => {
+  it.each(['', 'Tenant', 'a b', '__proto__', '-a', 'ü', 'a'.repeat(65)])('are rejected with the name %j', (name) => {
     expect(() => headersOf({ headers: { [name]: '1' } })).toThrow(/expected a name of lower case letters/);
     expect(() => headersOf({ headers: new Map([[name, '1']]) })).toThrow(InvalidHeadersError);
   });
 
-  it('has no name that is not text', () => {
+  it('are rejected with a non-string name', () => {
     expect(() => headersOf({ headers: new Map([[7, '1']]) })).toThrow(/expected a name of lower case letters/);
   });
 
-  it.each([7, null, {}, Buffer.from('x'), Symbol('x')])('has no value such as %s', (value) => {
+  it.each([7, null, {}, Buffer.from('x'), Symbol('x')])('are rejected with the value %s', (value) => {
     expect(() => headersOf({ headers: { a: value } })).toThrow(/expected a string as the value of "a"/);
   });
 
-  it('has id and key as options of their own', () => {
+  it('take id and key from separate options', () => {
     expect(() => headersOf({ headers: { id: '1' } })).toThrow(/use the option of that name/);
     expect(() => headersOf({ headers: { key: '1' } })).toThrow(InvalidHeadersError);
     for (const id of ['', 7, null]) expect(() => headersOf({ id })).toThrow(/expected a string as "id", not empty/);

@@ -12,7 +12,7 @@ const long = fc.oneof(
 const plain = 'x'.repeat(3_000);
 
 describe('the JSON of an event with long strings', () => {
-  it('is that of JSON.stringify for random data', () => {
+  it('matches JSON.stringify for random data', () => {
     const data = fc.dictionary(fc.string(), fc.oneof(long, fc.anything()), { noNullPrototype: true });
     const check = fc.property(data, long, (rest, text) => {
       const event = { ...rest, text, plain };
@@ -39,11 +39,11 @@ describe('the JSON of an event with long strings', () => {
     { text: `${plain}\u0122ſ😀ü`, plain },
     { text: `${'x'.repeat(40_000)}\n`, plain },
     ...Array.from({ length: 40 }, (_, code) => ({ text: `${plain.slice(code)}${String.fromCharCode(code)}x`, plain })),
-  ])('is that of JSON.stringify, case %#', (data) => {
+  ])('matches JSON.stringify, case %#', (data) => {
     expect(stringifyLong(data) ?? JSON.stringify(data)).toBe(JSON.stringify(data));
   });
 
-  it('is made without JSON.stringify if a string is long and plain', () => {
+  it('is built without JSON.stringify if a string is long and needs no escaping', () => {
     expect(stringifyLong({ id: 1, plain })).toBe(JSON.stringify({ id: 1, plain }));
   });
 });

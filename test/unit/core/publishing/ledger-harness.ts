@@ -12,16 +12,16 @@ export interface Published {
   readonly name: string;
   error: StanError | undefined;
   receipt: PublishReceipt | undefined;
-  /** How often its outcome was told. */
+  /** How often its outcome was reported. */
   timesTold: number;
 }
 
-/** A ledger over the fake driver with a clock that the test moves. */
+/** A ledger over the fake driver, with a fake clock. */
 export class LedgerHarness {
   readonly clock = new FakeClock();
   readonly driver: FakeDriver;
   readonly ledger: PublishLedger;
-  /** In the order in which the outcomes were told. */
+  /** In the order in which the outcomes were reported. */
   readonly told: Published[] = [];
 
   constructor(options: Partial<ResolvedPublishOptions> = {}, driver: FakeDriverOptions = {}) {
@@ -67,7 +67,7 @@ export class LedgerHarness {
     return this.driver.openAttempts.map(({ text }) => text);
   }
 
-  /** The open attempt at this payload. */
+  /** The pending attempt with this payload. */
   attemptAt(name: string) {
     const found = this.driver.openAttempts.filter(({ text }) => text === name).at(-1);
     if (found === undefined) throw new Error(`no open attempt at ${name}`);

@@ -4,7 +4,7 @@ import { PendingEncodings } from '../../../../lib/core/publishing/pending-encodi
 import { FakeClock } from '../../../support/fake-clock.js';
 
 describe('an event whose serializer never settles', () => {
-  it('fails at its deadline, and the events behind it go on', async () => {
+  it('fails at its deadline, and later events proceed', async () => {
     const { clock, encodings, outcomes, add } = desk();
     add('stuck', new Promise(() => undefined), 100);
     add('ready', Promise.resolve(Buffer.from('{}')), 200);
@@ -27,7 +27,7 @@ describe('an event whose serializer never settles', () => {
     expect(clock.pendingCount()).toBe(0);
   });
 
-  it('has each fail at a deadline of its own', async () => {
+  it('fails at its own deadline, independently of other events', async () => {
     const { clock, outcomes, add } = desk();
     add('first', new Promise(() => undefined), 100);
     add('second', new Promise(() => undefined), 150);

@@ -13,7 +13,7 @@ const ignored = { settle: () => undefined };
 const refusal = new PublishRefusedError('ticket:created', 'disk full');
 const lost = new SessionLostError('orders-0', 'gone');
 
-/** A publish of which two attempts were made; the first one may have stored it. */
+/** A publish with two attempts, of which the first may have stored the event. */
 async function triedTwice() {
   const harness = await LedgerHarness.connected({ publishTimeoutMs: 1_000 });
   const published = harness.publish('a');
@@ -24,7 +24,7 @@ async function triedTwice() {
 }
 
 describe('the attempts of a publish', () => {
-  it('have its number in this process, which no other publish has', async () => {
+  it('share a process-wide unique publish number', async () => {
     const { harness } = await triedTwice();
     harness.publish('b');
     const [first, second, other] = harness.driver.attempts.map(({ id }) => id);
@@ -45,7 +45,7 @@ describe('the attempts of a publish', () => {
 });
 
 describe('a receipt', () => {
-  it('says where the server had stored the event before, and is silent about it otherwise', async () => {
+  it('marks a duplicate, and omits the field otherwise', async () => {
     const harness = await LedgerHarness.connected();
     const [first, again, plain] = harness.publishAll('a', 'b', 'c');
     harness.attemptAt('a').ack(false);
@@ -58,7 +58,7 @@ describe('a receipt', () => {
 });
 
 describe('a publish without a connection', () => {
-  it('says at the end of its time why there is none', async () => {
+  it('times out with the reason why there is no connection', async () => {
     const harness = new LedgerHarness({ publishTimeoutMs: 1_000 });
     const error = new NotConnectedError('connect', { cause: refusal });
     const unsent = harness.publish('a');
@@ -75,7 +75,7 @@ describe('a publish without a connection', () => {
 });
 
 describe('an attempt that fails', () => {
-  it('says nothing of the event where its outcome is unknown, whatever the reason: the time limit ends it', async () => {
+  it('with an unknown outcome does not settle the publish before its timeout, whatever the reason', async () => {
     const harness = await LedgerHarness.connected({ publishTimeoutMs: 1_000 });
     const published = harness.publish('a');
     harness.attemptAt('a').fail('unknown', refusal);
@@ -84,7 +84,7 @@ describe('an attempt that fails', () => {
     expect(published.error).toMatchObject({ code: 'STAN_PUBLISH_TIMEOUT', mayBeStored: true, cause: refusal });
   });
 
-  it('ends the publish at once where the driver is closed, and names its subject', async () => {
+  it('because the driver is closed fails the publish immediately, and names its subject', async () => {
     const harness = await LedgerHarness.connected();
     const [unsent, sent] = harness.publishAll('a', 'b');
     const closed = new StanClosedError('the driver');
@@ -95,14 +95,14 @@ describe('an attempt that fails', () => {
     expect(sent?.error).toMatchObject({ code: 'STAN_CLOSED', mayBeStored: true, cause: closed });
   });
 
-  it('gives its own error where that is no refusal of the server and no later attempt can mend it', async () => {
+  it('with a permanent local error fails the publish with that error', async () => {
     const { harness, published } = await triedTwice();
     const tooLarge = new PayloadTooLargeError('ticket:created', 3_000, 2_000);
     harness.attemptAt('a').refuse(tooLarge);
     expect(published.error).toBe(tooLarge);
   });
 
-  it('gives the refusal as it is where no other attempt can have stored the event', async () => {
+  it('with a server rejection passes it on unchanged if no other attempt can have stored the event', async () => {
     const harness = await LedgerHarness.connected();
     const published = harness.publish('a');
     harness.attemptAt('a').refuse(refusal);
@@ -110,8 +110,8 @@ describe('an attempt that fails', () => {
   });
 });
 
-describe('an answer that comes after the outcome', () => {
-  it('changes nothing, a refusal no more than an ack', async () => {
+describe('a reply that arrives after the publish has settled', () => {
+  it('is ignored, whether it is an ack or a rejection', async () => {
     const harness = await LedgerHarness.connected({ publishTimeoutMs: 1_000 });
     const [first, second] = harness.publishAll('a', 'b');
     harness.clock.advanceSync(1_000);
@@ -122,8 +122,8 @@ describe('an answer that comes after the outcome', () => {
   });
 });
 
-describe('the bytes that are pending', () => {
-  it('are those of payloads and headers, and an overhead for each', async () => {
+describe('the pending byte count', () => {
+  it('includes payloads, headers and a per-publish overhead', async () => {
     const harness = await LedgerHarness.connected();
     harness.ledger.publish('ticket:created', Buffer.from('12345'), ignored, '123');
     harness.ledger.publish('ticket:created', Buffer.from('12'), ignored);
@@ -133,10 +133,10 @@ describe('the bytes that are pending', () => {
   });
 });
 
-describe('the error of a publish that is not sent any more', () => {
+describe('the error of an abandoned publish', () => {
   const doubt = '(it was sent, and may be stored)';
 
-  it('says whether the event was sent, where the client is closed', async () => {
+  it('says whether the event was sent when the client is closed', async () => {
     const harness = await LedgerHarness.connected({ maxPublishInFlight: 1 });
     const [sent, waiting] = harness.publishAll('a', 'b');
     harness.ledger.close();
@@ -148,7 +148,7 @@ describe('the error of a publish that is not sent any more', () => {
     expect(later.error?.message).toBe(waiting?.error?.message);
   });
 
-  it('says whether the event was sent, where no session will come', async () => {
+  it('says whether the event was sent when the driver has given up', async () => {
     const harness = await LedgerHarness.connected({ maxPublishInFlight: 1 });
     const [sent, waiting] = harness.publishAll('a', 'b');
     harness.driver.giveUp(lost);
@@ -161,7 +161,7 @@ describe('the error of a publish that is not sent any more', () => {
     expect(later.error?.message).toBe(waiting?.error?.message);
   });
 
-  it('has no cause, not even an empty one, where nothing went wrong before', async () => {
+  it('has no cause property if there was no earlier error', async () => {
     const harness = await LedgerHarness.connected({ publishTimeoutMs: 1_000 });
     const [expired] = harness.publishAll('a');
     harness.clock.advanceSync(1_000);
@@ -172,11 +172,11 @@ describe('the error of a publish that is not sent any more', () => {
   });
 });
 
-describe('the limit of a payload', () => {
+describe('the payload size limit', () => {
   const limit = 2_000;
   const data = new Uint8Array(limit);
 
-  it('is kept by one that waited for the first session and is just as large', async () => {
+  it('allows a payload of exactly that size that waited for the first session', async () => {
     const harness = new LedgerHarness({}, { maxPayloadBytes: limit });
     const published = harness.publish('just as large', { data });
     await harness.driver.connect();
@@ -184,7 +184,7 @@ describe('the limit of a payload', () => {
     expect(published.timesTold).toBe(0);
   });
 
-  it('holds nothing back where the driver does not know it', async () => {
+  it('is not enforced if the driver does not know it', async () => {
     const harness = await LedgerHarness.connected();
     harness.publish('first', { data });
     harness.driver.maxPayload = undefined;
@@ -195,7 +195,7 @@ describe('the limit of a payload', () => {
     expect(harness.driver.attempts).toHaveLength(4);
   });
 
-  it('is kept by the attempt that tells whether the server answers: what is too large by now is not sent', async () => {
+  it('also applies to a probe, which is not sent if it has become too large', async () => {
     const harness = await LedgerHarness.connected({ ackTimeoutMs: 1_000 }, { maxPayloadBytes: limit });
     const [large, small] = [harness.publish('large', { data }), harness.publish('small')];
     harness.driver.maxPayload = limit - 1;
@@ -209,8 +209,8 @@ describe('the limit of a payload', () => {
   });
 });
 
-describe('a publisher that acts from its callback', () => {
-  it('closes the client when its time is over, and the others get their outcome', async () => {
+describe("a publisher's callback", () => {
+  it('can close the client on a timeout, and the other publishes still settle', async () => {
     const harness = await LedgerHarness.connected({ publishTimeoutMs: 1_000 });
     let first: string | undefined;
     harness.ledger.publish('ticket:created', Buffer.from('a'), {
@@ -225,7 +225,7 @@ describe('a publisher that acts from its callback', () => {
     expect(harness.clock.pendingCount()).toBe(0);
   });
 
-  it('gets the outcome of a publish whose time is over already in a later turn', async () => {
+  it('can publish with an expired deadline, and gets the outcome asynchronously', async () => {
     const harness = await LedgerHarness.connected({ publishTimeoutMs: 1_000 });
     const toldAtMs: number[] = [];
     const deadline = harness.clock.nowMs() + 1_000;
@@ -247,7 +247,7 @@ describe('a publisher that acts from its callback', () => {
     expect(toldAtMs).toEqual([0, 1, 2]);
   });
 
-  it('is refused by a closed client, and told in a later turn', async () => {
+  it('can publish on a closed client, and gets the rejection asynchronously', async () => {
     const harness = await LedgerHarness.connected();
     const told: (string | undefined)[] = [];
     harness.ledger.publish('ticket:created', Buffer.from('a'), {
@@ -263,8 +263,8 @@ describe('a publisher that acts from its callback', () => {
   });
 });
 
-describe('once nothing is under way', () => {
-  it('no timer goes on', async () => {
+describe('when nothing is in flight', () => {
+  it('no timer is running', async () => {
     const harness = await LedgerHarness.connected();
     harness.publish('a');
     harness.attemptAt('a').ack();
@@ -272,7 +272,7 @@ describe('once nothing is under way', () => {
     expect(harness.clock.pendingCount()).toBe(0);
   });
 
-  it('no timer watches for acks, also where publishes wait for the session', async () => {
+  it('no ack timer is running, even if publishes are waiting for a session', async () => {
     const harness = await LedgerHarness.connected({ ackTimeoutMs: 1_000, publishTimeoutMs: 600_000 });
     harness.publish('a');
     harness.attemptAt('a').ack();
@@ -282,7 +282,7 @@ describe('once nothing is under way', () => {
     expect(harness.clock.pendingCount()).toBe(1);
   });
 
-  it('a settled publish holds on to neither its payload nor its headers', () => {
+  it('a settled publish retains neither its payload nor its headers', () => {
     const entry = new PublishEntry('ticket:created', Buffer.from('a'), 0, ignored, 'stan-headers/1?id=1');
     entry.release();
     expect(entry).toMatchObject({ isSettled: true, data: new Uint8Array(0), headerText: '' });
@@ -290,7 +290,7 @@ describe('once nothing is under way', () => {
 });
 
 describe('a driver without pings', () => {
-  it('is not asked whether the server answers, and the oldest is sent again all the same', async () => {
+  it('is not pinged, and the oldest publish is still resent', async () => {
     const { driver, clock } = await LedgerHarness.connected();
     const ledger = new PublishLedger({
       driver: {

@@ -10,7 +10,7 @@ type Step =
   | { readonly type: 'publish'; readonly count: number }
   | { readonly type: 'ack' | 'refuse' | 'forget' | 'unsent'; readonly pick: number }
   | { readonly type: 'loseTransport' | 'restoreTransport' | 'loseSession' | 'restoreSession' | 'giveUp' | 'close' }
-  /** STAN dies while the connection stands: what is under way is gone, and nothing tells. */
+  /** STAN dies while the connection stays up: in-flight publishes are silently lost. */
   | { readonly type: 'fallSilent' | 'answerAgain' | 'loseSilently' }
   | { readonly type: 'notLeader'; readonly pick: number }
   | { readonly type: 'advance'; readonly ms: number };
@@ -43,18 +43,18 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 const windowSize = 4;
 const notLeader = new PublishRefusedError('ticket:created', 'node is not the leader', { retryable: true });
 
-/** Plays a random history, and looks at the rules after every step. */
+/** Runs a random history, and checks the invariants after every step. */
 class Play {
   readonly acked = new Set<string>();
   published = 0;
-  /** What was open when STAN died: no answer comes to it any more. */
+  /** Attempts that were pending when STAN died, and will never get a reply. */
   private readonly lost = new Set<unknown>();
-  /** For each attempt, the oldest publish that had no outcome when it was made. */
+  /** For each attempt, the oldest publish that was unsettled when it was made. */
   readonly oldestAtSend: string[] = [];
 
   constructor(
     readonly harness: LedgerHarness,
-    /** The events go to so many subjects in turn. */
+    /** The number of subjects that the events rotate through. */
     private readonly subjectCount: number,
   ) {
     const { driver } = harness;
@@ -132,7 +132,7 @@ class Play {
   private expectWindow(): void {
     const settled = new Set(this.harness.told.map(({ name }) => name));
     const unacked = new Set(this.harness.sent.filter((name) => !settled.has(name)));
-    // A subject that was silent may be over the window when it answers again.
+    // A stalled subject may exceed the window when it recovers.
     if (this.subjectCount === 1) expect(unacked.size).toBeLessThanOrEqual(windowSize);
     expect(this.harness.ledger.inFlightCount).toBe(unacked.size);
   }
@@ -150,7 +150,7 @@ function expectOrder(play: Play, subject: string): void {
   const attempts = play.harness.driver.attempts.map(({ text }, index) => ({ text, oldest: play.oldestAtSend[index] }));
   const own = attempts.filter((_attempt, index) => play.harness.driver.attempts[index]?.subject === subject);
   expectAscending(numbers([...new Set(own.map(({ text }) => text))]));
-  // Order only ever goes back to the oldest that has no outcome, and ascends from there.
+  // Sending only ever rewinds to the oldest unsettled publish, and ascends from there.
   for (const [index, { text, oldest }] of own.entries()) {
     const [before] = numbers(own.slice(Math.max(0, index - 1), index).map((attempt) => attempt.text));
     if (before !== undefined && before >= Number(numbers([text])[0])) expect(text).toBe(oldest);
@@ -161,7 +161,7 @@ it.each([
   ['of the connection', 1],
   ['of each subject', 3],
 ])(
-  'whatever happens, each publish has one outcome, success means stored, and the order %s is kept',
+  'for any history, each publish settles once, success means stored, and the order %s is kept',
   async (_of, subjectCount) => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { minLength: 1, maxLength: 80 }), async (steps) => {
@@ -171,7 +171,7 @@ it.each([
         );
         const play = new Play(harness, subjectCount);
         for (const next of steps) play.run(next);
-        // The rest runs out of time, so that everything has an outcome.
+        // Let the remaining publishes time out, so that all are settled.
         harness.clock.advanceSync(1_000);
         await nextTurn();
         expect(harness.told).toHaveLength(play.published);
@@ -180,7 +180,7 @@ it.each([
         for (const { name, receipt, error } of harness.told) {
           expect(receipt === undefined).toBe(error !== undefined);
           if (receipt !== undefined) expect(play.acked.has(name)).toBe(true);
-          // An error that says "not stored" is true: no attempt was acked, not even later.
+          // A "not stored" error must be accurate: no attempt was acked, not even later.
           if (error !== undefined && play.acked.has(name)) expect(error).toMatchObject({ mayBeStored: true });
         }
         for (let index = 0; index < subjectCount; index += 1) expectOrder(play, play.subjectOf(index));

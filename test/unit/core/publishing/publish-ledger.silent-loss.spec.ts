@@ -3,7 +3,7 @@ import { PublishRefusedError, PublishTimeoutError } from '../../../../lib/core/e
 import { LedgerHarness } from './ledger-harness.js';
 
 const ackTimeoutMs = 1_000;
-// The silence is measured in quarters: this long after the last sign, it has been noticed.
+// Missing acks are checked every quarter of the timeout, so they are noticed within this time.
 const noticedMs = 1_250;
 
 const notLeader = new PublishRefusedError('ticket:created', 'node is not the leader', { retryable: true });
@@ -12,8 +12,8 @@ function connected(options = {}): Promise<LedgerHarness> {
   return LedgerHarness.connected({ ackTimeoutMs, publishTimeoutMs: 30_000, ...options });
 }
 
-describe('when acks do not come although the connection stands', () => {
-  it('sends the oldest again, alone, and nothing new until its outcome', async () => {
+describe('when acks stop while the connection stays up, the ledger', () => {
+  it('resends only the oldest publish as a probe, and nothing new until it settles', async () => {
     const harness = await connected();
     harness.publishAll('a', 'b', 'c');
     harness.clock.advanceSync(noticedMs);
@@ -21,7 +21,7 @@ describe('when acks do not come although the connection stands', () => {
     expect(harness.sent).toEqual(['a', 'b', 'c', 'a']);
   });
 
-  it('sends all the rest again, in order and before new ones, once that attempt is acked', async () => {
+  it('resends the rest in order, before new publishes, once the probe is acked', async () => {
     const harness = await connected();
     const [first] = harness.publishAll('a', 'b', 'c');
     harness.clock.advanceSync(noticedMs);
@@ -31,7 +31,7 @@ describe('when acks do not come although the connection stands', () => {
     expect(first?.receipt?.attempts).toBe(2);
   });
 
-  it('sends nothing but that one attempt in vain to a server that is only slow', async () => {
+  it('sends only one redundant probe to a server that is merely slow', async () => {
     const harness = await connected();
     harness.publishAll('a', 'b', 'c');
     harness.clock.advanceSync(noticedMs);
@@ -41,7 +41,7 @@ describe('when acks do not come although the connection stands', () => {
     expect(harness.told.map(({ receipt }) => receipt?.attempts)).toEqual([2, 1, 1]);
   });
 
-  it('counts an ack of the earlier attempt', async () => {
+  it('accepts an ack of the earlier attempt', async () => {
     const harness = await connected();
     const published = harness.publish('a');
     harness.clock.advanceSync(noticedMs);
@@ -49,7 +49,7 @@ describe('when acks do not come although the connection stands', () => {
     expect(published.receipt).toEqual({ guid: 'guid-1', subject: 'ticket:created', attempts: 2 });
   });
 
-  it('goes on with new ones where an ack ends the wait before the answer to the second attempt', async () => {
+  it('resumes new publishes if an ack arrives before the reply to the probe', async () => {
     const harness = await connected();
     harness.publish('a');
     harness.clock.advanceSync(noticedMs);
@@ -58,7 +58,7 @@ describe('when acks do not come although the connection stands', () => {
     expect(harness.sent).toEqual(['a', 'a', 'b']);
   });
 
-  it('backs off while the silence lasts, and ends at publishTimeoutMs', async () => {
+  it('backs off while no ack arrives, and gives up at publishTimeoutMs', async () => {
     const harness = await connected({ publishTimeoutMs: 30_000 });
     const published = harness.publish('a');
     harness.clock.advanceSync(29_999);
@@ -81,7 +81,7 @@ describe('when acks do not come although the connection stands', () => {
     expect(seconds).toEqual([1.25, 2.25, 4.25, 8.25, 16.25, 24.25, 32.25, 40.25]);
   });
 
-  it('makes no further attempt while the server acks the earlier ones slowly, one after the other', async () => {
+  it('makes no further attempt while the server slowly acks the earlier ones', async () => {
     const harness = await connected();
     const names = Array.from({ length: 10 }, (_, index) => `e${index}`);
     harness.publishAll(...names);
@@ -94,7 +94,7 @@ describe('when acks do not come although the connection stands', () => {
     expect(harness.told).toHaveLength(names.length);
   });
 
-  it('does not doubt a server that acks slowly, one after the other', async () => {
+  it('does not probe a server that acks slowly but steadily', async () => {
     const harness = await connected();
     const names = Array.from({ length: 20 }, (_, index) => `e${index}`);
     harness.publishAll(...names);
@@ -105,7 +105,7 @@ describe('when acks do not come although the connection stands', () => {
     expect(harness.sent).toEqual(names);
   });
 
-  it('sends what waits where the one that had no ack runs out of time, and nothing else is under way', async () => {
+  it('sends waiting publishes when the unacked one times out and nothing else is in flight', async () => {
     const harness = await connected({ publishTimeoutMs: 2_000 });
     harness.publish('a');
     harness.clock.advanceSync(noticedMs);
@@ -115,7 +115,7 @@ describe('when acks do not come although the connection stands', () => {
     expect(harness.sent).toEqual(['a', 'a', 'b']);
   });
 
-  it('notices a lost one while later ones are acked', async () => {
+  it('detects a lost publish while later ones are acked', async () => {
     const harness = await connected();
     harness.publishAll('lost', 'b');
     for (let turn = 0; turn < 5; turn += 1) {
@@ -126,14 +126,14 @@ describe('when acks do not come although the connection stands', () => {
     expect(harness.sent.filter((name) => name === 'lost')).toHaveLength(2);
   });
 
-  it('asks the driver whether the server answers', async () => {
+  it('asks the driver to ping the server', async () => {
     const harness = await connected();
     harness.publish('a');
     harness.clock.advanceSync(noticedMs);
     expect(harness.driver.calls.checkServer).toBe(1);
   });
 
-  it('sends nothing to a server that does not answer, and the oldest as soon as it does', async () => {
+  it('sends nothing to an unresponsive server, and resends the oldest as soon as it responds', async () => {
     const harness = await connected();
     harness.publishAll('a', 'b');
     harness.driver.fallSilent();
@@ -146,7 +146,7 @@ describe('when acks do not come although the connection stands', () => {
     expect(harness.sent).toEqual(['a', 'b', 'a', 'b', 'c']);
   });
 
-  it('sends no other again where the server, after a silence, acks the first attempts', async () => {
+  it('resends nothing else if the server recovers and acks the first attempts', async () => {
     const harness = await connected();
     harness.publishAll('a', 'b');
     harness.driver.fallSilent();
@@ -157,7 +157,7 @@ describe('when acks do not come although the connection stands', () => {
     expect(harness.told.map(({ receipt }) => receipt?.attempts)).toEqual([2, 1]);
   });
 
-  it('sends what came meanwhile at once where nothing was under way', async () => {
+  it('immediately sends publishes queued meanwhile if nothing was in flight', async () => {
     const harness = await connected();
     harness.driver.fallSilent();
     harness.publishAll('a', 'b');
@@ -165,7 +165,7 @@ describe('when acks do not come although the connection stands', () => {
     expect(harness.sent).toEqual(['a', 'b']);
   });
 
-  it('waits again from the start after the connection was made again', async () => {
+  it('restarts the wait after a reconnect', async () => {
     const harness = await connected();
     harness.publishAll('a', 'b');
     harness.clock.advanceSync(noticedMs);
@@ -177,8 +177,8 @@ describe('when acks do not come although the connection stands', () => {
   });
 });
 
-describe('a refusal that belongs to a fail-over', () => {
-  it('is no outcome: the publish is sent again', async () => {
+describe('a rejection caused by a failover', () => {
+  it('does not settle the publish, which is resent', async () => {
     const harness = await connected();
     const published = harness.publish('a');
     harness.attemptAt('a').refuse(notLeader);
@@ -188,7 +188,7 @@ describe('a refusal that belongs to a fail-over', () => {
     expect(published.receipt?.attempts).toBe(2);
   });
 
-  it('of a whole window is followed by one attempt, then by the rest in order', async () => {
+  it('of a whole window is followed by one probe, then by the rest in order', async () => {
     const harness = await connected();
     harness.publishAll('a', 'b', 'c');
     for (const attempt of harness.driver.openAttempts) attempt.refuse(notLeader);
@@ -199,7 +199,7 @@ describe('a refusal that belongs to a fail-over', () => {
     expect(harness.sent).toEqual(['a', 'b', 'c', 'a', 'b', 'c']);
   });
 
-  it('holds up no later publish where it runs out of time before it is sent again', async () => {
+  it('does not block later publishes if the publish times out before it is resent', async () => {
     const harness = await connected({ publishTimeoutMs: 2_000 });
     harness.publish('a');
     harness.clock.advanceSync(1_999);
@@ -209,7 +209,7 @@ describe('a refusal that belongs to a fail-over', () => {
     expect(harness.openTexts.at(-1)).toBe('b');
   });
 
-  it('backs off where the next attempt is refused too', async () => {
+  it('backs off if the next attempt is also rejected', async () => {
     const harness = await connected();
     harness.publish('a');
     harness.attemptAt('a').refuse(notLeader);
@@ -221,7 +221,7 @@ describe('a refusal that belongs to a fail-over', () => {
     expect(harness.sent).toEqual(['a', 'a', 'a']);
   });
 
-  it('is followed by an attempt in each ackTimeoutMs, however long it lasts', async () => {
+  it('is followed by one attempt per ackTimeoutMs, however long the failover lasts', async () => {
     const harness = await connected();
     harness.publish('a');
     harness.attemptAt('a').refuse(notLeader);

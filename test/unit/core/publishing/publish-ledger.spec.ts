@@ -26,7 +26,7 @@ describe('a publish', () => {
     });
   });
 
-  it('fails at once when the server refuses it for good', async () => {
+  it('fails immediately when the server rejects it permanently', async () => {
     const harness = await LedgerHarness.connected();
     const published = harness.publish('a');
     harness.attemptAt('a').refuse(new PublishRefusedError('ticket:created', 'too many channels'));
@@ -35,7 +35,7 @@ describe('a publish', () => {
     expect(harness.ledger.pendingCount).toBe(0);
   });
 
-  it('waits for the first session when none has been', async () => {
+  it('waits for the first session', async () => {
     const harness = new LedgerHarness();
     const published = harness.publish('a');
     expect(harness.sent).toEqual([]);
@@ -46,7 +46,7 @@ describe('a publish', () => {
   });
 
   it.each(['', 'a..b', '.a', 'a.', 'a.*', 'a.>', 'a b', 'a\r\nPUB x 0', 'a/b', 'x'.repeat(5_000)])(
-    'is refused before anything is sent for the subject %j',
+    'to the subject %j is rejected before anything is sent',
     async (subject) => {
       const harness = await LedgerHarness.connected();
       const published = harness.publish('a', { subject });
@@ -61,13 +61,13 @@ describe('a publish', () => {
 describe('the size of a payload', () => {
   const limit = 2_000;
 
-  it('may fill what the server takes to the last byte', async () => {
+  it("may equal the server's limit exactly", async () => {
     const harness = await LedgerHarness.connected({}, { maxPayloadBytes: limit });
     harness.publish('fits', { data: new Uint8Array(limit) });
     expect(harness.driver.attempts).toHaveLength(1);
   });
 
-  it('is refused one byte above, with the largest payload in the error, and nothing is sent', async () => {
+  it('is rejected one byte above the limit, with the limit in the error, and nothing is sent', async () => {
     const harness = await LedgerHarness.connected({}, { maxPayloadBytes: limit });
     const published = harness.publish('too large', { data: new Uint8Array(limit + 1) });
     await nextTurn();
@@ -76,7 +76,7 @@ describe('the size of a payload', () => {
     expect(harness.sent).toEqual([]);
   });
 
-  it('is looked at again when the first session tells the limit', async () => {
+  it('is checked again when the first session reports the limit', async () => {
     const harness = new LedgerHarness({}, { maxPayloadBytes: limit });
     const [large, small] = [harness.publish('large', { data: new Uint8Array(limit + 1) }), harness.publish('small')];
     await harness.driver.connect();
@@ -85,7 +85,7 @@ describe('the size of a payload', () => {
     expect(small.timesTold).toBe(0);
   });
 
-  it('is looked at again when a later session has a smaller limit', async () => {
+  it('is checked again when a later session has a smaller limit', async () => {
     const harness = await LedgerHarness.connected({}, { maxPayloadBytes: limit });
     const published = harness.publish('large', { data: new Uint8Array(limit) });
     harness.driver.loseSession();
@@ -96,8 +96,8 @@ describe('the size of a payload', () => {
   });
 });
 
-describe('the window', () => {
-  it('holds back what is past maxPublishInFlight, and lets one out for each ack', async () => {
+describe('the in-flight window', () => {
+  it('holds back publishes beyond maxPublishInFlight, and sends one per ack', async () => {
     const harness = await LedgerHarness.connected({ maxPublishInFlight: 2 });
     harness.publishAll('a', 'b', 'c', 'd');
     expect(harness.openTexts).toEqual(['a', 'b']);
@@ -108,7 +108,7 @@ describe('the window', () => {
     expect(harness.ledger.inFlightCount).toBe(2);
   });
 
-  it('lets one out for each refusal and each timeout too', async () => {
+  it('also sends one per rejection and per timeout', async () => {
     const harness = await LedgerHarness.connected({ maxPublishInFlight: 1, publishTimeoutMs: 1_000 });
     harness.publish('a');
     harness.clock.advanceSync(500);
@@ -123,7 +123,7 @@ describe('the window', () => {
     ]);
   });
 
-  it('stores 10 000 publishes that come at once, each once and in order', async () => {
+  it('stores 10 000 simultaneous publishes, each once and in order', async () => {
     const harness = await LedgerHarness.connected({}, { acksAtOnce: true });
     for (let index = 0; index < 10_000; index += 1) harness.publish(String(index));
     await harness.ledger.drain();
@@ -133,11 +133,11 @@ describe('the window', () => {
   });
 });
 
-describe('the buffer', () => {
+describe('the publish buffer', () => {
   const options = { maxPendingPublishBytes: 3 * (publishOverheadBytes + 100), maxPublishInFlight: 1 };
   const data = new Uint8Array(100);
 
-  it('refuses at once what does not fit, and takes more once there is room', async () => {
+  it('immediately rejects a publish that does not fit, and accepts more once there is room', async () => {
     const harness = await LedgerHarness.connected(options);
     const [, , , fourth] = ['a', 'b', 'c', 'd'].map((name) => harness.publish(name, { data }));
     await nextTurn();
@@ -159,8 +159,8 @@ describe('the buffer', () => {
   });
 });
 
-describe('when the session is lost', () => {
-  it('sends everything that was not acked again in the next one, in order and before newer ones', async () => {
+describe('when the session is lost, the ledger', () => {
+  it('resends all unacked publishes in the next session, in order and before newer ones', async () => {
     const harness = await LedgerHarness.connected({ maxPublishInFlight: 3 });
     const [a, b] = harness.publishAll('a', 'b', 'c', 'd');
     harness.attemptAt('b').ack();
@@ -175,7 +175,7 @@ describe('when the session is lost', () => {
     expect(harness.sent.at(-1)).toBe('e');
   });
 
-  it('waits for the next session with a publish that the server refused since it no longer knows the client', async () => {
+  it('holds a publish rejected for an unknown client until the next session', async () => {
     const harness = await LedgerHarness.connected();
     const published = harness.publish('a');
     harness.attemptAt('a').refuse(new SessionLostError('orders-0', 'the server no longer knows this client'));
@@ -197,7 +197,7 @@ describe('when the session is lost', () => {
     expect(published.receipt?.attempts).toBe(1);
   });
 
-  it('does not send what has run out of time meanwhile', async () => {
+  it('does not send publishes that have timed out meanwhile', async () => {
     const harness = await LedgerHarness.connected({ publishTimeoutMs: 1_000 });
     const published = harness.publish('a');
     harness.driver.loseSession();
@@ -208,8 +208,8 @@ describe('when the session is lost', () => {
   });
 });
 
-describe('when the transport is lost and the session lives on', () => {
-  it('sends what was not acked again', async () => {
+describe('when the transport is lost but the session survives, the ledger', () => {
+  it('resends unacked publishes', async () => {
     const harness = await LedgerHarness.connected();
     harness.publishAll('a', 'b');
     harness.driver.loseTransport();
@@ -218,7 +218,7 @@ describe('when the transport is lost and the session lives on', () => {
     expect(harness.sent).toEqual(['a', 'b', 'a', 'b', 'c']);
   });
 
-  it('takes a late ack of the earlier attempt, and the ack of the later one changes nothing', async () => {
+  it('accepts a late ack of the earlier attempt, and ignores the ack of the later one', async () => {
     const harness = await LedgerHarness.connected();
     const published = harness.publish('a');
     const [first] = harness.driver.attempts;
@@ -230,7 +230,7 @@ describe('when the transport is lost and the session lives on', () => {
     expect(published.timesTold).toBe(1);
   });
 
-  it('goes on when the earlier attempt is refused, since the later one may be stored', async () => {
+  it('keeps waiting when the earlier attempt is rejected, since the later one may be stored', async () => {
     const harness = await LedgerHarness.connected();
     const published = harness.publish('a');
     const [first] = harness.driver.attempts;
@@ -242,7 +242,7 @@ describe('when the transport is lost and the session lives on', () => {
     expect(published.receipt?.attempts).toBe(2);
   });
 
-  it('lets the later attempt decide when the earlier one fails, and says that the first may have stored it', async () => {
+  it('lets the later attempt decide when the earlier one fails, and reports the event as possibly stored', async () => {
     const harness = await LedgerHarness.connected();
     const published = harness.publish('a');
     const [first] = harness.driver.attempts;
@@ -255,7 +255,7 @@ describe('when the transport is lost and the session lives on', () => {
   });
 });
 
-describe('after publishTimeoutMs', () => {
+describe('after publishTimeoutMs, a publish', () => {
   it('fails as certainly not stored when it was never sent', () => {
     const harness = new LedgerHarness({ publishTimeoutMs: 1_000 });
     const published = harness.publish('a');
@@ -275,7 +275,7 @@ describe('after publishTimeoutMs', () => {
     expect(published).toMatchObject({ receipt: undefined, timesTold: 1 });
   });
 
-  it('fails as not stored when every attempt was refused', async () => {
+  it('fails as not stored when every attempt was rejected', async () => {
     const harness = await LedgerHarness.connected({ publishTimeoutMs: 1_000 });
     const cause = new SessionLostError('orders-0', 'the server no longer knows this client');
     const published = harness.publish('a');
@@ -284,7 +284,7 @@ describe('after publishTimeoutMs', () => {
     expect(published.error).toMatchObject({ attempts: 1, mayBeStored: false, cause });
   });
 
-  it('gives each publish its own full time', async () => {
+  it('does not affect the timeouts of later publishes', async () => {
     const harness = await LedgerHarness.connected({ publishTimeoutMs: 1_000 });
     const [first, second] = [harness.publish('a'), (harness.clock.advanceSync(600), harness.publish('b'))];
     harness.clock.advanceSync(400);
@@ -293,7 +293,7 @@ describe('after publishTimeoutMs', () => {
     expect(second.timesTold).toBe(1);
   });
 
-  it('uses one timer for all deadlines and one for all acks, which keep the process alive only while something is pending', async () => {
+  it('shares one deadline timer and one ack timer with all others, which keep the process alive only while needed', async () => {
     const harness = await LedgerHarness.connected();
     harness.publishAll('a', 'b', 'c');
     expect(harness.clock.pendingCount()).toBe(2);
@@ -307,8 +307,8 @@ describe('after publishTimeoutMs', () => {
   });
 });
 
-describe('when no session will come', () => {
-  it('fails everything that is pending, oldest first, and what comes later at once', async () => {
+describe('when the driver has given up, the ledger', () => {
+  it('fails all pending publishes, oldest first, and later ones immediately', async () => {
     const harness = await LedgerHarness.connected({ maxPublishInFlight: 1 });
     harness.publishAll('a', 'b');
     const cause = new SessionLostError('orders-0', 'replaced');
@@ -323,7 +323,7 @@ describe('when no session will come', () => {
 });
 
 describe('close', () => {
-  it('fails everything that is pending and all that comes later, and stops listening', async () => {
+  it('fails all pending and later publishes, and removes its listeners', async () => {
     const harness = await LedgerHarness.connected({ maxPublishInFlight: 1 });
     harness.publishAll('a', 'b');
     harness.ledger.close();
@@ -339,7 +339,7 @@ describe('close', () => {
     expect(harness.sent).toEqual(['a']);
   });
 
-  it('comes by itself when the driver is closed', async () => {
+  it('happens automatically when the driver is closed', async () => {
     const harness = await LedgerHarness.connected();
     const published = harness.publish('a');
     await harness.driver.close();
@@ -349,7 +349,7 @@ describe('close', () => {
 });
 
 describe('drain', () => {
-  it('resolves once everything has its outcome', async () => {
+  it('resolves once every publish has settled', async () => {
     const harness = await LedgerHarness.connected();
     let isDrained = false;
     harness.publishAll('a', 'b');
@@ -364,7 +364,7 @@ describe('drain', () => {
 });
 
 describe('a publisher that publishes again from its callback', () => {
-  it('gets an outcome for each, also when everything fails', async () => {
+  it('gets an outcome for each publish, even when all of them fail', async () => {
     const harness = await LedgerHarness.connected({ publishTimeoutMs: 1_000 });
     let again: string | undefined;
     harness.ledger.publish('ticket:created', Buffer.from('a'), {

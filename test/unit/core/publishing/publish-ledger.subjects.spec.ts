@@ -1,4 +1,4 @@
-// A broker that keeps each subject by itself: one may be without a leader while others are well.
+// A broker that stores subjects independently: one may have no leader while the others are healthy.
 import { describe, expect, it } from 'vitest';
 import { PublishRefusedError } from '../../../../lib/core/errors/publish.js';
 import { LedgerHarness } from './ledger-harness.js';
@@ -15,8 +15,8 @@ function connected(options = {}): Promise<LedgerHarness> {
 const ackAll = (harness: LedgerHarness, subject: string): void =>
   harness.driver.openAttempts.filter((attempt) => attempt.subject === subject).forEach((attempt) => attempt.ack());
 
-describe('a subject whose acks do not come', () => {
-  it('holds up no publish to another', async () => {
+describe('a subject that gets no acks', () => {
+  it('does not block publishes to other subjects', async () => {
     const harness = await connected();
     harness.publish('a', dead);
     harness.clock.advanceSync(noticedMs);
@@ -27,7 +27,7 @@ describe('a subject whose acks do not come', () => {
     expect(other.receipt?.attempts).toBe(1);
   });
 
-  it('holds up none where it refuses instead', async () => {
+  it('does not block other subjects when its publishes are rejected either', async () => {
     const harness = await connected();
     harness.publish('a', dead);
     harness.attemptAt('a').refuse(noStream);
@@ -38,7 +38,7 @@ describe('a subject whose acks do not come', () => {
     expect(harness.sent).toEqual(['a', 'c', 'a']);
   });
 
-  it('is not taken for lost by the ack of another', async () => {
+  it('is not considered lost because another subject is acked', async () => {
     const harness = await connected();
     harness.publish('a', dead);
     harness.publish('b', dead);
@@ -50,7 +50,7 @@ describe('a subject whose acks do not come', () => {
     expect(harness.sent).toEqual(['a', 'b', 'a', 'c', 'b']);
   });
 
-  it('takes no room in the window from the time on when that is noticed', async () => {
+  it('stops counting against the window once the stall is detected', async () => {
     const harness = await connected({ maxPublishInFlight: 2 });
     harness.publish('a', dead);
     harness.publish('b', dead);
@@ -64,7 +64,7 @@ describe('a subject whose acks do not come', () => {
     expect(harness.sent).toEqual(['a', 'b', 'a', 'c', 'd', 'e']);
   });
 
-  it('takes its room in the window again once it answers', async () => {
+  it('counts against the window again once it recovers', async () => {
     const harness = await connected({ maxPublishInFlight: 2 });
     harness.publish('a', dead);
     harness.publish('b', dead);
@@ -77,7 +77,7 @@ describe('a subject whose acks do not come', () => {
     expect(harness.sent.at(-1)).toBe('d');
   });
 
-  it('fails at its time limit, while others are stored', async () => {
+  it('times out while publishes to other subjects are stored', async () => {
     const harness = await connected({ publishTimeoutMs: 5_000 });
     const lost = harness.publish('a', dead);
     for (let turn = 0; turn < 20; turn += 1) {
@@ -94,7 +94,7 @@ describe('a subject whose acks do not come', () => {
 });
 
 describe('publishes to several subjects', () => {
-  it('take turns where the window is full', async () => {
+  it('take turns when the window is full', async () => {
     const harness = await connected({ maxPublishInFlight: 1 });
     for (const name of ['a1', 'a2', 'a3']) harness.publish(name, { subject: 'a' });
     for (const name of ['b1', 'b2']) harness.publish(name, { subject: 'b' });
@@ -103,7 +103,7 @@ describe('publishes to several subjects', () => {
     expect(harness.ledger.pendingCount).toBe(0);
   });
 
-  it('are sent again after a lost connection, each in its order and before what waits', async () => {
+  it('are resent after a lost connection, in order per subject and before waiting ones', async () => {
     const harness = await connected({ maxPublishInFlight: 4 });
     for (const name of ['1', '2', '3']) {
       harness.publish(`a${name}`, { subject: 'a' });
@@ -120,7 +120,7 @@ describe('publishes to several subjects', () => {
     expect(harness.ledger.pendingCount).toBe(0);
   });
 
-  it('all get their outcome, however many subjects there are', async () => {
+  it('all settle, however many subjects there are', async () => {
     const harness = await connected({ maxPublishInFlight: 100 });
     const names = Array.from({ length: 1_500 }, (_, index) => `e${index}`);
     for (const name of names) harness.publish(name, { subject: name });
@@ -131,7 +131,7 @@ describe('publishes to several subjects', () => {
     expect(harness.clock.pendingCount()).toBe(0);
   });
 
-  it('fail all when the client is closed', async () => {
+  it('all fail when the client is closed', async () => {
     const harness = await connected({ maxPublishInFlight: 1 });
     harness.publish('a', { subject: 'a' });
     harness.publish('b', { subject: 'b' });
@@ -144,10 +144,10 @@ describe('publishes to several subjects', () => {
   });
 });
 
-describe('with a server that acks all publishes in their order', () => {
+describe('with a server that acks all publishes in order', () => {
   const stan = (): Promise<LedgerHarness> => LedgerHarness.connected({ ackTimeoutMs, publishTimeoutMs: 30_000 });
 
-  it('a subject without acks holds up no other: its channel may be on another server', async () => {
+  it('a stalled subject does not block others, since its channel may be on another server', async () => {
     const harness = await stan();
     harness.publish('a', dead);
     harness.clock.advanceSync(noticedMs);
@@ -158,18 +158,18 @@ describe('with a server that acks all publishes in their order', () => {
     expect(harness.sent).toEqual(['a', 'a', 'b', 'a']);
   });
 
-  it('the oldest publish alone is sent again while the server acks none, so that few are doubled', async () => {
+  it('only the oldest publish is resent while nothing is acked, to limit duplicates', async () => {
     const harness = await stan();
     for (const data of ['a', 'b', 'c']) harness.publish(data, { subject: data });
     harness.clock.advanceSync(noticedMs);
     expect(harness.sent).toEqual(['a', 'b', 'c', 'a']);
-    // It was only slow: the first attempts are acked, in order.
+    // The server was only slow: it acks the first attempts, in order.
     for (let count = 0; count < 3; count += 1) harness.driver.openAttempts[0]!.ack();
     harness.clock.advanceSync(noticedMs);
     expect(harness.sent).toEqual(['a', 'b', 'c', 'a']);
   });
 
-  it('what was sent before a probe to other subjects is asked for as soon as the probe proves a loss', async () => {
+  it('earlier publishes to other subjects are resent as soon as a probe proves a loss', async () => {
     const harness = await stan();
     for (const data of ['a', 'b', 'c']) harness.publish(data, { subject: data });
     harness.clock.advanceSync(noticedMs);

@@ -1,4 +1,4 @@
-// JavaScript and casts get past the types: a misspelt option of an event must not do nothing in silence.
+// JavaScript and casts bypass the types, so a misspelled emit option must not be silently ignored.
 import { describe, expect, it } from 'vitest';
 import { createUnknownOptionCheck } from '../../../../lib/core/publishing/unknown-emit-options.js';
 
@@ -9,8 +9,8 @@ const warningsFor = (...given: unknown[]) => {
   return warnings;
 };
 
-describe('the options of an event', () => {
-  it('are taken without a word if they are known, or undefined', () => {
+describe('emit options', () => {
+  it('cause no warning if they are known or undefined', () => {
     const all = { id: '1', key: 'a', headers: {}, delayMs: 1, at: undefined, ttlMs: 1_000, delay: undefined };
     expect(warningsFor(all, {})).toEqual([]);
   });
@@ -21,11 +21,11 @@ describe('the options of an event', () => {
     [{ tenant: 'blue' }, /no option "tenant".*there are id, key, headers, delayMs, at, ttlMs/],
     ['17', /an object.*"17" is ignored/],
     [5_000, /an object.*5000 is ignored/],
-  ])('%j are named, with the right ones', (options, warning) => {
+  ])('%j cause a warning that suggests the correct names', (options, warning) => {
     expect(warningsFor(options)).toEqual([expect.stringMatching(warning)]);
   });
 
-  it('are named once each, and not without end', () => {
+  it('cause one warning per unknown name, up to a limit', () => {
     expect(warningsFor({ delay: 1 }, { delay: 2, ttl: 1 })).toHaveLength(2);
     const names = Array.from({ length: 1_000 }, (_, index) => ({ [`tenant-${index}`]: 1 }));
     expect(warningsFor(...names)).toHaveLength(100);

@@ -1,4 +1,4 @@
-// Lists of a cluster as JetStream gives them, in pages, and without what is on servers that are away.
+// A cluster's paginated JetStream lists, which omit whatever is hosted on servers that are down.
 import { StanLag } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { describe, expect, it } from 'vitest';
@@ -18,13 +18,13 @@ const consumerOf = (name: string, filter: string) => ({
 interface Cluster {
   readonly missingStreams?: string[];
   readonly missingConsumers?: string[];
-  /** What is special about each consumer. */
+  /** Overrides for each consumer. */
   readonly consumer?: object;
-  /** How long a list takes. */
+  /** The latency of a list request. */
   readonly listMs?: number;
 }
 
-/** The streams "orders" and "payments", one a page, each with one consumer. */
+/** The streams "orders" and "payments", one per page, each with one consumer. */
 function startCluster({
   missingStreams = [],
   missingConsumers = [],
@@ -79,11 +79,11 @@ describe('the lag of one service', () => {
     return lag.of('orders', { durableName: 'orders-mail' });
   };
 
-  it('is known though a consumer of another is on a server that is away', async () => {
+  it("is reported although another service's consumer is on a server that is down", async () => {
     expect(await ofMail('orders-books')).toMatchObject({ total: 2 });
   });
 
-  it('is not known, and no service without events, if its own is', async () => {
+  it('is an error, rather than zero, if its own consumer is on a server that is down', async () => {
     await expect(ofMail('orders-mail')).rejects.toThrow('the consumer "orders-mail" of the stream "orders"');
   });
 });
@@ -96,15 +96,15 @@ it.each([
   expect(JSON.parse(out)).toMatchObject([{ offline }, { offline }]);
 });
 
-describe('a list of all channels', () => {
-  it('has all pages, and waits for one that takes longer than other answers may', async () => {
+describe('listing all channels', () => {
+  it('reads all pages, and allows a page more time than other requests', async () => {
     expect(await lagOf({ listMs: 300 })).toEqual(['orders-mail', 'payments-mail']);
   });
 
   it.each([
     ['stream', { missingStreams: ['orders'] }, 'the stream "orders"'],
     ['consumer', { missingConsumers: ['orders-mail'] }, 'the consumer "orders-mail" of the stream "orders"'],
-  ])('takes no %s for empty whose servers are away', async (_, cluster, what) => {
+  ])('does not report a %s as empty when its servers are down', async (_, cluster, what) => {
     await expect(lagOf(cluster)).rejects.toThrow(what);
     const lag = await run(runLag, cluster, '--above', '5');
     expect(lag).toMatchObject({ code: 2, out: expect.stringContaining('payments-mail') as string });

@@ -1,4 +1,4 @@
-// The driver against a server that does what a test says: no nats-server is needed.
+// The driver against a scripted server; no nats-server is needed.
 import { ClientStan, durableQueue, ServerStan } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { describe, expect, it } from 'vitest';
@@ -16,7 +16,7 @@ const delivered = { stream_seq: 0 };
 const config = { name: 'orders', subjects: ['orders'] };
 const notFound = (errorCode: number) => ({ error: { code: 404, err_code: errorCode, description: 'not found' } });
 
-/** A server with one stream, whose consumers are as `consumer` says; everything else by `otherwise`. */
+/** A server with one stream. `consumer` describes its consumers, and `otherwise` handles all other requests. */
 const withStream =
   (otherwise: Script = () => undefined): Script =>
   (publish) => {
@@ -46,7 +46,7 @@ const isPublish = ({ subject }: ScriptedPublish) => subject === 'orders';
 const idOf = ({ headers }: ScriptedPublish) => /Nats-Msg-Id: (\S+)/.exec(headers)?.[1];
 
 describe('publishing', () => {
-  it('looks for the stream once, and sends each event under an id of its own', async () => {
+  it('looks up the stream once, and sends each event with a unique id', async () => {
     let sequence = 0;
     const nats = await ScriptedNats.start(
       withStream((publish) => (isPublish(publish) ? { stream: 'orders', seq: (sequence += 1) } : undefined)),
@@ -62,7 +62,7 @@ describe('publishing', () => {
     expect(new Set(sent.map(idOf)).size).toBe(3);
   });
 
-  it('makes the stream once a cluster that is still forming has its servers', async () => {
+  it('creates the stream once a forming cluster has enough servers', async () => {
     let creates = 0;
     const forming = { error: { code: 400, err_code: 10_005, description: 'no suitable peers for placement' } };
     const nats = await ScriptedNats.start(({ subject }) => {
@@ -76,7 +76,7 @@ describe('publishing', () => {
     expect(creates).toBe(2);
   });
 
-  it('sends an event again under the same id where its ack does not come, and tells that it was stored before', async () => {
+  it('resends an unacked event with the same id, and reports it as a duplicate', async () => {
     let count = 0;
     const nats = await ScriptedNats.start(
       withStream((publish) => {
@@ -90,7 +90,7 @@ describe('publishing', () => {
     expect(new Set(nats.publishes.filter(isPublish).map(idOf)).size).toBe(1);
   });
 
-  it('looks for the stream again, and makes it, where nobody takes the event any more', async () => {
+  it('looks up the stream again and recreates it when a publish gets no responders', async () => {
     let isGone = false;
     let isLost = false;
     const nats = await ScriptedNats.start(
@@ -113,12 +113,12 @@ describe('publishing', () => {
     expect(nats.subjects()).toContain('$JS.API.STREAM.CREATE.orders');
   });
 
-  it('looks for the stream again where another program still listens to the subject, so that the server says nothing', async () => {
+  it('looks up the stream again when another subscriber on the subject suppresses the no-responders status', async () => {
     let isGone = true;
     const nats = await ScriptedNats.start(
       withStream(({ subject }) => {
         if (subject === 'orders') return isGone ? 'lost' : { stream: 'orders', seq: 1 };
-        // It is deleted after the first look.
+        // The stream is deleted after the first lookup.
         if (subject === '$JS.API.STREAM.NAMES' && nats.subjects().length > 1 && isGone) return { streams: null };
         if (subject === '$JS.API.STREAM.INFO.orders' && isGone) return notFound(10_059);
         if (subject !== '$JS.API.STREAM.CREATE.orders') return undefined;
@@ -132,7 +132,7 @@ describe('publishing', () => {
   });
 
   it.each(['{"response":"ok"}', '"ok"', 'null', 'ok', ''])(
-    "waits for the stream's answer where another program answers the event with %j",
+    "waits for the stream's ack when another subscriber replies with %j",
     async (answer) => {
       const nats = await ScriptedNats.start(
         withStream((publish) => {
@@ -145,7 +145,7 @@ describe('publishing', () => {
     },
   );
 
-  it('rejects what the stream has no room for at once, with what the server says', async () => {
+  it("immediately rejects an event when the stream is full, with the server's error", async () => {
     const error = { code: 503, err_code: 10_077, description: 'maximum messages exceeded' };
     const nats = await ScriptedNats.start(withStream((publish) => (isPublish(publish) ? { error } : undefined)));
     await expect((await clientOf(nats)).emitAsync('orders', 1)).rejects.toMatchObject({
@@ -154,7 +154,7 @@ describe('publishing', () => {
     });
   });
 
-  it('does not take an event for stored that no majority has: the server knows it, and has no sequence for it', async () => {
+  it('does not treat a duplicate ack without a sequence as stored, since no quorum has the event', async () => {
     let count = 0;
     const nats = await ScriptedNats.start(
       withStream((publish) => {
@@ -169,7 +169,7 @@ describe('publishing', () => {
     expect(await client.emitAsync('orders', 1)).toMatchObject({ attempts: 3 });
   });
 
-  it("tells the server the event's own id, and the subject with it in a stream of several", async () => {
+  it("sends the event's own id, combined with the subject in a multi-subject stream", async () => {
     let stream = 'orders';
     const nats = await ScriptedNats.start(
       withStream((publish) => {
@@ -193,7 +193,7 @@ describe('publishing', () => {
     expect(lastId()).toBe('order-1@orders.paid');
   });
 
-  it('waits for the ack of the chosen domain, whoever else has a stream with the subject', async () => {
+  it('waits for the ack of the chosen domain, even if another domain has a stream for the subject', async () => {
     let isAway = false;
     const nats = await ScriptedNats.start(({ subject, reply }) => {
       if (subject === '$JS.office.API.STREAM.NAMES') return { streams: ['orders'] };
@@ -207,11 +207,11 @@ describe('publishing', () => {
     for (const id of [1, 2, 3]) expect(await client.emitAsync('orders', id)).toMatchObject({ attempts: 1 });
     isAway = true;
     await expect(client.emitAsync('orders', 4)).rejects.toMatchObject({ code: 'STAN_PUBLISH_TIMEOUT' });
-    // It looks again once, not for each event.
+    // It repeats the lookup once, not for each event.
     expect(nats.subjects().filter((subject) => subject === '$JS.office.API.INFO')).toHaveLength(1);
   });
 
-  it('takes a refusal for that of its own stream only if no ack follows, where other domains may have the subject', async () => {
+  it('accepts a rejection only if no ack follows, when other domains may have the subject', async () => {
     let isStored = true;
     const refusal = { code: 503, err_code: 10_077, description: 'maximum messages exceeded' };
     const nats = await ScriptedNats.start(({ subject, reply }) => {
@@ -226,7 +226,7 @@ describe('publishing', () => {
     await expect(client.emitAsync('orders', 2)).rejects.toMatchObject({ code: 'STAN_PUBLISH_REFUSED' });
   });
 
-  it("takes the acks of another account's JetStream, which names no domain or another one", async () => {
+  it("accepts acks from another account's JetStream, with no domain or a different one", async () => {
     for (const domain of [{}, { domain: 'hub' }]) {
       const nats = await ScriptedNats.start(({ subject }) => {
         if (subject === '$JS.OFFICE.API.STREAM.NAMES') return { streams: ['orders'] };
@@ -238,7 +238,7 @@ describe('publishing', () => {
     }
   });
 
-  it('goes on at once if the subject is moved to another stream', async () => {
+  it('continues immediately if the subject is moved to another stream', async () => {
     let stream = 'orders';
     const nats = await ScriptedNats.start(({ subject }) => {
       if (subject === '$JS.API.STREAM.NAMES') return { streams: [stream] };
@@ -253,7 +253,7 @@ describe('publishing', () => {
     expect(nats.subjects().filter((subject) => subject === '$JS.API.INFO')).toHaveLength(1);
   });
 
-  it('passes over a mirror that is called like the subject, which a cluster names beside its stream', async () => {
+  it('ignores a mirror named after the subject, which a cluster lists next to its stream', async () => {
     const configs = { orders: { name: 'orders' }, SHOP: { name: 'SHOP', subjects: ['orders'] } };
     const nats = await ScriptedNats.start(({ subject }) => {
       if (subject === '$JS.API.STREAM.NAMES') return { streams: ['orders', 'SHOP'] };
@@ -263,7 +263,7 @@ describe('publishing', () => {
     expect(await (await clientOf(nats)).emitAsync('orders', 1)).toMatchObject({ attempts: 1 });
   });
 
-  it('warns once that the options for streams have no effect on one that exists', async () => {
+  it('warns once that stream options have no effect on an existing stream', async () => {
     const existing = { name: 'orders', subjects: ['orders', 'orders.paid'], max_age: 0, num_replicas: 1, max_msgs: 10 };
     const nats = await ScriptedNats.start(({ subject }) => {
       if (subject === '$JS.API.STREAM.NAMES') return { streams: ['orders'] };
@@ -279,7 +279,7 @@ describe('publishing', () => {
     ]);
   });
 
-  it('tells of an event for which no stream was found in time that it was never sent', async () => {
+  it('reports an event as never sent if no stream was found in time', async () => {
     const nats = await ScriptedNats.start(() => undefined);
     const client = await clientOf(nats, { publishTimeoutMs: 1_000 });
     await expect(client.emitAsync('orders', 1)).rejects.toMatchObject({ code: 'STAN_PUBLISH_TIMEOUT' });
@@ -298,7 +298,7 @@ describe('subscribing', () => {
   const pullOf = (nats: ScriptedNats) =>
     nats.publishes.findLast(({ subject }) => subject.startsWith('$JS.API.CONSUMER.MSG.NEXT.'));
 
-  it('takes the consumer that its own lost request has made', async () => {
+  it('adopts the consumer created by its own request whose reply was lost', async () => {
     let isMade = false;
     const limits = { ack_wait: 30e9, max_ack_pending: -1, max_deliver: -1 };
     const consumer = {
@@ -322,7 +322,7 @@ describe('subscribing', () => {
     await eventually(() => pullOf(nats) !== undefined);
   });
 
-  it('asks for as many as maxInFlight, acks what is handled, and asks for no more than there is room for', async () => {
+  it('pulls maxInFlight events, acks handled ones, and never pulls more than it has room for', async () => {
     const nats = await ScriptedNats.start(withStream());
     const handled: number[] = [];
     await appOf(nats, (id: number) => (id === 2 ? new Promise(() => undefined) : handled.push(id)), { maxInFlight: 2 });
@@ -341,7 +341,7 @@ describe('subscribing', () => {
     expect(nats.publishes.filter(({ subject }) => subject === ackOf(2))).toEqual([]);
   });
 
-  it('goes on where somebody publishes nonsense to the subject of an advisory', async () => {
+  it('ignores malformed messages on an advisory subject', async () => {
     const nats = await ScriptedNats.start(withStream());
     const handled: number[] = [];
     await appOf(nats, (id: number) => handled.push(id));
@@ -351,14 +351,14 @@ describe('subscribing', () => {
     await eventually(() => expect(handled).toEqual([1]));
   });
 
-  it('refuses singleActive on a server that knows no active reader', async () => {
-    // It ignores the settings and answers without them, as nats-server 2.10 does.
+  it('rejects singleActive on a server without pinned consumers', async () => {
+    // The server ignores the settings and omits them from its reply, as nats-server 2.10 does.
     const nats = await ScriptedNats.start(withStream());
     const starting = appOf(nats, () => undefined, { ...durableQueue('orders'), singleActive: true, concurrency: 1 });
     await expect(starting).rejects.toThrow(/nats-server 2.11 or later/);
   });
 
-  it('refuses to start where the server refuses the consumer for good', async () => {
+  it('fails to start when the server permanently rejects the consumer', async () => {
     const nats = await ScriptedNats.start(
       withStream(({ subject }) =>
         subject.startsWith('$JS.API.CONSUMER.CREATE.')
@@ -374,7 +374,7 @@ describe('subscribing', () => {
 });
 
 describe('connecting', () => {
-  it('refuses a server that is too old at once, and says which one it needs', async () => {
+  it('immediately rejects a server that is too old, and names the required version', async () => {
     const nats = await ScriptedNats.start(() => undefined, { version: '2.9.24' });
     await expect(clientOf(nats)).rejects.toMatchObject({
       ...{ code: 'STAN_CONNECT_FAILED', retryable: false },
@@ -383,8 +383,8 @@ describe('connecting', () => {
   });
 });
 
-describe('without the peer', () => {
-  it('is a choice that opens nothing by itself', () => {
+describe('without the peer dependency', () => {
+  it('selecting the driver does not throw', () => {
     expect(() => new ServerStan({ clientId: 'orders', driver: jetstream() })).not.toThrow();
   });
 });

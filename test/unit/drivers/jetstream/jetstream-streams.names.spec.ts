@@ -4,33 +4,33 @@ import { toStreamName } from '../../../../lib/drivers/jetstream/jetstream-stream
 import { toConsumerName } from '../../../../lib/drivers/jetstream/reading/service-consumer.js';
 import { JetStreamPublisher } from '../../../../lib/drivers/jetstream/publishing/jetstream-publisher.js';
 
-describe('the name of a stream', () => {
+describe('the stream name', () => {
   it.each([
     ['ticket:created', 'ticket_3a_created'],
     ['orders.eu', 'orders_2e_eu'],
     ['a_b', 'a_5f_b'],
     ['a-b9', 'a-b9'],
     ['créé', 'cr_e9__e9_'],
-  ])('of "%s" is "%s"', (subject, name) => {
+  ])('for "%s" is "%s"', (subject, name) => {
     expect(toStreamName(subject)).toBe(name);
   });
 
-  it('is another one for each subject', () => {
+  it('is unique for each subject', () => {
     const subjects = ['a:b', 'a_3a_b', 'a.b', 'a_b', 'a-b', 'ab'];
     expect(new Set(subjects.map(toStreamName)).size).toBe(subjects.length);
   });
 });
 
-describe('the name of a consumer', () => {
+describe('the consumer name', () => {
   const base = { clientId: 'orders-0', subject: 'a', queueGroup: undefined, durableName: undefined };
 
-  it('is shared by a group, whoever its members are', () => {
+  it('is shared by all members of a group', () => {
     const name = toConsumerName({ ...base, queueGroup: 'g', durableName: 'd' });
     expect(toConsumerName({ ...base, clientId: 'orders-1', queueGroup: 'g', durableName: 'd' })).toBe(name);
     expect(toConsumerName({ ...base, queueGroup: 'g' })).not.toBe(name);
   });
 
-  it('belongs to the client id where there is no group, and does not stay without a durable', () => {
+  it('includes the client id without a group, and is ephemeral without a durable name', () => {
     const name = toConsumerName({ ...base, durableName: 'd' });
     expect(toConsumerName({ ...base, clientId: 'orders-1', durableName: 'd' })).not.toBe(name);
     expect(toConsumerName(base)).toBeUndefined();
@@ -38,7 +38,7 @@ describe('the name of a consumer', () => {
 });
 
 describe('the reply subject of a delivery', () => {
-  /** As it comes: in the middle of other bytes. */
+  /** Parses it at an offset in a buffer, as it arrives from the socket. */
   const readFrom = (subject: AckSubject, reply: string): boolean =>
     subject.read(Buffer.from(`.1.${reply}.2.`), 3, 3 + reply.length);
   const facts = { deliveries: 3, sequence: 17, timestampNs: 1_700_000_000_000_000_000 };
@@ -46,28 +46,28 @@ describe('the reply subject of a delivery', () => {
   it.each([
     ['short', '$JS.ACK.stream.consumer.3.17.20.1700000000000000000.5'],
     ['with domain and account', '$JS.ACK.hub.hash.stream.consumer.3.17.20.1700000000000000000.5'],
-    ['with a token more', '$JS.ACK._.hash.stream.consumer.3.17.20.1700000000000000000.5.random'],
-  ])('is read in its form %s', (_form, reply) => {
+    ['with an extra token', '$JS.ACK._.hash.stream.consumer.3.17.20.1700000000000000000.5.random'],
+  ])('is parsed in the form %s', (_form, reply) => {
     const subject = new AckSubject();
     expect(readFrom(subject, reply)).toBe(true);
     expect(subject).toMatchObject(facts);
   });
 
   it.each(['', '_INBOX.a.b', '$JS.ACK.stream.consumer.3', '$JS.ACK.s.c.x.y.z.w.v'])(
-    'is none where it is "%s"',
+    'is rejected if it is "%s"',
     (reply) => {
       expect(readFrom(new AckSubject(), reply)).toBe(false);
     },
   );
 });
 
-describe('the most data of an event', () => {
-  it('leaves room for the headers that go with it', () => {
+describe('the maximum payload of an event', () => {
+  it('leaves room for its headers', () => {
     expect(JetStreamPublisher.maxDataBytes(1_000, 0)).toBe(920);
     expect(JetStreamPublisher.maxDataBytes(1_000, 100)).toBe(804);
   });
 
-  it('are cut at what the server takes, and stay apart', () => {
+  it("truncates long stream names to the server's limit, and keeps them distinct", () => {
     const [one, other] = ['a', 'b'].map((end) => toStreamName('order_placed.'.repeat(20) + end));
     expect([one!.length, other!.length]).toEqual([255, 255]);
     expect(one).toMatch(/^order_5f_placed_2e_order[\w-]+$/);

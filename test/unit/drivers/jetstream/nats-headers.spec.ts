@@ -58,7 +58,7 @@ describe('writing NATS headers', () => {
 
   it.each([
     ['a line break', { note: 'a\r\nNats-Rollup: all' }],
-    ["a name of the server's", { 'nats-rollup': 'all' }],
+    ['a name reserved by the server', { 'nats-rollup': 'all' }],
     ['an instruction in its value', { note: 'see Nats-Rollup: all' }],
     ['characters outside ASCII', { city: 'Zürich' }],
     ['surrounding spaces', { note: ' a' }],

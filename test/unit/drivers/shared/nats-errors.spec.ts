@@ -1,4 +1,4 @@
-// The tables of what servers answer, against the servers' sources: `node scripts/list-server-answers.mjs` makes the list.
+// Checks the error tables against the servers' sources. `node scripts/list-server-answers.mjs` generates the list.
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import {
@@ -13,24 +13,24 @@ import { getAdvice, classifyStanError, stanErrors } from '../../../../lib/driver
 
 const { nats, stan } = JSON.parse(readFileSync(new URL('server-answers.json', import.meta.url), 'utf8'));
 
-/** Fills in what the server fills in. */
+/** Fills in the format placeholders, as the server does. */
 const asSent = (text: string) => text.replaceAll(/%\w/g, 'x');
 
-describe('what a NATS server says by -ERR', () => {
-  it('is in the table, whole, with what to do', () => {
+describe('every -ERR of a NATS server', () => {
+  it('is in the table in full, with advice', () => {
     const known = nats.errors.map((text: string) => findKnownError(natsErrors, `'${asSent(text)}'`));
     expect(nats.errors.filter((_: string, index: number) => known[index] === undefined)).toEqual([]);
     for (const answer of natsErrors) expect(answer.advice, answer.text).not.toBe('');
   });
 });
 
-describe('what JetStream answers', () => {
-  it('has a meaning for each error code of the server, and for no other', () => {
+describe('the JetStream error table', () => {
+  it('classifies exactly the error codes that the server has', () => {
     const codes = [...apiErrors.keys(), ...codesOfOtherRequests].sort((one, other) => one - other);
     expect(codes).toEqual(nats.apiErrors);
   });
 
-  it('has each status of a pull request', () => {
+  it('covers every pull request status', () => {
     const unknown = nats.pullStatuses.filter((line: string) => {
       const [code, ...words] = line.split(' ');
       return !pullStatuses.includes(classifyPullStatus(Number(code), words.join(' ')));
@@ -38,7 +38,7 @@ describe('what JetStream answers', () => {
     expect(unknown).toEqual([]);
   });
 
-  it('tries again what a busy server refuses, and what it does not know by its status', () => {
+  it('retries errors of a busy server, and classifies unknown errors by status', () => {
     expect(classifyApiError(10_167, 429, 'too many requests').kind).toBe('transient');
     for (const status of [408, 409, 429, 500, 503])
       expect(classifyApiError(10_999, status, 'news').kind).toBe('transient');
@@ -51,13 +51,13 @@ describe('what JetStream answers', () => {
     ['write /data/1.blk: no space left on device', 'setup'],
     ['message too large', 'setup'],
     ['store is closed', 'transient'],
-  ])('reads the reason in an error of a general code: %s', (reason, means) => {
+  ])('extracts the reason from an error with a generic code: %s', (reason, means) => {
     expect(classifyApiError(10_077, 503, reason).kind).toBe(means);
   });
 });
 
-describe('what a STAN server answers', () => {
-  /** Of the server's own start, and of calls that it never makes for a client. */
+describe('every STAN server error', () => {
+  /** Errors from the server's startup, and from calls that it never makes for a client. */
   const neverSent = [
     ...['already exists', 'not found', 'not supported', 'no server state recovered but channels present'],
     ...[
@@ -68,14 +68,14 @@ describe('what a STAN server answers', () => {
     'operation not supported with current protocol version',
   ];
 
-  it('is in the table, each text under its own entry', () => {
+  it('has its own entry in the table', () => {
     const texts: string[] = [...stan.texts, ...stan.raftTexts];
     const unknown = texts.filter((text) => findKnownError(stanErrors, asSent(text)) === undefined);
     expect(unknown.sort()).toEqual(neverSent.sort());
     for (const answer of stanErrors) expect(findKnownError(stanErrors, answer.text)).toBe(answer);
   });
 
-  it('means for a publish what it means for the event', () => {
+  it('is classified for a publish by its effect on the event', () => {
     const passing = stan.raftTexts.filter((text: string) => !neverSent.includes(text));
     for (const text of [...passing, 'stan: channel is being deleted'])
       expect(classifyStanError('publish', text)).toBe('transient');

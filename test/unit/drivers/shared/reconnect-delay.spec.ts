@@ -10,8 +10,8 @@ import { eventually } from '../../../support/wait.js';
 
 const options = { initialDelayMs: 250, maxDelayMs: 10_000, jitter: 0.2, giveUpAfterMs: undefined };
 
-describe('the pause between two attempts to come back', () => {
-  it('grows with the time that the server is away, not with how often the client asks', async () => {
+describe('the reconnect delay', () => {
+  it('grows with the outage, not with the number of attempts', async () => {
     const clock = new FakeClock();
     const delay = new ReconnectDelay({ ...options, firstConnectTimeoutMs: 0 }, clock, () => 0);
     delay.connectionLost();
@@ -27,7 +27,7 @@ describe('the pause between two attempts to come back', () => {
     expect(await after(60_000)).toEqual([250, 250]);
   });
 
-  it('differs from client to client by the jitter', () => {
+  it('varies between clients by the jitter', () => {
     const delays = [0, 1].map((random) => {
       const delay = new ReconnectDelay({ ...options, firstConnectTimeoutMs: 0 }, new FakeClock(), () => random);
       delay.connectionLost();
@@ -36,7 +36,7 @@ describe('the pause between two attempts to come back', () => {
     expect(delays).toEqual([250, 200]);
   });
 
-  it('is over long before the longest one for a server that is soon back', async () => {
+  it('stays far below the maximum during a short outage', async () => {
     const nats = await ScriptedNats.start(({ subject }) => {
       if (subject === '$JS.API.STREAM.NAMES') return { streams: ['orders'] };
       return subject === 'orders' ? { stream: 'orders', seq: 1 } : { config: { name: 'orders', subjects: ['orders'] } };

@@ -27,11 +27,11 @@ export interface Attempt {
 
 type SceneOptions = Partial<Omit<StanConnectionOptions, 'reconnect'>> & { readonly reconnect?: ReconnectOptions };
 
-/** A driver with what it has said, for tests below all rules of delivery and publishing. */
+/** A driver that records its events, for tests below the delivery and publishing layers. */
 export class DriverScene {
   readonly events: DriverEvent[] = [];
   readonly driver: StanDriver;
-  /** In the order in which the outcomes came. */
+  /** In the order in which the outcomes arrived. */
   readonly told: Attempt[] = [];
 
   constructor(port: number, options: SceneOptions = {}, setup: StanDriverSetup = {}) {
@@ -58,7 +58,7 @@ export class DriverScene {
     return this.events.map((event) => (event.type === 'status' ? event.status : event.type));
   }
 
-  /** The first event of a type, as soon as it has come. */
+  /** Waits for the first event of a type. */
   happened<T extends DriverEvent['type']>(type: T): Promise<Extract<DriverEvent, { type: T }>> {
     return eventually(
       () => {
@@ -70,7 +70,7 @@ export class DriverScene {
     );
   }
 
-  /** Waits until this type has come so many times. */
+  /** Waits until an event of this type has occurred this many times. */
   async happenedTimes(type: DriverEvent['type'], times: number): Promise<void> {
     const count = () => this.events.filter((event) => event.type === type).length;
     await eventually(() => count() >= times, { what: `${type}, ${String(times)} times`, intervalMs: 5 });
@@ -107,7 +107,7 @@ export class DriverScene {
   }
 }
 
-/** An open subscription and what it has got. */
+/** An open subscription and the messages it has received. */
 export interface Subscribed {
   readonly subscription: DriverSubscription;
   readonly messages: DriverMessage[];
@@ -117,7 +117,7 @@ const plain: DriverSubscriptionRequest = { ...plainRequest, subject: 'ticket:cre
 
 export const textsOf = ({ messages }: Subscribed): string[] => messages.map(({ data }) => data.toString());
 
-/** A broker of its own, closed after the test. */
+/** A dedicated broker, closed after the test. */
 export async function startBroker(options: Parameters<typeof StanBroker.start>[0] = {}): Promise<StanBroker> {
   const broker = await StanBroker.start({ port: await freePort(), ...options });
   cleanUpAfterTest(() => broker.close());

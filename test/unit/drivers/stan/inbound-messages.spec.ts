@@ -6,7 +6,7 @@ import { describe, expect, it } from 'vitest';
 import { StanInboundMessages } from '../../../../lib/drivers/stan/inbound-messages.js';
 import type { NatsConnection } from '../../../../lib/drivers/stan/vendor-internals.js';
 
-/** The vendor's client, whose own parser is what ours must agree with; it is fed here instead of by a socket. */
+/** The vendor's client, whose parser ours must agree with. The test feeds it instead of a socket. */
 interface VendorClient extends NatsConnection {
   connected: boolean;
   encoding: string;
@@ -25,11 +25,11 @@ const prototype = vendorPrototype();
 const ours = 7;
 const theirs = 8;
 
-/** The one that the receiver does not want. */
+/** The message that the receiver declines. */
 const leftToClient = 'not this one';
 
 interface Fed {
-  /** What came to whom, as text. */
+  /** Who received what, as text. */
   readonly log: string[];
   /** Messages that the vendor's parser had to turn into text. */
   readonly byVendor: () => number;
@@ -90,15 +90,15 @@ const message = (sid: number, payload: string, reply = ''): string =>
 
 const bytesOf = (text: string): Buffer => Buffer.from(text, 'latin1');
 
-describe('what comes from the network', () => {
-  it('reaches the receiver of its subscription without the client having parsed it', () => {
+describe('inbound data', () => {
+  it("reaches its subscription's receiver without being parsed by the client", () => {
     const { log, byVendor, feed } = makeClient();
     feed(bytesOf(message(ours, 'one') + message(ours, '') + message(ours, 'MSG x 7 3\r\n')));
     expect(log).toEqual(['ours one', 'ours ', 'ours MSG x 7 3\r\n']);
     expect(byVendor()).toBe(0);
   });
 
-  it('is told of once per read, also if a message was cut by it', () => {
+  it('is reported once per socket read, even if the read splits a message', () => {
     const { log, feed, reads } = makeClient();
     const bytes = bytesOf(message(ours, 'one') + message(ours, 'two') + message(ours, 'three'));
     const cut = bytes.length - 5;
@@ -108,7 +108,7 @@ describe('what comes from the network', () => {
     expect([log.length, reads()]).toEqual([3, 2]);
   });
 
-  it('keeps its order and its bytes, in whichever pieces it comes and whatever is between', () => {
+  it('keeps its order and bytes, however it is chunked and interleaved', () => {
     const payload = fc.uint8Array({ maxLength: 40 }).map((bytes) => Buffer.from(bytes).toString('latin1'));
     const item = fc.oneof(
       payload.map((text) => ({ wire: message(ours, text), log: `ours ${text}` })),
@@ -134,14 +134,14 @@ describe('what comes from the network', () => {
     );
   });
 
-  it('is still ours behind what is the client’s', () => {
+  it('returns to the fast path after a command for the client', () => {
     const { log, byVendor, feed } = makeClient();
     feed(bytesOf(message(ours, 'one') + message(theirs, 'answer', 'reply ') + 'PING\r\n' + message(ours, 'two')));
     expect(log).toEqual(['ours one', 'theirs answer', 'sent PONG', 'ours two']);
     expect(byVendor()).toBe(1);
   });
 
-  it('goes to the client where its receiver does not want it, and what is behind it to the receiver again', () => {
+  it('goes to the client if the receiver declines it, and later messages go to the receiver again', () => {
     const { log, byVendor, feed } = makeClient();
     feed(bytesOf(message(ours, 'one') + message(ours, leftToClient) + message(ours, 'two')));
     feed(bytesOf(message(ours, 'three')));
@@ -149,7 +149,7 @@ describe('what comes from the network', () => {
     expect(byVendor()).toBe(1);
   });
 
-  it('is left to the client where most of a large message has yet to come', () => {
+  it('is left to the client if most of a large message has not arrived yet', () => {
     const { log, byVendor, feed } = makeClient();
     const large = 'x'.repeat(500_000);
     const wire = bytesOf(message(ours, large) + message(ours, 'small'));
@@ -158,7 +158,7 @@ describe('what comes from the network', () => {
     expect(byVendor()).toBe(2);
   });
 
-  it('waits behind a line that the client does not know, as it does with the client alone', () => {
+  it('stalls behind an unknown protocol line, as it does with the client alone', () => {
     const { log, feed, nats } = makeClient();
     const unknown = 'PONK\r\n' + message(ours, 'behind');
     feed(bytesOf(message(ours, 'before') + unknown));
@@ -166,7 +166,7 @@ describe('what comes from the network', () => {
     expect(nats.inbound?.toString('latin1')).toBe(unknown);
   });
 
-  it('stops with the connection, in the middle of a chunk', () => {
+  it('stops mid-chunk when the connection closes', () => {
     const { log, feed, nats, inbound } = makeClient();
     inbound.receive(ours, (bytes, from, to) => {
       log.push(bytes.toString('latin1', from, to));
@@ -178,7 +178,7 @@ describe('what comes from the network', () => {
     expect(nats.inbound).toBeNull();
   });
 
-  it('is all left to the client once nobody receives, and where a user asked it to yield', () => {
+  it('is left to the client when there are no receivers, or when the user has set yieldTime', () => {
     const closed = makeClient();
     closed.inbound.remove(ours);
     const yielding = makeClient({ yieldTime: 10 });
@@ -190,7 +190,7 @@ describe('what comes from the network', () => {
     for (const { byVendor, passes } of [closed, yielding]) expect([byVendor(), passes()]).toEqual([2, 1]);
   });
 
-  it('is nothing where the client looks again and nothing has come', () => {
+  it('is not reported when the client polls an empty buffer', () => {
     const { log, nats } = makeClient();
     for (const nothing of [null, undefined]) {
       nats.inbound = nothing;
@@ -200,8 +200,8 @@ describe('what comes from the network', () => {
   });
 });
 
-describe('a message of ours that comes in two pieces', () => {
-  it.each([0, 1, 9, 10, 19, 90, 99, 100])('of %i bytes is whole wherever it is cut, and is read once', (size) => {
+describe('a fast-path message split in two chunks', () => {
+  it.each([0, 1, 9, 10, 19, 90, 99, 100])('of %i bytes is reassembled and read once, wherever it is split', (size) => {
     const payload = 'm'.repeat(size);
     const wire = bytesOf(message(ours, payload) + message(ours, 'next'));
     for (let cut = 1; cut < wire.length; cut += 1) {
@@ -214,7 +214,7 @@ describe('a message of ours that comes in two pieces', () => {
     }
   });
 
-  it('is waited for while at most 65 536 bytes of it are missing, and handed to the client from there on', () => {
+  it('is awaited while at most 65 536 bytes are missing, and handed to the client otherwise', () => {
     const payload = 'x'.repeat(100_000);
     const wire = bytesOf(message(ours, payload));
     const readBy = (missing: number): number => {
@@ -228,8 +228,8 @@ describe('a message of ours that comes in two pieces', () => {
   });
 });
 
-describe('what is not ours', () => {
-  it('goes to the client piece by piece as it comes', () => {
+describe('other inbound traffic', () => {
+  it('goes to the client chunk by chunk', () => {
     const { log, feed, nats } = makeClient();
     const wire = bytesOf(message(theirs, 'their answer'));
     feed(wire.subarray(0, -6));
@@ -238,7 +238,7 @@ describe('what is not ours', () => {
     expect(log).toEqual(['theirs their answer']);
   });
 
-  it('may carry bytes that look like a message of ours, and stays one payload', () => {
+  it('stays one payload even if it contains bytes that look like a fast-path message', () => {
     const inner = message(ours, 'inner');
     const { log, feed } = makeClient();
     const wire = bytesOf(message(theirs, inner) + message(ours, 'after'));
@@ -249,7 +249,7 @@ describe('what is not ours', () => {
   });
 
   const lines = [
-    // No message, though it has the fields of one.
+    // Not a message, although it has the same fields.
     'XSG x 7 1\r\n!\r\n',
     'MXG x 7 1\r\n!\r\n',
     'MSX x 7 1\r\n!\r\n',
@@ -258,7 +258,7 @@ describe('what is not ours', () => {
     'XYG x 7 1\r\n!\r\n',
     'MYG x 7 1\r\n!\r\n',
     'MYZ x 7 1\r\n!\r\n',
-    // Fields that are no numbers, are missing, or are too many.
+    // Non-numeric, missing or extra fields.
     'MSG x 7\r\n!\r\n',
     'MSG x 7 \r\n!\r\n',
     'MSG x 7 y\r\n!\r\n',
@@ -269,14 +269,14 @@ describe('what is not ours', () => {
     'MSG x /A 1\r\n!\r\n',
     'MSG x 7 8 1\r\n!\r\n',
     'MSG x 7 r s 1\r\n!\r\n',
-    // Spaces and letters that the client takes as well.
+    // Whitespace and case variants that the client also accepts.
     'MSG  x 7 1\r\n!\r\n',
     'MSG x  7 1\r\n!\r\n',
     'MSG x 7  1\r\n!\r\n',
     'MSG\tx\t7\t1\r\n!\r\n',
     'msg x 7 1\r\n!\r\n',
     'msg x 8 1\r\n!\r\n',
-    // Ends of lines.
+    // Line endings.
     'MSG x 7 1\n!\r\n',
     'MSG x 7 1\r!\r\n',
     'MSG x 7 1\rx\n!\r\n',
@@ -291,7 +291,7 @@ describe('what is not ours', () => {
     'PONK\r\n',
   ];
 
-  it.each(lines)('is read as the client alone reads it: %j', (line) => {
+  it.each(lines)('is parsed exactly as the client alone parses it: %j', (line) => {
     const wire = bytesOf(message(ours, 'before') + line + message(theirs, 'behind') + message(ours, 'last') + '\r\n');
     for (let cut = 1; cut <= wire.length; cut += 1) {
       const [alone, together] = [makeVendorClient(), makeClient()];

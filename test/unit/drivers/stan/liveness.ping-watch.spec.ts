@@ -3,7 +3,7 @@ import { PingMonitor } from '../../../../lib/drivers/stan/liveness.js';
 
 const intervalMs = 5_000;
 
-/** A connection whose pings the test answers, or leaves to time out. */
+/** A connection whose pings the test replies to, or leaves to time out. */
 class Pings {
   readonly told: string[] = [];
   sentCount = 0;
@@ -31,11 +31,11 @@ class Pings {
   );
 }
 
-describe('a watch over the pings of a session', () => {
+describe('the session ping monitor', () => {
   beforeEach(() => void vi.useFakeTimers());
   afterEach(() => void vi.useRealTimers());
 
-  it('pings at the interval and says nothing while all are answered', async () => {
+  it('pings at the interval, and reports nothing while the server replies', async () => {
     const pings = new Pings();
     pings.watch.start();
     await vi.advanceTimersByTimeAsync(3 * intervalMs);
@@ -43,7 +43,7 @@ describe('a watch over the pings of a session', () => {
     expect(pings.told).toEqual([]);
   });
 
-  it('says within two intervals that the server is silent, once', async () => {
+  it('reports an unresponsive server once, within two intervals', async () => {
     const pings = new Pings();
     pings.answer = undefined;
     pings.watch.start();
@@ -53,7 +53,7 @@ describe('a watch over the pings of a session', () => {
     expect(pings.told).toEqual(['silent']);
   });
 
-  it('asks every second while the server is silent, and says when it answers again', async () => {
+  it('pings an unresponsive server every second, and reports its recovery', async () => {
     const pings = new Pings();
     pings.answer = undefined;
     pings.watch.start();
@@ -63,7 +63,7 @@ describe('a watch over the pings of a session', () => {
     expect(pings.told).toEqual(['silent', 'answered after 11000']);
   });
 
-  it('says that the server answers again after a single miss too: something may be lost', async () => {
+  it('reports a recovery even after a single miss, since messages may have been lost', async () => {
     const pings = new Pings();
     pings.answer = undefined;
     pings.watch.start();
@@ -73,7 +73,7 @@ describe('a watch over the pings of a session', () => {
     expect(pings.told).toEqual(['answered after 1000']);
   });
 
-  it('asks at once where it is told to, and not twice at a time', async () => {
+  it('pings immediately on request, but never twice concurrently', async () => {
     const pings = new Pings();
     pings.answer = undefined;
     pings.watch.start();
@@ -84,7 +84,7 @@ describe('a watch over the pings of a session', () => {
     expect(pings.told).toEqual(['silent']);
   });
 
-  it('says that the server does not know the client any more', async () => {
+  it('reports that the server has forgotten the client', async () => {
     const pings = new Pings();
     pings.answer = 'client has been replaced or is no longer registered';
     pings.watch.start();
@@ -92,7 +92,7 @@ describe('a watch over the pings of a session', () => {
     expect(pings.told[0]).toBe('forgotten');
   });
 
-  it('takes no answer but the empty text for one that it is known', async () => {
+  it('accepts only an empty reply as proof that the client is known', async () => {
     const pings = new Pings();
     pings.answer = Buffer.alloc(0);
     pings.watch.start();
@@ -101,7 +101,7 @@ describe('a watch over the pings of a session', () => {
   });
 
   it.each(['', 'client has been replaced or is no longer registered'])(
-    'takes an answer to an earlier round, %j, for none',
+    'ignores the reply %j from an earlier round',
     async (answer) => {
       const pings = new Pings();
       pings.answer = answer;
@@ -115,14 +115,14 @@ describe('a watch over the pings of a session', () => {
       pings.watch.ping();
       pings.watch.start();
       pings.watch.ping();
-      // Two questions without an answer, in a row, are a silence: the one of the round before is not counted.
+      // Two consecutive misses mean unresponsive; the miss from the previous round does not count.
       await vi.advanceTimersByTimeAsync(1_000);
       expect([pings.told, pings.sentCount]).toEqual([[], 4]);
       pings.watch.stop();
     },
   );
 
-  it('says nothing once it is stopped, and asks nothing', async () => {
+  it('neither pings nor reports once it is stopped', async () => {
     const pings = new Pings();
     pings.answer = undefined;
     pings.watch.start();

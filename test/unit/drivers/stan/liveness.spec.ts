@@ -3,7 +3,7 @@ import { TransportMonitor } from '../../../../lib/drivers/stan/liveness.js';
 
 const timedOut = new Error('timeout');
 
-/** A watch whose probes the test answers, in the order in which they were sent. */
+/** A monitor whose probes the test replies to, in the order in which they were sent. */
 class Scene {
   readonly told: string[] = [];
   readonly timeoutsMs: number[] = [];
@@ -42,8 +42,8 @@ function lostAndBack(): Scene {
   return scene;
 }
 
-describe('a watch over the transport of a session', () => {
-  it('reports a loss once, however often the transport goes before the server has answered', () => {
+describe('the session transport monitor', () => {
+  it('reports one loss, however often the transport drops before the server replies', () => {
     const scene = new Scene();
     expect(scene.watch.isLost()).toBe(false);
     scene.watch.markLost();
@@ -53,7 +53,7 @@ describe('a watch over the transport of a session', () => {
     expect(scene.watch.isLost()).toBe(true);
   });
 
-  it('counts as lost until the server says that it knows this client', () => {
+  it('treats the transport as lost until the server confirms that it knows the client', () => {
     const scene = lostAndBack();
     expect(scene.watch.isLost()).toBe(true);
     scene.answer('');
@@ -61,14 +61,14 @@ describe('a watch over the transport of a session', () => {
     expect(scene.watch.isLost()).toBe(false);
   });
 
-  it('is restored without a question where the server knows no pings', () => {
+  it('restores the transport without a probe if the server does not support pings', () => {
     const scene = new Scene();
     scene.watch.markLost();
     scene.watch.probe(undefined);
     expect(scene.told).toEqual(['lost', 'restored']);
   });
 
-  it('asks as often as pings may stay open, each within the connect timeout', () => {
+  it('probes up to the limit of outstanding pings, each within the connect timeout', () => {
     const scene = lostAndBack();
     scene.answer(timedOut);
     scene.answer(timedOut);
@@ -78,7 +78,7 @@ describe('a watch over the transport of a session', () => {
     expect(scene.timeoutsMs).toEqual([700, 700, 700]);
   });
 
-  it('ends the session after the last attempt without an answer', () => {
+  it('ends the session when the last probe gets no reply', () => {
     const scene = lostAndBack();
     for (let attempt = 1; attempt <= 4; attempt += 1) scene.answer(timedOut);
     expect(scene.told).toEqual(['silent: orders']);
@@ -86,7 +86,7 @@ describe('a watch over the transport of a session', () => {
   });
 
   it.each(['client replaced or no longer registered', undefined, Buffer.alloc(0)])(
-    'ends a session whose server answers %o',
+    'ends the session when the server replies %o',
     (reply) => {
       const scene = lostAndBack();
       scene.answer(reply);
@@ -94,7 +94,7 @@ describe('a watch over the transport of a session', () => {
     },
   );
 
-  it('ignores the answer to a probe of a transport that was lost again', () => {
+  it('ignores the reply to a probe if the transport was lost again', () => {
     const scene = lostAndBack();
     scene.watch.markLost();
     scene.answer('');
@@ -104,7 +104,7 @@ describe('a watch over the transport of a session', () => {
     expect(scene.told).toEqual(['restored']);
   });
 
-  it('asks nothing where the transport was not lost', () => {
+  it('sends no probe if the transport was not lost', () => {
     const scene = new Scene();
     scene.watch.probe(scene.target);
     expect(scene.timeoutsMs).toEqual([]);

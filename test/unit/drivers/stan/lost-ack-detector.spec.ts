@@ -46,13 +46,13 @@ describe('LostAckDetector', () => {
     expect(createRedeliverer()(0, [7, 7, 7, 7, 7, 7])).toBe(false);
   });
 
-  it('starts again if the event has stayed away for two ack waits', () => {
+  it('starts again if the event is not redelivered for two ack waits', () => {
     const redeliver = createRedeliverer();
     expect([0, 1_000, 2_000, 4_001, 5_001, 6_001].map((atMs) => redeliver(atMs, [7]))).not.toContain(true);
     expect(redeliver(7_001, [7])).toBe(true);
   });
 
-  it('tracks another event once the first has stayed away', () => {
+  it('tracks another event once the first is no longer redelivered', () => {
     const redeliver = createRedeliverer();
     redeliver(0, [7]);
     expect([3_000, 4_000, 5_000, 6_000].map((atMs) => redeliver(atMs, [8]))).toEqual([false, false, false, true]);

@@ -49,8 +49,8 @@ const read = (bytes: Buffer): MsgProto => new MsgProto(bytes, 0, bytes.length);
 const varint = (value: bigint): number[] =>
   value < 0x80n ? [Number(value)] : [Number(value & 0x7fn) | 0x80, ...varint(value >> 7n)];
 
-describe('a message from the server', () => {
-  it('reads as the classes that were generated from the protocol write it, between other bytes', () => {
+describe('decoding a MsgProto', () => {
+  it('matches the generated protobuf classes, at any offset in a buffer', () => {
     fc.assert(
       fc.property(facts, fc.nat(40), (values, padding) => {
         const bytes = encode(values);
@@ -70,23 +70,23 @@ describe('a message from the server', () => {
     );
   });
 
-  it('has the time of the server to a millionth of a second', () => {
+  it("keeps the server's timestamp to the microsecond", () => {
     const nowNs = 1_795_500_000_123_456_789n;
     const { timestampNs } = read(Buffer.from([0x08, 1, 0x28, ...varint(nowNs)]));
     expect(Math.abs(timestampNs - Number(nowNs))).toBeLessThan(1_000);
   });
 
-  it('has no bytes and no redelivery where the server has left these out', () => {
+  it('defaults to empty data and not redelivered when those fields are omitted', () => {
     const { data, redelivered, redeliveryCount } = read(Buffer.from([0x08, 7]));
     expect([data.length, redelivered, redeliveryCount]).toEqual([0, false, 0]);
   });
 
-  it('passes over fields that a later server may add, of every wire type', () => {
+  it('skips unknown fields of every wire type', () => {
     const added = [0x61, 1, 2, 3, 4, 5, 6, 7, 8, 0x65, 1, 2, 3, 4, 0x62, 2, 9, 9, 0x60, 0x80, 1];
     expect(read(Buffer.from([...added, 0x08, 7])).sequence).toBe(7);
   });
 
-  it('is refused where its bytes are cut off, at every place', () => {
+  it('rejects a message that is truncated at any offset', () => {
     const bytes = encode({
       sequence: 300,
       data: Buffer.alloc(200, 1),
@@ -105,12 +105,12 @@ describe('a message from the server', () => {
         expect(error).toBeInstanceOf(RangeError);
       }
     }
-    // Only between two of its fields, behind the sequence, is what came before a message of its own.
+    // A prefix is a valid message only if it ends at a field boundary after the sequence.
     expect(wholeAt.size).toBeLessThan(9);
     expect(wholeAt).toContain(bytes.length);
   });
 
-  it('is refused, and never read past its end, whatever the bytes are', () => {
+  it('never reads past the end, whatever the bytes are', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), (noise) => {
         const bytes = Buffer.concat([noise, Buffer.alloc(20, 0x08)]);
@@ -127,32 +127,28 @@ describe('a message from the server', () => {
   });
 });
 
-describe('why a message cannot be read', () => {
+describe('the MsgProto decode error', () => {
   it.each<[string, number[], string]>([
     ['without a sequence', [], 'it has no sequence'],
     ['with a sequence of zero', [0x08, 0x00], 'it has no sequence'],
-    ['cut within a number', [0x08, 0x80], 'it ends within a number'],
-    ['cut behind the tag of a field', [0x08], 'it ends within a number'],
-    ['cut within a field', [0x08, 0x01, 0x22, 0x05, 0x61], 'it ends within a field'],
-    ['cut within eight bytes', [0x08, 0x01, 0x79, 1, 2, 3, 4, 5, 6, 7], 'it ends within a field'],
-    ['cut within four bytes', [0x08, 0x01, 0x7d, 1, 2, 3], 'it ends within a field'],
+    ['truncated within a varint', [0x08, 0x80], 'it ends within a number'],
+    ['truncated after a field tag', [0x08], 'it ends within a number'],
+    ['truncated within a field', [0x08, 0x01, 0x22, 0x05, 0x61], 'it ends within a field'],
+    ['truncated within a 64-bit field', [0x08, 0x01, 0x79, 1, 2, 3, 4, 5, 6, 7], 'it ends within a field'],
+    ['truncated within a 32-bit field', [0x08, 0x01, 0x7d, 1, 2, 3], 'it ends within a field'],
     ['with a group', [0x08, 0x01, 0x7b], 'a field has the unknown wire type 3'],
-    [
-      'with a number without an end',
-      [0x08, ...Array<number>(10).fill(0x80), 0x01],
-      'a number is longer than ten bytes',
-    ],
-  ])('is told of one %s', (_what, bytes, reason) => {
+    ['with an unterminated varint', [0x08, ...Array<number>(10).fill(0x80), 0x01], 'a number is longer than ten bytes'],
+  ])('gives the reason for a message %s', (_what, bytes, reason) => {
     expect(() => read(Buffer.from(bytes))).toThrow(reason);
   });
 
-  it('is not asked of one whose last field ends with it, nor of a number of ten bytes', () => {
+  it('is not raised when the last field ends exactly at the end, or for a ten-byte varint', () => {
     expect(read(Buffer.from([0x08, 0x07, 0x7d, 1, 2, 3, 4])).sequence).toBe(7);
     expect(read(Buffer.from([0x08, 0x07, 0x79, 1, 2, 3, 4, 5, 6, 7, 8])).sequence).toBe(7);
     expect(read(Buffer.from([0x08, 0x07, 0x78, ...Array<number>(9).fill(0x80), 0x00])).sequence).toBe(7);
   });
 
-  it('is not what lies behind it', () => {
+  it('does not depend on the bytes after the message', () => {
     const bytes = Buffer.from([0x08, 0x07, 0x80, 0x01]);
     expect(new MsgProto(bytes, 0, 2).sequence).toBe(7);
     expect(() => new MsgProto(Buffer.from([0x08, 0x87, 0x01]), 0, 2)).toThrow('it ends within a number');

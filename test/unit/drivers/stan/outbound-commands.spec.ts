@@ -6,7 +6,7 @@ import { createOutboundCommands } from '../../../../lib/drivers/stan/outbound-co
 import type { NatsConnection } from '../../../../lib/drivers/stan/vendor-internals.js';
 import { nextTurn } from '../../../support/wait.js';
 
-/** As much of the NATS client as sending needs. */
+/** A fake with the parts of the NATS client that sending needs. */
 class Client extends EventEmitter {
   readonly written: Buffer[] = [];
   pending: (Buffer | string)[] | null = [];
@@ -25,7 +25,7 @@ class Client extends EventEmitter {
     for (const command of pending) this.written.push(Buffer.from(command));
   }
 
-  /** Takes everything at once; or keeps it, where it is, for later. */
+  /** Whether the socket writes immediately, or retains the buffer for later. */
   socket(keeps = false): object {
     return {
       writableLength: keeps ? 10 : 0,
@@ -48,8 +48,8 @@ function sending(client = new Client()) {
   return { client, commands, send };
 }
 
-describe('commands of one turn of the event loop', () => {
-  it('leave together when it ends, in order', async () => {
+describe('commands sent in one turn of the event loop', () => {
+  it('are written together at its end, in order', async () => {
     const { client, send } = sending();
     for (const text of ['one ', 'two ', 'three ']) send(text);
     expect(client.written).toEqual([]);
@@ -61,7 +61,7 @@ describe('commands of one turn of the event loop', () => {
     expect(client.written[1]?.toString()).toBe('four');
   });
 
-  it('keep their place among the commands of the client', async () => {
+  it("keep their order relative to the client's own commands", async () => {
     const { client, send } = sending();
     client.sendCommand('client 1, ');
     send('ours 1, ');
@@ -75,7 +75,7 @@ describe('commands of one turn of the event loop', () => {
     expect(client.text).toBe('client 1, ours 1, ours 2, client 2, client 3, ours 3, client 4');
   });
 
-  it('leave at once where they fill a batch, and one that is larger than a batch goes whole', async () => {
+  it('are written immediately when they fill a batch, and an oversized one is written whole', async () => {
     const { client, send } = sending();
     const large = 'L'.repeat(200_000);
     const small = 's'.repeat(1_000);
@@ -87,7 +87,7 @@ describe('commands of one turn of the event loop', () => {
     expect(client.text).toBe(`first ${large}${small.repeat(70)}`);
   });
 
-  it('leave before it ends if many were collected, and wait if they are few', () => {
+  it('are written early if many have accumulated, and wait if there are few', () => {
     const { client, commands, send } = sending();
     for (let count = 0; count < 31; count += 1) send('ack ');
     commands.flushIfLarge();
@@ -97,7 +97,7 @@ describe('commands of one turn of the event loop', () => {
     expect(client.text).toBe('ack '.repeat(32));
   });
 
-  it('are not written over while the socket still keeps them', async () => {
+  it('are not overwritten while the socket still holds them', async () => {
     const { client, send } = sending();
     client.stream = client.socket(true);
     for (const text of ['one ', 'two ', 'three ']) {
@@ -109,9 +109,9 @@ describe('commands of one turn of the event loop', () => {
 
   it.each([
     ['was lost', (client: Client) => (client.stream = null)],
-    ['is another one by now', (client: Client) => (client.stream = client.socket())],
+    ['was replaced', (client: Client) => (client.stream = client.socket())],
     ['was closed', (client: Client) => (client.closed = true)],
-  ])('go with their connection where it %s', async (_, change) => {
+  ])('are dropped if their connection %s', async (_, change) => {
     const { client, send } = sending();
     send('lost');
     change(client);
@@ -119,7 +119,7 @@ describe('commands of one turn of the event loop', () => {
     expect(client.written).toEqual([]);
   });
 
-  it('go with the connection that the first of them was sent on', async () => {
+  it('belong to the connection on which the first of them was sent', async () => {
     const { client, send } = sending();
     send('lost ');
     client.stream = client.socket();
@@ -132,8 +132,8 @@ describe('commands of one turn of the event loop', () => {
 
   it.each([
     ['there is no connection', { stream: null }],
-    ['it has to log in first', { infoReceived: false }],
-  ])('wait in line with those of the client while %s', async (_, state) => {
+    ['the client has not authenticated yet', { infoReceived: false }],
+  ])("are queued with the client's commands while %s", async (_, state) => {
     const { client, send } = sending();
     Object.assign(client, state);
     client.flushPending = () => undefined;
@@ -145,7 +145,7 @@ describe('commands of one turn of the event loop', () => {
     expect(client.pending?.map(String).join('')).toBe('ours 1, client, ours 2');
   });
 
-  it('are not sent on the next connection by what the client sends there', async () => {
+  it("are not flushed to the next connection by the client's own writes", async () => {
     const { client, send } = sending();
     send('lost ');
     client.stream = client.socket();
@@ -156,7 +156,7 @@ describe('commands of one turn of the event loop', () => {
   });
 });
 
-describe('the memory of commands', () => {
+describe('the command buffer', () => {
   function measured() {
     const client = new Client();
     const commands = createOutboundCommands(client as unknown as NatsConnection);
@@ -168,7 +168,7 @@ describe('the memory of commands', () => {
     return { client, commands, send };
   }
 
-  it('is used again for the next turn', async () => {
+  it('is reused in the next turn', async () => {
     const { client, commands, send } = measured();
     send(10);
     const { bytes } = commands;
@@ -179,7 +179,7 @@ describe('the memory of commands', () => {
     expect(client.written.map(({ length }) => length)).toEqual([10, 20]);
   });
 
-  it('is 65 536 bytes, which leave at once when they are full, in one piece', () => {
+  it('holds 65 536 bytes, and is written in one piece as soon as it is full', () => {
     const { client, commands, send } = measured();
     send(65_530);
     expect(client.written).toEqual([]);
@@ -190,7 +190,7 @@ describe('the memory of commands', () => {
     expect(client.written).toHaveLength(1);
   });
 
-  it('is used again within a turn, by what does not fit beside the rest and by what just fits', () => {
+  it('is reused within a turn, both by a command that overflows it and by one that just fits', () => {
     const { client, commands, send } = measured();
     send(65_530);
     const { bytes } = commands;
@@ -200,7 +200,7 @@ describe('the memory of commands', () => {
     expect(commands.bytes).toBe(bytes);
   });
 
-  it('is let go after an event that needed more', async () => {
+  it('is released after an event that needed a larger one', async () => {
     const { client, commands, send } = measured();
     send(10);
     send(200_000);
@@ -212,7 +212,7 @@ describe('the memory of commands', () => {
   });
 });
 
-describe('commands to a client of another version', () => {
+describe('commands for an unsupported client version', () => {
   function publishing() {
     const published: unknown[][] = [];
     const client = { publish: (...parameters: unknown[]) => published.push(parameters) };
@@ -226,7 +226,7 @@ describe('commands to a client of another version', () => {
     return { published, send };
   }
 
-  it('are published by it, with subject, payload and, where there is one, the subject for the answer', () => {
+  it('go through its publish(), with subject, payload and optional reply subject', () => {
     const { published, send } = publishing();
     send('PUB ticket:créé 7\r\nhe\r\nllo\r\n');
     send('PUB ticket:created inbox.1 2\r\nhi\r\n');

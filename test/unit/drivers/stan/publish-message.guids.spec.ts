@@ -6,7 +6,7 @@ import { PublishGuids } from '../../../../lib/drivers/stan/publish-message.js';
 const numbers = fc.integer({ min: 1, max: 36 ** 10 - 1 });
 
 describe('the guid of a publish', () => {
-  it('has 22 characters, and is read back as the number that it was made of', () => {
+  it('has 22 characters, and parses back to its number', () => {
     const guids = new PublishGuids();
     fc.assert(
       fc.property(numbers, fc.nat(7), (number, at) => {
@@ -20,12 +20,12 @@ describe('the guid of a publish', () => {
     );
   });
 
-  it('is none of another session', () => {
+  it('is not recognized by another session', () => {
     const [ours, theirs] = [new PublishGuids(), new PublishGuids()];
     expect(ours.parse(theirs.format(1))).toBeUndefined();
   });
 
-  it('is none with another character before or behind it', () => {
+  it('is not recognized with an extra character before or after it', () => {
     const guids = new PublishGuids();
     const guid = guids.format(7);
     for (const other of [`${guid}0`, `0${guid}`, guid.slice(1), guid.slice(0, -1)]) {
@@ -33,13 +33,13 @@ describe('the guid of a publish', () => {
     }
   });
 
-  it('is none where a digit only looks like one', () => {
+  it('is not recognized with a character that only looks like a digit', () => {
     const guids = new PublishGuids();
     const guid = guids.format(7);
     for (const digit of ['ı', 'é', '７']) expect(guids.parse(guid.slice(0, -1) + digit)).toBeUndefined();
   });
 
-  it.each(['', 'x', '-', '/', ':', 'Z', '`', '{', '~'])('is none where the digits are %j', (digit) => {
+  it.each(['', 'x', '-', '/', ':', 'Z', '`', '{', '~'])('is not recognized if the digits are %j', (digit) => {
     const guids = new PublishGuids();
     const prefix = guids.format(1).slice(0, 12);
     const guid = prefix + digit.repeat(10);

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { DataLimit, pubMsgBytes } from '../../../../lib/drivers/stan/publish-message.js';
 
-describe('the most data that fits into one event', () => {
+describe('the maximum payload of one event', () => {
   it.each([200, 205, 250, 255, 300, 16_500, 16_510, 16_520, 1_048_576, 2_097_152 + 150])(
-    'is exact to the byte where the server takes %i',
+    'is exact to the byte for a server limit of %i',
     (limitBytes) => {
       for (const headerBytes of [0, 1, 130]) {
         const most = new DataLimit('orders-0').get(limitBytes, 'ticket:créé', headerBytes);
@@ -14,7 +14,7 @@ describe('the most data that fits into one event', () => {
     },
   );
 
-  it('is told for what was asked, whatever was asked before', () => {
+  it('is not affected by earlier calls with other arguments', () => {
     const limit = new DataLimit('orders-0');
     const questions: [limitBytes: number, subject: string, headerBytes: number][] = [
       [1_000, 'a', 0],
@@ -33,7 +33,7 @@ describe('the most data that fits into one event', () => {
     expect([plain, longer, withHeaders]).toEqual([1_000 - 64, 1_000 - 69, 1_000 - 121]);
   });
 
-  it('is negative where not even an empty event fits', () => {
+  it('is negative if not even an empty event fits', () => {
     expect(new DataLimit('orders-0').get(20, 'ticket:created', 0)).toBeLessThan(0);
   });
 });

@@ -27,7 +27,7 @@ const origin = {
   connId: Buffer.from('c'.repeat(22)),
 };
 
-/** The command of an event, and the guid in it. */
+/** The publish command for an event, and its guid. */
 function publish(subject: string, data: EncodedData, { number = 1, headers = '' } = {}) {
   const guids = new PublishGuids();
   const encoder = new PublishEncoder(origin, guids);
@@ -35,7 +35,7 @@ function publish(subject: string, data: EncodedData, { number = 1, headers = '' 
   return { command, guid: guids.format(number) };
 }
 
-/** Takes a `PUB` command apart; its payload must be as long as it says, and be followed by the line's end. */
+/** Parses a `PUB` command, and checks its payload length and trailing line break. */
 function readCommand(command: Buffer): { line: string; payload: Buffer; message: VendorPubMsg } {
   const lineEnd = command.indexOf('\r\n');
   const line = command.toString('utf8', 0, lineEnd);
@@ -45,9 +45,9 @@ function readCommand(command: Buffer): { line: string; payload: Buffer; message:
   return { line, payload, message: vendor.pb.PubMsg.deserializeBinary(payload) };
 }
 
-describe('an event on its way to the server', () => {
+describe('an encoded PubMsg', () => {
   it.each([0, 1, 127, 128, 300, 16_383, 16_384, 1_000_000])(
-    'with a payload of %d bytes is the message that the generated classes write, byte by byte',
+    'with a payload of %d bytes is byte-identical to the output of the generated classes',
     (length) => {
       const data = Buffer.alloc(length, 'ü');
       const { command, guid } = publish('ticket:créé', data, { number: 36 ** 4 + 7 });
@@ -64,24 +64,21 @@ describe('an event on its way to the server', () => {
     },
   );
 
-  it.each([0, 1, 127, 128, 4_096])('may be a text of %d ASCII characters', (length) => {
+  it.each([0, 1, 127, 128, 4_096])('can have a string payload of %d ASCII characters', (length) => {
     const { payload, message } = readCommand(publish('orders', 'x'.repeat(length)).command);
     expect(Buffer.from(message.getData_asU8()).toString()).toBe('x'.repeat(length));
     expect(Buffer.from(message.serializeBinary()).equals(payload)).toBe(true);
   });
 
-  it.each([126, 127, 128, 129])(
-    'with a subject of %d bytes is the message that the generated classes write',
-    (length) => {
-      const subject = 's'.repeat(length);
-      const { payload, message } = readCommand(publish(subject, Buffer.from('{}')).command);
-      expect(message.getSubject()).toBe(subject);
-      expect(Buffer.from(message.serializeBinary()).equals(payload)).toBe(true);
-    },
-  );
+  it.each([126, 127, 128, 129])('with a subject of %d bytes matches the output of the generated classes', (length) => {
+    const subject = 's'.repeat(length);
+    const { payload, message } = readCommand(publish(subject, Buffer.from('{}')).command);
+    expect(message.getSubject()).toBe(subject);
+    expect(Buffer.from(message.serializeBinary()).equals(payload)).toBe(true);
+  });
 
   it.each([0, 1, 126, 127, 128, 129, 200, 16_383, 16_384, 16_385])(
-    'with headers and a payload of %d bytes has them in the reply field',
+    'with a payload of %d bytes has its headers in the reply field',
     (length) => {
       const data = Buffer.alloc(length, 'ü');
       const headers = `stan-headers/1?id=${'x'.repeat(300)}`;
@@ -92,7 +89,7 @@ describe('an event on its way to the server', () => {
     },
   );
 
-  it('goes to its own subject also when more subjects were published to than are remembered', () => {
+  it('has the correct subject even after the subject cache overflows', () => {
     const encoder = new PublishEncoder(origin, new PublishGuids());
     const subjects = Array.from({ length: 1_002 }, (_, index) => `orders.${String(index)}`);
     for (const subject of [...subjects, 'orders.0', 'orders.0', 'orders.1001']) {

@@ -7,7 +7,7 @@ import { stanOptionNames } from '../../../../lib/drivers/stan/stan-option-names.
 import { StanSession } from '../../../../lib/drivers/stan/stan-session.js';
 import { FakeClock } from '../../../support/fake-clock.js';
 
-/** A subscription with nothing special about it. */
+/** Default subscription settings. */
 export const plainRequest: DriverSubscriptionRequest = {
   subject: 'orders',
   queueGroup: undefined,
@@ -19,7 +19,7 @@ export const plainRequest: DriverSubscriptionRequest = {
   resumeAt: () => 'first',
 };
 
-/** The vendor's NATS client, with nobody at the other end: a test says what comes. */
+/** A fake of the vendor's NATS client, whose input the test scripts. */
 export class ScriptedNats extends EventEmitter {
   info: { server_id?: string; max_payload?: number } | null = { server_id: 'server-1', max_payload: 1_048_576 };
   closed = false;
@@ -31,7 +31,7 @@ export class ScriptedNats extends EventEmitter {
   readonly options = {};
   readonly currentServer = { url: new URL('nats://127.0.0.1:4222') };
   readonly written: string[] = [];
-  /** Requests that wait for an answer: those of pings. */
+  /** Ping requests that are waiting for a reply. */
   readonly requests: { readonly timeoutMs: number; readonly answer: (reply: unknown) => void }[] = [];
   closeCount = 0;
 
@@ -39,12 +39,12 @@ export class ScriptedNats extends EventEmitter {
     this.requests.push({ timeoutMs, answer });
   }
 
-  /** Answers the oldest request. */
+  /** Replies to the oldest request. */
   answer(reply: unknown): void {
     this.requests.shift()?.answer(reply);
   }
 
-  /** A message comes for the subscription with this number. */
+  /** Delivers a message to the subscription with this sid. */
   receive(sid: number, payload: Buffer): void {
     this.inbound = Buffer.concat([Buffer.from(`MSG _INBOX.x ${String(sid)} ${String(payload.length)}\r\n`), payload]);
     this.inbound = Buffer.concat([this.inbound, Buffer.from('\r\n')]);
@@ -68,7 +68,7 @@ export class ScriptedNats extends EventEmitter {
   }
 }
 
-/** A subscription as the vendor makes it, until the test lets the server answer. */
+/** A fake of the vendor's subscription, pending until the test scripts the server's reply. */
 export class ScriptedSubscription extends EventEmitter {
   ackInbox: string | undefined = '_STAN.acks';
   closeCount = 0;
@@ -87,7 +87,7 @@ export class ScriptedSubscription extends EventEmitter {
   }
 }
 
-/** Keeps what its setters are given, by their names. */
+/** Records the arguments of its setters, by name. */
 function vendorOptions(): Record<string, unknown> {
   const given: Record<string, unknown> = {};
   return new Proxy(given, {
@@ -149,7 +149,7 @@ interface Told {
   readonly error?: Error;
 }
 
-/** A session over a scripted client, with a clock that stands still. */
+/** A session over a scripted client, with a fake clock. */
 export class SessionScene {
   readonly client = new ScriptedClient();
   readonly clock: FakeClock;
@@ -228,7 +228,7 @@ export class SessionScene {
     this.aborting.abort();
   }
 
-  /** Who still waits for the abort. */
+  /** The abort listeners that are still registered. */
   abortListenerCount(): number {
     return getEventListeners(this.aborting.signal, 'abort').length;
   }

@@ -1,6 +1,8 @@
 import type { OutboundCommands } from '../../../../lib/drivers/stan/outbound-commands.js';
 
-/** The commands that `send` sends, each in bytes of its own; behind others, as in the middle of a batch. */
+/**
+ * The commands that `send` writes, each in its own buffer. They are written at an offset, as in the middle of a batch.
+ */
 export function sentBy(send: (to: OutboundCommands) => void): Buffer[] {
   const sent: Buffer[] = [];
   const before = 5;

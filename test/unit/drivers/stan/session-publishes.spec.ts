@@ -9,10 +9,10 @@ import { ScriptedClient } from './scripted-client.js';
 
 const cause = new SessionLostError('orders', 'test');
 
-/** What stands before the guid of a publish: its tag and its length. */
+/** The tag and length that precede the guid of a publish. */
 const guidField = [0x12, 22];
 
-/** The publishes of a session, and what their callers were told, in order. */
+/** The publishes of a session, and their reported outcomes in order. */
 class Scene {
   readonly client = new ScriptedClient();
   readonly told: { readonly name: string; readonly error: PublishAttemptError | undefined; readonly guid: string }[] =
@@ -68,14 +68,14 @@ class Scene {
     return this.told.map(({ name }) => name);
   }
 
-  /** Hands the bytes of an ack over, in the middle of others. */
+  /** Delivers the bytes of an ack at an offset in a buffer. */
   receive(...bytes: (string | number[])[]): boolean {
     const ack = Buffer.concat(bytes.map((part) => (typeof part === 'string' ? Buffer.from(part) : Buffer.from(part))));
     const stream = Buffer.concat([Buffer.from('before'), ack, Buffer.from('behind')]);
     return this.publishes.receiveAck(stream, 6, 6 + ack.length);
   }
 
-  /** What the client makes of an ack that it has parsed itself. */
+  /** Delivers an ack as if the client had parsed it. */
   parsedByClient(guid: string, error: unknown): boolean {
     const open = (this.client as unknown as StanClient).removeAck(guid);
     open?.ah(error, guid);
@@ -86,14 +86,14 @@ class Scene {
 const field = [0x0a, 22];
 
 describe('the ack of a publish', () => {
-  it('is taken from the stream, and tells its caller alone, under the guid that was sent', () => {
+  it('is read from the socket, and settles only the publish with its guid', () => {
     const scene = new Scene();
     const [, second] = [scene.send('a'), scene.send('b'), scene.send('c')];
     expect(scene.receive(field, second)).toBe(true);
     expect(scene.told).toEqual([{ name: 'b', error: undefined, guid: second }]);
   });
 
-  it('that comes twice, or late, changes nothing', () => {
+  it('is ignored if it is a duplicate or late', () => {
     const scene = new Scene();
     const guid = scene.send('a');
     expect([scene.receive(field, guid), scene.receive(field, guid)]).toEqual([true, true]);
@@ -102,19 +102,19 @@ describe('the ack of a publish', () => {
   });
 
   it.each([
-    ['an error behind the guid', (guid: string) => [field, guid, [0x12, 1], '!']],
+    ['an error after the guid', (guid: string) => [field, guid, [0x12, 1], '!']],
     ['another field', (guid: string) => [[0x12, 22], guid]],
-    ['another length', (guid: string) => [[0x0a, 21], guid]],
+    ['a different length', (guid: string) => [[0x0a, 21], guid]],
     ['a guid that is too short', (guid: string) => [field, guid.slice(1)]],
     ['the guid of another session', (guid: string) => [field, `zz${guid.slice(2)}`]],
     ['nothing', () => []],
-  ])('is left to the client where it has %s', (_, bytes) => {
+  ])('is left to the client if it has %s', (_, bytes) => {
     const scene = new Scene();
     expect(scene.receive(...bytes(scene.send('a')))).toBe(false);
     expect(scene.told).toEqual([]);
   });
 
-  it('may have been parsed by the client', () => {
+  it('is also accepted when the client has parsed it', () => {
     const scene = new Scene();
     const guids = ['a', 'b', 'c'].map((name) => scene.send(name));
     const errors = [undefined, null, ''];
@@ -123,7 +123,7 @@ describe('the ack of a publish', () => {
     expect(scene.askedOfClient).toEqual([]);
   });
 
-  it('is the client’s own where the publish was, or is open no more', () => {
+  it("is left to the client if the publish was the client's own, or is no longer pending", () => {
     const scene = new Scene();
     const guid = scene.send('a');
     scene.receive(field, guid);
@@ -132,7 +132,7 @@ describe('the ack of a publish', () => {
     expect(scene.names).toEqual(['a']);
   });
 
-  it('with a refusal says which, of which subject', () => {
+  it('with an error reports the error and the subject', () => {
     const scene = new Scene();
     const guid = scene.send('orders');
     scene.parsedByClient(guid, new Error('disk full'));
@@ -143,7 +143,7 @@ describe('the ack of a publish', () => {
     expect(scene.forgotten).toEqual([]);
   });
 
-  it('of a client that the server does not know leaves it open whether it is stored, and is told to the session', () => {
+  it('for an unknown client reports the event as possibly stored, and notifies the session', () => {
     const scene = new Scene();
     const guid = scene.send('a');
     scene.parsedByClient(guid, 'stan: invalid publish request');
@@ -154,7 +154,7 @@ describe('the ack of a publish', () => {
   });
 });
 
-describe('publishes that no answer can come for', () => {
+describe('publishes that can no longer get an ack', () => {
   it('are reported in order, as possibly stored, each once', () => {
     const scene = new Scene();
     const guids = ['a', 'b', 'c'].map((name) => scene.send(name));
@@ -168,7 +168,7 @@ describe('publishes that no answer can come for', () => {
     ]);
   });
 
-  it('are not those that a callback adds', () => {
+  it('exclude those added by a callback', () => {
     const scene = new Scene();
     scene.send('a', () => scene.send('added'));
     scene.send('b');
@@ -178,7 +178,7 @@ describe('publishes that no answer can come for', () => {
     expect(scene.names).toEqual(['a', 'b', 'added']);
   });
 
-  it('are those that are open since before the connection that has just ended', () => {
+  it('are those pending since before the connection that has just ended', () => {
     const scene = new Scene();
     scene.send('first connection');
     scene.publishes.failUnacked(cause);

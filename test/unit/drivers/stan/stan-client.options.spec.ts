@@ -9,7 +9,7 @@ const resolved = (more: object = {}) =>
   resolveConnectionOptions({ clusterId: 'c', clientId: 'orders', servers, ...more }, stanOptionNames);
 
 describe("the options of the vendor's client", () => {
-  it('begin each attempt with another server, and try all of them in turn', () => {
+  it('start each attempt with a different server, and try all of them in turn', () => {
     const tried = [0, 1, 2, 3].map((attempt) => toClientOptions(resolved(), attempt));
     expect(tried).toMatchObject([
       { url: 'nats://a:4222', servers: ['nats://b:4222', 'nats://c:4222'] },
@@ -19,13 +19,13 @@ describe("the options of the vendor's client", () => {
     ]);
   });
 
-  it('name a single server alone: a list would have the client try localhost first', () => {
+  it('pass a single server without a list, which would make the client try localhost first', () => {
     const options = toClientOptions(resolved({ servers: 'nats://a:4222' }), 4);
     expect(options).toMatchObject({ url: 'nats://a:4222' });
     expect(options).not.toHaveProperty('servers');
   });
 
-  it("take the user's connection options, but for what the driver decides", () => {
+  it("include the user's connection options, except those that the driver controls", () => {
     const options = resolved({
       connection: { tls: { ca: 'x' }, maxReconnectAttempts: 7, reconnectTimeWait: 5 },
       connectTimeoutMs: 1_234,
@@ -45,7 +45,7 @@ describe("the options of the vendor's client", () => {
     });
   });
 
-  it('reconnect forever, and wait as long as reconnect.initialDelayMs says', () => {
+  it('reconnect forever, with reconnect.initialDelayMs as the delay', () => {
     expect(toClientOptions(resolved({ reconnect: { initialDelayMs: 77 } }), 0)).toMatchObject({
       maxReconnectAttempts: -1,
       reconnectTimeWait: 77,

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { patchServerSelection } from '../../../../lib/drivers/stan/stan-client.js';
 import type { NatsConnection, SelectedServer } from '../../../../lib/drivers/stan/vendor-internals.js';
 
-/** As much of the NATS client as looks for its server. */
+/** A fake with the parts of the NATS client that select a server. */
 class Client {
   currentServer: SelectedServer;
   url: unknown = {};
@@ -41,30 +41,30 @@ function reading(servers: string[], options?: ConstructorParameters<typeof Clien
 
 const none = { user: undefined, pass: undefined, token: undefined };
 
-describe('what the URL of a server says', () => {
+describe('a server URL', () => {
   it.each([
     ['nats://us%40er:p%3Ass%25@host:4222', { user: 'us@er', pass: 'p:ss%', token: undefined }],
     ['nats://s%2Fecret@host:4222', { user: undefined, pass: undefined, token: 's/ecret' }],
     ['nats://host:4222', none],
-  ])('are credentials, decoded: %s', (url, credentials) => {
+  ])('provides decoded credentials: %s', (url, credentials) => {
     const client = reading([url]);
     expect(client.credentials).toEqual(credentials);
     expect([client.url, client.connections]).toEqual([{}, 0]);
   });
 
-  it('gives way to the connection options', () => {
+  it('is overridden by the connection options', () => {
     const own = { user: 'me', pass: 'mine', token: 'ours' };
     expect(reading(['nats://a:b@host'], own).credentials).toEqual({ user: 'me', pass: 'mine', token: undefined });
     expect(reading(['nats://a@host'], own).credentials).toEqual({ ...none, token: 'ours' });
   });
 
-  it('is an IPv6 address without its brackets, to which it connects again', () => {
+  it('provides an IPv6 address without brackets, to which the client reconnects', () => {
     const client = reading(['nats://[::1]:4222']);
     expect(client.url).toEqual({ href: 'nats://[::1]:4222', protocol: 'nats:', port: '4222', hostname: '::1' });
     expect(client.connections).toBe(1);
   });
 
-  it('holds for each server that it turns to later, without a connection of its own', () => {
+  it('is applied for each server that the client selects later, without an extra connection', () => {
     const client = reading(['nats://host:4222', 'nats://a:b@other:4222', 'nats://[fe80::2]:4333']);
     expect(client.selectServer()).toBe(client.currentServer);
     expect(client.credentials).toEqual({ user: 'a', pass: 'b', token: undefined });
@@ -74,7 +74,7 @@ describe('what the URL of a server says', () => {
   });
 });
 
-describe('a NATS client of another version, which reads URLs by itself', () => {
+describe('a NATS client of another version, which parses URLs itself', () => {
   const unknown = { nc: {} as NatsConnection };
 
   it.each(['nats://host:4222', 'nats://user:password@host', 'nats://token@host'])('is trusted with %s', (url) => {
@@ -83,7 +83,7 @@ describe('a NATS client of another version, which reads URLs by itself', () => {
   });
 
   it.each(['nats://[::1]:4222', 'nats://us%40er:password@host', 'nats://user:p%3Ass@host'])(
-    'is refused where it would misread %s',
+    'is rejected if it would misparse %s',
     (url) => {
       const error = { code: 'STAN_INCOMPATIBLE_DEPENDENCY', member: 'Client.selectServer' };
       const refused = expect.objectContaining(error) as Error;
@@ -92,7 +92,7 @@ describe('a NATS client of another version, which reads URLs by itself', () => {
     },
   );
 
-  it('says nothing where there is no client to look at, or no URL', () => {
+  it('is not checked if there is no client or no URL', () => {
     expect(() => patchServerSelection({ nc: undefined }, { url: 'nats://[::1]:4222' })).not.toThrow();
     expect(() => patchServerSelection(unknown, {})).not.toThrow();
   });

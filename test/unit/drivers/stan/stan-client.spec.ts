@@ -5,8 +5,8 @@ import { createStanClient, disablePingTimer } from '../../../../lib/drivers/stan
 import type { StanClient } from '../../../../lib/drivers/stan/vendor-internals.js';
 import { ScriptedClient } from './scripted-client.js';
 
-describe('a client of the vendor', () => {
-  it('is made for a cluster and an id, with the options', () => {
+describe("the vendor's client", () => {
+  it('is created with the cluster id, client id and options', () => {
     const client = new ScriptedClient();
     const given: unknown[] = [];
     const options = { url: 'nats://127.0.0.1:4222' };
@@ -19,16 +19,16 @@ describe('a client of the vendor', () => {
     expect(client.closeCount).toBe(0);
   });
 
-  it('that lacks what the driver cannot do without is refused, and nothing of it stays open', () => {
+  it('is rejected and closed if it lacks an internal that the driver requires', () => {
     const client = new ScriptedClient();
     Object.assign(client, { removeAck: undefined });
     expect(() => createStanClient('test-cluster', 'orders', {}, () => client)).toThrow(IncompatibleDependencyError);
     expect(client.closeCount).toBe(1);
-    // It may still fail to connect: an error that nobody listens to would end the process.
+    // It may still fail to connect, and an unhandled error event would end the process.
     expect(client.emit('error', new Error('Could not connect'))).toBe(true);
   });
 
-  it('that was ended keeps no ping timer, however often it is given one', () => {
+  it('keeps no ping timer after it is closed, however often one is set', () => {
     const client = new ScriptedClient() as unknown as StanClient;
     disablePingTimer(client);
     disablePingTimer(client);

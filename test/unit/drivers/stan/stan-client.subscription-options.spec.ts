@@ -6,7 +6,7 @@ import type { DriverSubscriptionRequest } from '../../../../lib/core/driver/driv
 import type { StartAt } from '../../../../lib/core/options/subscription.js';
 import { toSubscriptionOptions } from '../../../../lib/drivers/stan/stan-client.js';
 
-/** Only a client makes them; this one never gets as far as a server. */
+/** Only a client can create these options. This client never reaches a server. */
 function vendorSubscriptionOptions(): SubscriptionOptions {
   const client = connect('test-cluster', 'options', { url: 'nats://127.0.0.1:1' });
   client.on('error', () => undefined);
@@ -37,7 +37,7 @@ describe("the vendor's subscription options", () => {
     expect(optionsOf(startAt)).toMatchObject(expected);
   });
 
-  it('start at a time, or a time ago in whole milliseconds', () => {
+  it('start at a time, or at a time delta in whole milliseconds', () => {
     const time = new Date(Date.now() - 60_000);
     const sinceTimeNs = Number(optionsOf({ time }).startTime);
     expect(sinceTimeNs).toBeGreaterThanOrEqual(60_000e6);
@@ -48,12 +48,12 @@ describe("the vendor's subscription options", () => {
     });
   });
 
-  it('carry ack wait and window, and never ack by themselves: the driver acks', () => {
+  it('include ack wait and max in flight, and always use manual acks because the driver acks', () => {
     expect(optionsOf('new')).toMatchObject({ maxInFlight: 33, ackWait: 12_000, manualAcks: true });
     expect(optionsOf('new', { manualAck: true })).toMatchObject({ manualAcks: true });
   });
 
-  it('have a durable name only where there is one', () => {
+  it('have a durable name only if one is set', () => {
     expect(optionsOf('new').durableName ?? '').toBe('');
     expect(optionsOf('new', { durableName: 'orders' })).toMatchObject({ durableName: 'orders' });
   });

@@ -13,7 +13,7 @@ import { eventually } from '../../../support/wait.js';
 import { DriverScene, connectedScene, startBroker } from './driver-scene.js';
 
 describe('the first connection', () => {
-  it('is made once, however often it is asked for', async () => {
+  it('is made once, however often connect() is called', async () => {
     const broker = await startBroker();
     const scene = new DriverScene(broker.port);
     expect(scene.driver.isReady()).toBe(false);
@@ -28,7 +28,7 @@ describe('the first connection', () => {
     expect(scene.types).toEqual(['connecting', 'connected']);
   });
 
-  it('waits for a broker that is not there yet, and numbers its attempts', async () => {
+  it('waits for a broker that is not up yet, and numbers its attempts', async () => {
     const port = await freePort();
     const scene = new DriverScene(port);
     const connecting = scene.driver.connect();
@@ -44,7 +44,7 @@ describe('the first connection', () => {
     expect(scene.types.at(-1)).toBe('connected');
   });
 
-  it('is given up after firstConnectTimeoutMs, and nothing works from then on', async () => {
+  it('is abandoned after firstConnectTimeoutMs, and all later calls fail', async () => {
     const scene = new DriverScene(await freePort(), { reconnect: { firstConnectTimeoutMs: 60 } });
     await expect(scene.driver.connect()).rejects.toBeInstanceOf(ConnectFailedError);
     expect(scene.types.slice(-2)).toEqual(['gaveUp', 'disconnected']);
@@ -56,7 +56,7 @@ describe('the first connection', () => {
     expect(attempt.error?.cause.message).toContain('publish');
   });
 
-  it('is tried once more when the time allowed is over, however long the delay would be', async () => {
+  it('is tried one last time at the deadline, however long the delay would be', async () => {
     const scene = new DriverScene(await freePort(), {
       reconnect: { firstConnectTimeoutMs: 500, initialDelayMs: 60_000, maxDelayMs: 60_000 },
     });
@@ -64,13 +64,13 @@ describe('the first connection', () => {
     expect(scene.types).toEqual(['connecting', 'connectAttemptFailed', 'gaveUp', 'disconnected']);
   });
 
-  it('waits before it tries again', async () => {
+  it('waits before it retries', async () => {
     const scene = new DriverScene(await freePort(), {
       reconnect: { firstConnectTimeoutMs: 600_000, initialDelayMs: 60_000, maxDelayMs: 60_000 },
     });
     const connecting = scene.driver.connect().catch((error: unknown) => error);
     await scene.happened('connectAttemptFailed');
-    // As long as another one takes to connect and to fail.
+    // Wait for as long as another driver takes to connect and fail.
     await connectedScene({ clientId: 'another' });
     await expect(
       new DriverScene(await freePort(), { reconnect: { firstConnectTimeoutMs: 60 } }).driver.connect(),
@@ -80,7 +80,7 @@ describe('the first connection', () => {
     expect(((await connecting) as StanClosedError).message).toContain('connect');
   });
 
-  it('is to NATS Streaming, whose sessions may survive a lost transport', async () => {
+  it('identifies NATS Streaming, whose sessions may survive a lost transport', async () => {
     const { scene } = await connectedScene();
     expect(scene.driver.describe()).toEqual({
       broker: 'NATS Streaming',
@@ -88,19 +88,19 @@ describe('the first connection', () => {
     });
   });
 
-  it('is refused at once where no later attempt can succeed', async () => {
+  it('fails immediately on a permanent error', async () => {
     const broker = await startBroker({ auth: { token: 'secret' } });
     const scene = new DriverScene(broker.port);
     await expect(scene.driver.connect()).rejects.toMatchObject({ code: 'STAN_CONNECT_FAILED', retryable: false });
     expect(scene.types).toEqual(['connecting', 'gaveUp', 'disconnected']);
   });
 
-  it('is refused at once where the vendor cannot use an option', async () => {
+  it("fails immediately if the vendor's client rejects an option", async () => {
     const scene = new DriverScene(await freePort(), { connection: { tokenHandler: 'secret' } });
     await expect(scene.driver.connect()).rejects.toMatchObject({ code: 'STAN_CONNECT_FAILED', retryable: false });
   });
 
-  it('times out where NATS answers and STAN does not, and is tried again', async () => {
+  it('times out and is retried if NATS responds but STAN does not', async () => {
     const broker = await startBroker();
     const silence = broker.faults.drop('connectResponse', { times: 1 });
     const scene = new DriverScene(broker.port);
@@ -112,7 +112,7 @@ describe('the first connection', () => {
     expect(scene.events.filter(({ type }) => type === 'connectAttemptFailed')).toHaveLength(1);
   });
 
-  it('turns to another server with each attempt', async () => {
+  it('uses a different server for each attempt', async () => {
     const broker = await startBroker();
     const dead = `nats://127.0.0.1:${String(await freePort())}`;
     const scene = new DriverScene(broker.port, { servers: [dead, `nats://127.0.0.1:${String(broker.port)}`] });
@@ -122,7 +122,7 @@ describe('the first connection', () => {
 });
 
 describe('a client id that is in use', () => {
-  it('is waited for until it is free', async () => {
+  it('is retried until it is free', async () => {
     const { broker, scene: first } = await connectedScene();
     const second = new DriverScene(broker.port);
     const connecting = second.driver.connect();
@@ -134,7 +134,7 @@ describe('a client id that is in use', () => {
     expect(second.driver.isReady()).toBe(true);
   });
 
-  it('belongs to somebody else where a client that the server has dropped is refused it three times', async () => {
+  it('is reported as taken by another process after a dropped client is rejected three times', async () => {
     const { broker, scene } = await connectedScene();
     broker.faults.forgetClient('orders');
     const other = new DriverScene(broker.port);
@@ -150,7 +150,7 @@ describe('a client id that is in use', () => {
 });
 
 describe('close', () => {
-  it('before connect leaves nothing to connect', async () => {
+  it('before connect prevents connecting', async () => {
     const broker = await startBroker();
     const scene = new DriverScene(broker.port);
     await scene.driver.close();
@@ -159,7 +159,7 @@ describe('close', () => {
     expect(scene.types).toEqual(['closed']);
   });
 
-  it('in the middle of the first attempts ends them', async () => {
+  it('between the first attempts stops them', async () => {
     const scene = new DriverScene(await freePort());
     const connecting = scene.driver.connect();
     await scene.happened('connectAttemptFailed');
@@ -170,7 +170,7 @@ describe('close', () => {
     expect(scene.types).not.toContain('gaveUp');
   });
 
-  it('in the middle of one attempt ends it, and the client id is free at once', async () => {
+  it('during an attempt aborts it, and frees the client id immediately', async () => {
     const broker = await startBroker();
     broker.faults.freeze();
     const scene = new DriverScene(broker.port, { connectTimeoutMs: 60_000 });
@@ -185,7 +185,7 @@ describe('close', () => {
     expect(next.driver.isReady()).toBe(true);
   });
 
-  it('is idempotent, frees the client id, and refuses what comes later', async () => {
+  it('is idempotent, frees the client id, and rejects later calls', async () => {
     const { broker, scene } = await connectedScene();
     const closing = scene.driver.close();
     expect(scene.driver.close()).toBe(closing);
@@ -203,7 +203,7 @@ describe('close', () => {
     expect(next.types).toEqual(['connecting', 'connected']);
   });
 
-  it('reports open publishes as possibly stored, in order, and each once', async () => {
+  it('reports pending publishes as possibly stored, in order, and each once', async () => {
     const { broker, scene } = await connectedScene();
     broker.faults.drop('publishAck');
     const attempts = ['a', 'b', 'c'].map((name) => scene.publish(name));
@@ -217,7 +217,7 @@ describe('close', () => {
     }
   });
 
-  it('reports a goodbye that the server does not answer, and ends within the connect timeout', async () => {
+  it('reports a close request that gets no reply, and finishes within the connect timeout', async () => {
     const { broker, scene } = await connectedScene();
     broker.faults.drop('closeResponse');
     await scene.driver.close();
@@ -228,7 +228,7 @@ describe('close', () => {
     expect(scene.types.at(-1)).toBe('closed');
   });
 
-  it('does not wait for a goodbye while there is no transport', async () => {
+  it('does not wait for a close reply while there is no transport', async () => {
     const { broker, scene } = await connectedScene({ connectTimeoutMs: 60_000 });
     await broker.stop();
     await scene.happened('transportLost');

@@ -25,7 +25,7 @@ function scriptedDriver() {
   );
   cleanUpAfterTest(async () => {
     const closing = driver.close();
-    // Nobody answers its goodbyes.
+    // Its close requests get no reply.
     await clock.advance(60_000);
     await closing;
   });
@@ -44,7 +44,7 @@ async function subscribedDriver() {
   await nextTurn();
   clients[0]!.subscriptions[0]!.emit('ready');
   await subscribing;
-  /** The present session is lost, and the next one is there. */
+  /** Loses the current session, and opens the next one. */
   const nextSession = async (): Promise<ScriptedClient> => {
     clients.at(-1)!.emit('connection_lost', new Error('gone'));
     await nextTurn();
@@ -57,7 +57,7 @@ async function subscribedDriver() {
 }
 
 describe('a session that has just been opened', () => {
-  it('is said goodbye to where the driver was closed in the same moment', async () => {
+  it('is closed if the driver was closed at the same moment', async () => {
     const { driver, clients, connecting } = scriptedDriver();
     clients[0]!.emit('connect');
     const closing = driver.close();
@@ -71,7 +71,7 @@ describe('a session that has just been opened', () => {
     expect(clients).toHaveLength(1);
   });
 
-  it('is a failed attempt where it is lost in the same moment, and the next one is made', async () => {
+  it('counts as a failed attempt if it is lost at the same moment, and is retried', async () => {
     const { driver, clients, clock, events, connecting } = scriptedDriver();
     clients[0]!.emit('connect');
     clients[0]!.emit('connection_lost', new Error('gone'));
@@ -86,8 +86,8 @@ describe('a session that has just been opened', () => {
   });
 });
 
-describe('a driver that was closed', () => {
-  it('begins no session, and says nothing of one', async () => {
+describe('a closed driver', () => {
+  it('opens no session, and reports none', async () => {
     const { options, clock } = new SessionScene();
     const clients: ScriptedClient[] = [];
     const driver = new StanDriver(options, {
@@ -106,7 +106,7 @@ describe('a driver that was closed', () => {
 });
 
 describe('a driver with subscriptions', () => {
-  it('is connected again only when one that was added meanwhile is there as well', async () => {
+  it('reports connected only after a subscription added meanwhile is also confirmed', async () => {
     const { driver, nextSession, statuses } = await subscribedDriver();
     const client = await nextSession();
     const adding = driver.subscribe({ ...request, subject: 'added' }, () => undefined);
@@ -121,7 +121,7 @@ describe('a driver with subscriptions', () => {
     expect(statuses().at(-1)).toBe('connected');
   });
 
-  it('reports no failed attempt where a session is lost before they are there again', async () => {
+  it('reports no failed attempt if a session is lost before they are restored', async () => {
     const { events, nextSession, statuses } = await subscribedDriver();
     await nextSession();
     const client = await nextSession();
@@ -132,7 +132,7 @@ describe('a driver with subscriptions', () => {
     expect(events.filter(({ type }) => type === 'subscribeAttemptFailed')).toEqual([]);
   });
 
-  it('waits before it asks once more for one that was refused', async () => {
+  it('waits before it retries a rejected subscription', async () => {
     const { events, clock, nextSession } = await subscribedDriver();
     const { subscriptions } = await nextSession();
     subscriptions[0]!.emit('error', new Error('stan: duplicate durable registration'));
@@ -145,7 +145,7 @@ describe('a driver with subscriptions', () => {
     expect(subscriptions).toHaveLength(2);
   });
 
-  it('warns of a problem of its connection once, however often it comes', async () => {
+  it('warns once about a recurring connection problem', async () => {
     const { clients, events } = await subscribedDriver();
     const denied = new Error('\'Permissions Violation for Publish to "_INBOX.1"\'');
     for (let times = 0; times < 3; times += 1) clients[0]!.nc?.emit('permission_error', denied);

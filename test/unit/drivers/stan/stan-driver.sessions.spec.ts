@@ -7,7 +7,7 @@ import { connectedScene } from './driver-scene.js';
 import type { Attempt } from './driver-scene.js';
 
 describe('a publish attempt', () => {
-  it('is acked under the guid that it was sent with, not before the call has returned', async () => {
+  it('is acked asynchronously, with the guid that it was sent with', async () => {
     const { scene } = await connectedScene();
     const [a, b] = [scene.publish('a'), scene.publish('b')];
     expect([a.outcome, b.outcome]).toEqual(['open', 'open']);
@@ -22,7 +22,7 @@ describe('a publish attempt', () => {
     ['disk full', 'refused', false],
     ['node is not the leader', 'unknown', true],
     ['leadership lost while committing log', 'unknown', true],
-  ] as const)('is refused with "%s": %s', async (reason, outcome, retryable) => {
+  ] as const)('is rejected with "%s": %s', async (reason, outcome, retryable) => {
     const { broker, scene } = await connectedScene();
     broker.faults.refuseToStore(reason);
     const attempt = scene.publish('a');
@@ -32,7 +32,7 @@ describe('a publish attempt', () => {
     expect(scene.driver.isReady()).toBe(true);
   });
 
-  it('of a client that the server has forgotten may be stored by another server, and ends the session [STAN-FO-8]', async () => {
+  it('by a client that the server has forgotten is possibly stored, and ends the session [STAN-FO-8]', async () => {
     const { broker, scene } = await connectedScene();
     const begunAt = performance.now();
     broker.faults.forgetClient('orders');
@@ -50,8 +50,8 @@ describe('a publish attempt', () => {
   });
 });
 
-describe('a transport that is lost', () => {
-  it('comes back in the same session; what is published meanwhile is not sent', async () => {
+describe('after a lost transport, the driver', () => {
+  it('reconnects in the same session, and sends no publishes in the meantime', async () => {
     const { broker, scene } = await connectedScene();
     const native = scene.driver.native();
     const meanwhile: Attempt[] = [];
@@ -72,7 +72,7 @@ describe('a transport that is lost', () => {
     await eventually(() => expect(after.outcome).toBe('stored'));
   });
 
-  it('comes back in a lost session where the server has forgotten the client, as it says at once', async () => {
+  it('loses the session immediately if the server has forgotten the client', async () => {
     const { broker, scene } = await connectedScene({ pingIntervalMs: 60_000 });
     broker.faults.forgetClient('orders');
     broker.faults.cutConnections();
@@ -88,7 +88,7 @@ describe('a transport that is lost', () => {
     ]);
   });
 
-  it('asks once more where the answer is lost, and the session lives', async () => {
+  it('probes again if the reply is lost, and keeps the session', async () => {
     const { broker, scene } = await connectedScene({ pingIntervalMs: 60_000, maxPingsOut: 2 });
     const lost = broker.faults.drop('pingResponse', { times: 1 });
     broker.faults.cutConnections();
@@ -97,7 +97,7 @@ describe('a transport that is lost', () => {
     expect(scene.types).not.toContain('sessionLost');
   });
 
-  it('ends the session where nothing answers maxPingsOut times', async () => {
+  it('ends the session after maxPingsOut probes without a reply', async () => {
     const { broker, scene } = await connectedScene({ pingIntervalMs: 60_000, maxPingsOut: 2 });
     const lost = broker.faults.drop('pingResponse');
     broker.faults.cutConnections();
@@ -106,7 +106,7 @@ describe('a transport that is lost', () => {
     expect(lost.hits).toBe(2);
   });
 
-  it('leaves publishes open that it may still answer, and lets go of them with the next loss', async () => {
+  it('keeps publishes pending that may still be acked, and releases them at the next loss', async () => {
     const { broker, scene } = await connectedScene({ pingIntervalMs: 60_000 });
     broker.faults.drop('publishAck');
     const attempt = scene.publish('a');
@@ -121,25 +121,25 @@ describe('a transport that is lost', () => {
   });
 });
 
-describe('a broker that begins again', () => {
-  it('is another server where it kept its state in a new process, and the session goes on', async () => {
+describe('a restarted broker', () => {
+  it('counts as another server if a new process kept its state, and the session continues', async () => {
     const { broker, scene } = await connectedScene();
     await broker.restart({ state: 'keep' });
     await scene.happened('transportRestored');
     expect(scene.types).not.toContain('sessionLost');
     broker.faults.forgetClient('orders');
     scene.publish('a');
-    // Forgotten without a word: it may have started over once more.
+    // The client was silently forgotten, so the server may have been reset again.
     expect(await scene.happened('sessionRestored')).toMatchObject({ serverChanged: true });
   });
 
-  it('without its state ends the session, and is told as another server', async () => {
+  it('without its state ends the session, and is reported as another server', async () => {
     const { broker, scene } = await connectedScene();
     await broker.restart({ state: 'lose' });
     expect(await scene.happened('sessionRestored')).toMatchObject({ serverChanged: true });
   });
 
-  it('is the same server where only the session had to be made again', async () => {
+  it('counts as the same server if only the session had to be reopened', async () => {
     const { broker, scene } = await connectedScene({ pingIntervalMs: 60_000, maxPingsOut: 2 });
     const silent = broker.faults.drop('pingResponse');
     broker.faults.cutConnections();
@@ -148,7 +148,7 @@ describe('a broker that begins again', () => {
     expect(await scene.happened('sessionRestored')).toMatchObject({ serverChanged: false });
   });
 
-  it('is the same server where it did not answer at all for a while', async () => {
+  it('counts as the same server if it was only unresponsive for a while', async () => {
     const { broker, scene } = await connectedScene({ pingIntervalMs: 60_000, maxPingsOut: 2 });
     const silent = broker.faults.drop('pingResponse');
     scene.driver.on(({ type }) => {
@@ -161,7 +161,7 @@ describe('a broker that begins again', () => {
     expect(await scene.happened('sessionRestored')).toMatchObject({ serverChanged: false });
   });
 
-  it('is not given up on by a driver that is closed meanwhile', async () => {
+  it('is not reported as given up if the driver is closed meanwhile', async () => {
     const { broker, scene } = await connectedScene();
     broker.faults.drop('connectResponse');
     broker.faults.forgetClient('orders');
@@ -173,7 +173,7 @@ describe('a broker that begins again', () => {
     expect(scene.types.at(-1)).toBe('closed');
   });
 
-  it('may be another one where NATS was there and STAN was not', async () => {
+  it('may be another server if NATS was up while STAN was down', async () => {
     const { broker, scene } = await connectedScene({ pingIntervalMs: 60_000, maxPingsOut: 2 });
     const silent = broker.faults.drop('pingResponse');
     broker.faults.drop('connectResponse', { times: 1 });
@@ -183,7 +183,7 @@ describe('a broker that begins again', () => {
     expect(await scene.happened('sessionRestored')).toMatchObject({ serverChanged: true });
   });
 
-  it('is given up after giveUpAfterMs', async () => {
+  it('is given up on after giveUpAfterMs', async () => {
     const { broker, scene } = await connectedScene({
       reconnect: { giveUpAfterMs: 100 },
       pingIntervalMs: 1_000,
@@ -201,7 +201,7 @@ describe('a broker that begins again', () => {
 });
 
 describe('pings', () => {
-  it('without an answer are a silent server, which takes no publishes until it answers', async () => {
+  it('without a reply mark the server as unresponsive, and suspend publishing until it replies', async () => {
     const { broker, scene } = await connectedScene({ pingIntervalMs: 1_000, maxPingsOut: 100 });
     const lost = broker.faults.drop('pingResponse');
     scene.driver.checkServer();
@@ -217,7 +217,7 @@ describe('pings', () => {
     expect(scene.driver.isReady()).toBe(true);
   });
 
-  it('notice that the server has forgotten the client', async () => {
+  it('detect that the server has forgotten the client', async () => {
     const { broker, scene } = await connectedScene({ pingIntervalMs: 60_000 });
     broker.faults.forgetClient('orders');
     scene.driver.checkServer();
@@ -225,7 +225,7 @@ describe('pings', () => {
     await scene.statusIs('connected');
   });
 
-  it('end with the session', async () => {
+  it('stop when the session ends', async () => {
     const { broker, scene } = await connectedScene({ pingIntervalMs: 60_000 });
     await scene.driver.close();
     const after = broker.faults.drop('pingResponse');

@@ -14,7 +14,7 @@ import { eventually, latch } from '../../../support/wait.js';
 import { DriverScene, connectedScene, startBroker, textsOf } from './driver-scene.js';
 
 describe('a subscription', () => {
-  it('is ready once the server has confirmed it, and gets what is stored and what comes', async () => {
+  it('is ready once the server confirms it, and receives stored and new events', async () => {
     const { scene } = await connectedScene();
     scene.publish('before');
     const subscribed = await scene.subscribe();
@@ -23,7 +23,7 @@ describe('a subscription', () => {
     expect(subscribed.messages[0]).toMatchObject({ subject: 'ticket:created', sequence: 1, redelivered: false });
   });
 
-  it('needs a connection that somebody has asked for', async () => {
+  it('requires connect() to have been called', async () => {
     const broker = await startBroker();
     const scene = new DriverScene(broker.port);
     await expect(scene.subscribe()).rejects.toBeInstanceOf(NotConnectedError);
@@ -48,7 +48,7 @@ describe('a subscription', () => {
     expect(new Set(members.flatMap(textsOf)).size).toBe(20);
   });
 
-  it('starts where its options say', async () => {
+  it('starts at its configured position', async () => {
     const { scene } = await connectedScene();
     const stored = ['a', 'b', 'c'].map((name) => scene.publish(name));
     await eventually(() => expect(stored.map(({ outcome }) => outcome)).toEqual(['stored', 'stored', 'stored']));
@@ -63,7 +63,7 @@ describe('a subscription', () => {
     await eventually(() => expect(textsOf(second)).toEqual(['b', 'c', 'd']));
   });
 
-  it('acks what is acked, and nothing else: the rest comes again', async () => {
+  it('acks only what its owner acks, and the rest is redelivered', async () => {
     const { broker, scene } = await connectedScene();
     const subscribed = await scene.subscribe({ ackWaitMs: 1_000 });
     scene.publish('acked');
@@ -75,7 +75,7 @@ describe('a subscription', () => {
     expect(broker.port).toBeGreaterThan(0);
   });
 
-  it('acks on arrival where it is not manual', async () => {
+  it('acks on arrival unless acks are manual', async () => {
     const { broker, scene } = await connectedScene();
     const acks = broker.faults.duplicate('ack');
     const subscribed = await scene.subscribe({ manualAck: false });
@@ -90,7 +90,7 @@ describe('a subscription', () => {
 });
 
 describe('a subscription in a later session', () => {
-  it('is made again, from where its owner says, with the word whether another server answers', async () => {
+  it('is recreated at the position its owner chooses, knowing whether the server has changed', async () => {
     const { broker, scene } = await connectedScene();
     const asked: boolean[] = [];
     const subscribed = await scene.subscribe({
@@ -115,7 +115,7 @@ describe('a subscription in a later session', () => {
     expect(subscribed.messages[3]!.ack()).toBe(true);
   });
 
-  it('counts as connected only when all of them are in place, and the failed one is tried again', async () => {
+  it('delays the connected status until all are restored, and is retried if it fails', async () => {
     const { broker, scene } = await connectedScene();
     const [one, two] = [await scene.subscribe({ subject: 'one' }), await scene.subscribe({ subject: 'two' })];
     broker.faults.forgetClient('orders');
@@ -129,7 +129,7 @@ describe('a subscription in a later session', () => {
     await eventually(() => expect([textsOf(one), textsOf(two)]).toEqual([['1'], ['2']]));
   });
 
-  it('stays away where it was closed meanwhile', async () => {
+  it('is not recreated if it was closed meanwhile', async () => {
     const { broker, scene } = await connectedScene();
     const { subscription, messages } = await scene.subscribe();
     await broker.stop();
@@ -145,7 +145,7 @@ describe('a subscription in a later session', () => {
     expect(messages).toEqual([]);
   });
 
-  it('goes on over a transport that was cut, with acks of what came before', async () => {
+  it('continues after a cut transport, and can ack earlier events', async () => {
     const { broker, scene } = await connectedScene();
     const subscribed = await scene.subscribe();
     scene.publish('a');
@@ -158,8 +158,8 @@ describe('a subscription in a later session', () => {
   });
 });
 
-describe('a request to subscribe', () => {
-  it('without an answer costs the session, since the server may have carried it out', async () => {
+describe('a subscribe request', () => {
+  it('without a reply ends the session, since the server may have executed it', async () => {
     const { broker, scene } = await connectedScene();
     broker.faults.drop('subscribeResponse', { times: 1 });
     const subscribed = await scene.subscribe();
@@ -176,7 +176,7 @@ describe('a request to subscribe', () => {
     await eventually(() => expect(textsOf(subscribed)).toEqual(['a']));
   });
 
-  it('of a client that the server has forgotten is made again in the next session', async () => {
+  it('by a client that the server has forgotten is repeated in the next session', async () => {
     const { broker, scene } = await connectedScene({ pingIntervalMs: 60_000 });
     broker.faults.forgetClient('orders');
     const subscribed = await scene.subscribe();
@@ -187,7 +187,7 @@ describe('a request to subscribe', () => {
     await eventually(() => expect(textsOf(subscribed)).toEqual(['a']));
   });
 
-  it('for a durable that is held waits until it is free', async () => {
+  it('for a durable that is in use waits until it is free', async () => {
     const { scene } = await connectedScene();
     const first = await scene.subscribe({ durableName: 'd' });
     const waiting = scene.subscribe({ durableName: 'd' });
@@ -205,7 +205,7 @@ describe('a request to subscribe', () => {
     expect(first.messages).toEqual([]);
   });
 
-  it('stays a problem while it is refused, whatever becomes of others to its subject', async () => {
+  it('stays a reported problem while it is rejected, regardless of other requests for its subject', async () => {
     const { scene } = await connectedScene({ reconnect: { initialDelayMs: 60_000, maxDelayMs: 60_000 } });
     await scene.subscribe({ durableName: 'd' });
     scene.subscribe({ durableName: 'd' }).catch(() => undefined);
@@ -214,13 +214,13 @@ describe('a request to subscribe', () => {
     expect(scene.driver.problems()).toEqual([expect.stringContaining('duplicate durable registration')]);
   });
 
-  it('is given up on after firstConnectTimeoutMs where it cannot be granted', async () => {
+  it('fails after firstConnectTimeoutMs if it cannot be granted', async () => {
     const { scene } = await connectedScene({ reconnect: { firstConnectTimeoutMs: 100 } });
     await scene.subscribe({ durableName: 'd' });
     await expect(scene.subscribe({ durableName: 'd' })).rejects.toBeInstanceOf(SubscribeFailedError);
   });
 
-  it('that the server refuses for good fails at once', async () => {
+  it('fails immediately if the server rejects it permanently', async () => {
     const broker = await startBroker({ limits: { maxSubscriptions: 1 } });
     const scene = new DriverScene(broker.port);
     await scene.driver.connect();
@@ -229,7 +229,7 @@ describe('a request to subscribe', () => {
     expect(scene.driver.isReady()).toBe(true);
   });
 
-  it('ends with the driver that is closed', async () => {
+  it('fails when the driver is closed', async () => {
     const { broker, scene } = await connectedScene({ connectTimeoutMs: 10_000 });
     const asked = latch();
     broker.faults.drop('subscribeResponse', { where: () => (asked.open(), true) });
@@ -241,7 +241,7 @@ describe('a request to subscribe', () => {
     expect(((await refused) as StanClosedError).message).toContain('subscribe');
   });
 
-  it('ends with the driver that is closed before it had a session', async () => {
+  it('fails when the driver is closed before its first session', async () => {
     const scene = new DriverScene(await freePort());
     const connecting = scene.driver.connect().catch((error: unknown) => error);
     const subscribing = scene.subscribe().catch((error: unknown) => error);
@@ -253,7 +253,7 @@ describe('a request to subscribe', () => {
     expect(scene.types.at(-1)).toBe('closed');
   });
 
-  it('ends with the driver that is closed while it waits for its next try', async () => {
+  it('fails when the driver is closed while it waits for a retry', async () => {
     const { scene } = await connectedScene({ reconnect: { initialDelayMs: 60_000, maxDelayMs: 60_000 } });
     await scene.subscribe({ durableName: 'd' });
     const waiting = scene.subscribe({ durableName: 'd' }).catch((error: unknown) => error);
@@ -265,7 +265,7 @@ describe('a request to subscribe', () => {
 });
 
 describe('closing a subscription', () => {
-  it('takes it from the server, keeps a durable, and is done once', async () => {
+  it('removes it from the server, keeps a durable, and is idempotent', async () => {
     const { scene } = await connectedScene();
     const durable = await scene.subscribe({ durableName: 'd', queueGroup: 'g' });
     scene.publish('a');
@@ -283,7 +283,7 @@ describe('closing a subscription', () => {
     expect(scene.types).toEqual(['connecting', 'connected']);
   });
 
-  it('leaves nothing at the server where it was being made again and not confirmed yet', async () => {
+  it('leaves nothing on the server if a resubscribe was still unconfirmed', async () => {
     const { broker, scene } = await connectedScene({ connectTimeoutMs: 5_000 });
     const group = { queueGroup: 'g', durableName: 'd' };
     const { subscription, messages } = await scene.subscribe(group);
@@ -299,7 +299,7 @@ describe('closing a subscription', () => {
     expect(scene.types).not.toContain('warning');
   });
 
-  it('ends the tries to make it again', async () => {
+  it('stops the attempts to resubscribe', async () => {
     const broker = await startBroker({ limits: { maxSubscriptions: 1 } });
     const [scene, other] = [new DriverScene(broker.port), new DriverScene(broker.port, { clientId: 'other' })];
     await Promise.all([scene.driver.connect(), other.driver.connect()]);
@@ -317,7 +317,7 @@ describe('closing a subscription', () => {
     expect(messages).toEqual([]);
   });
 
-  it('reports a request that gets no answer, and goes on', async () => {
+  it('reports a request that gets no reply, and still completes', async () => {
     const { broker, scene } = await connectedScene();
     const { subscription } = await scene.subscribe();
     broker.faults.drop('unsubscribeResponse');
@@ -330,7 +330,7 @@ describe('closing a subscription', () => {
     expect(scene.driver.isReady()).toBe(true);
   });
 
-  it('says nothing to a server that cannot be reached, and does not wait for it', async () => {
+  it('neither contacts nor waits for an unreachable server', async () => {
     const { broker, scene } = await connectedScene({ connectTimeoutMs: 60_000 });
     const { subscription } = await scene.subscribe();
     await broker.stop();
@@ -339,7 +339,7 @@ describe('closing a subscription', () => {
     expect(scene.types).not.toContain('warning');
   });
 
-  it('comes by itself with the driver, all of them at once', async () => {
+  it('happens for all subscriptions concurrently when the driver closes', async () => {
     const { broker, scene } = await connectedScene();
     for (const subject of ['one', 'two', 'three']) await scene.subscribe({ subject });
     const goodbyes = broker.faults.duplicate('unsubscribeResponse');
@@ -349,8 +349,8 @@ describe('closing a subscription', () => {
   });
 });
 
-describe('a message that cannot be read', () => {
-  it('is reported and changes nothing else', async () => {
+describe('a message that cannot be decoded', () => {
+  it('is reported, and has no other effect', async () => {
     const { broker, scene } = await connectedScene();
     const subscribed = await scene.subscribe();
     const inbox = Object.keys((scene.driver.native() as { subMap: Record<string, unknown> }).subMap)[0]!;

@@ -4,7 +4,7 @@ import { IncompatibleDependencyError } from '../../../../lib/core/errors/options
 import { connectOfRenamed } from '../../../support/renamed-vendor.js';
 import { connectedScene } from './driver-scene.js';
 
-it('what an installed package lacks is told once, however many sessions there are', async () => {
+it('warns once about a missing internal of an installed package, however many sessions there are', async () => {
   const vendorConnect = connectOfRenamed({ nats: ['sendCommand', 'processInbound'] });
   const { broker, scene } = await connectedScene({}, { vendorConnect });
   for (const times of [1, 2]) {

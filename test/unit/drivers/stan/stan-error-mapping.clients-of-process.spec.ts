@@ -11,10 +11,10 @@ function enter(identity: { clusterId: string; clientId: string }): () => void {
   return leave;
 }
 
-describe('the clients of a process', () => {
+describe('the clients in one process', () => {
   afterEach(() => leavers.splice(0).forEach((leave) => leave()));
 
-  it('have a twin while two of them have one id on one cluster', () => {
+  it('are detected as duplicates while two share an id on one cluster', () => {
     expect(hasDuplicateInProcess(orders)).toBe(false);
     enter(orders);
     expect(hasDuplicateInProcess(orders)).toBe(false);
@@ -24,7 +24,7 @@ describe('the clients of a process', () => {
     expect(hasDuplicateInProcess(orders)).toBe(false);
   });
 
-  it('leave once, however often they say so', () => {
+  it('are unregistered once, even on repeated calls', () => {
     const leaveFirst = enter(orders);
     enter(orders);
     leaveFirst();
@@ -33,7 +33,7 @@ describe('the clients of a process', () => {
     expect(hasDuplicateInProcess(orders)).toBe(true);
   });
 
-  it('leave nothing behind, so that the same id may come and go for as long as the process lives', () => {
+  it('leave no state behind, so that an id can be reused indefinitely', () => {
     for (let round = 0; round < 3; round += 1) {
       const leave = enter(orders);
       expect(hasDuplicateInProcess(orders)).toBe(false);
@@ -43,7 +43,7 @@ describe('the clients of a process', () => {
     expect([...registry.keys()].filter((key) => key.includes('"orders"'))).toEqual([]);
   });
 
-  it('are told apart by cluster and id, also where the two put together read the same', () => {
+  it('are distinguished by cluster and id, even if their concatenations are equal', () => {
     enter({ clusterId: 'a', clientId: 'b","c' });
     enter({ clusterId: 'a","b', clientId: 'c' });
     enter({ clusterId: 'b', clientId: 'orders' });

@@ -4,7 +4,7 @@ import { toPublishError } from '../../../../lib/drivers/stan/stan-error-mapping.
 const passes = { outcome: 'unknown', cause: { code: 'STAN_PUBLISH_REFUSED', retryable: true, mayBeStored: true } };
 const isFinal = { outcome: 'refused', cause: { code: 'STAN_PUBLISH_REFUSED', retryable: false, mayBeStored: false } };
 
-describe('a refusal of a publish', () => {
+describe('a publish rejection', () => {
   it.each([
     ['node is not the leader', passes, 'electing a new leader'],
     ['leadership lost while committing log', passes, 'electing a new leader'],
@@ -14,7 +14,7 @@ describe('a refusal of a publish', () => {
     ['rejecting channel "A" because channel "a" alreay exists', isFinal, 'use the spelling of the existing channel'],
     ['write msgs.1.dat: no space left on device', isFinal, "check the server's log"],
     ['the node is not the leader of anything', isFinal, "check the server's log"],
-  ])('"%s" says what it means for the event, and what to do', (text, meaning, advice) => {
+  ])('"%s" explains the effect on the event, and what to do', (text, meaning, advice) => {
     const refusal = toPublishError('orders', text);
     expect(refusal).toMatchObject(meaning);
     expect(refusal.cause.message).toContain(`"orders": ${text}; `);

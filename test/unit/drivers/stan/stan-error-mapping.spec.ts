@@ -11,10 +11,10 @@ import { stanOptionNames } from '../../../../lib/drivers/stan/stan-option-names.
 
 const options = resolveConnectionOptions({ clusterId: 'test-cluster', clientId: 'orders' }, stanOptionNames);
 
-describe('what the package emits as an error', () => {
+describe("an error emitted by the vendor's client", () => {
   it.each([
     [new RangeError('too far'), 'too far'],
-    ['a text', 'a text'],
+    ['a string', 'a text'],
     [undefined, 'undefined'],
     [{ code: 7 }, '[object Object]'],
     [
@@ -23,18 +23,18 @@ describe('what the package emits as an error', () => {
       }),
       'Could not connect to server: connect ECONNREFUSED ::1:4222',
     ],
-  ])('has a text, whatever it is: %s', (emitted, text) => {
+  ])('gets a message, whatever its type: %s', (emitted, text) => {
     expect(getErrorText(emitted)).toBe(text);
   });
 
-  it('is the cause of our error where it is one itself', () => {
+  it('becomes the cause of our error if it is an Error', () => {
     const emitted = new Error('stan: clientID already registered');
     expect(toErrorOptions(emitted)).toEqual({ cause: emitted });
     expect(Object.keys(toErrorOptions('a text'))).toEqual([]);
     expect(toConnectError(emitted, options)).toMatchObject({ cause: emitted, clientId: 'orders' });
   });
 
-  it('names the option and the variable for JetStream if the server that does not answer has it', () => {
+  it('suggests the JetStream option and variable if the unresponsive server has JetStream', () => {
     const silence = new Error('stan: connect request timeout');
     const { message } = toConnectError(silence, options, true);
     expect(message).toContain('set driver: jetstream(), or NATS_DRIVER=jetstream');
@@ -48,7 +48,7 @@ describe('what the package emits as an error', () => {
     ['stan: invalid clientID', ConnectFailedError, false],
     ['stan: nkey is not known', ConnectFailedError, false],
     ['Could not connect to server: Error: connect ECONNREFUSED', ConnectFailedError, true],
-  ])('says whether another attempt may succeed: %s', (text, kind, retryable) => {
+  ])('is classified as retryable or not: %s', (text, kind, retryable) => {
     const error = toConnectError(new Error(text), options);
     expect(error).toBeInstanceOf(kind);
     expect(error.retryable).toBe(retryable);

@@ -24,7 +24,7 @@ describe('a session that is being opened', () => {
     scene.client.emit('connect');
     await opening;
     expect([scene.session.isReady(), scene.session.isAlive()]).toEqual([true, true]);
-    // Only the timer of its pings, which lets the process end.
+    // Only its ping timer, which does not keep the process alive.
     expect([scene.clock.pendingCount(), scene.clock.keepsProcessAlive]).toEqual([1, false]);
   });
 
@@ -49,7 +49,7 @@ describe('a session that is being opened', () => {
     expect(scene.client.ends).toHaveLength(1);
   });
 
-  it('has the connect timeout for each server and for STAN', async () => {
+  it('allows the connect timeout for each server and for STAN', async () => {
     const scene = new SessionScene();
     const failed = scene.open().catch((reason: unknown) => reason);
     let isOver = false;
@@ -62,7 +62,7 @@ describe('a session that is being opened', () => {
     expect(((await failed) as Error).message).toContain('test-cluster');
   });
 
-  it.each(['before', 'during'])('ends with an abort %s it', async (when) => {
+  it.each(['before', 'during'])('is cancelled by an abort %s it', async (when) => {
     const scene = new SessionScene();
     if (when === 'before') scene.abort();
     const failed = scene.open().catch((reason: unknown) => reason);
@@ -72,14 +72,14 @@ describe('a session that is being opened', () => {
     expect([scene.nats.closed, scene.clock.pendingCount()]).toEqual([true, 0]);
   });
 
-  it('is not touched by an abort once it is open', async () => {
+  it('is not affected by an abort once it is open', async () => {
     const scene = await SessionScene.opened();
     scene.abort();
     await nextTurn();
     expect([scene.session.isReady(), scene.nats.closed, scene.abortListenerCount()]).toEqual([true, false, 0]);
   });
 
-  it('fails for good with what the vendor throws on options', async () => {
+  it("fails permanently if the vendor's client throws on its options", async () => {
     const cause = new Error('bad option');
     const scene = new SessionScene({
       vendorConnect: () => {
@@ -96,7 +96,7 @@ describe('a session that is being opened', () => {
     expect(scene.session.outbound()).toBeUndefined();
   });
 
-  it('names what a connected client lacks that the driver cannot do without', async () => {
+  it('names the required internal that a connected client lacks', async () => {
     const scene = new SessionScene();
     scene.client.pubPrefix = undefined;
     const failed = scene.open().catch((reason: unknown) => reason);
@@ -105,7 +105,7 @@ describe('a session that is being opened', () => {
     expect(await failed).toMatchObject({ member: 'Stan.pubPrefix' });
   });
 
-  it('knows whether a NATS server has greeted it, and what that takes', async () => {
+  it('records whether a NATS server has sent INFO, and its payload limit', async () => {
     const scene = new SessionScene();
     scene.nats.info = null;
     const opening = scene.open();
@@ -116,7 +116,7 @@ describe('a session that is being opened', () => {
     await opening;
   });
 
-  it('warns of what makes it slower, and works', async () => {
+  it('warns about a missing fast path, and still works', async () => {
     const scene = new SessionScene();
     scene.client.ackSubscription = undefined;
     Object.assign(scene.nats, { sendCommand: undefined, processInbound: undefined, selectServer: undefined });
@@ -154,13 +154,13 @@ describe('two sessions', () => {
     return first!.isAtSameServerAs(second!);
   };
 
-  it('are at the same server where it is one process, which cannot have started over between them', async () => {
+  it('are on the same server if it is one process, which cannot have been reset between them', async () => {
     expect(await isAtSameServer({}, {})).toBe(true);
     expect(await isAtSameServer({}, { server: 'server-2' })).toBe(false);
     expect(await isAtSameServer({}, { restarts: 1 })).toBe(false);
   });
 
-  it('are at the same server where the first has moved there with its transport', async () => {
+  it('are on the same server if the first moved there when its transport reconnected', async () => {
     const [moved, other] = [await SessionScene.opened(), new SessionScene()];
     moved.client.emit('disconnect');
     moved.nats.info = { server_id: 'server-2' };
@@ -173,7 +173,7 @@ describe('two sessions', () => {
     expect(other.session.isAtSameServerAs(moved.session)).toBe(true);
   });
 
-  it('are told apart by the server that was seen last where the transport came back without a word of it', async () => {
+  it('are compared by the last server seen if the transport reconnected without server info', async () => {
     const [moved, other] = [await SessionScene.opened(), await SessionScene.opened()];
     moved.client.emit('disconnect');
     moved.nats.info = null;
@@ -184,7 +184,7 @@ describe('two sessions', () => {
 });
 
 describe('a session whose transport is lost', () => {
-  it('sends nothing until the server has answered, and says both once', async () => {
+  it('sends nothing until the server replies, and reports the loss and the recovery once each', async () => {
     const scene = await SessionScene.opened();
     scene.client.emit('disconnect');
     scene.client.emit('disconnect');
@@ -202,7 +202,7 @@ describe('a session whose transport is lost', () => {
     expect(scene.whatWasTold).toEqual(['transportLost', 'transportRestored']);
   });
 
-  it('pings neither while it is lost nor twice at a time after', async () => {
+  it('sends no pings while it is lost, and no concurrent pings afterwards', async () => {
     const scene = await SessionScene.opened();
     scene.client.emit('disconnect');
     expect(scene.clock.pendingCount()).toBe(0);
@@ -216,7 +216,7 @@ describe('a session whose transport is lost', () => {
     expect(scene.nats.requests).toHaveLength(1);
   });
 
-  it('needs no answer from a server that knows no pings', async () => {
+  it('needs no reply from a server without ping support', async () => {
     const scene = new SessionScene();
     scene.client.pingRequests = undefined;
     const opening = scene.open();
@@ -230,7 +230,7 @@ describe('a session whose transport is lost', () => {
     expect(scene.nats.requests).toHaveLength(0);
   });
 
-  it('is lost as well where the server has forgotten it, or does not answer', async () => {
+  it('is lost too if the server has forgotten it or does not reply', async () => {
     const [forgotten, unanswered] = [await SessionScene.opened(), await SessionScene.opened()];
     for (const { client } of [forgotten, unanswered]) {
       client.emit('disconnect');
@@ -244,7 +244,7 @@ describe('a session whose transport is lost', () => {
     expect(await forgotten.session.ended).toBe(forgotten.told[1]!.error);
   });
 
-  it('tells of no loss and no return once it is closing or over', async () => {
+  it('reports neither loss nor recovery once it is closing or closed', async () => {
     const [closing, over] = [await SessionScene.opened(), await SessionScene.opened()];
     void closing.session.close();
     over.session.fail(new SessionLostError('orders', 'test'));
@@ -258,7 +258,7 @@ describe('a session whose transport is lost', () => {
   });
 });
 
-describe('a session whose server does not answer pings', () => {
+describe('a session whose server does not reply to pings', () => {
   async function silent(): Promise<SessionScene> {
     const scene = await SessionScene.opened();
     await scene.clock.advance(5_000);
@@ -266,7 +266,7 @@ describe('a session whose server does not answer pings', () => {
     return scene;
   }
 
-  it('is silent after two of them, and takes no publishes until it answers', async () => {
+  it('is unresponsive after two misses, and accepts no publishes until a reply arrives', async () => {
     const scene = await silent();
     expect([scene.session.isReady(), scene.session.isAlive()]).toEqual([false, true]);
     const meanwhile = scene.publish();
@@ -278,7 +278,7 @@ describe('a session whose server does not answer pings', () => {
     expect(scene.whatWasTold).toEqual(['silent', 'answered after 700']);
   });
 
-  it('may lose its transport as well, and comes back with it', async () => {
+  it('can also lose its transport, and recovers with it', async () => {
     const scene = await silent();
     scene.client.emit('disconnect');
     scene.nats.requests.length = 0;
@@ -288,14 +288,14 @@ describe('a session whose server does not answer pings', () => {
     expect(scene.session.isReady()).toBe(true);
   });
 
-  it('is lost where the answer is that the server does not know it', async () => {
+  it('is lost if the server replies that it does not know the client', async () => {
     const scene = await silent();
     scene.nats.answer('client has been replaced or is no longer registered');
     expect(scene.whatWasTold).toEqual(['silent', 'forgotten']);
     expect(scene.told[1]!.error?.message).toContain('the server no longer knows this client');
   });
 
-  it('lets go of publishes that two silences have passed over', async () => {
+  it('releases publishes that have been pending through two unresponsive periods', async () => {
     const scene = await SessionScene.opened();
     const attempt = scene.publish();
     const goSilent = (): void => {
@@ -315,7 +315,7 @@ describe('a session that is lost', () => {
     ['connection_lost', new Error('gone'), 'gone', 'lost'],
     ['connection_lost', new Error('client has been replaced or is no longer registered'), 'replaced', 'forgotten'],
     ['close', undefined, 'the connection was closed', 'lost'],
-  ])('by %s says so once with the reason, and reports its open publishes', async (event, error, text, what) => {
+  ])('by %s reports the reason once, and reports its pending publishes', async (event, error, text, what) => {
     const scene = await SessionScene.opened();
     const attempt = scene.publish();
     scene.client.emit(event, error);
@@ -331,14 +331,14 @@ describe('a session that is lost', () => {
     expect(await scene.session.ended).toBe(scene.told[0]!.error);
   });
 
-  it('says where the NATS client has given up', async () => {
+  it('reports that the NATS client has given up', async () => {
     const scene = await SessionScene.opened();
     scene.nats.emit('close');
     scene.client.emit('close');
     expect(scene.told[0]!.error?.message).toContain('the NATS client gave up reconnecting');
   });
 
-  it('by a driver that cannot trust it says so once', async () => {
+  it('because the driver abandons it reports the loss once', async () => {
     const scene = await SessionScene.opened();
     const error = new SessionLostError('orders', 'test');
     scene.session.fail(error);
@@ -347,7 +347,7 @@ describe('a session that is lost', () => {
     expect(scene.told).toEqual([{ what: 'lost', error }]);
   });
 
-  it('has no way to the server any more', async () => {
+  it('no longer has a connection to the server', async () => {
     const scene = await SessionScene.opened();
     expect(scene.session.outbound()).toBeDefined();
     scene.session.fail(new SessionLostError('orders', 'test'));
@@ -359,7 +359,7 @@ describe('a session that is lost', () => {
     expect(scene.client.closeCount).toBe(0);
   });
 
-  it('sends nothing on a connection that is closed already', async () => {
+  it('sends nothing on a connection that is already closed', async () => {
     const scene = await SessionScene.opened();
     scene.nats.closed = true;
     const attempt = scene.publish();
@@ -368,8 +368,8 @@ describe('a session that is lost', () => {
   });
 });
 
-describe('a publish of a session', () => {
-  /** A session with one open publish, and its guid. */
+describe('a publish in a session', () => {
+  /** A session with one pending publish, and its guid. */
   async function publishing() {
     const scene = await SessionScene.opened();
     const attempt = scene.publish();
@@ -379,13 +379,13 @@ describe('a publish of a session', () => {
     return { scene, attempt, guid: command.slice(guidAt, guidAt + 22) };
   }
 
-  it('is stored with the ack that comes from the stream', async () => {
+  it('is reported as stored when its ack is read from the socket', async () => {
     const { scene, attempt, guid } = await publishing();
     scene.nats.receive(1, Buffer.concat([Buffer.from([0x0a, 22]), Buffer.from(guid)]));
     expect(attempt.outcome).toBe('stored');
   });
 
-  it('of a client that the server does not know ends the session as forgotten', async () => {
+  it('ends the session as forgotten if the server does not know the client', async () => {
     const { scene, attempt, guid } = await publishing();
     const open = (scene.client as unknown as StanClient).removeAck(guid);
     open?.ah('stan: invalid publish request', guid);
@@ -394,8 +394,8 @@ describe('a publish of a session', () => {
   });
 });
 
-describe('a problem that ends nothing', () => {
-  it('is told by an open session, with its cause', async () => {
+describe('a non-fatal error', () => {
+  it('is reported by an open session, with its cause', async () => {
     const scene = await SessionScene.opened();
     const [denied, other] = [new Error('permissions violation'), new Error('parse error')];
     scene.nats.emit('permission_error', denied);
@@ -410,15 +410,15 @@ describe('a problem that ends nothing', () => {
     ['Publish to "_INBOX.abc"', 'must not publish to _INBOX.>'],
     ['Publish to "_STAN.sub.x"', 'must not publish to _STAN.sub.x'],
     ['Subscription to "_INBOX.abc"', 'must not subscribe to _INBOX.abc'],
-  ])('names what the user must not do: %s', async (what, told) => {
+  ])('names the denied permission: %s', async (what, told) => {
     const scene = await SessionScene.opened();
     scene.nats.emit('permission_error', new Error(`'Permissions Violation for ${what}'`));
     expect(scene.whatWasTold).toEqual([told]);
   });
 });
 
-describe('a session that is closed', () => {
-  it('says goodbye, and is over with the answer', async () => {
+describe('closing a session', () => {
+  it('sends a close request, and finishes with the reply', async () => {
     const scene = await SessionScene.opened();
     const attempt = scene.publish();
     const closing = scene.session.close();
@@ -435,7 +435,7 @@ describe('a session that is closed', () => {
     expect(scene.client.closeCount).toBe(1);
   });
 
-  it('says what the server answered where it refused', async () => {
+  it("reports the server's error if the request is rejected", async () => {
     const scene = await SessionScene.opened();
     const closing = scene.session.close();
     const cause = new Error('refused');
@@ -444,7 +444,7 @@ describe('a session that is closed', () => {
     expect(await closing).toMatchObject({ cause });
   });
 
-  it('does not wait longer than the connect timeout, and a little for the client’s own', async () => {
+  it("waits at most the connect timeout, plus a margin for the client's own timeout", async () => {
     const scene = await SessionScene.opened();
     let problem: unknown = 'open';
     void scene.session.close().then((outcome) => (problem = outcome));
@@ -457,7 +457,7 @@ describe('a session that is closed', () => {
     expect(scene.nats.closed).toBe(true);
   });
 
-  it('waits for nothing while its transport is lost', async () => {
+  it('does not wait while the transport is lost', async () => {
     const scene = await SessionScene.opened();
     scene.client.emit('disconnect');
     const problem = await scene.session.close();
@@ -468,7 +468,7 @@ describe('a session that is closed', () => {
     expect([scene.client.closeCount, scene.session.isAlive()]).toEqual([0, false]);
   });
 
-  it('tells nothing of a loss while it closes', async () => {
+  it('does not report a loss during the close', async () => {
     const scene = await SessionScene.opened();
     const closing = scene.session.close();
     scene.client.emit('connection_lost', new Error('gone'));
@@ -478,7 +478,7 @@ describe('a session that is closed', () => {
     expect(scene.session.isAlive()).toBe(false);
   });
 
-  it('has nothing to close before it was opened, and nothing to send on', async () => {
+  it('does nothing before the session was opened, and nothing can be sent', async () => {
     const scene = new SessionScene();
     const attempt = scene.publish();
     expect(await scene.session.close()).toBeUndefined();
@@ -487,8 +487,8 @@ describe('a session that is closed', () => {
   });
 });
 
-describe('a subscription of a session', () => {
-  it('has its subject, its group and its start, and hands on the bytes of what comes', async () => {
+describe('a subscription in a session', () => {
+  it('uses its subject, group and start position, and forwards the message bytes', async () => {
     const scene = await SessionScene.opened();
     const received: string[] = [];
     const receiver = (bytes: Buffer, from: number, to: number): boolean => {
@@ -506,7 +506,7 @@ describe('a subscription of a session', () => {
     scene.session.stopReceiving(first!.inboxSub);
     scene.nats.receive(first!.inboxSub, Buffer.from('three'));
     expect(received).toEqual(['one', 'two']);
-    // What the client has parsed itself comes as a string with a character per byte.
+    // A message that the client has parsed arrives as a string with one character per byte.
     const parsed = scene.client.processMsg() as (text: string) => void;
     parsed('f\xfcnf');
     expect(received[2]).toBe('f\xfcnf');
@@ -514,7 +514,7 @@ describe('a subscription of a session', () => {
 });
 
 describe('the clock of a session', () => {
-  it('is its driver’s', async () => {
+  it("is the driver's clock", async () => {
     const clock = new FakeClock();
     const scene = await SessionScene.opened({ clock });
     expect(scene.session.clock).toBe(clock);

@@ -14,7 +14,7 @@ interface VendorMessages {
 }
 const vendor = createRequire(import.meta.url)('node-nats-streaming/lib/pb') as VendorMessages;
 
-/** Takes a `PUB` command apart; its payload must be as long as it says, and be followed by the line's end. */
+/** Parses a `PUB` command, and checks its payload length and trailing line break. */
 function readCommand(command: Buffer): { inbox: string | undefined; ack: VendorAck } {
   const lineEnd = command.indexOf('\r\n');
   const [verb, inbox, size] = command.toString('utf8', 0, lineEnd).split(' ');
@@ -28,20 +28,20 @@ const encode = (acks: AckEncoder, sequence: number): Buffer => Buffer.concat(sen
 
 describe('an ack', () => {
   it.each([1, 127, 128, 16_383, 16_384, 2 ** 31, 2 ** 32 + 5, Number.MAX_SAFE_INTEGER])(
-    'with sequence %d goes to its inbox and reads back with the classes that were generated from the protocol',
+    'with sequence %d goes to its inbox, and is decoded by the generated protobuf classes',
     (sequence) => {
       const { inbox, ack } = readCommand(encode(new AckEncoder('_INBOX.a', 'ticket:créé'), sequence));
       expect([inbox, ack.getSubject(), ack.getSequence()]).toEqual(['_INBOX.a', 'ticket:créé', sequence]);
     },
   );
 
-  it('reads back with a subject that is longer than 127 bytes', () => {
+  it('round-trips with a subject longer than 127 bytes', () => {
     const subject = `a.${'b'.repeat(300)}`;
     const { ack } = readCommand(encode(new AckEncoder('_INBOX.a', subject), 7));
     expect([ack.getSubject(), ack.getSequence()]).toEqual([subject, 7]);
   });
 
-  it('is whole whichever ack was encoded before it', () => {
+  it('is not affected by the previously encoded ack', () => {
     const acks = new AckEncoder('_INBOX.a', 'orders');
     const sequences = [200, 3, 70_000, 4, 201];
     const commands = sequences.map((sequence) => encode(acks, sequence));

@@ -28,8 +28,8 @@ function messageOf(sendAck: (sequence: number) => boolean): StanDriverMessage {
   return new StanDriverMessage(new MsgProto(bytes, 0, bytes.length), { subject: 'ticket:created', sendAck });
 }
 
-describe('a message of a session', () => {
-  it('has subject, headers and data, and unwraps to the message of the package', () => {
+describe('a delivered STAN message', () => {
+  it("has subject, headers and data, and unwraps to the vendor's message", () => {
     const message = messageOf(() => true);
     expect(message).toMatchObject({ subject: 'ticket:created', sequence: 7, headerText: 'stan-headers/1?id=1' });
     expect(message.data.toString()).toBe('{"id":1}');
@@ -37,7 +37,7 @@ describe('a message of a session', () => {
     expect([message.native.getSequence(), message.native.getCrc32()]).toEqual([7, 4_711]);
   });
 
-  it('says whether its ack could be sent, and never throws over it', () => {
+  it('returns whether its ack could be sent, and never throws', () => {
     const acked: number[] = [];
     expect(messageOf((sequence) => acked.push(sequence) > 0).ack()).toBe(true);
     expect(acked).toEqual([7]);

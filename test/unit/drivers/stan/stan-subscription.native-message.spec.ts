@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest';
 
 import { NativeMessage } from '../../../../lib/drivers/stan/stan-subscription.js';
 
-describe("the vendor's message, for who unwraps a delivery", () => {
-  it('says what the delivery says, by the methods of node-nats-streaming', () => {
+describe('the unwrapped vendor message', () => {
+  it("exposes the delivery's values through the node-nats-streaming methods", () => {
     let acks = 0;
     const data = Buffer.from('{"price":"5 €"}');
     const message = new NativeMessage(

@@ -19,7 +19,7 @@ import type { ScriptedSubscription } from './scripted-client.js';
 class Scene {
   readonly messages: DriverMessage[] = [];
   readonly closed: unknown[] = [];
-  /** What its owner was asked in later sessions: whether another server may answer. */
+  /** The "server may have changed" flags passed to its owner in later sessions. */
   readonly asked: boolean[] = [];
   readonly subscription: StanSubscription;
 
@@ -47,7 +47,7 @@ class Scene {
     return new Scene(await SessionScene.opened(), more);
   }
 
-  /** Asks in a session, and the server confirms. */
+  /** Subscribes in a session, and confirms the request. */
   async attached(scene: SessionScene = this.first): Promise<ScriptedSubscription> {
     const attaching = this.subscription.attach(scene.session);
     await nextTurn();
@@ -77,8 +77,8 @@ const failureOf = async (promise: Promise<unknown>): Promise<unknown> =>
     (error: unknown) => error,
   );
 
-describe('what comes for a subscription', () => {
-  it('reaches its owner, and is acked where its owner does so', async () => {
+describe('an incoming message', () => {
+  it("reaches the subscription's owner, and is acked when the owner acks it", async () => {
     const { scene, session, native } = await attachedScene();
     session.nats.receive(native.inboxSub, event(1, 'a'));
     await nextTurn();
@@ -89,7 +89,7 @@ describe('what comes for a subscription', () => {
     expect(session.nats.written.join('')).toMatch(/^PUB _STAN\.acks \d+\r\n/);
   });
 
-  it('is acked on arrival, after its owner has seen it, where it asked for that', async () => {
+  it('is acked on arrival, after the owner has seen it, in auto-ack mode', async () => {
     const { scene, session, native } = await attachedScene({ manualAck: false });
     session.nats.receive(native.inboxSub, event(1, 'a'));
     await nextTurn();
@@ -97,7 +97,7 @@ describe('what comes for a subscription', () => {
     expect(session.nats.written).toHaveLength(1);
   });
 
-  it('is reported where it cannot be read, and what comes next is taken', async () => {
+  it('is reported if it cannot be decoded, and the next one is delivered', async () => {
     const { scene, session, native } = await attachedScene();
     session.nats.receive(native.inboxSub, Buffer.from([0xff, 0xff]));
     session.nats.receive(native.inboxSub, event(2, 'b'));
@@ -107,7 +107,7 @@ describe('what comes for a subscription', () => {
     expect(scene.payloads).toEqual(['b']);
   });
 
-  it('is dropped once it is closed, or its session is over, and acked no more', async () => {
+  it('is dropped without an ack once the subscription is closed or its session has ended', async () => {
     for (const end of ['close', 'lost'] as const) {
       const { scene, session, native } = await attachedScene();
       session.nats.receive(native.inboxSub, event(1, 'a'));
@@ -123,14 +123,14 @@ describe('what comes for a subscription', () => {
     }
   });
 
-  it('is not acked on a connection that is closed', async () => {
+  it('is not acked on a closed connection', async () => {
     const { scene, session, native } = await attachedScene();
     session.nats.receive(native.inboxSub, event(1, 'a'));
     session.nats.closed = true;
     expect(scene.messages[0]!.ack()).toBe(false);
   });
 
-  it('is acked with the confirmation where it came before it', async () => {
+  it("is acked after the subscription's confirmation if it arrived before it", async () => {
     const scene = await Scene.connected();
     const session = scene.first;
     const attaching = scene.subscription.attach(session.session);
@@ -148,7 +148,7 @@ describe('what comes for a subscription', () => {
     expect(session.nats.written.join('').match(/PUB _STAN\.acks /g)).toHaveLength(2);
   });
 
-  it('is not acked where the server has named no inbox for it', async () => {
+  it('is not acked if the server has provided no ack inbox', async () => {
     const { scene, session, native } = await attachedScene();
     native.ackInbox = undefined;
     session.nats.receive(native.inboxSub, event(1, 'a'));
@@ -156,8 +156,8 @@ describe('what comes for a subscription', () => {
   });
 });
 
-describe('a request to subscribe', () => {
-  it('is one for all who ask for it in a session', async () => {
+describe('a subscribe request', () => {
+  it('is shared by all callers in a session', async () => {
     const scene = await Scene.connected();
     const { session, client } = scene.first;
     const first = scene.subscription.attach(session);
@@ -170,7 +170,7 @@ describe('a request to subscribe', () => {
     expect(client.subscriptions).toHaveLength(1);
   });
 
-  it('is made again after one that was refused', async () => {
+  it('is sent again after a rejection', async () => {
     const scene = await Scene.connected();
     const { session, client } = scene.first;
     const refused = failureOf(scene.subscription.attach(session));
@@ -199,7 +199,7 @@ describe('a request to subscribe', () => {
       expect(scene.first.told[0]!.error?.message).toContain('the server no longer knows this client');
   });
 
-  it('without an answer ends the session, and says how long it waited', async () => {
+  it('without a reply ends the session, and reports how long it waited', async () => {
     const scene = await Scene.connected();
     const cause = new Error('timeout');
     const failed = failureOf(scene.subscription.attach(scene.first.session));
@@ -210,7 +210,7 @@ describe('a request to subscribe', () => {
     expect(scene.first.told).toEqual([{ what: 'lost', error: await failed }]);
   });
 
-  it('that is confirmed without an inbox for acks fails with what is lacking', async () => {
+  it('that is confirmed without an ack inbox fails, and names the missing internal', async () => {
     const scene = await Scene.connected();
     const { session, client, nats } = { ...scene.first, nats: scene.first.nats };
     const failed = failureOf(scene.subscription.attach(session));
@@ -223,7 +223,7 @@ describe('a request to subscribe', () => {
     expect(scene.messages).toEqual([]);
   });
 
-  it('ends with its session: as closed where the driver was closed, else with the reason', async () => {
+  it('fails when its session ends: as closed if the driver was closed, and with the reason otherwise', async () => {
     const [closed, lost] = [await Scene.connected(), await Scene.connected()];
     const failures = [closed, lost].map((scene) => failureOf(scene.subscription.attach(scene.first.session)));
     void closed.first.session.close();
@@ -235,7 +235,7 @@ describe('a request to subscribe', () => {
     expect(await failures[1]).toBe(reason);
   });
 
-  it('is not made without a session that is ready', async () => {
+  it('is not sent without a ready session', async () => {
     const scene = await Scene.connected();
     scene.first.client.emit('disconnect');
     const failed = await failureOf(scene.subscription.attach(scene.first.session));
@@ -243,7 +243,7 @@ describe('a request to subscribe', () => {
     expect((failed as Error).message).toContain('subscribe');
   });
 
-  it.each(['timeout', 'error'])('that was confirmed is not touched by a late %s', async (late) => {
+  it.each(['timeout', 'error'])('that was confirmed is not affected by a late %s', async (late) => {
     const { scene, session, native } = await attachedScene();
     native.emit(late, new Error('stan: unknown clientID'));
     expect(scene.subscription.isAttachedTo(session.session)).toBe(true);
@@ -252,11 +252,11 @@ describe('a request to subscribe', () => {
 });
 
 describe('a subscription in a later session', () => {
-  it('asks its owner where to go on, with the word whether the server is another one than when it was last there', async () => {
+  it('asks its owner where to resume, and passes whether the server has changed since its last confirmation', async () => {
     const { scene } = await attachedScene();
     const [between, third] = [await SessionScene.opened(), await SessionScene.opened({ possibleRestartCount: 1 })];
     expect(scene.asked).toEqual([]);
-    // Never confirmed here: what counts is still the first session.
+    // Never confirmed in this session, so the comparison is still with the first one.
     failureOf(scene.subscription.attach(between.session)).catch(() => undefined);
     const native = await scene.attached(third);
     expect(scene.asked).toEqual([false, true]);
@@ -265,7 +265,7 @@ describe('a subscription in a later session', () => {
     expect(scene.asked).toEqual([false, true, false]);
   });
 
-  it('belongs to that one alone', async () => {
+  it('belongs only to that session', async () => {
     const { scene, session } = await attachedScene();
     const next = await SessionScene.opened();
     await scene.attached(next);
@@ -277,7 +277,7 @@ describe('a subscription in a later session', () => {
 });
 
 describe('closing a subscription', () => {
-  it('asks the server once, and is done with the answer', async () => {
+  it('sends one request, and finishes with the reply', async () => {
     const { scene, session, native } = await attachedScene();
     expect(scene.subscription.isClosed()).toBe(false);
     const closing = scene.subscription.close();
@@ -288,12 +288,12 @@ describe('closing a subscription', () => {
     native.emit('closed');
     await closing;
     expect(scene.closed).toEqual([[scene.subscription, undefined]]);
-    // Only the timer of the pings is left.
+    // Only the ping timer is left.
     expect(session.clock.pendingCount()).toBe(1);
     expect(scene.subscription.isAttachedTo(session.session)).toBe(false);
   });
 
-  it.each(['timeout', 'error'])('says what went wrong where the answer is a %s', async (answer) => {
+  it.each(['timeout', 'error'])('reports the failure if the reply is a %s', async (answer) => {
     const { scene, session, native } = await attachedScene();
     const cause = new Error('test');
     const closing = scene.subscription.close();
@@ -308,7 +308,7 @@ describe('closing a subscription', () => {
     expect(session.told).toEqual([]);
   });
 
-  it('does not wait for ever where there is no answer', async () => {
+  it('times out if there is no reply', async () => {
     const { scene, session } = await attachedScene();
     void scene.subscription.close();
     await session.clock.advance(399);
@@ -317,7 +317,7 @@ describe('closing a subscription', () => {
     expect((scene.closed[0] as unknown[])[1]).toBeInstanceOf(CloseTimeoutError);
   });
 
-  it('waits for a confirmation that is on its way, and asks then', async () => {
+  it('waits for a pending confirmation before it sends the request', async () => {
     const scene = await Scene.connected();
     const attaching = scene.subscription.attach(scene.first.session);
     const closing = scene.subscription.close();
@@ -332,7 +332,7 @@ describe('closing a subscription', () => {
     await closing;
   });
 
-  it('asks nothing where the confirmation on its way becomes a refusal', async () => {
+  it('sends nothing if the pending subscribe request is rejected', async () => {
     const scene = await Scene.connected();
     const refused = failureOf(scene.subscription.attach(scene.first.session));
     const closing = scene.subscription.close();
@@ -343,7 +343,7 @@ describe('closing a subscription', () => {
     expect([native!.closeCount, scene.closed]).toEqual([0, [[scene.subscription, undefined]]]);
   });
 
-  it('asks nothing where it was never made, its session is over or has no transport', async () => {
+  it('sends nothing if it was never subscribed, or its session has ended or has no transport', async () => {
     const never = await Scene.connected();
     const [over, apart] = [await attachedScene(), await attachedScene()];
     over.session.session.fail(new SessionLostError('orders', 'test'));
@@ -353,7 +353,7 @@ describe('closing a subscription', () => {
     for (const { closed } of [never, over.scene, apart.scene]) expect(closed).toMatchObject([[{}, undefined]]);
   });
 
-  it('with its session leaves what is not confirmed to the session, and asks for the rest', async () => {
+  it('with its session sends requests only for confirmed subscriptions', async () => {
     const open = await Scene.connected();
     void failureOf(open.subscription.attach(open.first.session));
     const confirmed = await attachedScene();

@@ -20,7 +20,7 @@ import type { ScriptedSubscription } from './scripted-client.js';
 
 const held = new Error('stan: duplicate durable registration');
 
-/** Subscriptions of a driver whose sessions and pauses the test gives and ends. */
+/** The subscriptions of a driver whose sessions and retry delays the test controls. */
 class Scene {
   readonly clock = new FakeClock();
   readonly events: DriverEvent[] = [];
@@ -36,7 +36,7 @@ class Scene {
         return new Promise((resolve) => pauses.push({ ms, action, end: () => resolve() }));
       }
     }
-    // A session without a transport is one all the same: what is asked of it fails.
+    // A session without a transport is still returned, and its requests fail.
     const host = { isUp: () => this.current !== undefined, onGivenUp: () => undefined };
     this.life = new Life(possible.options.reconnect, host, { random: () => 0, clock });
     this.subscriptions = new StanSubscriptions(possible.options, this.life, () => this.current?.session);
@@ -50,7 +50,7 @@ class Scene {
     return scene;
   }
 
-  /** The present session ends, and the next one is there. */
+  /** Ends the current session, and opens the next one. */
   async newSession(): Promise<SessionScene> {
     this.loseSession();
     const next = await SessionScene.opened({ clock: this.clock });
@@ -64,7 +64,7 @@ class Scene {
     this.current = undefined;
   }
 
-  /** What has been asked of the present session. */
+  /** The subscribe requests of the current session. */
   get asked(): ScriptedSubscription[] {
     return this.current?.client.subscriptions ?? [];
   }
@@ -114,7 +114,7 @@ const outcomeOf = async (promise: Promise<unknown>): Promise<unknown> => {
 };
 
 describe('a new subscription', () => {
-  it('is there once the server has confirmed it', async () => {
+  it('is ready once the server confirms it', async () => {
     const scene = await Scene.connected();
     const adding = scene.add();
     expect(await outcomeOf(adding)).toBe('open');
@@ -124,7 +124,7 @@ describe('a new subscription', () => {
     expect(scene.subscriptions.areAttachedTo(scene.session)).toBe(true);
   });
 
-  it('that the server refuses fails, and is not asked for again', async () => {
+  it('fails without a retry if the server rejects it', async () => {
     const scene = await Scene.connected();
     const adding = scene.add();
     await nextTurn();
@@ -137,7 +137,7 @@ describe('a new subscription', () => {
     expect(scene.events).toEqual([]);
   });
 
-  it('whose durable is held is asked for again after a pause that grows, until it is free', async () => {
+  it('whose durable is in use is retried with growing delays until it is free', async () => {
     const scene = await Scene.connected();
     const adding = scene.add();
     for (const attempt of [1, 2, 3]) {
@@ -163,7 +163,7 @@ describe('a new subscription', () => {
     ]);
   });
 
-  it('whose durable stays held is given up when firstConnectTimeoutMs is over, not before', async () => {
+  it('whose durable stays in use fails after firstConnectTimeoutMs, not before', async () => {
     const scene = await Scene.connected();
     const adding = scene.add();
     await nextTurn();
@@ -180,7 +180,7 @@ describe('a new subscription', () => {
     expect(scene.subscriptions.areAttachedTo(scene.session)).toBe(true);
   });
 
-  it('fails where there will be no session, and is forgotten', async () => {
+  it('fails and is removed if the driver has given up', async () => {
     const scene = await Scene.connected();
     const { session } = scene;
     scene.loseSession();
@@ -189,7 +189,7 @@ describe('a new subscription', () => {
     expect(scene.subscriptions.areAttachedTo(session)).toBe(true);
   });
 
-  it('waits for the next session, and is made in it alone', async () => {
+  it('waits for the next session, and is created only there', async () => {
     const scene = await Scene.connected();
     scene.loseSession();
     const adding = scene.add();
@@ -201,7 +201,7 @@ describe('a new subscription', () => {
     expect(scene.asked).toHaveLength(1);
   });
 
-  it('whose session is lost in the middle is not asked for twice in the next one', async () => {
+  it('is requested once in the next session if its session is lost mid-request', async () => {
     const scene = await Scene.connected();
     const adding = scene.add();
     await nextTurn();
@@ -220,7 +220,7 @@ describe('a new subscription', () => {
     expect(scene.asked).toHaveLength(1);
   });
 
-  it('is asked for in no other session once the driver has closed it with its own', async () => {
+  it('is not resubscribed after the driver closes', async () => {
     const scene = await Scene.connected();
     const adding = scene.add();
     await nextTurn();
@@ -233,7 +233,7 @@ describe('a new subscription', () => {
     expect(scene.asked).toHaveLength(1);
   });
 
-  it('costs the session where the server does not answer', async () => {
+  it('ends the session if the server does not reply', async () => {
     const scene = await Scene.connected();
     void scene.add();
     await nextTurn();
@@ -244,7 +244,7 @@ describe('a new subscription', () => {
     expect(scene.events).toMatchObject([{ error: { code: 'STAN_SUBSCRIBE_TIMEOUT' } }]);
   });
 
-  it('without a transport is not asked for', async () => {
+  it('is not requested without a transport', async () => {
     const scene = await Scene.connected();
     const silent = await SessionScene.opened({ clock: scene.clock });
     silent.client.emit('disconnect');
@@ -257,7 +257,7 @@ describe('a new subscription', () => {
 });
 
 describe('the subscriptions of a lost session', () => {
-  /** So many, all confirmed in a session that is lost by now. */
+  /** This many subscriptions, all confirmed in a session that has since been lost. */
   async function lost(count: number): Promise<{ scene: Scene; made: DriverSubscription[] }> {
     const scene = await Scene.connected();
     const made: DriverSubscription[] = [];
@@ -266,7 +266,7 @@ describe('the subscriptions of a lost session', () => {
     return { scene, made };
   }
 
-  it('are made again in order, 16 at a time', async () => {
+  it('are recreated in order, 16 at a time', async () => {
     const { scene } = await lost(40);
     const attaching = scene.subscriptions.attachAll(scene.session);
     await nextTurn();
@@ -282,7 +282,7 @@ describe('the subscriptions of a lost session', () => {
     expect(subjectsOf(scene.asked)).toEqual(Array.from({ length: 40 }, (_, index) => `s${String(index)}`));
   });
 
-  it('start where their owners say, and not where they began', async () => {
+  it('start at the position their owners choose, not the original one', async () => {
     const { scene } = await lost(1);
     void scene.subscriptions.attachAll(scene.session);
     await nextTurn();
@@ -294,7 +294,7 @@ describe('the subscriptions of a lost session', () => {
     await fresh;
   });
 
-  it('are left alone where that session is lost as well', async () => {
+  it('stop being recreated if the new session is lost too', async () => {
     const { scene } = await lost(40);
     const attaching = scene.subscriptions.attachAll(scene.session);
     await nextTurn();
@@ -309,7 +309,7 @@ describe('the subscriptions of a lost session', () => {
     expect(subjectsOf(scene.asked)).toEqual(Array.from({ length: 16 }, (_, index) => `s${String(index)}`));
   });
 
-  it('stay away where they were closed meanwhile, and so nobody waits for them', async () => {
+  it('are neither recreated nor awaited if they were closed meanwhile', async () => {
     const { scene, made } = await lost(3);
     await made[1]!.close();
     const attaching = scene.subscriptions.attachAll(scene.session);
@@ -320,7 +320,7 @@ describe('the subscriptions of a lost session', () => {
     expect(scene.subscriptions.areAttachedTo(scene.session)).toBe(true);
   });
 
-  it('are not asked for where they are there already', async () => {
+  it('are not requested again if they are already restored', async () => {
     const { scene } = await lost(2);
     const attachBoth = async (): Promise<void> => {
       const attaching = scene.subscriptions.attachAll(scene.session);
@@ -333,7 +333,7 @@ describe('the subscriptions of a lost session', () => {
     expect(scene.asked).toHaveLength(2);
   });
 
-  it('are asked for again after a refusal, for as long as the session lasts', async () => {
+  it('are retried after a rejection for as long as the session lasts', async () => {
     const { scene } = await lost(1);
     const attaching = scene.subscriptions.attachAll(scene.session);
     await nextTurn();
@@ -348,7 +348,7 @@ describe('the subscriptions of a lost session', () => {
     expect(scene.subscriptions.areAttachedTo(scene.session)).toBe(true);
   });
 
-  it('are not asked for again once they were closed during a pause', async () => {
+  it('are not retried if they were closed during the retry delay', async () => {
     const { scene, made } = await lost(1);
     const attaching = scene.subscriptions.attachAll(scene.session);
     await nextTurn();
@@ -362,7 +362,7 @@ describe('the subscriptions of a lost session', () => {
 });
 
 describe('closing all subscriptions', () => {
-  it('asks the server for each, waits for the answers, and reports the one that gets none', async () => {
+  it('sends a request for each, waits for the replies, and reports the one without a reply', async () => {
     const scene = await Scene.connected();
     for (const subject of ['one', 'two']) await scene.added(subject);
     const closing = scene.subscriptions.closeAll();
@@ -381,7 +381,7 @@ describe('closing all subscriptions', () => {
     expect(scene.asked).toEqual([]);
   });
 
-  it('leaves to the session what is open when the time for it is over', async () => {
+  it("leaves the remaining ones to the session's close after the timeout", async () => {
     const scene = await Scene.connected();
     for (let made = 0; made < subscribeConcurrency + 2; made += 1) await scene.added(`orders.${made}`);
     const closing = scene.subscriptions.closeAll();
@@ -398,7 +398,7 @@ describe('closing all subscriptions', () => {
     expect(scene.events).toEqual([]);
   });
 
-  it('leaves to the session what the server has not confirmed', async () => {
+  it("leaves unconfirmed ones to the session's close", async () => {
     const scene = await Scene.connected();
     void scene.add();
     await nextTurn();

@@ -30,22 +30,22 @@ const stan = {
   testedVersion: '0.3.2',
 };
 
-// What the packages have of their own is seen only where it is missing: as in a version with other names for it.
+// The use of package internals only shows when they are missing, as in a version that has renamed them.
 const nothing = {};
 
-describe('an internal of the NATS packages that is missing', () => {
+describe('a missing internal of the NATS packages', () => {
   it.each([
     ['send', 'Client.sendCommand', 'a function', 'events and acks are sent by the publish() of the package'],
     ['receive', 'Client.processInbound', 'a function', 'events are parsed by the package itself'],
     ['selectServer', 'Client.selectServer', 'a function', 'server URLs are read by the package itself'],
     ['signLogin', 'Client.checkNkeyMismatch', 'a function', 'without it an unreadable credentials file'],
-  ] as const)('is named with package, versions and consequence: %s', (way, member, expected, consequence) => {
+  ] as const)('is reported with package, versions and consequence: %s', (way, member, expected, consequence) => {
     const obstacle = findIncompatibility(way, nothing as NatsConnection);
     expect(obstacle).toMatchObject({ code: 'STAN_INCOMPATIBLE_DEPENDENCY', ...nats, member, expected });
     expect(obstacle?.message).toContain(`${member} must be ${expected}, got undefined; ${consequence}`);
   });
 
-  it('ends the attempt where a client that was made, or has connected, cannot be used without it', () => {
+  it('fails the attempt if a new or connected client is unusable without it', () => {
     const check = (change: object) => () => {
       const client = new ScriptedClient();
       Object.assign(client, change);
@@ -59,20 +59,20 @@ describe('an internal of the NATS packages that is missing', () => {
     expect(check({ nc: Object.assign(new ScriptedNats(), { info: 'none' }) })).toThrow('Client.info');
   });
 
-  it('is no matter of pings where the server knows none, nor of a connection that is gone', () => {
+  it('is ignored for pings if the server has none, and for a closed connection', () => {
     const client = new ScriptedClient();
     Object.assign(client, { pingRequests: undefined, pingBytes: undefined, nc: undefined });
     expect(() => assertConnectedClient(client as unknown as StanClient)).not.toThrow();
   });
 
-  it('is named where acks of publishes cannot be taken from the stream', () => {
+  it('is reported if publish acks cannot be read directly from the socket', () => {
     const obstacle = findAckIncompatibility({ ackSubscription: 'seven' } as unknown as StanClient);
     expect(obstacle).toMatchObject({ ...stan, member: 'Stan.ackSubscription', expected: 'a number' });
     expect(obstacle?.message).toContain('got "seven"; acks of publishes are parsed by the package itself');
     expect(findAckIncompatibility({ ackSubscription: 7 } as unknown as StanClient)).toBeUndefined();
   });
 
-  it('is named without a consequence where nothing works without it', () => {
+  it('is reported without a consequence if nothing works without it', () => {
     const problem = findSubscriptionIncompatibility(nothing as StanSubscriptionObject);
     expect(problem).toMatchObject({ ...stan, member: 'Subscription.ackInbox', expected: 'a string' });
     expect(problem?.message).toContain('got undefined; install node-nats-streaming 0.3.2');

@@ -6,7 +6,7 @@ import type { StreamWriter, Written } from '../../../../lib/migrate/copy/stream-
 
 const wrongSequence = new JetStreamApiError('wrong last sequence: 4', 400, 10_071);
 
-/** Writes two events of a channel, which get these answers: `undefined` for none. */
+/** Writes two events of a channel, which get these replies (`undefined` for no reply). */
 async function endOf(answers: readonly (JetStreamApiError | undefined)[]): Promise<unknown> {
   const written: Written[] = [];
   const writer = { write: (_subject, _headers, _data, done) => void written.push(done) } as StreamWriter;
@@ -24,7 +24,7 @@ async function endOf(answers: readonly (JetStreamApiError | undefined)[]): Promi
   return run.read();
 }
 
-it('a write that is refused for a missing event before it ends the copy with why that one is missing', async () => {
+it("a write rejected because an earlier event is missing fails the copy with the earlier event's error", async () => {
   expect(await endOf([wrongSequence, wrongSequence])).toEqual({ type: 'doubt', error: wrongSequence });
   expect(await endOf([undefined, wrongSequence])).toMatchObject({
     error: { message: expect.stringContaining('JetStream did not acknowledge a write') },

@@ -4,7 +4,7 @@ import { InOrder } from '../../../../lib/migrate/copy/in-order.js';
 import type { Gap } from '../../../../lib/migrate/copy/in-order.js';
 import { eventually } from '../../../support/wait.js';
 
-it('events that come while a gap is closed are kept, and passed on in order', async () => {
+it('events that arrive while a gap is being filled are buffered, and forwarded in order', async () => {
   const [passed, gaps, acked] = [[] as number[], [] as Gap[], [] as number[]];
   const messageOf = (sequence: number) =>
     ({ sequence, ack: () => acked.push(sequence) > 0 }) as unknown as DriverMessage;
@@ -19,6 +19,6 @@ it('events that come while a gap is closed are kept, and passed on in order', as
     { from: 2, to: 4 },
     { from: 6, to: 8 },
   ]);
-  // It had been passed on before.
+  // This event was already forwarded.
   expect(acked).toEqual([4]);
 });

@@ -17,19 +17,19 @@ const billing = [plain('billing', 'billing-0'), plain('billing', 'billing-1')];
 const mail = group('mail', 'ticket:created', 'orders');
 const all = [...orders, ...billing, mail];
 
-describe('which durables are meant', () => {
+describe('selecting durables', () => {
   it.each([
-    ['a service, not another one whose durable has its name', { name: 'orders' }, orders],
-    ['what has a durable of that name, if no service has it', { name: 'v2' }, orders.slice(2)],
-    ['a service on one channel', { name: 'orders', channel: 'ticket:updated' }, orders.slice(1, 2)],
-    ['one durable name of a group', { name: 'orders', durable: 'v2' }, orders.slice(2)],
-    ['a durable without a group, of all clients', { name: 'billing' }, billing],
-    ['all of one client', { clientId: 'billing-1' }, billing.slice(1)],
+    ['selects a service, not another one whose durable has the same name', { name: 'orders' }, orders],
+    ['selects by durable name if no service has that name', { name: 'v2' }, orders.slice(2)],
+    ['selects a service on one channel', { name: 'orders', channel: 'ticket:updated' }, orders.slice(1, 2)],
+    ['selects one durable name of a group', { name: 'orders', durable: 'v2' }, orders.slice(2)],
+    ['selects a durable without a group, across all clients', { name: 'billing' }, billing],
+    ['selects all durables of one client', { clientId: 'billing-1' }, billing.slice(1)],
   ])('%s', (_, selection, expected) => {
     expect(selectDurables(all, selection)).toEqual(expected);
   });
 
-  it('refuses a name that nothing has, with the one that is close', () => {
+  it('rejects an unknown name, and suggests the closest one', () => {
     expect(() => selectDurables(all, { name: 'order' })).toThrow(
       'NATS Streaming has no durable of service "order"; did you mean "orders"?',
     );
@@ -38,7 +38,7 @@ describe('which durables are meant', () => {
     );
   });
 
-  it('refuses to guess', () => {
+  it('rejects a selection by channel alone, and asks for a service', () => {
     expect(() => selectDurables(all, { channel: 'ticket:created' })).toThrow('specify a service');
   });
 });

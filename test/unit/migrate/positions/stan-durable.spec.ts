@@ -21,7 +21,7 @@ const channel = (...subscriptions: Subscriptionz[]): Channelz => ({
 });
 
 describe('the durables of a channel', () => {
-  it('are a queue group with all its members, and each durable of a client', () => {
+  it('are one per queue group with all its members, and one per durable of a client', () => {
     const found = listDurables(
       channel(
         row({ queue_name: 'orders:orders', client_id: 'orders-0', last_sent: 7, pending_count: 2 }),
@@ -47,7 +47,7 @@ describe('the durables of a channel', () => {
     ]);
   });
 
-  it('leave out readers without a durable name and what belongs to the migration itself', () => {
+  it("exclude non-durable subscriptions and the migration's own", () => {
     const found = listDurables(
       channel(
         row({ is_durable: false }),
@@ -72,14 +72,14 @@ describe('the durables of a channel', () => {
     expect(() => durable && assertStopped(durable)).not.toThrow();
   });
 
-  it('are refused with their client ids while somebody is subscribed', () => {
+  it('are rejected, with their client ids, while they have active subscribers', () => {
     const [durable] = listDurables(channel(row({ queue_name: 'orders:orders', client_id: 'orders-0' })));
     expect(() => durable && assertStopped(durable)).toThrow(
       'durable "orders" of group "orders" on "ticket:created" is in use by orders-0: stop the service first',
     );
   });
 
-  it('are told apart when one is looked up again, and missed when it has gone', async () => {
+  it('are identified correctly on a second lookup, and reported as missing once deleted', async () => {
     const rows = [row({ durable_name: 'a', client_id: 'x', last_sent: 3 }), row({ durable_name: 'a', client_id: 'y' })];
     const monitoring = { channelz: () => Promise.resolve(channel(...rows)) } as unknown as StanMonitoring;
     const identity = { channel: 'ticket:created', durableName: 'a', queueGroup: undefined };

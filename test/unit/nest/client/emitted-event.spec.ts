@@ -10,14 +10,14 @@ function make() {
 }
 
 describe('an emitted event', () => {
-  it('reports a failure when its only subscriber has left before', () => {
+  it('reports a failure when its only subscriber has already unsubscribed', () => {
     const { event, unhandled } = make();
     event.subscribe({ error: () => undefined }).unsubscribe();
     event.settle(new Error('lost'), undefined);
     expect(unhandled.map(({ message }) => message)).toEqual(['lost']);
   });
 
-  it('reports nothing when one of several subscribers has an error callback and the others have not', () => {
+  it('reports nothing when at least one subscriber has an error callback', () => {
     const { event, unhandled } = make();
     const heard: unknown[] = [];
     event.subscribe({ error: (error: unknown) => heard.push(error) });

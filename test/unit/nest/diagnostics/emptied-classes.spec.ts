@@ -22,7 +22,7 @@ class Checked extends Base {}
 class Listener {
   @StanEventPattern('plain')
   plain(@Payload() _data: Plain, @Ctx() _context: StanContext): void {
-    // The start says it all.
+    // Never called: the warning is logged at startup.
   }
 
   @StanEventPattern('checked')
@@ -48,7 +48,7 @@ async function warningsWith(options: ValidationPipeOptions): Promise<string[]> {
   return logger.lines.map(({ text }) => text).filter((text) => text.includes('whitelist'));
 }
 
-it('a class of whose properties a pipe would remove all is named at the start', async () => {
+it('warns at startup about a class whose properties a pipe would all strip', async () => {
   expect(await warningsWith({ whitelist: true, transform: true })).toEqual([
     expect.stringMatching(/Listener\.plain gets an empty object.* Plain has none/),
   ]);

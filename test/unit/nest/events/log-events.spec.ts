@@ -6,7 +6,7 @@ import { ClientStan, ConnectTimeoutError, StanClosedError } from '../../../../li
 import { FakeDriver } from '../../../support/fake-driver.js';
 import { eventually } from '../../../support/wait.js';
 
-/** What a logger of another maker is told: the level, and an object with message and fields. */
+/** The calls to a third-party logger: the level, and an object with message and fields. */
 const told: [level: string, line: unknown][] = [];
 
 beforeEach(() => {
@@ -52,7 +52,7 @@ it.each<[DriverEvent, string, Record<string, unknown>]>([
   [{ type: 'warning', error }, 'warn', lost],
   [{ type: 'sessionRestored', downMs: 9, attempts: 3, serverChanged: true }, 'log', { downMs: 9, attempt: 3 }],
   [{ type: 'gaveUp', error }, 'error', lost],
-])('the line of $type has whose connection it is and its facts as fields', (event, level, facts) => {
+])("logs $type with the connection's owner and its details as fields", (event, level, facts) => {
   const { driver } = startClient();
   driver.emit(event);
   expect(told).toHaveLength(1);
@@ -66,7 +66,7 @@ it.each<[DriverEvent, string, Record<string, unknown>]>([
   });
 });
 
-it('has a line for each new reason of failing attempts, and for the 1st, 2nd, 4th, 8th of one reason', () => {
+it('logs each new reason for failed attempts, and the 1st, 2nd, 4th and 8th repeat of a reason', () => {
   const { driver } = startClient();
   const failed = { type: 'subscribeAttemptFailed', subject: 'orders', retryInMs: 50, error } as const;
   for (let attempt = 1; attempt <= 10; attempt += 1) driver.emit({ ...failed, attempt, isRepeated: attempt > 1 });
@@ -74,7 +74,7 @@ it('has a line for each new reason of failing attempts, and for the 1st, 2nd, 4t
   expect(told.map(([, line]) => (line as { attempt: number }).attempt)).toEqual([1, 2, 4, 8, 11]);
 });
 
-it('says nothing of a state, and tells of a transport that is back', () => {
+it('does not log status changes, but logs a restored transport', () => {
   const { driver } = startClient();
   driver.emit({ type: 'status', status: 'connected' });
   expect(told).toEqual([]);
@@ -82,7 +82,7 @@ it('says nothing of a state, and tells of a transport that is back', () => {
   expect(told).toMatchObject([['log', { message: 'connected to the server again' }]]);
 });
 
-it('the line of an event that failed and that nobody subscribed to has its subject and the error as fields', async () => {
+it('logs a failed emit without a subscriber with its subject and error as fields', async () => {
   const { client } = startClient();
   client.emit('not a subject', 1);
   await eventually(() => told.length === 1);

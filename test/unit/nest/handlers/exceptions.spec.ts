@@ -29,13 +29,13 @@ async function refusedBy(pipe: ValidationPipe): Promise<unknown> {
     .catch((error: unknown) => error);
 }
 
-/** As Node makes it for a host with several addresses. */
+/** The error that Node creates for a host with several addresses. */
 const refusedByAll = () =>
   new AggregateError([new Error('connect ECONNREFUSED ::1:5432'), new Error('connect ECONNREFUSED 127.0.0.1:5432')]);
 const refusals = 'connect ECONNREFUSED ::1:5432; connect ECONNREFUSED 127.0.0.1:5432';
 
-describe('what a failure is said to be', () => {
-  it('is what the errors in it say, if it says nothing itself', () => {
+describe('the description of a failure', () => {
+  it('uses the nested errors if it has no message of its own', () => {
     expect(describeError(refusedByAll()).message).toBe(refusals);
     const ofFetch = new TypeError('fetch failed', { cause: refusedByAll() });
     expect(describeError(ofFetch).message).toBe(`fetch failed: ${refusals}`);
@@ -46,7 +46,7 @@ describe('what a failure is said to be', () => {
     expect(describeError(new Error('sold out', { cause: ofFetch })).message).toBe('sold out');
   });
 
-  it("lists the fields that Nest's ValidationPipe refuses", async () => {
+  it("lists the fields that Nest's ValidationPipe rejects", async () => {
     expect(describeError(await refusedBy(new ValidationPipe())).message).toBe(
       'mail must be an email; amount must be an integer number; address.zip must be an integer number',
     );
@@ -55,7 +55,7 @@ describe('what a failure is said to be', () => {
   it.each([
     ['RpcException', (errors: object[]) => new RpcException(errors)],
     ['NonRetriableException', (errors: object[]) => new NonRetriableException(errors)],
-  ])('lists them where an exceptionFactory makes a %s of them', async (_name, exceptionFactory) => {
+  ])('lists the fields if an exceptionFactory wraps them in a %s', async (_name, exceptionFactory) => {
     const error = await refusedBy(new ValidationPipe({ exceptionFactory }));
     expect(describeError(error).message).toBe(
       'mail must be an email; amount must be an integer number; zip must be an integer number',
@@ -73,11 +73,11 @@ describe('what a failure is said to be', () => {
     [new BadRequestException(['a', 'b']), 'a; b'],
     [new BadRequestException({ code: 7 }), '{"code":7}'],
     [new HttpException({ message: 'gone', id: 3 }, 410), 'gone'],
-  ])('is what the exception carries: %o', (error, message) => {
+  ])("uses the exception's payload: %o", (error, message) => {
     expect(describeError(error).message).toBe(message);
   });
 
-  it('is never the end of it: an exception that cannot be asked has its message', () => {
+  it('falls back to the message if reading the exception throws', () => {
     const circular: { self?: object } = {};
     circular.self = circular;
     const mean = Object.assign(new Error('plain'), {

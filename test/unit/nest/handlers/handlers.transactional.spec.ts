@@ -23,7 +23,7 @@ function handler(
   };
 }
 
-describe('the handlers whose events count once', () => {
+describe('exactly-once handlers', () => {
   it('are those with a version or an inbox', () => {
     const plain = handler('plain', {});
     const counted = [handler('created', { version }), handler('paid', { inbox })];
@@ -31,7 +31,7 @@ describe('the handlers whose events count once', () => {
   });
 
   for (const [option, options] of Object.entries({ version: { version }, inbox: { inbox } })) {
-    it(`may not count in the name of a client id that is new at each start, with ${option}`, () => {
+    it(`cannot be scoped to a client id that changes at each start, with ${option}`, () => {
       const lost = handler('created', options, { service: 'client-81c', hasStableService: false });
       expect(() => selectTransactionalHandlers([lost])).toThrow(
         expect.objectContaining({
@@ -47,20 +47,20 @@ describe('the handlers whose events count once', () => {
     ['ticket.de.changed', 'ticket.*.changed', false],
     ['ticket.*.changed', 'ticket.*.created', true],
     ['ticket.*', 'ticket.de.changed', true],
-  ])('may have the patterns "%s" and "%s" for one stream of versions: %s', (one, other, isLegal) => {
+  ])('can use the patterns "%s" and "%s" for one version stream: %s', (one, other, isLegal) => {
     const two = [one, other].map((subject) => handler(subject, { version }, { subject }));
     const check = () => selectTransactionalHandlers(two);
     if (isLegal) expect(check()).toEqual(two);
     else expect(check).toThrow(expect.objectContaining({ code: 'STAN_HANDLER_CONFLICT' }));
   });
 
-  it('may count in a name of their own, where the client id is new at each start', () => {
+  it('can use an explicit name if the client id changes at each start', () => {
     const named = handler('paid', { inbox: { ...inbox, consumer: 'books' } }, { hasStableService: false });
     expect(selectTransactionalHandlers([named])).toEqual([named]);
   });
 
   for (const other of [{ first: 1 }, { mode: 'latest' as const }]) {
-    it(`of one service have the same rules for a stream, other than ${JSON.stringify(other)} beside none`, () => {
+    it(`of one service must agree on a stream's rules, so ${JSON.stringify(other)} conflicts with the defaults`, () => {
       const two = [handler('created', { version }), handler('updated', { version: { ...version, ...other } })];
       expect(() => selectTransactionalHandlers(two)).toThrow(
         expect.objectContaining({
@@ -73,12 +73,12 @@ describe('the handlers whose events count once', () => {
     });
   }
 
-  it('of one service may share a stream on several subjects, with the same rules', () => {
+  it('of one service can share a stream across subjects, with the same rules', () => {
     const two = [handler('created', { version }), handler('updated', { version })];
     expect(selectTransactionalHandlers(two)).toEqual(two);
   });
 
-  it('may not take the same versions, or ids, from each other', () => {
+  it('cannot compete for the same versions or ids', () => {
     const at = { subject: 'ticket:created' };
     for (const options of [{ version }, { inbox }]) {
       const two = [handler('one', options, at), handler('two', options, at)];
@@ -94,14 +94,14 @@ describe('the handlers whose events count once', () => {
 describe('the event store of a server', () => {
   const needing = [handler('created', { version })];
 
-  it('is none where no handler needs one, and then is not asked for', () => {
+  it('is not requested if no handler needs one', () => {
     const store = () => {
       throw new Error('asked for');
     };
     expect(resolveStore({ store }, [])).toBeUndefined();
   });
 
-  it('is the one that was given, or that the function gives', () => {
+  it('is the given store, or the result of the given function', () => {
     const store = new MemoryEventStore();
     expect(resolveStore({ store }, needing)).toBe(store);
     expect(resolveStore({ store: () => store }, needing)).toBe(store);
@@ -112,7 +112,7 @@ describe('the event store of a server', () => {
     ['a function that gives nothing', () => undefined as never],
     ['something else', { transaction: () => undefined } as never],
   ] as const) {
-    it(`is missed by name of the handler and its option, where there is ${what}`, () => {
+    it(`is reported as missing, with the handler and its option, if there is ${what}`, () => {
       expect(() => resolveStore({ store }, needing)).toThrow(
         expect.objectContaining({
           code: 'STAN_INVALID_OPTION',

@@ -25,7 +25,7 @@ function serve(handler: (data: unknown) => unknown, maxInFlight = 8) {
   return serveBare(async (data: unknown) => handler(data), maxInFlight);
 }
 
-/** A function as `addHandler()` takes it, without the async one that Nest puts around a handler. */
+/** A plain function for `addHandler()`, without the async wrapper that Nest puts around a handler. */
 async function serveBare(handler: (data: unknown) => unknown, maxInFlight = 8) {
   const driver = new FakeDriver({ acksAtOnce: true });
   const server = new ServerStan(
@@ -38,7 +38,7 @@ async function serveBare(handler: (data: unknown) => unknown, maxInFlight = 8) {
   return { driver, deliver: (data = '{}') => driver.subscriptionOf('orders').deliver({ data })! };
 }
 
-describe('what a handler returns', () => {
+describe('the return value of a handler', () => {
   const ran: string[] = [];
   beforeEach(() => (ran.length = 0));
 
@@ -55,12 +55,12 @@ describe('what a handler returns', () => {
   it.each<[string, () => unknown]>([
     ['an async generator', () => asyncBody()],
     ['a generator', () => body()],
-    ['a stream that gives a generator, as it does behind an interceptor', () => of(asyncBody())],
+    ['an observable of a generator, as behind an interceptor', () => of(asyncBody())],
     ['a promise of a generator', async () => Promise.resolve(body())],
     ['a Node stream', () => Readable.from(asyncBody())],
     ['an async iterable', () => ({ [Symbol.asyncIterator]: () => asyncBody() })],
     ['a generator of streams', () => [of(asyncBody())].values()],
-  ])('%s runs to its end before the ack', async (_name, make) => {
+  ])('%s runs to completion before the ack', async (_name, make) => {
     const { deliver } = await serve(make);
     const message = deliver();
     expect(message.acks).toBe(0);
@@ -73,13 +73,13 @@ describe('what a handler returns', () => {
     ['a promise', () => Promise.resolve()],
     ['a thenable', () => ({ then: (done: () => void) => done() })],
     ['a generator', () => body()],
-  ])('%s is acked where a function without async returns it', async (_name, make) => {
+  ])('%s is acked when a non-async function returns it', async (_name, make) => {
     const { deliver } = await serveBare(make);
     const message = deliver();
     await eventually(() => message.acks === 1);
   });
 
-  it('a promise of a class of its own is waited for by its `then`, whatever that returns', async () => {
+  it('a Promise subclass is awaited through its `then`, whatever that returns', async () => {
     const waiting: (() => void)[] = [];
     class LatePromise extends Promise<void> {
       override then(done?: unknown): never {
@@ -96,7 +96,7 @@ describe('what a handler returns', () => {
     await eventually(() => message.acks === 1);
   });
 
-  it('a throw of a function without async is a failure, and the next event is handled', async () => {
+  it('a throw from a non-async function is a failure, and the next event is handled', async () => {
     const { deliver } = await serveBare((data) => {
       if (data === 1) throw new Error('at once');
     });
@@ -118,11 +118,11 @@ describe('what a handler returns', () => {
   it.each<[string, unknown]>([
     ['an array', [1, 2]],
     ['a map', new Map([[1, 2]])],
-    ['a text', 'text'],
+    ['a string', 'text'],
     ['a function', () => undefined],
     ['nothing', undefined],
     ['false', false],
-  ])('%s is a value, and the event is done', async (_name, value) => {
+  ])('%s is a plain value, and completes the event', async (_name, value) => {
     const { deliver } = await serve(() => value);
     const message = deliver();
     await settled();
@@ -131,7 +131,7 @@ describe('what a handler returns', () => {
 });
 
 describe('the async context', () => {
-  it('of a delivery is its own, whatever an earlier one has entered', async () => {
+  it('of a delivery is isolated from those that earlier deliveries entered', async () => {
     const storage = new AsyncLocalStorage<string>();
     const seen: unknown[] = [];
     const { deliver } = await serve(async (data) => {
@@ -145,7 +145,7 @@ describe('the async context', () => {
     expect(seen).toEqual([undefined, '1', undefined, '2', undefined, '3']);
   });
 
-  it('of whoever subscribed is that in which next, error and complete are called', async () => {
+  it('of the subscriber is used for next, error and complete', async () => {
     const storage = new AsyncLocalStorage<string>();
     const driver = new FakeDriver();
     const client = new ClientStan({ clusterId: 'test-cluster', clientId: 'pub' }, () => driver);
@@ -167,7 +167,7 @@ describe('the async context', () => {
   });
 });
 
-describe('data that is still to come', () => {
+describe('emitting a value that is not plain data', () => {
   it.each<[string, () => unknown, RegExp]>([
     ['a promise', () => Promise.resolve(1), /await it first/],
     ['a rejected promise', () => Promise.reject(new Error('no')), /await it first/],
@@ -177,7 +177,7 @@ describe('data that is still to come', () => {
     ['an error', () => new Error('no'), /Error/],
     ['a function', () => () => 1, /function/],
     ['a symbol', () => Symbol('no'), /symbol/],
-  ])('%s is refused, and nothing is sent', async (_name, make, message) => {
+  ])('%s is rejected, and nothing is sent', async (_name, make, message) => {
     const driver = new FakeDriver({ acksAtOnce: true });
     const client = new ClientStan({ clusterId: 'test-cluster', clientId: 'pub' }, () => driver);
     await expect(client.emitAsync('orders', make())).rejects.toThrow(SerializationFailedError);
@@ -186,7 +186,7 @@ describe('data that is still to come', () => {
     await client.close();
   });
 
-  it('an empty object is data', async () => {
+  it('an empty object is accepted', async () => {
     const driver = new FakeDriver({ acksAtOnce: true });
     const client = new ClientStan({ clusterId: 'test-cluster', clientId: 'pub' }, () => driver);
     await client.emitAsync('orders', { nothing: {}, deep: [{}] });
@@ -200,7 +200,7 @@ describe('a serializer that never settles', () => {
     serialize: ({ data }: { data: unknown }) => (data === 'never' ? new Promise(() => undefined) : 'fine'),
   };
 
-  it('holds its event up until the time limit, and the later ones no longer', async () => {
+  it('fails its own event at the timeout, and then stops blocking later ones', async () => {
     const driver = new FakeDriver({ acksAtOnce: true });
     const options = { clusterId: 'test-cluster', clientId: 'pub', serializer: never, publishTimeoutMs: 1_000 };
     const client = new ClientStan(options, () => driver);
@@ -213,7 +213,7 @@ describe('a serializer that never settles', () => {
     await client.close();
   });
 
-  it('fills the buffer, and then events are refused', async () => {
+  it('fills the buffer, after which events are rejected', async () => {
     const driver = new FakeDriver({ acksAtOnce: true });
     const options = { clusterId: 'test-cluster', clientId: 'pub', serializer: never, maxPendingPublishBytes: 1_024 };
     const client = new ClientStan({ ...options, drainTimeoutMs: 1 }, () => driver);
@@ -225,8 +225,8 @@ describe('a serializer that never settles', () => {
   });
 });
 
-describe('a listener that emits when the session is back', () => {
-  it('comes after the events that are sent again, once', async () => {
+describe('an emit from a reconnect listener', () => {
+  it('is sent once, after the resent events', async () => {
     const driver = new FakeDriver();
     const client = new ClientStan({ clusterId: 'test-cluster', clientId: 'pub' }, () => driver);
     await client.connect();
@@ -243,7 +243,7 @@ describe('a listener that emits when the session is back', () => {
     await client.close();
   });
 
-  it('gets the receipt as a stream too', async () => {
+  it('also delivers its receipt through the observable', async () => {
     const driver = new FakeDriver({ acksAtOnce: true });
     const client = new ClientStan({ clusterId: 'test-cluster', clientId: 'pub' }, () => driver);
     expect(await firstValueFrom(client.emit('orders', 1))).toMatchObject({ subject: 'orders' });

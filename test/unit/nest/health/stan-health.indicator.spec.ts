@@ -12,7 +12,7 @@ describe('health', () => {
     expect(indicator.isHealthy()).toEqual({ stan: { status: 'down', server: status } });
   });
 
-  it('is up only while every connection is connected, and follows them', () => {
+  it('is up only while every connection is connected, and tracks changes', () => {
     const client = new BehaviorSubject<StanStatus>('connecting');
     const server = new BehaviorSubject<StanStatus>('connected');
     const indicator = new StanHealthIndicator({ client: { status: client }, server: { status: server } });
@@ -25,7 +25,7 @@ describe('health', () => {
     expect(indicator.isHealthy('events').events.status).toBe('down');
   });
 
-  it('names the first problems, and the number of the rest', async () => {
+  it('lists the first problems, and counts the rest', async () => {
     const problems = () => Array.from({ length: 1_000 }, (_, index) => `handler ${index} is held up`);
     const status = new BehaviorSubject<StanStatus>('connected');
     const { stan } = await new StanHealthIndicator({ server: { status, problems, load: () => [] } as never }).check();
@@ -45,7 +45,7 @@ describe('health', () => {
     });
   });
 
-  it('has a client connect that was made by hand, and would wait for its first event', () => {
+  it('connects a manually created client that would otherwise wait for its first event', () => {
     const status = new ReplaySubject<StanStatus>(1);
     let begun = 0;
     const client = { status, onApplicationBootstrap: () => void (begun += 1) };
@@ -58,7 +58,7 @@ describe('health', () => {
     expect(begun).toBe(1);
   });
 
-  it('stops following when closed', () => {
+  it('stops tracking when closed', () => {
     const status = new BehaviorSubject<StanStatus>('connected');
     const indicator = new StanHealthIndicator({ server: { status } });
     indicator.close();

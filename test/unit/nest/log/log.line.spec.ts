@@ -10,7 +10,7 @@ import type { Line } from '../../../../lib/nest/log/log.js';
 const fields = { subject: 'ticket:created', sequence: 7, handler: 'Tickets.created', delivery: 2, traceId: 'abc' };
 const line = { level: 'error', text: 'event 7 failed', fields, stack: 'Error: x\n    at here:1:1' } as const;
 
-/** Writes a line where this is the application's logger. */
+/** Writes a line with this as the application's logger. */
 function logTo(application: LoggerService, given: Line, wanted?: boolean): void {
   Logger.overrideLogger(application);
   const logger = new SafeLogger('ServerStan');
@@ -22,8 +22,8 @@ function logTo(application: LoggerService, given: Line, wanted?: boolean): void 
   }
 }
 
-/** What Nest's own logger writes to the terminal, or to where JSON is collected. */
-describe("a line with fields at Nest's own logger", () => {
+/** The output of Nest's own logger, as text or JSON. */
+describe("a structured log line with Nest's own logger", () => {
   let written = '';
   beforeEach(() => {
     written = '';
@@ -33,13 +33,13 @@ describe("a line with fields at Nest's own logger", () => {
   });
   afterEach(() => vi.restoreAllMocks());
 
-  it('is its text in a terminal, on one line, with the trace at its end', () => {
+  it('is one line of text in a terminal, ending with the trace', () => {
     logTo(new ConsoleLogger({ colors: false }), { ...line, level: 'warn', stack: undefined });
     expect(written).toMatch(/ WARN \[ServerStan\] event 7 failed \[trace abc\] *\n$/);
     expect(written.trimEnd().split('\n')).toHaveLength(1);
   });
 
-  it('has its fields as such in JSON, beside a message that is text, and the stack', () => {
+  it('has separate fields in JSON, next to a string message and the stack', () => {
     logTo(new ConsoleLogger({ json: true }), line);
     const { stack } = line;
     expect(JSON.parse(written)).toMatchObject({
@@ -50,7 +50,7 @@ describe("a line with fields at Nest's own logger", () => {
     });
   });
 
-  it('leaves out what is not known', () => {
+  it('omits unknown fields', () => {
     logTo(new ConsoleLogger({ json: true }), {
       ...line,
       fields: { subject: 'a', traceId: undefined, delivery: undefined },
@@ -60,8 +60,8 @@ describe("a line with fields at Nest's own logger", () => {
   });
 });
 
-describe('a line with fields at another logger', () => {
-  it('is its text, since the logger may call methods of a string', () => {
+describe('a structured log line with another logger', () => {
+  it('is a plain string, since the logger may call string methods', () => {
     const told: unknown[][] = [];
     const keep = (...args: unknown[]): void => void told.push(args);
     logTo({ log: keep, warn: keep, error: keep }, line);
@@ -73,10 +73,10 @@ describe('a line with fields at another logger', () => {
 
   it.each<[string, object, boolean | undefined]>([
     ['pino', pino, undefined],
-    ['a logger that has pino two steps below', { logger: { logger: pino } }, undefined],
+    ['a logger that wraps pino two levels deep', { logger: { logger: pino } }, undefined],
     ['nest-winston', { logger: winston }, undefined],
     ['any logger with the option logFields', {}, true],
-  ])('is one object with message and fields, which is its text wherever it is made one: %s', (_name, kind, wanted) => {
+  ])('is one object with message and fields, which stringifies to its text: %s', (_name, kind, wanted) => {
     const told: unknown[][] = [];
     const keep = (...args: unknown[]): void => void told.push(args);
     logTo({ ...kind, log: keep, warn: keep, error: keep }, line, wanted);
@@ -87,7 +87,7 @@ describe('a line with fields at another logger', () => {
     expect(inspect(object, { colors: false })).toBe('event 7 failed [trace abc]');
   });
 
-  describe('of nestjs-pino', () => {
+  describe('with nestjs-pino', () => {
     const nestjsPino = { contextName: 'context', logger: { logger: pino } };
     const text = 'event 7 failed [trace abc]';
 
@@ -98,7 +98,7 @@ describe('a line with fields at another logger', () => {
       return told.flat();
     }
 
-    it('is its fields, then its text, which pino prints as `msg`', () => {
+    it('is passed as fields, then text, which pino prints as `msg`', () => {
       const warning = { ...line, level: 'warn', stack: undefined } as const;
       expect(toldTo(nestjsPino, warning)).toEqual([fields, text, 'ServerStan']);
     });
@@ -112,7 +112,7 @@ describe('a line with fields at another logger', () => {
       expect([err.message, err.stack]).toEqual(['x', line.stack]);
     });
 
-    it('has no context where the logger has none: the text is not taken for it', () => {
+    it('has no context if the logger has none, and the text is not mistaken for one', () => {
       const told: unknown[][] = [];
       const keep = (...args: unknown[]): void => void told.push(args);
       const target = { ...nestjsPino, log: keep, warn: keep, error: keep };
@@ -121,14 +121,14 @@ describe('a line with fields at another logger', () => {
     });
 
     it.each([
-      ['has fields as `params` where its NativeLogger takes them', true, [text, fields, line.stack, 'ServerStan']],
-      ['is its text where its NativeLogger takes no fields', false, [text, line.stack, 'ServerStan']],
+      ['has fields as `params` if the NativeLogger supports them', true, [text, fields, line.stack, 'ServerStan']],
+      ['is plain text if the NativeLogger does not support fields', false, [text, line.stack, 'ServerStan']],
     ])('%s', (_title, structuredParams, expected) => {
       expect(toldTo({ ...nestjsPino, structuredParams }, line)).toMatchObject(expected);
     });
   });
 
-  it.each(['takes objects', 'is of Nest'])('shows what could begin a line as its escape, once, where it %s', (kind) => {
+  it.each(['takes objects', 'is of Nest'])('escapes line breaks once when it %s', (kind) => {
     const told: unknown[] = [];
     const keep = (message: unknown): void => void told.push(String(message));
     const nests = Object.assign(new ConsoleLogger(), { error: keep });

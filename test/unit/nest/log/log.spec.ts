@@ -6,7 +6,7 @@ import { SafeLogger } from '../../../../lib/nest/log/log.js';
 
 const levels = ['log', 'warn', 'error', 'debug'] as const;
 
-/** An application's logger whose every method does this. */
+/** An application logger whose methods all call this function. */
 function loggerThat(write: (...values: unknown[]) => unknown): LoggerService {
   return { log: write, warn: write, error: write, debug: write };
 }
@@ -31,10 +31,10 @@ describe("an application's logger", () => {
     ['rejects', () => Promise.reject(new Error('the log is gone'))],
     ['returns a thenable that rejects', () => ({ then: (_: unknown, no: (why: unknown) => void) => no('gone') })],
     ['returns a thenable that throws', () => ({ then: thrower })],
-    ['returns what has a getter that throws', () => Object.defineProperty({}, 'then', { get: thrower })],
+    ['returns an object with a throwing getter', () => Object.defineProperty({}, 'then', { get: thrower })],
   ];
 
-  it.each(failing)('that %s ends nothing, and is told of once', async (_what, write) => {
+  it.each(failing)('that %s does not crash the app, and is reported once', async (_what, write) => {
     Logger.overrideLogger(loggerThat(write));
     const logger = new SafeLogger('ServerStan');
     for (const level of levels) logger[level]('a line');
@@ -43,7 +43,7 @@ describe("an application's logger", () => {
     expect(warnings).toEqual([expect.stringContaining("application's logger failed")]);
   });
 
-  it.each(failing)('that %s ends nothing when Nest flushes what it had buffered', async (_what, write) => {
+  it.each(failing)('that %s does not crash the app when Nest flushes buffered logs', async (_what, write) => {
     Logger.attachBuffer();
     new SafeLogger('ServerStan').log('a line');
     Logger.overrideLogger(loggerThat(write));
@@ -52,7 +52,7 @@ describe("an application's logger", () => {
     expect([unhandled.length, warnings.length]).toEqual([0, 1]);
   });
 
-  it('gets each text on one line, with the context behind it', () => {
+  it('receives each message on one line, followed by the context', () => {
     const lines: unknown[][] = [];
     Logger.overrideLogger(loggerThat((...values) => void lines.push(values)));
     const logger = new SafeLogger('ServerStan');
@@ -66,7 +66,7 @@ describe("an application's logger", () => {
     expect(stack).toMatch(/^Error: b\\nc\n {4}at /);
   });
 
-  it('may be switched off', () => {
+  it('can be disabled', () => {
     Logger.overrideLogger(false);
     expect(() => new SafeLogger('ServerStan').log('a line')).not.toThrow();
   });

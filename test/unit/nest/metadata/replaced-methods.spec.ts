@@ -23,7 +23,7 @@ beforeEach(() => {
 });
 afterEach(() => Logger.overrideLogger(['error', 'warn', 'log']));
 
-/** As many libraries do it: the method is replaced, and what other decorators said of it is lost. */
+/** Replaces the method and loses the metadata of other decorators, as many libraries do. */
 const Measured = (): MethodDecorator => (_target, _key, descriptor) => {
   const method = descriptor.value as unknown as (...values: unknown[]) => unknown;
   descriptor.value = function (this: unknown, ...values: unknown[]) {
@@ -54,7 +54,7 @@ async function start(controller: Type, imports: Type[] = []) {
   return { app, driver, strategy };
 }
 
-/** Delivers one event to each of the subjects, and says what ran. */
+/** Delivers one event to each subject, and returns what ran. */
 async function runsOf(controller: Type, subjects: readonly string[] = ['a']) {
   const { app, driver } = await start(controller);
   for (const subject of subjects) driver.subscriptionOf(subject).deliver({ data: '1' });
@@ -64,7 +64,7 @@ async function runsOf(controller: Type, subjects: readonly string[] = ['a']) {
 }
 
 describe('a handler whose method another decorator has replaced', () => {
-  it('is subscribed, and runs in the function that has replaced it', async () => {
+  it('is subscribed, and runs through the replacement', async () => {
     @Controller()
     class Orders {
       @Measured()
@@ -77,7 +77,7 @@ describe('a handler whose method another decorator has replaced', () => {
     expect(warnings).toEqual([]);
   });
 
-  it('is subscribed where applyDecorators puts the others on top of it', async () => {
+  it('is subscribed when applyDecorators applies the other decorators after it', async () => {
     @Controller()
     class Orders {
       @applyDecorators(StanEventPattern('a'), Measured())
@@ -99,7 +99,7 @@ describe('a handler whose method another decorator has replaced', () => {
     expect(await runsOf(Orders, ['a', 'b'])).toEqual(['measured', 'measured']);
   });
 
-  it('is subscribed where the decorator of a class replaces all methods', async () => {
+  it('is subscribed when a class decorator replaces all methods', async () => {
     const Traced = (): ClassDecorator => (target) => {
       for (const name of ['handle']) {
         const descriptor = Object.getOwnPropertyDescriptor(target.prototype, name);
@@ -188,7 +188,7 @@ describe('a decorated member that Nest does not subscribe', () => {
       'Orders.handle is not subscribed: it is static',
     ],
     [
-      'a method with a symbol for a name',
+      'a method with a symbol name',
       () => {
         const name = Symbol('handle');
         @Controller()
@@ -214,7 +214,7 @@ describe('a decorated member that Nest does not subscribe', () => {
       'Orders.handle is not subscribed: it looks like a handler',
     ],
     [
-      'one without parameters',
+      'a method without parameters',
       () => {
         @Controller()
         class Orders {
@@ -226,7 +226,7 @@ describe('a decorated member that Nest does not subscribe', () => {
       },
       'Orders.placedWithoutParameters is not subscribed: it looks like a handler',
     ],
-  ])('is named by a warning, and makes health degraded: %s', async (_title, make, expected) => {
+  ])('is named in a warning, and degrades health: %s', async (_title, make, expected) => {
     const { app, strategy } = await start(make());
     expect(warnings[0]).toContain(expected);
     expect(strategy.problems()).toEqual([warnings[0]]);
@@ -238,7 +238,7 @@ describe('a decorated member that Nest does not subscribe', () => {
     await app.close();
   });
 
-  it('is named once its module is loaded lazily, after Nest has registered the handlers', async () => {
+  it('is reported when its module is lazy-loaded after Nest has registered the handlers', async () => {
     @Controller()
     class Late {
       @StanEventPattern('late')
@@ -261,7 +261,7 @@ describe('a decorated member that Nest does not subscribe', () => {
     await app.close();
   });
 
-  it('is refused where a decorator below has made it an accessor already', () => {
+  it('is rejected if a decorator below has already turned it into an accessor', () => {
     const decorate = () => {
       class Orders {
         @StanEventPattern('a')
@@ -275,7 +275,7 @@ describe('a decorated member that Nest does not subscribe', () => {
 });
 
 describe('an ordinary controller', () => {
-  it('gives no warning for methods that are no handlers', async () => {
+  it('causes no warning for methods that are not handlers', async () => {
     @Injectable()
     class Guard implements CanActivate {
       canActivate(_context: ExecutionContext): boolean {

@@ -16,11 +16,11 @@ describe('the client id of a service', () => {
     ['orders-7d9f-x2x', 'orders-7d9f-x2x'],
     ['ordering-0', 'orders-ordering-0'],
     ['worker.node', 'orders-worker-node'],
-  ])('is, in the pod %s, %s', (host, id) => {
+  ])('in the pod %s is %s', (host, id) => {
     expect(defaultClientId('orders', pod, host)).toBe(id);
   });
 
-  it('is another one at each start elsewhere, and for each process of pm2', () => {
+  it('is unique per start outside a pod, and per pm2 process', () => {
     for (const env of [{}, { ...pod, NODE_APP_INSTANCE: '1' }]) {
       const id = defaultClientId('orders', env, 'orders-0') as () => string;
       expect(id()).toMatch(/^orders-/);
@@ -30,7 +30,7 @@ describe('the client id of a service', () => {
 });
 
 describe('the settings of a service', () => {
-  it('come from the variables that the commands read', async () => {
+  it("come from the same environment variables as the CLI's", async () => {
     const settings = await within({
       NATS_URL: 'nats://stan:4222',
       NATS_CLUSTER_ID: 'shop',
@@ -44,7 +44,7 @@ describe('the settings of a service', () => {
     expect(settings.client).not.toHaveProperty('subscription');
   });
 
-  it('are read without the quotes that docker leaves around them, except in a password', async () => {
+  it('are stripped of the quotes that Docker leaves in, except for a password', async () => {
     const quoted = {
       NATS_URL: `"stan:4222"`,
       NATS_CLUSTER_ID: `'shop'`,
@@ -55,7 +55,7 @@ describe('the settings of a service', () => {
     expect(server).toMatchObject({ servers: 'stan:4222', clusterId: 'shop', connection: { pass: '"secret"' } });
   });
 
-  it('give server and client ids of their own, which belong together', async () => {
+  it('give the server and the client distinct but related ids', async () => {
     const { server, client } = await within({});
     const id = (server.clientId as () => string)();
     expect((client.clientId as () => string)()).toBe(`${id}-publisher`);
@@ -64,13 +64,13 @@ describe('the settings of a service', () => {
     });
   });
 
-  it('are for JetStream if the environment says so', async () => {
+  it('select JetStream if the environment says so', async () => {
     const { server, client, missing } = await within({ NATS_DRIVER: 'jetstream', NATS_URL: 'nats://nats:4222' });
     expect([server.driver?.broker, client.driver?.broker]).toEqual(['JetStream', 'JetStream']);
     expect(missing).toEqual([]);
   });
 
-  it('name the variables that are missing, with what is taken instead', async () => {
+  it('name the missing variables, with the defaults used instead', async () => {
     const { missing } = await within({ NATS_URL: '' });
     expect(missing).toEqual([
       'NATS_URL (it tries nats://127.0.0.1:4222)',
@@ -79,7 +79,7 @@ describe('the settings of a service', () => {
     expect((await within({ NATS_URL: 'stan:4222', NATS_CLUSTER_ID: 'shop' })).missing).toEqual([]);
   });
 
-  it('read the files of a login', async () => {
+  it('read credential files', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'login-'));
     cleanUpAfterTest(() => rm(folder, { recursive: true }));
     await writeFile(join(folder, 'ca.pem'), 'a certificate');
@@ -95,7 +95,7 @@ describe('the settings of a service', () => {
     [{}, { service: 'my orders' }, 'option "service" of StanModule.forRoot(): expected letters, digits'],
     [{}, { service: undefined as never }, 'option "service" of StanModule.forRoot(): expected letters, digits'],
     [{}, { clientID: 'orders' }, 'did you mean "clientId"?'],
-  ])('refuse %o with %o', async (variables, options, text) => {
+  ])('reject %o with %o', async (variables, options, text) => {
     await expect(within(variables, options)).rejects.toThrow(text);
   });
 });

@@ -29,7 +29,7 @@ import { FakeDriver } from '../../../support/fake-driver.js';
 beforeEach(() => Logger.overrideLogger(false));
 afterEach(() => Logger.overrideLogger(['error', 'warn', 'log']));
 
-/** Puts a function around each handler, as a subclass may: that function must be called, and Nest's own within it. */
+/** Wraps each handler, as a subclass may. Both the wrapper and Nest's own function inside it must be called. */
 class WrappingServer extends ServerStan {
   calls = 0;
 
@@ -44,7 +44,7 @@ class WrappingServer extends ServerStan {
 
 type Server = typeof ServerStan;
 
-/** Where Nest keeps what makes the calls. */
+/** Nest's internal object that creates the handler calls. */
 interface NestParts {
   readonly microservicesModule: {
     readonly listenersController: {
@@ -74,7 +74,7 @@ async function start(
 }
 type App = Awaited<ReturnType<typeof NestFactory.createMicroservice>>;
 
-/** Lets one event come and everything end that it sets off; tells what became of it. */
+/** Delivers one event, waits for everything it triggers, and returns the outcome. */
 async function outcomeOf(controller: Type, makeServer: Server): Promise<unknown> {
   const { app, strategy, subscription } = await start(controller, makeServer);
   const told: unknown[] = [];
@@ -142,7 +142,7 @@ const Later = createParamDecorator(async (_data: unknown, context: ExecutionCont
   return context.switchToRpc().getData<{ name: string }>().name;
 });
 
-/** A controller whose handler does and returns what `body` does with the data. */
+/** A controller whose handler returns the result of calling `body` with the data. */
 function listener(body: (data: unknown) => unknown, decorators: readonly MethodDecorator[] = []): Type {
   @Controller()
   class Listener {
@@ -269,7 +269,7 @@ describe('a handler that', () => {
   });
 
   for (const [what, controller] of Object.entries(controllers)) {
-    it(`${what} ends as it does in Nest's own chain`, async () => {
+    it(`${what} has the same outcome as in Nest's own chain`, async () => {
       const outcome = await outcomeOf(controller, ServerStan);
       const saw = [...seen];
       seen.length = 0;
@@ -277,7 +277,7 @@ describe('a handler that', () => {
     });
   }
 
-  it('has nothing around it and returns no promise is acked when the delivery returns', async () => {
+  it('has no enhancers and returns no promise is acked synchronously', async () => {
     const { app, subscription } = await start(listener(() => undefined));
     expect(subscription.deliver()?.acks).toBe(1);
     await app.close();
@@ -288,7 +288,7 @@ describe('a handler that', () => {
     ['a pipe', UsePipes({ transform: (value: unknown) => value })],
     ['an interceptor', UseInterceptors(Noting)],
     ['a filter', UseFilters(RangeErrorsPass)],
-  ])('has %s is called by Nest, which takes a promise', async (_, decorator) => {
+  ])('has %s is called through Nest, asynchronously', async (_, decorator) => {
     const { app, subscription } = await start(listener(() => undefined, [decorator]));
     const message = subscription.deliver()!;
     expect(message.acks).toBe(0);
@@ -297,7 +297,7 @@ describe('a handler that', () => {
     await app.close();
   });
 
-  it('is wrapped by a subclass is called by what is around it', async () => {
+  it('is wrapped by a subclass is called through the wrapper', async () => {
     const { app, strategy, subscription } = await start(
       listener(() => undefined),
       WrappingServer,
@@ -308,7 +308,7 @@ describe('a handler that', () => {
     await app.close();
   });
 
-  it('somebody has put a call of their own around, below Nest, is called by that', async () => {
+  it('is wrapped by third-party code inside Nest is called through that wrapper', async () => {
     let calls = 0;
     const { app, subscription } = await start(
       listener(() => undefined),
@@ -331,7 +331,7 @@ describe('a handler that', () => {
     await app.close();
   });
 
-  it('gets a thenable as a parameter gets what it resolves with', async () => {
+  it('has a thenable as a parameter receives its resolved value', async () => {
     const thenable = { then: (resolve: (value: unknown) => void) => resolve('resolved') };
     @Controller()
     class Listener {
@@ -349,7 +349,7 @@ describe('a handler that', () => {
     await app.close();
   });
 
-  it('has another one linked to it is left to Nest', async () => {
+  it('is chained to another handler is called through Nest', async () => {
     const { app, strategy, subscription } = await start(listener(() => undefined));
     const registered = strategy.getHandlerByPattern('a');
     const linked: unknown[] = [];
@@ -360,7 +360,7 @@ describe('a handler that', () => {
     await app.close();
   });
 
-  it('has a guard, a pipe, an interceptor or a filter for all of the app passes through it', async () => {
+  it('has a global guard, pipe, interceptor or filter passes through it', async () => {
     const { app, subscription } = await start(
       listener(() => fail(new RangeError('far'))),
       ServerStan,
@@ -377,7 +377,7 @@ describe('a handler that', () => {
     await app.close();
   });
 
-  it('enters an AsyncLocalStorage without a promise leaves nothing of it to the next event', async () => {
+  it('enters an AsyncLocalStorage synchronously does not leak it to the next event', async () => {
     const storage = new AsyncLocalStorage<unknown>();
     const found: unknown[] = [];
     const { app, subscription } = await start(

@@ -91,7 +91,7 @@ describe('pipes', () => {
     expect(await outcomeWith([UsePipes(new ValidationPipe())], () => undefined, data)).toBe('redelivery');
   });
 
-  it('keep the meaning of a RetryLaterException thrown inside ValidationPipe', async () => {
+  it('respect a RetryLaterException thrown inside ValidationPipe', async () => {
     const pipes = UsePipes(new ValidationPipe());
     expect(await outcomeWith([pipes], () => undefined, '{"id":1,"amount":"later"}')).toBe('redelivery');
   });

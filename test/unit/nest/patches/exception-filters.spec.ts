@@ -10,7 +10,7 @@ import { patchBaseExceptionFilter, patchExceptionFilters } from '../../../../lib
 const hostOf = (context: unknown) => ({ getArgByIndex: () => context }) as unknown as ArgumentsHost;
 
 describe("Nest's last exception filter", () => {
-  it('is refused where it has no catch(), with its version and what to do', () => {
+  it('is rejected if it has no catch(), with the Nest version and what to do', () => {
     const attempt = (): void => patchBaseExceptionFilter({});
     expect(attempt).toThrow(IncompatibleDependencyError);
     expect(attempt).toThrow(
@@ -18,7 +18,7 @@ describe("Nest's last exception filter", () => {
     );
   });
 
-  it("is left alone where it was refused, and calls its own catch() for another transport's context", () => {
+  it("is left unpatched after a rejection, and calls its own catch() for another transport's context", () => {
     const calls: unknown[] = [];
     const prototype = {
       catch(this: object, exception: unknown) {
@@ -33,7 +33,7 @@ describe("Nest's last exception filter", () => {
     expect(calls).toEqual([[filter, thrown]]);
   });
 
-  it('is replaced once, whoever asks', () => {
+  it('is patched once, however often that is requested', () => {
     const prototype = { catch: () => of() };
     patchBaseExceptionFilter(prototype);
     const replaced = prototype.catch;
@@ -42,8 +42,8 @@ describe("Nest's last exception filter", () => {
   });
 });
 
-describe("what an app's own exception filter throws", () => {
-  /** Nest's handler of a failure, whose filter answers like this. */
+describe("an error thrown by an app's exception filter", () => {
+  /** Nest's exception handler, with a filter that behaves like this. */
   const answerOf = (filter: (...failure: unknown[]) => unknown) => {
     const context = { create: (..._about: unknown[]) => ({ handle: filter }) };
     patchExceptionFilters(context);
@@ -51,19 +51,19 @@ describe("what an app's own exception filter throws", () => {
   };
   const final = new Error('unknown ticket');
 
-  it('is answered as a stream that errors, which Nest hands on as it is', async () => {
+  it('is returned as an observable that errors, which Nest passes through', async () => {
     const answer = answerOf(() => {
       throw final;
     });
     await expect(firstValueFrom(answer as Observable<never>)).rejects.toBe(final);
   });
 
-  it('is answered in the same way where the filter is asynchronous', async () => {
+  it('is returned the same way if the filter is async', async () => {
     const answer = (await answerOf(() => Promise.reject(final))) as Observable<never>;
     await expect(firstValueFrom(answer)).rejects.toBe(final);
   });
 
-  it('changes no answer of a filter that has one, and gets what Nest gives it', () => {
+  it('does not affect a filter that returns a result, which is kept', () => {
     const answer = of('answered');
     expect(answerOf((exception, host) => (exception === 'exception' && host === 'host' ? answer : undefined))).toBe(
       answer,

@@ -32,11 +32,11 @@ const copiesSeenFrom = async (file: string): Promise<Copies> => {
 };
 
 describe('the copies of Nest that an app may run on', () => {
-  it('is the one that this package imports', () => {
+  it('are by default only the one that this package imports', () => {
     expect([...findNestCopies()].map(({ NestMicroservice }) => NestMicroservice)).toEqual([ownNest.NestMicroservice]);
   });
 
-  it.each(['main.cjs', 'async.cjs'])("are that and the one of the caller's own folder: %s", async (file) => {
+  it.each(['main.cjs', 'async.cjs'])("include the copy in the caller's folder: %s", async (file) => {
     const [own, ofService, ...others] = await copiesSeenFrom(file);
     const theirs = createRequire(join(service, 'main.cjs'))('@nestjs/microservices') as typeof ownNest;
     expect(own?.NestMicroservice).toBe(ownNest.NestMicroservice);
@@ -44,7 +44,7 @@ describe('the copies of Nest that an app may run on', () => {
     expect(others).toEqual([]);
   });
 
-  it('include that of the program, if a shared library makes the server later', () => {
+  it("include the main program's copy if a shared library creates the server later", () => {
     const { argv } = process;
     process.argv = [argv[0] ?? '', join(service, 'main.cjs')];
     try {

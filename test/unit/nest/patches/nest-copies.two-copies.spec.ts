@@ -8,7 +8,7 @@ import { FakeDriver } from '../../../support/fake-driver.js';
 
 type Copy = typeof first;
 
-/** As ES modules beside the CommonJS build, or two versions, come into one process. */
+/** Loads a second copy, as when the ES module and CommonJS builds, or two versions, share a process. */
 async function anotherCopy(): Promise<Copy> {
   vi.resetModules();
   return import('../../../../lib/index.js');
@@ -20,7 +20,7 @@ beforeAll(async () => {
 });
 afterAll(() => Logger.overrideLogger(['error', 'warn', 'log']));
 
-/** What a server says about a handler that throws, and what became of the event. */
+/** What a server reports about a handler that throws, and the outcome of the event. */
 async function failWith({ ServerStan, StanEventPattern }: Copy, error: () => Error) {
   @Controller()
   class Orders {
@@ -44,17 +44,17 @@ async function failWith({ ServerStan, StanEventPattern }: Copy, error: () => Err
 }
 
 describe('two copies of the package in one process', () => {
-  it('are two', () => {
+  it('are distinct module instances', () => {
     expect(second.StanContext).not.toBe(first.StanContext);
     expect(second.NonRetriableException).not.toBe(first.NonRetriableException);
   });
 
-  it.each(['first', 'second'])('see what a handler threw: a server of the %s', async (which) => {
+  it.each(['first', 'second'])('both see the error that a handler threw: a server of the %s', async (which) => {
     const copy = which === 'first' ? first : second;
     expect(await failWith(copy, () => new Error('sold out'))).toEqual([['sold out', 'redelivery']]);
   });
 
-  it("know each other's exceptions", async () => {
+  it("recognize each other's exceptions", async () => {
     expect(await failWith(first, () => new second.NonRetriableException('no'))).toEqual([['no', 'deadLetter']]);
     expect(await failWith(second, () => new first.NonRetriableException('no'))).toEqual([['no', 'deadLetter']]);
     expect(await failWith(first, () => new second.RetryLaterException(60_000, 'later'))).toEqual([
@@ -72,7 +72,7 @@ describe('two copies of the package in one process', () => {
 });
 
 describe('a copy of Nest that the server cannot find', () => {
-  it('is warned of once with the remedy, and makes the server a problem', async () => {
+  it('causes one warning with the fix, and is reported as a server problem', async () => {
     const warnings: string[] = [];
     Logger.overrideLogger({
       log: () => undefined,
@@ -80,7 +80,7 @@ describe('a copy of Nest that the server cannot find', () => {
       warn: (text) => warnings.push(String(text)),
     });
     const server = new first.ServerStan({ clusterId: 'test-cluster', clientId: 'a' }, () => new FakeDriver());
-    // As Nest registers a handler, yet from nowhere that is watched.
+    // Registers a handler as Nest does, but from an unpatched copy.
     server.addHandler('orders', () => Promise.resolve(), true, {});
     await new Promise((resolve) => void server.listen(resolve));
     expect(warnings).toEqual([expect.stringContaining('another copy of @nestjs/microservices than nestjs-stan')]);

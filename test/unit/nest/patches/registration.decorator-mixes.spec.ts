@@ -65,7 +65,7 @@ describe('a method with several decorators', () => {
     expect(made.find(({ subject }) => subject === 'a')?.maxInFlight).toBe(64);
   });
 
-  it('keeps what an @EventPattern below says, with its options', async () => {
+  it('keeps the pattern and options of an @EventPattern below it', async () => {
     @Controller()
     class Listener {
       @StanEventPattern('a', { ackWaitMs: 1_000 })
@@ -78,7 +78,7 @@ describe('a method with several decorators', () => {
     ]);
   });
 
-  it('keeps what stands below an @EventPattern, of which Nest knows nothing any more', async () => {
+  it('keeps a pattern below an @EventPattern, which Nest has overwritten', async () => {
     @Controller()
     class Listener {
       @PlainEventPattern(['c', 'd'], { ackWaitMs: 3_000 })
@@ -96,7 +96,7 @@ describe('a method with several decorators', () => {
     expect(made.find(({ subject }) => subject === 'c')?.maxInFlight).toBe(64);
   });
 
-  it('takes an array of subjects with the same options, beside others', async () => {
+  it('accepts an array of subjects with shared options, next to other patterns', async () => {
     @Controller()
     class Listener {
       @StanEventPattern(['a', 'b'], { ackWaitMs: 1_000 })
@@ -110,7 +110,7 @@ describe('a method with several decorators', () => {
     ]);
   });
 
-  it('is subscribed twice to one subject, where the groups differ', async () => {
+  it('is subscribed twice to one subject if the groups differ', async () => {
     @Controller()
     class Listener {
       @StanEventPattern('a', { queueGroup: 'one' })
@@ -121,7 +121,7 @@ describe('a method with several decorators', () => {
     expect(made.map(({ queueGroup }) => queueGroup).sort()).toEqual(['one', 'two']);
   });
 
-  it('is refused by name where the transports differ', () => {
+  it('is rejected, with its name, if the transports differ', () => {
     const decorate = () => {
       class Listener {
         @StanEventPattern('a')
@@ -133,7 +133,7 @@ describe('a method with several decorators', () => {
     expect(decorate).toThrow('option "transport" of Listener.handle: expected one transport for all decorators');
   });
 
-  it('is refused beside a @MessagePattern', () => {
+  it('is rejected together with a @MessagePattern', () => {
     const decorate = () => {
       class Listener {
         @StanEventPattern('a')
@@ -146,8 +146,8 @@ describe('a method with several decorators', () => {
   });
 });
 
-describe('a server that gets its transport id', () => {
-  it.each(['before', 'after'])('%s connectMicroservice() has the handlers with that id', async (when) => {
+describe('a server whose transport id is set', () => {
+  it.each(['before', 'after'])('%s connectMicroservice() gets the handlers with that id', async (when) => {
     const EAST = Symbol('east');
 
     @Controller()
@@ -196,7 +196,7 @@ describe('controllers that inherit a handler', () => {
     ]);
   });
 
-  it('are warned of where one overrides it without a decorator', async () => {
+  it('cause a warning if one overrides it without a decorator', async () => {
     @Controller()
     class Orders extends Base {
       override handle(): void {}
@@ -209,11 +209,11 @@ describe('controllers that inherit a handler', () => {
   });
 });
 
-describe('what Nest silently ignores', () => {
+describe('a handler that Nest silently ignores', () => {
   it.each([
     ['@StanEventPattern', StanEventPattern('a')],
     ['@EventPattern', PlainEventPattern('a')],
-  ])('is warned of by name: %s in a provider', async (_name, decorator) => {
+  ])('is named in a warning: %s in a provider', async (_name, decorator) => {
     @Injectable()
     class Stock {
       @decorator
@@ -226,7 +226,7 @@ describe('what Nest silently ignores', () => {
     ]);
   });
 
-  it('is not warned of where the class is a controller as well', async () => {
+  it('causes no warning if the class is also a controller', async () => {
     @Controller()
     class Stock {
       @StanEventPattern('a')
@@ -237,7 +237,7 @@ describe('what Nest silently ignores', () => {
     expect(logs).toContain('listening as "orders-0" with 1 handler');
   });
 
-  it('is warned of if every handler names the transport whose place the server has taken', async () => {
+  it('causes a warning if every handler names the transport that the server has replaced', async () => {
     @Controller()
     class Stock {
       @PlainEventPattern('a', Transport.NATS)
@@ -250,7 +250,7 @@ describe('what Nest silently ignores', () => {
     );
   });
 
-  it('is warned of where an @EventPattern of another transport covers it', async () => {
+  it('causes a warning if an @EventPattern of another transport overwrites it', async () => {
     @Controller()
     class Stock {
       @PlainEventPattern('b', Transport.TCP)
@@ -262,12 +262,12 @@ describe('what Nest silently ignores', () => {
   });
 });
 
-describe('a pattern that is no subject', () => {
+describe('a pattern that is not a subject', () => {
   it.each([
     ['a RegExp', /ticket:.*/],
     ['a symbol', Symbol('x')],
     ['an object without fields', {}],
-  ])('is refused at the start, naming the method: %s', async (_name, pattern) => {
+  ])("is rejected at startup, with the method's name: %s", async (_name, pattern) => {
     @Controller()
     class Tickets {
       @PlainEventPattern(pattern)
@@ -279,7 +279,7 @@ describe('a pattern that is no subject', () => {
   });
 });
 
-describe('a dead letter that comes back for a handler', () => {
+describe('a replayed dead letter', () => {
   const seen: string[] = [];
   abstract class Base {
     @StanEventPattern('a')
@@ -342,17 +342,17 @@ describe('a dead letter that comes back for a handler', () => {
     expect(seen).toEqual([ran]);
   });
 
-  it('runs nothing for a name and a subject that do not belong together', async () => {
+  it('runs nothing if its handler name and subject do not match', async () => {
     expect(await replay('Refunds.handle', 'c')).toContain('has no handler "Refunds.handle" for "c" any more');
     expect(seen).toEqual([]);
   });
 
-  it('runs the only subclass for a letter that names the class with the decorator', async () => {
+  it('runs the only subclass if it names the base class with the decorator', async () => {
     expect(await replay('Base.handle', 'a', [Payments])).toBe('');
     expect(seen).toEqual(['Payments']);
   });
 
-  it('runs nothing where two may be meant: two subclasses, or two classes of one name', async () => {
+  it('runs nothing if it is ambiguous: two subclasses, or two classes with the same name', async () => {
     const again = (() => {
       @Controller()
       class Refunds {

@@ -88,7 +88,7 @@ describe.each([
     expect(message.acks).toBe(1);
   });
 
-  it('makes no dead letter of an event whose handler fails because its providers are gone', async () => {
+  it('does not dead-letter an event whose handler fails because its providers are destroyed', async () => {
     const destroyed = latch();
     const handle = () => destroyed.promise.then(() => Promise.reject(new Error('the pool has ended')));
     const options = { maxDeliveries: 1, deadLetter: { subject: 'dead' } };

@@ -18,8 +18,8 @@ beforeEach(() => {
 });
 afterEach(() => Logger.overrideLogger(['error', 'warn', 'log']));
 
-describe('a subject whose pause ends by the control channel', () => {
-  it('stays paused, and says why, while the server refuses the subscription', async () => {
+describe('a subject that is resumed through the control channel', () => {
+  it('stays paused, and reports why, while the server rejects the subscription', async () => {
     const { server, pause, driver } = await started();
     await pause(subject);
     driver.subscribeErrors.push(new SubscribeFailedError(subject, 'no permission'));
@@ -38,7 +38,7 @@ describe('a subject whose pause ends by the control channel', () => {
     await server.close();
   });
 
-  it('is not subscribed again by a server that stops', async () => {
+  it('is not resubscribed by a server that is stopping', async () => {
     let finish = (): void => undefined;
     const { server, pause, driver } = await started(() => new Promise((resolve) => (finish = resolve)));
     driver.subscriptionOf(subject).deliver();

@@ -108,7 +108,7 @@ describe('failing events', () => {
     expect(server.problems()).toEqual([expect.stringContaining('stalled for 90 s: event 3 keeps failing')]);
   });
 
-  it('are no stall once another member has them', async () => {
+  it('are not a stall once another member has them', async () => {
     const { server, keepDelivering } = await startService(fail);
     await keepDelivering([1], 3);
     expect(server.problems()).toHaveLength(1);
@@ -116,7 +116,7 @@ describe('failing events', () => {
     expect(server.problems()).toEqual([]);
   });
 
-  it('are no stall while other events succeed, even if they fill the window', async () => {
+  it('are not a stall while other events succeed, even if they fill the window', async () => {
     const { server, deliver, keepDelivering } = await startService((id) => (id <= 3 ? fail() : undefined));
     await keepDelivering([1, 2, 3], 6, (round) => deliver([10 + round]));
     expect(server.problems()).toEqual([]);
@@ -134,7 +134,7 @@ describe('deferred events', () => {
   const defer = () => Promise.reject(new RetryLaterException(3_600_000));
 
   it.each([
-    ['are no stall in a queue group', 'orders', 0],
+    ['are not a stall in a queue group', 'orders', 0],
     ['are a stall without a queue group, whose window they fill', false, 1],
   ] as const)('whose delay the server keeps %s', async (_title, queueGroup, problemCount) => {
     const nakWithDelay = async (id: number) => {

@@ -3,13 +3,13 @@ import { systemClock } from '../../../../../lib/core/clock.js';
 import { JetStreamInboundMessages } from '../../../../../lib/drivers/jetstream/connection/inbound-messages.js';
 import type { ClientParser, ClientProtocol } from '../../../../../lib/drivers/jetstream/connection/vendor-internals.js';
 
-/** What came to whom, in order: `own` for ours, `client` for what the client's parser was given. */
+/** Who received what, in order: `own` for our parser, `client` for the client's. */
 interface Heard {
   readonly own: string[];
   readonly client: string[];
 }
 
-/** A stand-in for the client: its parser keeps what it is given, and is between commands where that ends with a line end. */
+/** A fake client whose parser records its input, and is between commands whenever that ends with a line break. */
 function start(heard: Heard): { protocol: ClientProtocol; messages: JetStreamInboundMessages } {
   let given = '';
   const parser: ClientParser = {
@@ -29,7 +29,7 @@ function start(heard: Heard): { protocol: ClientProtocol; messages: JetStreamInb
   messages.attach();
   messages.receive(7, ({ bytes, replyFrom, replyTo, headersFrom, dataFrom, dataTo }) => {
     const part = (from: number, to: number): string => bytes.toString('latin1', from, to);
-    // Without a reply it is none of ours.
+    // A message without a reply subject is not ours.
     if (replyFrom === replyTo) return false;
     heard.own.push(`${part(replyFrom, replyTo)}|${part(headersFrom, dataFrom)}|${part(dataFrom, dataTo)}`);
     return true;
@@ -52,18 +52,21 @@ const commands = [
 const own = ['$JS.ACK.a||hello', '$JS.ACK.b|NATS/1.0\r\nA:\r\n|hi', '$JS.ACK.d||', '$JS.ACK.e||PING\r\nMSG'];
 const client = [1, 3, 4, 5, 6].map((index) => commands[index] ?? '').join('');
 
-describe('the messages of a stream', () => {
-  it.each([1, 2, 3, 5, 7, 16, 31, 64, 1_000])('are told from all else, %i bytes at a time', (size) => {
-    const heard: Heard = { own: [], client: [] };
-    const { protocol } = start(heard);
-    const stream = Buffer.from(commands.join(''));
-    for (let at = 0; at < stream.length; at += size) protocol.parser.parse(stream.subarray(at, at + size));
-    expect(heard.own).toEqual(own);
-    expect(heard.client.join('')).toBe(client);
-  });
+describe('inbound stream messages', () => {
+  it.each([1, 2, 3, 5, 7, 16, 31, 64, 1_000])(
+    'are separated from other traffic when read %i bytes at a time',
+    (size) => {
+      const heard: Heard = { own: [], client: [] };
+      const { protocol } = start(heard);
+      const stream = Buffer.from(commands.join(''));
+      for (let at = 0; at < stream.length; at += size) protocol.parser.parse(stream.subarray(at, at + size));
+      expect(heard.own).toEqual(own);
+      expect(heard.client.join('')).toBe(client);
+    },
+  );
 
   it.each([1, 1_000, 70_000, 140_000])(
-    'are left to the client where they are great, and ours again behind (%i)',
+    'are left to the client if they are large, and the fast path resumes after them (%i)',
     (cut) => {
       const heard: Heard = { own: [], client: [] };
       const { protocol } = start(heard);
@@ -77,7 +80,7 @@ describe('the messages of a stream', () => {
     },
   );
 
-  it('are the client’s from the first that is none on, whatever comes then', () => {
+  it('are all left to the client after the first malformed one', () => {
     const heard: Heard = { own: [], client: [] };
     const { protocol } = start(heard);
     for (const bytes of ['MSG in.box seven 5\r\nhello\r\n', commands[0] ?? ''])
@@ -86,13 +89,13 @@ describe('the messages of a stream', () => {
     expect(heard.client.join('')).toBe(`MSG in.box seven 5\r\nhello\r\n${commands[0] ?? ''}`);
   });
 
-  it('count in the statistics of the client', () => {
+  it("are counted in the client's statistics", () => {
     const { protocol } = start({ own: [], client: [] });
     protocol.parser.parse(Buffer.from(commands[2] ?? ''));
     expect(protocol).toMatchObject({ inMsgs: 1, inBytes: 16 });
   });
 
-  it('are the client’s once their subscription has ended', () => {
+  it('are left to the client once their subscription has ended', () => {
     const heard: Heard = { own: [], client: [] };
     const { protocol, messages } = start(heard);
     messages.remove(7);

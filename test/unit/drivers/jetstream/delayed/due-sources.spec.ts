@@ -51,7 +51,7 @@ describe('the takeover from a plain source', () => {
     expect(await takeOver(Infinity, { leader_since: '2026-01-01T11:00:00Z' })).not.toHaveProperty('deliver_policy');
   });
 
-  it('does not take the source for broken shortly after an election', async () => {
+  it('does not treat the source as broken shortly after an election', async () => {
     const cluster = { leader_since: '2026-01-01T11:59:50Z' };
     expect(await takeOver(8_000, cluster)).toMatchObject(lastSeconds);
     await expect(takeOver(Infinity, cluster)).rejects.toMatchObject({ isTransient: true });

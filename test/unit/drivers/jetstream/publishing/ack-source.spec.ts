@@ -8,7 +8,7 @@ describe('the acks of a stream', () => {
     ['nats-server 2.10', '{"stream":"SHOP", "seq":', ''],
     ['nats-server 2.15', '{"stream":"SHOP","seq":', ''],
     ['a JetStream with a domain', '{"stream":"SHOP", "domain":"hub", "seq":', 'hub'],
-  ])('are known by their first bytes, once one was read: %s', (_, start, domain) => {
+  ])('are recognized by their prefix after the first one is parsed: %s', (_, start, domain) => {
     const source = new AckSource('SHOP', domain);
     expect(isPlain(source, `${start}7}`)).toBe(false);
     source.learnFrom(Buffer.from(`${start}7,"duplicate": true}`));
@@ -20,7 +20,7 @@ describe('the acks of a stream', () => {
     expect(isPlain(source, `${start.replace('SHOP', 'SHIP')}8}`)).toBe(false);
   });
 
-  it('are told from those of another stream or domain; a refusal names no domain', () => {
+  it('are distinguished from those of another stream or domain, although a rejection names no domain', () => {
     const source = new AckSource('SHOP', 'hub');
     expect(source.hasSent({ stream: 'SHOP', domain: 'hub', seq: 1 })).toBe(true);
     expect(source.hasSent({ stream: 'SHOP', domain: 'leaf', seq: 1 })).toBe(false);

@@ -37,6 +37,6 @@ it.each([[['*']], [['a', 'b', 'a@b', 'b@b']]])(
   },
 );
 
-it('tells subjects with an "@" apart if the subjects of the stream are unknown', () => {
+it('distinguishes subjects with an "@" if the subjects of the stream are unknown', () => {
   expect(messageId('1', 'x@b', undefined)).not.toBe(messageId('1@x', 'b', undefined));
 });

@@ -5,7 +5,7 @@ import { StreamPosition } from '../../../../../lib/drivers/jetstream/reading/str
 
 const created = '2026-01-01T00:00:00.123456789Z';
 const later = '2026-01-02T00:00:00Z';
-/** When the event with a sequence was stored. */
+/** The timestamp of the event with this sequence. */
 const storedAt = (sequence: number) => new Date(Date.parse(created) + sequence * 1_000);
 
 function stream(last: number, more: object = {}): StreamInfo {
@@ -31,7 +31,7 @@ function message(sequence: number, redeliveryCount = 0): JetStreamMessage {
   return { sequence, timestampNs, redeliveryCount, redelivered: redeliveryCount > 0 } as JetStreamMessage;
 }
 
-/** A subscription that has had events up to a sequence, the last of them longer ago than an ack wait. */
+/** A subscription that has received events up to a sequence, the last of them more than an ack wait ago. */
 function memoryAt(sequence: number, stored: (seq: number) => Date = storedAt) {
   const request = (_: string, { seq }: { seq: number }) =>
     Promise.resolve({ message: { seq, time: stored(seq).toISOString() } });
@@ -51,28 +51,31 @@ function memoryAt(sequence: number, stored: (seq: number) => Date = storedAt) {
   };
 }
 
-describe('what a subscription remembers of its stream', () => {
+describe("a subscription's record of handled events", () => {
   it.each([
-    ['whose server has lost its last moments', { sent: 19, at: 20, isAgain: false }],
-    ['that was set back', { sent: 3, at: 4, isAgain: true }],
-    ['that an operator has made anew', { sent: 19, at: 20, made: later, isAgain: true }],
-    ['that another member has made to go on', { sent: 3, at: 4, made: later, after: created, isAgain: false }],
-    ['that was made by the settings of one before', { sent: 3, at: 4, made: later, after: later, isAgain: true }],
-  ])('counts for a consumer %s: handled again %o', (_, { at, isAgain, ...position }) => {
+    ['whose server has lost its latest writes', { sent: 19, at: 20, isAgain: false }],
+    ['that was rewound', { sent: 3, at: 4, isAgain: true }],
+    ['that an operator has recreated', { sent: 19, at: 20, made: later, isAgain: true }],
+    ['that another member has recreated to resume', { sent: 3, at: 4, made: later, after: created, isAgain: false }],
+    [
+      "that was created from a previous consumer's settings",
+      { sent: 3, at: 4, made: later, after: later, isAgain: true },
+    ],
+  ])('with a consumer %s: handled again is %o', (_, { at, isAgain, ...position }) => {
     const { memory, handlesAgain } = memoryAt(19);
     memory.arrived(message(20));
     expect(handlesAgain(consumer(position), message(at))).toBe(isAgain);
   });
 
-  it('counts no more if the stream is another one', () => {
+  it('is discarded if the stream is a different one', () => {
     expect(memoryAt(20).handlesAgain(consumer({ sent: 19 }), message(20), false)).toBe(true);
   });
 
-  it('never makes a redelivery wanted that was handled', () => {
+  it('never lets a handled event run again on redelivery', () => {
     expect(memoryAt(20).handlesAgain(consumer({ sent: 3 }), message(4, 1))).toBe(false);
   });
 
-  it('knows a stream that was set back by its length, or by the time of its last event', async () => {
+  it('detects a rewound stream by its length, or by the timestamp of its last event', async () => {
     await expect(memoryAt(20).memory.whatChanged(stream(25))).resolves.toBeUndefined();
     await expect(memoryAt(20).memory.whatChanged(stream(3))).resolves.toMatch(/older copy/);
     const { memory } = memoryAt(20, (sequence) => storedAt(sequence + 100));
@@ -80,7 +83,7 @@ describe('what a subscription remembers of its stream', () => {
     await expect(memory.whatChanged(stream(25, { created: later }))).resolves.toMatch(/deleted/);
   });
 
-  it('knows a consumer that has survived a loss of events', () => {
+  it('detects a consumer that has survived a loss of events', () => {
     const { memory } = memoryAt(20);
     expect(memory.isAhead(stream(3), consumer({ sent: 20 }), undefined)).toBe(true);
     expect(memory.isAhead(stream(25), consumer({ sent: 20 }), 'set back')).toBe(true);
@@ -88,7 +91,7 @@ describe('what a subscription remembers of its stream', () => {
     expect(memory.isAhead(stream(20), consumer({ sent: 20 }), undefined)).toBe(false);
   });
 
-  it('goes on from what other members of the group have handled', async () => {
+  it('advances past events that other group members have handled', async () => {
     const { memory } = memoryAt(5);
     memory.follow(stream(20), consumer({ sent: 20 }), { isMadeHere: false, isReading: true, isSameStream: true });
     await memory.loadTimestamp();
