@@ -48,7 +48,6 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   private statusSubscription: Subscription | undefined;
   private stopping: Promise<void> | undefined;
   private clock = systemClock;
-  private clockOffsetMs = 0;
   private hasPublished = false;
 
   /** @internal */
@@ -161,18 +160,13 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     return hasPublished;
   }
 
-  /** For the test harness: moves the clock by which events become due. @internal */
-  advanceClock(ms: number): void {
-    this.clockOffsetMs += ms;
-  }
-
   /** Makes delayed events fall due by the clock of a test. @internal */
   followClock(clock: Clock): void {
     this.clock = clock;
   }
 
   private now(): number {
-    return Math.round(this.clock.epochMs() + this.clockOffsetMs + this.databaseClock.skewMs);
+    return Math.round(this.clock.epochMs() + this.databaseClock.skewMs);
   }
 
   private assertEnabled(): void {
@@ -222,7 +216,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     const now = this.now();
     const advancedMs = this.clock === systemClock ? 0 : this.clock.epochMs() - Date.now();
     // A delay was added to this process's clock, whereas a date is the same on every clock.
-    const shiftMs = advancedMs + this.clockOffsetMs + (hasDate ? 0 : this.databaseClock.skewMs);
+    const shiftMs = advancedMs + (hasDate ? 0 : this.databaseClock.skewMs);
     const dueAtMs = atMs === undefined ? undefined : Math.round(atMs + shiftMs);
     return {
       subject,

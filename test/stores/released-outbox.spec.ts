@@ -7,6 +7,7 @@ import { StanBroker } from 'nestjs-stan/broker';
 import { MongoEventStore, fromMongo } from 'nestjs-stan/mongodb';
 import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
 import { describe, expect, it } from 'vitest';
+import { systemClock } from '../../lib/core/clock.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { listenerFor } from '../support/contract.js';
 import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
@@ -71,10 +72,10 @@ async function expectPublished(store: StanEventStore): Promise<void> {
 
   await store.transaction((tx) => outbox.add(tx, 'order:paid', { total: 3 }, { id: 'new', key: 'o-1' }));
   // The retry of the refused event is then due, whatever the date is.
-  outbox.advanceClock(Date.UTC(2099, 11, 31) - Date.now());
+  outbox.followClock({ ...systemClock, epochMs: () => Date.UTC(2099, 11, 31) });
   await expectCounts(7, 2);
   expect(await store.transaction((tx) => outbox.cancel(tx, 'order:expired', 'to-cancel'))).toBe(true);
-  outbox.advanceClock(86_400_000);
+  outbox.followClock({ ...systemClock, epochMs: () => Date.UTC(2100, 0, 1, 0, 0, 1) });
   await expectCounts(8, 0);
 
   const json = (data: unknown) => Buffer.from(JSON.stringify(data));

@@ -194,6 +194,7 @@ describe.each(['stan', 'jetstream'] as const)('advance() on %s', (broker) => {
       await harness.advance('1d');
       harness.broker.faults.drop('heartbeat', { clientId: 'test-harness' });
       await harness.advance('1d');
-      expect(harness.timeline()).toContain('client test-harness closed');
+      // Two heartbeats, each after 30 s and with a timeout of 10 s.
+      expect(harness.timeline()).toContain(`${dayMs / 1_000 + 80} s  client test-harness closed`);
     });
 });
