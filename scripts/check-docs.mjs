@@ -26,7 +26,8 @@ for (const page of pages) {
   for (const [, target, anchor] of text.matchAll(/\]\((?!https?:|mailto:)([^)#\s]*)(?:#([^)\s]*))?\)/g)) {
     const path = target === '' ? page : join(dirname(page), target);
     if (!existsSync(join(root, path))) problems.push(`${page}: link to ${target}, which is not there`);
-    else if (page !== 'CONTRIBUTING.md' && isShipped(page) && !isShipped(path))
+    // Screenshots are not worth their size in the package.
+    else if (page !== 'CONTRIBUTING.md' && isShipped(page) && !isShipped(path) && !path.endsWith('.png'))
       problems.push(`${page}: link to ${target}, which is not in the package`);
     else if (anchor && path.endsWith('.md') && !anchorsOf(path).has(anchor))
       problems.push(`${page}: link to ${target}#${anchor}, and there is no such heading`);

@@ -1,5 +1,3 @@
-import type { LimitFunction } from 'p-limit';
-
 import { systemClock } from '../../core/clock.js';
 import type { Clock } from '../../core/clock.js';
 import type { DeliveryPipelineSetup } from '../../core/delivery/delivery-event.js';
@@ -114,7 +112,7 @@ export class HandlerSubscription {
    * After `stop()`: closes the subscription as soon as no event is left to ack, since the server ignores acks for a closed
    * one. The server then gives its other events, and the pin of `singleActive`, to the other members. Never rejects.
    */
-  async closeWhenAcked(limit: LimitFunction): Promise<void> {
+  async closeWhenAcked(limit: (close: () => Promise<void>) => Promise<void>): Promise<void> {
     await this.pipeline.whenIdle();
     await this.pipeline.whenAcked();
     await this.changes.run(() => limit(() => this.closeMembers()));
