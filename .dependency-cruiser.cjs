@@ -96,7 +96,12 @@ module.exports = {
       eventStore,
       folder('core/(cron|inbox|driver|options|errors|payload)'),
     ]),
-    only('outbox', { path: folder('core/outbox') }, [clock, eventStore, folder('core/(outbox|driver|options|errors)')]),
+    only('outbox', { path: folder('core/outbox') }, [
+      clock,
+      eventStore,
+      '^lib/core/store-timeout\\.ts$',
+      folder('core/(outbox|driver|options|errors)'),
+    ]),
     only('stores-import-core', { path: '^lib/stores/([^/]+)/' }, ['^lib/stores/$1/', folder('core')]),
     {
       name: 'stores-load-no-package-of-a-database',

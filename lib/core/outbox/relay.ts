@@ -57,6 +57,7 @@ export class OutboxRelay {
   /** Whether the last sweep stopped at its limit. */
   private hasDueEvents = false;
   private hasBacklog = false;
+  private readSinceSweep = 0;
   /** The rest after the last round, which no wake-up shortens. */
   private rest = { fromMs: 0, ms: 0 };
   private nextRoundAtMs = Infinity;
@@ -204,6 +205,7 @@ export class OutboxRelay {
 
     const { events, hasBacklog } = await this.reader.read(plan, (query) => step(round.read(query)));
     this.hasBacklog = hasBacklog;
+    this.readSinceSweep += events.length;
     if (events.length > 0 || plan.query.exceptRefs.length > 0 || this.hasDueEvents)
       return { lease: 'mine', events, hasWork: true };
     await step(round.releaseLease(owner));
@@ -217,13 +219,15 @@ export class OutboxRelay {
   }
 
   /**
-   * Sweeps one batch per interval, and further batches only while no backlog waits. Retries of refused events keep their place
-   * in the outbox, and would otherwise crowd out the events that have not been tried yet.
+   * Retries of refused events keep their place in the outbox, and could crowd out the events that have not been tried yet. So
+   * while a backlog waits, there is one sweep per interval, of about a fifth of what the relay has read since the last one.
    */
   private async sweepIfDue(round: OutboxRound): Promise<number> {
     const isContinued = this.hasDueEvents && !this.hasBacklog;
     if (this.clock.nowMs() < this.sweepAtMs && !isContinued) return 0;
-    const limit = windowSize / 2;
+    const share = Math.max(windowSize / 10, Math.floor(this.readSinceSweep / 5));
+    const limit = this.hasBacklog ? Math.min(windowSize / 2, share) : windowSize / 2;
+    this.readSinceSweep = 0;
     const count = await round.sweep(this.setup.now(), limit);
     this.hasDueEvents = count >= limit;
     // A little early, so that the next idle round does not just miss it.

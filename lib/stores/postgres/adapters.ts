@@ -360,7 +360,10 @@ export function fromTransactionHost<Tx>(host: TransactionHostLike<Tx>, query: St
 /** Completes an adapter with what the store does about its pool. */
 function createAdapter<Tx>(getPool: PoolGetter, sql: StanSql<Tx>): StanSql<Tx> {
   const spare = new SpareConnection(getPool);
-  return registerPool({ ...sql, transaction: (work) => spare.run((steps) => sql.transaction(steps), work) }, getPool);
+  return registerPool<StanSql<Tx>>(
+    { ...sql, transaction: (work) => spare.run((steps) => sql.transaction(steps), work) },
+    getPool,
+  );
 }
 
 /** @throws InvalidOptionError (STAN_INVALID_OPTION) */

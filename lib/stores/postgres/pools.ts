@@ -1,5 +1,3 @@
-import type { SqlRow, StanSql } from './adapters.js';
-
 /** The pool of pg clients below an adapter. */
 export interface ConnectionPool {
   /** The library's own object. Several adapters may share it. */
@@ -16,7 +14,7 @@ interface PooledConnection {
 }
 
 interface PgClient {
-  query(text: string, values?: unknown[]): Promise<{ readonly rows: readonly SqlRow[] }>;
+  query(text: string, values?: unknown[]): Promise<{ readonly rows: readonly Readonly<Record<string, unknown>>[] }>;
   on?(event: 'error', listener: () => void): unknown;
   removeListener?(event: 'error', listener: () => void): unknown;
 }
@@ -27,8 +25,10 @@ export type PoolGetter = () => ConnectionPool | undefined;
 /** By the adapter's functions, so that an adapter with a wrapped function is not bypassed. */
 const getters = new WeakMap<object, PoolGetter>();
 
-export function registerPool<Tx>(sql: StanSql<Tx>, getPool: PoolGetter): StanSql<Tx> {
-  // eslint-disable-next-line @typescript-eslint/unbound-method -- they are only keys
+export function registerPool<Sql extends Readonly<Record<'transaction' | 'query', object>>>(
+  sql: Sql,
+  getPool: PoolGetter,
+): Sql {
   for (const method of [sql.transaction, sql.query]) getters.set(method, getPool);
   return sql;
 }

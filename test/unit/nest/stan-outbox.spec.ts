@@ -94,7 +94,8 @@ describe('StanOutbox', () => {
   it('adds many events in order, and none if one is invalid', async () => {
     const { outbox, store, harness, emitted } = await start();
     const event = (data, options = {}) => ({ subject: 'orders', data, options: { key: 'k', ...options } });
-    const addMany = (events) => store.transaction((tx) => outbox.addMany(tx, events).catch(({ code }) => code));
+    const addMany = (events) =>
+      store.transaction((tx) => outbox.addMany(tx, events).catch((error: unknown) => (error as { code }).code));
     expect(await addMany([])).toEqual([]);
     expect(await addMany([event(0), { subject: '*', data: 0 }])).toBe('STAN_INVALID_SUBJECT');
     for (const events of [undefined, event(0), [event(0), null], [{ subject: 'orders', data: 0, key: 'k' }]])

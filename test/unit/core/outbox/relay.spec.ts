@@ -156,14 +156,14 @@ describe('the outbox relay', () => {
 
   it('does not let the retries of refused events crowd out an event that was never tried', async () => {
     const { clock, sent, inFlight, startRelay, add } = createWorld();
-    for (let n = 0; n < 4_000; n += 1) await add(String(n));
+    for (let n = 0; n < 3_000; n += 1) await add(String(n));
     await add('other');
     startRelay();
     while (!sent.includes('other')) {
-      await clock.advance(500);
-      for (const { done } of inFlight.splice(0)) done(tooLarge);
+      await clock.advance(1_000);
+      for (const { done } of inFlight.splice(0, 250)) done(tooLarge);
     }
-    expect(sent.length).toBeLessThan(6_000);
+    expect(sent.length).toBeLessThan(4_000);
   });
 
   it('gives up on a round after 10 s of silence, aborts its signal, and runs no more of its statements', async () => {
