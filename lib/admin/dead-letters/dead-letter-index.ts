@@ -96,7 +96,8 @@ export class DeadLetterIndex {
   }
 
   private async catchUp(driver: Driver, channel: ChannelCounters | undefined): Promise<void> {
-    const counters = channel && `${channel.firstSequence}/${channel.lastSequence}/${channel.bytes}`;
+    const counters =
+      channel === undefined ? undefined : `${channel.firstSequence}/${channel.lastSequence}/${channel.bytes}`;
     if (counters !== undefined && counters === this.counters) return;
     this.counters = undefined;
     for (const entry of this.bySequence.values()) {

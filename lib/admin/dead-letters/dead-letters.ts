@@ -126,7 +126,7 @@ export class DeadLetters implements Api.StanAdminDeadLetters {
     if (!withState) return entry;
     const isMarker = ({ data }: { readonly data: Buffer }): boolean => readMarker(data)?.sequence === sequence;
     const marker = (await readChannel(driver, subject, { startAt: { sequence }, isWanted: isMarker })).at(-1);
-    return { ...entry, done: marker && readMarker(marker.data) };
+    return { ...entry, done: marker === undefined ? undefined : readMarker(marker.data) };
   }
 
   async replay(request: Api.DeadLetterReplayRequest): Promise<Api.DeadLetterActionResult> {
