@@ -21,9 +21,14 @@ export const errorCodes: Readonly<Record<string, LibraryCodes>> = {
     // Not 403, with which some APIs enforce a rate limit, nor 500, which may relay the outage of a third service.
     rejected: [400, 404, 405, 409, 410, 413, 415, 422],
   },
-  /** Also as Prisma reports it for a raw query, and as Sequelize wraps it. */
+  /** Also as Prisma and Sequelize wrap it. */
   postgres: {
-    read: ({ code, meta, original }) => [code, meta?.code, original?.code],
+    read: ({ code, meta, original }) => [
+      code,
+      meta?.code,
+      meta?.driverAdapterError?.cause?.originalCode,
+      original?.code,
+    ],
     outage: [
       /^0800[013467]$/, // connection exception
       /^57P0[1235]$/, // shutdown, crash, start-up, idle session
@@ -34,15 +39,21 @@ export const errorCodes: Readonly<Record<string, LibraryCodes>> = {
     // Data, constraints, deadlocks, syntax, limits and RAISE EXCEPTION.
     rejected: [/^(?:0A|2[1237]|4[024]|54|P0)[0-9A-Z]{3}$/],
   },
-  /** Postgres uses the same code for a malformed statement, but names the routine that raised it. */
+  /**
+   * Postgres uses the same code for a malformed statement, but names the routine that raised it. Prisma drops the routine.
+   * Source: pgbouncer/pgbouncer, src/proto.c (send_pooler_error).
+   */
   pgbouncer: {
-    read: ({ code, routine }) => (routine === undefined ? [code] : []),
+    read: ({ code, routine, meta }) => [
+      routine === undefined ? code : undefined,
+      meta?.driverAdapterError?.cause?.originalCode,
+    ],
     outage: ['08P01'],
   },
   prisma: {
     read: ({ code, errorCode, name }) => [code, errorCode, name],
     outage: ['P1001', 'P1002', 'P1008', 'P1017', 'P2024', 'P2028', 'P2037'],
-    // Not P2010, a failed raw query.
+    // Not P2010 and P2039, which wrap any error of the database.
     rejected: [/^P20(?:0\d|1[1-9]|2[0-35])$/, 'PrismaClientValidationError'],
   },
   mysql: {
@@ -64,18 +75,30 @@ export const errorCodes: Readonly<Record<string, LibraryCodes>> = {
     ],
     rejected: [2, 14, 121, 11000],
   },
-  /** The code is the first word of the reply. */
+  /** The code is the first word of the reply. Source: redis/redis, src/server.c (createSharedObjects). */
   redis: {
     read: ({ message }) => (typeof message === 'string' ? [/^[A-Z]+(?= )/.exec(message)?.[0]] : []),
-    outage: ['READONLY', 'LOADING', 'MASTERDOWN', 'CLUSTERDOWN', 'TRYAGAIN', 'NOREPLICAS', 'UNBLOCKED'],
+    outage: [
+      ...['READONLY', 'LOADING', 'MASTERDOWN', 'CLUSTERDOWN', 'TRYAGAIN', 'NOREPLICAS', 'UNBLOCKED'], // failover
+      ...['BUSY', 'MISCONF', 'OOM'], // a long script, a full disk, no memory
+    ],
     rejected: ['WRONGTYPE'],
   },
-  /** Throttling comes with status 400. Version 2 of the SDK has the name in `code`. */
+  /**
+   * Throttling comes with status 400. Version 2 of the SDK has the name in `code`.
+   * Source: @smithy/service-error-classification (THROTTLING_ERROR_CODES).
+   */
   aws: {
     read: ({ name, code }) => [name, code],
     outage: [
       /^(?:EC2|Request)?Throttl(?:ing|ed)(?:Exception)?$/,
       ...['ProvisionedThroughputExceededException', 'RequestLimitExceeded', 'TooManyRequestsException', 'SlowDown'],
+      ...[
+        'BandwidthLimitExceeded',
+        'LimitExceededException',
+        'PriorRequestNotComplete',
+        'TransactionInProgressException',
+      ],
     ],
   },
   grpc: {
@@ -118,6 +141,7 @@ export interface ErrorFields {
   readonly statusCode?: unknown;
   readonly response?: ErrorFields | null;
   readonly meta?: ErrorFields | null;
+  readonly driverAdapterError?: { readonly cause?: { readonly originalCode?: unknown } | null } | null;
   readonly original?: ErrorFields | null;
   readonly $metadata?: { readonly httpStatusCode?: unknown } | null;
 }

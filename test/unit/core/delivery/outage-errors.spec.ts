@@ -3,6 +3,8 @@ import { expect, it } from 'vitest';
 import { isOutageError } from '../../../../lib/core/delivery/outage-errors.js';
 
 const errorWith = (fields: object) => Object.assign(new Error('failed'), fields);
+const prismaError = (originalCode: string, message = 'Database error') =>
+  errorWith({ code: 'P2039', message, meta: { driverAdapterError: errorWith({ cause: { originalCode } }) } });
 
 it.each<[string, unknown]>([
   ['a system code', errorWith({ code: 'ECONNREFUSED' })],
@@ -31,6 +33,10 @@ it.each<[string, unknown]>([
   ['PgBouncer', errorWith({ code: '08P01', message: 'query_wait_timeout' })],
   ["Prisma's transaction API", errorWith({ code: 'P2028' })],
   ['a raw query of Prisma', errorWith({ code: 'P2010', meta: { code: '25006' } })],
+  ['a Postgres code in Prisma 7', prismaError('53100')],
+  ['PgBouncer in Prisma 7', prismaError('08P01')],
+  ['a Redis without memory', new Error("OOM command not allowed when used memory > 'maxmemory'.")],
+  ['a Kinesis limit', errorWith({ name: 'LimitExceededException', $metadata: { httpStatusCode: 400 } })],
   ['a MongoDB time limit', errorWith({ name: 'MongoServerError', code: 50 })],
   ['a MongoDB failover', errorWith({ name: 'MongoServerError', code: 10107 })],
   ['a Redis failover', new Error("READONLY You can't write against a read only replica.")],
@@ -61,6 +67,7 @@ it.each<[string, unknown]>([
   ['a payload that Drizzle quotes', new Error('params: gateway timeout', { cause: errorWith({ code: '23502' }) })],
   ['a key that MongoDB quotes', errorWith({ name: 'MongoServerError', code: 11000, message: 'dup key: timed out' })],
   ['a value that Prisma quotes', errorWith({ code: 'P2002', message: 'reason: rate limited' })],
+  ['a row that Prisma 7 quotes', prismaError('23514', 'Failing row contains (gateway timeout)')],
   ['a validation message', new HttpException('timeout must be a number', 400)],
   ['a malformed statement', errorWith({ code: '08P01', routine: 'exec_bind_message' })],
   ["another library's code 8 or 50", new AggregateError([errorWith({ code: 8 }), errorWith({ code: 50 })])],
