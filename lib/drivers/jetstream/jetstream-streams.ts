@@ -117,11 +117,11 @@ export class JetStreamStreams {
 
   /**
    * Resolves with the subject's current stream, and invalidates the cache if it has another one. A publish does not reveal
-   * a deleted stream while any other client subscribes to the subject.
+   * a deleted stream or a removed mapping while any other client subscribes to the subject.
    */
   async check(subject: string): Promise<StreamConfig | undefined> {
     const stream = await this.api.findStream(subject);
-    if (stream?.config.name !== this.cache.get(subject)?.name) this.forget(subject);
+    if (stream?.config.name !== this.lastKnown(subject)?.name) this.forget(subject);
     return stream?.config;
   }
 
@@ -329,7 +329,7 @@ export class JetStreamStreams {
       if (!isAlreadyExists(error)) throw error;
     }
     // Not `allow_msg_ttl`: older servers ignore it.
-    return { name, subjects: config.subjects };
+    return { name, subjects: config.subjects, max_msg_size: config.max_msg_size };
   }
 
   /** Uses a stream that has the expected name, although the lookup by subject did not return it. */

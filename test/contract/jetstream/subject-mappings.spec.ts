@@ -64,6 +64,22 @@ contract(
       expect(await countEvents()).toEqual({ order_2e_v2_2e_created: 1 });
     });
 
+    it('notices a removed mapping although a plain subscriber receives the publishes', async ({ skip }) => {
+      skip(!hasTraces(), noTraces);
+      const { broker, connection, countEvents } = await startServer();
+      const client = await startStanClient(broker);
+      await client.emitAsync('order.created', 1);
+      const tapped = connection.subscribe('order.created', { callback: () => undefined });
+      broker.reload('mappings { "other": "another" }');
+      await eventually(() => {
+        connection.publish('order.created');
+        return tapped.getReceived() > 0;
+      });
+
+      await client.emitAsync('order.created', 2);
+      expect(await countEvents()).toMatchObject({ order_2e_created: 1 });
+    });
+
     it("[JS-PUB-6] accepts the real stream's ack and its error if the old subject still has a stream", async () => {
       const { broker, streams, countEvents } = await startServer();
       await streams.add({ name: 'OLD', subjects: ['order.created'] });
