@@ -1,3 +1,4 @@
+import { types } from 'node:util';
 import type { MetadataStorage, ValidationError, ValidatorOptions } from 'class-validator';
 
 import { InvalidOptionError } from '../errors/options.js';
@@ -112,9 +113,14 @@ function hasAsyncConstraints(storage: MetadataStorage, type: PayloadClass, seen:
     .getTargetValidationMetadatas(type, '', false, false)
     .some(({ constraintCls, propertyName, type: kind }) => {
       const constraints = storage.getTargetValidatorConstraints(constraintCls);
-      if (constraints.some(({ async }) => async)) return true;
+      if (constraints.some(({ async, target }) => async || hasAsyncValidate(target.prototype as object))) return true;
       return kind === 'nestedValidation' && hasAsyncConstraintsBelow(storage, type, propertyName, seen);
     });
+}
+
+/** `ValidationPipe` awaits such a validator even without `async: true`, so users leave that out. */
+function hasAsyncValidate(prototype: { readonly validate?: unknown }): boolean {
+  return types.isAsyncFunction(prototype.validate);
 }
 
 function hasAsyncConstraintsBelow(

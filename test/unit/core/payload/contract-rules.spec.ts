@@ -79,8 +79,8 @@ describe('a contract', () => {
     expect(JSON.parse(JSON.stringify(ticket))).toEqual({ id: '1', price: 2, seat: { row: 'A' } });
   });
 
-  it('awaits async DTO validators', async () => {
-    @ValidatorConstraint({ async: true })
+  it.each([{ async: true }, {}])('waits for an async validator of a DTO with the options %j', async (options) => {
+    @ValidatorConstraint(options)
     class NeverValid {
       async validate(): Promise<boolean> {
         return false;
