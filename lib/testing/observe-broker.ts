@@ -13,7 +13,7 @@ export function observeBroker(broker: StanBroker, log: FactLog, read: ReadEvent)
   const toKey = (channel: string, sequence: number) => `${sequence} ${channel}`;
 
   const published = ({ channel, clientId, sequence, data, reply }: Extract<BrokerEvent, { type: 'published' }>) => {
-    const decoded = tryRead(read, channel, Buffer.from(data));
+    const decoded = tryRead(read, channel, Buffer.from(data), reply);
     const event =
       decoded instanceof DecodedEvent
         ? { data: decoded.data, headers: mergeHeaders(reply, decoded.headers) }
@@ -37,16 +37,16 @@ export function observeBroker(broker: StanBroker, log: FactLog, read: ReadEvent)
 }
 
 /** Decodes the payload of an event. */
-export type ReadEvent = (subject: string, data: Buffer) => unknown;
+export type ReadEvent = (subject: string, data: Buffer, headerText: string) => unknown;
 
 /** An event that was stored before the harness began observing. */
 const unknownEvent = { data: undefined, headers: noHeaders } as const;
 
 const nothingMore = { redeliveryCount: 0, error: undefined } as const;
 
-function tryRead(read: ReadEvent, subject: string, data: Buffer): unknown {
+function tryRead(read: ReadEvent, subject: string, data: Buffer, headerText: string): unknown {
   try {
-    const event = read(subject, data);
+    const event = read(subject, data, headerText);
     if (!isPromise(event)) return event;
     event.catch(() => undefined); // with an async deserializer the raw bytes are shown
   } catch {

@@ -67,7 +67,7 @@ export class StanTestHarness {
     const decoder = createDecoder(options.server?.deserializer);
     const broker = await StanBroker.start({ port: 0, clock: 'virtual', ...wanted });
     const harness = new StanTestHarness(broker, options.timeoutMs ?? harnessDefaults.timeoutMs, driver);
-    observeBroker(broker, harness.log, (subject, data) => decoder.decode(subject, data));
+    observeBroker(broker, harness.log, (...event) => decoder.decode(...event));
     harness.stopObserving = observeRejectedPublishes(broker, harness.log);
     try {
       await harness.addApp(options);

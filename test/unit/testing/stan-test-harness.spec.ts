@@ -227,6 +227,15 @@ describe('the harness', () => {
     expect((await harness.emitted('ticket:created')).data).toEqual(Buffer.from('{"id":"a"}'));
   });
 
+  it("passes the headers to the app's deserializer for the events that it shows", async () => {
+    const deserialize = (_bytes: Buffer, options?: Record<string, unknown>) => ({
+      id: (options?.['headers'] as Map<string, string>).get('id'),
+    });
+    const harness = await start({ module: TicketsModule, server: { deserializer: { deserialize } } });
+    await harness.emit('ticket:created', {}, { id: 'a' });
+    expect((await harness.emitted('ticket:created')).data).toEqual({ id: 'a' });
+  });
+
   it('leaves nothing open when the app does not start', async () => {
     let url = '';
     const outcome = StanTestHarness.start({
