@@ -54,6 +54,12 @@ export abstract class StanEventStore<Tx = unknown> {
   recordRun?(tx: Tx, consumer: string, runId: string, now: number): Promise<boolean>;
 
   /**
+   * Whether a consumer has any event id or, with `stream`, any version in that stream. A handler with `queueGroup: false` alone
+   * asks at the start whether its records have the name of its pod or of its service. Without this method it uses the service's.
+   */
+  hasRecords?(consumer: string, stream?: string): Promise<boolean>;
+
+  /**
    * Advances the entity's version with one conditional write. Of concurrent transactions for the same version, exactly
    * one gets `next`.
    */

@@ -39,6 +39,15 @@ const cases: Readonly<Record<string, CheckStore>> = {
     equal(await record(consumer), false);
     equal(await record(`${consumer}-other`), true);
   },
+  'tells whether a consumer has records, if it has hasRecords()': async (store, consumer) => {
+    await store.transaction((tx) => store.recordInbox(tx, `${consumer}-0`, 'e1', Date.now()));
+    await advanceAll(store, `${consumer}-1`, [0]);
+    const { stream } = createEntity(consumer, 0);
+    const has = async (suffix: string, name?: string) => store.hasRecords?.(consumer + suffix, name);
+    const missing = [has(''), has('-1'), has('', stream), has('-0', stream), has('-1', stream.slice(0, -1))];
+    equal((await Promise.all(missing)).includes(true), false);
+    equal((await Promise.all([has('-0'), has('-1', stream)])).includes(false), false);
+  },
   'gives one event id to exactly one of four transactions at once': async (store, consumer) => {
     const four = [1, 2, 3, 4].map(() => store.transaction((tx) => store.recordInbox(tx, consumer, 'e1', Date.now())));
     deepEqual((await Promise.all(four)).sort(), [false, false, false, true]);

@@ -53,6 +53,11 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
     return this.insertInboxId(consumer, runId, now);
   }
 
+  override async hasRecords(consumer: string, stream?: string): Promise<boolean> {
+    const prefix = (stream === undefined ? toMapKey(consumer) : toMapKey(consumer, stream)).slice(0, -1);
+    return [...(stream === undefined ? this.inbox : this.versions).keys()].some((name) => name.startsWith(prefix));
+  }
+
   private async insertInboxId(consumer: string, id: string, now: number): Promise<boolean> {
     const name = toMapKey(consumer, id);
     if (this.inbox.has(name)) return false;

@@ -1,8 +1,10 @@
 import { syncBuiltinESMExports } from 'node:module';
 import os from 'node:os';
 import type { StanServiceOptions, StanSubscriptionOptions } from 'nestjs-stan';
-import { broadcast } from 'nestjs-stan';
+import { broadcast, NonRetriableException } from 'nestjs-stan';
+import { MemoryEventStore } from 'nestjs-stan/testing';
 import { expect, it, vi } from 'vitest';
+import { replaySubject } from '../../lib/core/delivery/dead-letter.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { contract, listenerFor } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
@@ -71,6 +73,86 @@ contract('instances of a forRoot() service', (t) => {
     await client.emitAsync(subject, 'during the restart');
     await start();
     await eventually(() => expect(seen).toEqual(['while it runs', 'during the restart']));
+  });
+
+  /** Pods that share a database. In a pod, `durableName` decides the name in the event store and in dead letters. */
+  function setUpPods(common: StanSubscriptionOptions) {
+    const [service, subject] = [fresh('shop'), fresh('prices')];
+    const store = new MemoryEventStore();
+    const seen: string[] = [];
+    const start = (pod: number, own: StanSubscriptionOptions = {}, handle?: () => void) => {
+      runInPod(`${service}-${pod}`);
+      const listener = listenerFor(subject, { ...common, queueGroup: false, ...own }, (event: { n: number }) => {
+        handle?.();
+        seen.push(`${event.n} in ${pod}`);
+      });
+      return startServiceApp(t.broker, { options: { service, store }, controllers: [listener] });
+    };
+    return { service, subject, seen, start };
+  }
+
+  const asBroadcast = { durableName: false, startAt: 'new' } as const;
+  const byNumber = ({ n }: { n: number }) => n;
+
+  it.each<[string, string, StanSubscriptionOptions]>([
+    ['inbox', 'pod', { inbox: { id: (event: { n: number }) => String(byNumber(event)) } }],
+    ['inbox', 'service', { inbox: { id: (event: { n: number }) => String(byNumber(event)) } }],
+    ['version', 'pod', { version: { stream: 'price', key: () => 'a', version: byNumber } }],
+    ['version', 'service', { version: { stream: 'price', key: () => 'a', version: byNumber } }],
+  ])('continue the %s records under the name of the %s with queueGroup: false', async (_option, owner, options) => {
+    const { service, subject, seen, start } = setUpPods({ ...options, concurrency: 1 });
+    const before = await start(0, owner === 'pod' ? asBroadcast : { durableName: service });
+    await before.client.emitAsync(subject, { n: 0 });
+    await eventually(() => seen.length === 1);
+    await before.close();
+    const { client } = await start(0);
+    for (const n of [0, 1]) await client.emitAsync(subject, { n });
+    await eventually(() => expect(seen).toEqual(['0 in 0', '1 in 0']));
+  });
+
+  it('each apply an event with queueGroup: false and inbox, although they share a database', async () => {
+    const { subject, seen, start } = setUpPods({ inbox: { id: 'header' } });
+    await start(0);
+    const { client } = await start(1);
+    await client.emitAsync(subject, { n: 0 }, { id: 'a' });
+    await eventually(() => expect(seen.toSorted()).toEqual(['0 in 0', '0 in 1']));
+  });
+
+  it('receive replayed dead letters that have the name of the pod with queueGroup: false', async () => {
+    const deadLetters = fresh('dead');
+    const { subject, seen, start } = setUpPods({ deadLetter: { subject: deadLetters } });
+    const stored: unknown[] = [];
+    await startServiceApp(t.broker, {
+      options: { service: fresh('reader'), clientId: fresh('reader') },
+      controllers: [listenerFor(deadLetters, {}, (deadLetter: object) => void stored.push(deadLetter))],
+    });
+    const before = await start(0, asBroadcast, () => {
+      throw new NonRetriableException('no price');
+    });
+    await before.client.emitAsync(subject, { n: 0 });
+    await eventually(() => stored.length === 1);
+    await before.close();
+    const { client } = await start(0);
+    await client.emitAsync(replaySubject(deadLetters), stored[0]);
+    await eventually(() => expect(seen).toEqual(['0 in 0']));
+  });
+
+  it.each<[string, StanSubscriptionOptions]>([
+    ['another such handler', { queueGroup: false, inbox: false }],
+    ['a handler of the queue group with inbox', {}],
+  ])('run a handler with queueGroup: false in a stable pod beside %s', async (_name, other) => {
+    runInPod('shop-0');
+    const subject = fresh('prices');
+    const seen: string[] = [];
+    const { client } = await startServiceApp(t.broker, {
+      options: { service: fresh('shop'), store: new MemoryEventStore(), subscription: { inbox: { id: 'header' } } },
+      controllers: [
+        listenerFor(subject, { queueGroup: false }, () => void seen.push('first')),
+        listenerFor(subject, other, () => void seen.push('second')),
+      ],
+    });
+    await client.emitAsync(subject, 'new', { id: 'a' });
+    await eventually(() => expect(seen.toSorted()).toEqual(['first', 'second']));
   });
 
   it.each(['shop-7d4b9c8f6d-x2k9p', `${'a'.repeat(58)}x2k9p`])(

@@ -43,6 +43,7 @@ export function resolveUngroupedDefaults(
   defaults: StanSubscriptionOptions,
   handler: StanSubscriptionOptions,
   server: { readonly subscription: StanSubscriptionOptions; readonly connection: ResolvedConnectionOptions },
+  mayKeepPodDurable: boolean,
 ): { readonly defaults: StanSubscriptionOptions; readonly hasImpliedPodDurable: boolean } {
   const { queueGroup, durableName, startAt = 'new' } = handler.queueGroup === undefined ? server.subscription : handler;
   const { clientId, clientIdIsGenerated, clientIdSource } = server.connection;
@@ -50,7 +51,7 @@ export function resolveUngroupedDefaults(
     typeof defaults.durableName === 'string' && (handler.durableName ?? durableName) === undefined;
   const hasFixedId = !clientIdIsGenerated && clientIdSource !== 'pod';
   if (queueGroup !== false || !inheritsDurable || hasFixedId) return { defaults, hasImpliedPodDurable: false };
-  return clientIdIsGenerated || generatedPodName.test(clientId)
+  return !mayKeepPodDurable || clientIdIsGenerated || generatedPodName.test(clientId)
     ? { defaults: { ...defaults, durableName: false, backoffMs: false, startAt }, hasImpliedPodDurable: false }
     : { defaults: { ...defaults, backoffMs: false, startAt }, hasImpliedPodDurable: true };
 }

@@ -2,7 +2,7 @@ import type { SubscribableHandler } from '../handlers/handlers.js';
 
 /** Warns about subscription options that are valid but probably a mistake. */
 export function checkHandlerOptions(
-  { name, subject, options, hasOwnStartAt, hasImpliedPodDurable }: SubscribableHandler,
+  { name, subject, options, hasOwnStartAt, podName }: SubscribableHandler,
   warn: (text: string) => void,
 ): void {
   if (subject.startsWith('undefined'))
@@ -15,10 +15,13 @@ export function checkHandlerOptions(
       `${name} replays the whole history of its subject at every start: it has no durable, and a service starts at ` +
         "'first'; use broadcast(), or set startAt",
     );
-  if (hasImpliedPodDurable)
+  if (podName !== undefined)
     warn(
       `${name} has queueGroup: false alone, so it keeps a durable under the name of this pod; set durableName: ` +
-        `'${options.durableName ?? ''}' to confirm that, or use broadcast() if it needs no events from while the pod was down`,
+        `'${options.durableName ?? ''}' to confirm that, or use broadcast() if it needs no events from while the pod was down` +
+        (options.inbox === undefined && options.version === undefined
+          ? ''
+          : `; with that durableName, event store records under "${podName}" would be ignored`),
     );
   const limit = options.backoffMs === undefined ? `maxDeliveries ${String(options.maxDeliveries)}` : 'backoffMs';
   if (options.maxDeliveries !== undefined && options.deadLetter === undefined)

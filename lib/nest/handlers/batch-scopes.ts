@@ -3,6 +3,7 @@ import type { BatchInbox, InboxTarget } from '../../core/inbox/batch-inbox.js';
 import type { BatchScope } from '../../core/inbox/batch-run.js';
 import { getInboxConsumer } from '../../core/inbox/inbox-gate.js';
 import type { InboxOptions } from '../../core/options/exactly-once.js';
+import { getRecordOwner } from './handlers.js';
 import type { SubscribableHandler } from './handlers.js';
 
 /**
@@ -22,7 +23,7 @@ export class BatchScopes {
   ) {
     for (const handler of handlers) {
       const { inbox } = handler.options;
-      if (inbox !== undefined) this.owners.set(getInboxConsumer(handler, inbox), handler);
+      if (inbox !== undefined) this.owners.set(getInboxConsumer(getRecordOwner(handler), inbox), handler);
     }
   }
 
@@ -43,7 +44,7 @@ export class BatchScopes {
   }
 
   private createTarget(handler: SubscribableHandler, options: InboxOptions): InboxTarget {
-    const consumer = getInboxConsumer(handler, options);
+    const consumer = getInboxConsumer(getRecordOwner(handler), options);
     if (options.consumer === undefined) this.claimDefaultConsumer(handler, consumer);
     this.inbox ??= this.openInbox(handler);
     return { inbox: this.inbox, consumer, options: handler.options };

@@ -34,7 +34,14 @@ export function checkHandlers(
   registered: readonly RegisteredHandler[],
   options: ResolvedServerOptions,
 ): CheckedHandlers {
-  const handlers = registered.map((handler, index) => toSubscribable(handler, index, options));
+  const resolved = registered.map((handler, index) => ({ handler, own: toSubscribable(handler, index, options) }));
+  // A durable has one subscriber, so handlers that would inherit the same one stay broadcasts.
+  const handlers = resolved.map(({ handler, own }, index) =>
+    own.podName !== undefined &&
+    resolved.some((other) => other.own !== own && getSubscriptionKey(other.own) === getSubscriptionKey(own))
+      ? toSubscribable(handler, index, options, false)
+      : own,
+  );
   assertNoConflicts(handlers);
   const transactional = selectTransactionalHandlers(handlers);
   const store = resolveStore(options, transactional) ?? resolveCronStore(options, handlers);
@@ -71,8 +78,11 @@ export interface SubscribableHandler {
   readonly hasDurableReplays: boolean;
   /** False if `startAt` is a default. */
   readonly hasOwnStartAt: boolean;
-  /** True if `queueGroup: false` alone has left it the service's durable, under the name of its pod. */
-  readonly hasImpliedPodDurable: boolean;
+  /**
+   * The client id, if `queueGroup: false` alone has left it the service's durable in a pod with a stable name. Its records
+   * in the event store, and dead letters of earlier releases, may have this name instead of `service`.
+   */
+  readonly podName: string | undefined;
   readonly subject: string;
   readonly callback: MessageHandler;
   readonly options: ResolvedSubscriptionOptions;
@@ -84,7 +94,12 @@ export interface SubscribableHandler {
   readonly extendsAckWait: boolean;
 }
 
-function toSubscribable(handler: RegisteredHandler, index: number, server: ResolvedServerOptions): SubscribableHandler {
+function toSubscribable(
+  handler: RegisteredHandler,
+  index: number,
+  server: ResolvedServerOptions,
+  mayKeepPodDurable = true,
+): SubscribableHandler {
   const { pattern, callback, declaredName } = handler;
   const positionalName = `@EventPattern(${patternText(pattern)}) (handler ${index + 1})`;
   const name = handler.name ?? positionalName;
@@ -97,7 +112,12 @@ function toSubscribable(handler: RegisteredHandler, index: number, server: Resol
     ...server.subscription,
     ...(cron !== undefined && cronDefaults),
   };
-  const { defaults, hasImpliedPodDurable } = resolveUngroupedDefaults(inherited, handler.options, server);
+  const { defaults, hasImpliedPodDurable } = resolveUngroupedDefaults(
+    inherited,
+    handler.options,
+    server,
+    mayKeepPodDurable,
+  );
   const options = resolveSubscriptionOptions(
     handler.options,
     defaults,
@@ -123,7 +143,7 @@ function toSubscribable(handler: RegisteredHandler, index: number, server: Resol
     hasStableService,
     hasDurableReplays: hasStableService && !isBroadcastInPod,
     hasOwnStartAt,
-    hasImpliedPodDurable,
+    podName: hasImpliedPodDurable ? clientId : undefined,
     subject,
     callback,
     options,
@@ -164,7 +184,7 @@ function assertNoConflicts(handlers: readonly SubscribableHandler[]): void {
   for (const handler of handlers) {
     const { queueGroup, durableName } = handler.options;
     if (queueGroup === undefined && durableName === undefined) continue;
-    const key = JSON.stringify([handler.subject, queueGroup, durableName]);
+    const key = getSubscriptionKey(handler);
     const other = first.get(key);
     if (other !== undefined) {
       const names = { firstHandler: other.name, secondHandler: handler.name };
@@ -172,6 +192,18 @@ function assertNoConflicts(handlers: readonly SubscribableHandler[]): void {
     }
     first.set(key, handler);
   }
+}
+
+function getSubscriptionKey({ subject, options }: SubscribableHandler): string {
+  return JSON.stringify([subject, options.queueGroup, options.durableName]);
+}
+
+/** The service's name in the event store, unless `findHandlersWithServiceRecords()` finds older records. */
+export function getRecordOwner({ podName, service, subject }: SubscribableHandler): {
+  service: string;
+  subject: string;
+} {
+  return { service: podName ?? service, subject };
 }
 
 /** Returns the handlers with the option `version` or `inbox`, after checking them against each other. */
@@ -233,7 +265,8 @@ function assertNoStreamConflicts(handlers: readonly SubscribableHandler[]): void
   const scopes = new Map<string, SubscribableHandler[]>();
   const streams = new Map<string, { readonly rules: string; readonly name: string }>();
   for (const handler of handlers) {
-    const { name, service, subject, options } = handler;
+    const { name, subject, options } = handler;
+    const { service } = getRecordOwner(handler);
     const { version, queueGroup, durableName } = options;
     const scope = JSON.stringify(getDeduplicationScope(handler));
     const others = scopes.get(scope) ?? [];
@@ -267,8 +300,8 @@ function assertSameVersionRules(
 /** The key under which the store records a handler's events; undefined if it records none. */
 function getDeduplicationScope(handler: SubscribableHandler): string | readonly string[] | undefined {
   const { version, inbox } = handler.options;
-  if (version !== undefined) return [handler.service, version.stream];
-  return inbox === undefined ? undefined : getInboxConsumer(handler, inbox);
+  if (version !== undefined) return [getRecordOwner(handler).service, version.stream];
+  return inbox === undefined ? undefined : getInboxConsumer(getRecordOwner(handler), inbox);
 }
 
 /**

@@ -189,16 +189,18 @@ interface ReplayGroup {
 /** Hands an event to a handler's `DeliveryPipeline`. */
 type Dispatch = (handler: SubscribableHandler, message: DriverMessage, origin: Origin) => void;
 
-/** The replay groups of a server: one per dead-letter subject and service. */
+/** The replay groups of a server: one per dead-letter subject and service, where a `podName` counts as a service too. */
 export function toReplayGroups(handlers: readonly SubscribableHandler[]): ReplayGroup[] {
   const groups = new Map<string, ReplayGroup & { readonly handlers: SubscribableHandler[] }>();
   for (const handler of handlers) {
     const subject = handler.options.deadLetter?.subject;
     if (subject === undefined) continue;
-    const key = JSON.stringify([subject, handler.service]);
-    const group = groups.get(key) ?? { deadLetterSubject: subject, service: handler.service, handlers: [] };
-    group.handlers.push(handler);
-    groups.set(key, group);
+    for (const service of new Set([handler.service, handler.podName ?? handler.service])) {
+      const key = JSON.stringify([subject, service]);
+      const group = groups.get(key) ?? { deadLetterSubject: subject, service, handlers: [] };
+      group.handlers.push(handler);
+      groups.set(key, group);
+    }
   }
   return [...groups.values()];
 }
@@ -212,6 +214,6 @@ function isPositionalName(handler: string): boolean {
  * durable behind.
  */
 function getConsumerOptions({ service, handlers }: ReplayGroup): StanSubscriptionOptions {
-  if (!handlers.every((handler) => handler.hasDurableReplays)) return { startAt: 'new' };
+  if (!handlers.every((handler) => handler.hasDurableReplays && handler.service === service)) return { startAt: 'new' };
   return { queueGroup: service, durableName: service.replaceAll(':', '-'), startAt: 'first' };
 }

@@ -33,6 +33,7 @@ import { BatchScopes } from '../handlers/batch-scopes.js';
 import { exceptionClassifier } from '../handlers/exceptions.js';
 import { countHandlers, createDecode, requireStore } from '../handlers/handlers.js';
 import type { CheckedHandlers, SubscribableHandler } from '../handlers/handlers.js';
+import { findHandlersWithServiceRecords } from '../handlers/pod-records.js';
 import { ReplayInbox, toReplayGroups } from '../handlers/replay-inbox.js';
 import type { Replay } from '../handlers/replay-inbox.js';
 import type { HandlerRunner, ObservedHandler } from '../handlers/run-handler.js';
@@ -116,10 +117,11 @@ export class Subscriptions {
     const { handlers } = checked;
     await this.openChannels(handlers);
     await Promise.all(handlers.map((handler) => checkStream(this.driver, handler)));
+    const withServiceRecords = await findHandlersWithServiceRecords(checked);
     // The app may begin to shut down while it is still starting.
     if (this.isDraining()) throw new StanClosedError('listen');
 
-    this.createHandlerSubscriptions(checked);
+    this.createHandlerSubscriptions(checked, withServiceRecords);
     this.startStallChecks(handlers);
     const replays = toReplayGroups(handlers).map((group) =>
       this.createReplaySubscription(new ReplayInbox(group, this.context.clock, this.driver)),
@@ -227,7 +229,10 @@ export class Subscriptions {
     };
   }
 
-  private createHandlerSubscriptions({ handlers, transactional, store }: CheckedHandlers): void {
+  private createHandlerSubscriptions(
+    { handlers, transactional, store }: CheckedHandlers,
+    withServiceRecords: ReadonlySet<SubscribableHandler>,
+  ): void {
     this.wildcardHandlers = handlers.filter(({ subject }) => isPattern(subject));
     const decoder = createDecoder(this.context.options.deserializer, (text) => this.context.events.log.warn(text));
     const batchScopes = new BatchScopes(handlers, { clock: this.context.clock, problems: this.problems }, (handler) =>
@@ -240,7 +245,9 @@ export class Subscriptions {
         this.runner.rerun(handler, createDecode(handler, decoder)(previous.delivery.message), previous),
       ),
     });
-    const gated = new Map(transactional.map((handler) => [handler, this.toGatedHandler(observe(handler))]));
+    const gated = new Map(
+      transactional.map((handler) => [handler, this.toGatedHandler(observe(handler), withServiceRecords.has(handler))]),
+    );
     if (store !== undefined) this.gates = this.createGates(store, [...gated.values()]);
     for (const handler of handlers) {
       const observed = observe(handler);
@@ -360,12 +367,12 @@ export class Subscriptions {
     });
   }
 
-  private toGatedHandler(observed: ObservedHandler): GatedHandler {
+  private toGatedHandler(observed: ObservedHandler, hasServiceRecords: boolean): GatedHandler {
     const { handler, observer } = observed;
-    const { name, service, subject, options } = handler;
+    const { name, service, podName = service, subject, options } = handler;
     return {
       name,
-      service,
+      service: hasServiceRecords ? service : podName,
       subject,
       options,
       take: (message, origin) => this.getPipeline(handler).take(message, origin),

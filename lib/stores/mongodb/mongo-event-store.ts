@@ -120,6 +120,16 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     return this.insertInboxId(session, consumer, runId, now);
   }
 
+  override async hasRecords(consumer: string, stream?: string): Promise<boolean> {
+    const records = await this.collection(stream === undefined ? 'inbox' : 'versions', pollTimeoutMs);
+    // Documents compare field by field, so a prefix of `_id` is a range of its index.
+    const range =
+      stream === undefined
+        ? { $gt: { consumer }, $lt: { consumer: `${consumer}\u0001` } }
+        : { $gt: { consumer, stream }, $lt: { consumer, stream: `${stream}\u0001` } };
+    return (await records.findOne({ _id: range })) !== null;
+  }
+
   private async insertInboxId(session: Session, consumer: string, messageId: string, now: number): Promise<boolean> {
     const inbox = await this.collection('inbox');
     const _id = { consumer, id: messageId };

@@ -161,6 +161,13 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     return this.insertInboxId(tx, consumer, runId, now);
   }
 
+  override async hasRecords(consumer: string, stream?: string): Promise<boolean> {
+    const source = stream === undefined ? 'inbox WHERE consumer = $1' : 'versions WHERE consumer = $1 AND stream = $2';
+    const values = stream === undefined ? [consumer] : [consumer, stream];
+    const rows = await this.read(`SELECT 1 AS found FROM ${this.schema}.${source} LIMIT 1`, values);
+    return rows.length > 0;
+  }
+
   private async insertInboxId(tx: Tx, consumer: string, messageId: string, now: number): Promise<boolean> {
     const { schema } = this;
     const [recorded] = await this.sql.query(
