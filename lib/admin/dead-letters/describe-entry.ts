@@ -31,7 +31,7 @@ export function toDetails(entry: StoredDeadLetter, view: EventView): DeadLetterD
     stack: deadLetter?.error.stack,
     headers: view.headers(deadLetter?.headers ?? {}),
     payload: view.payload(getPayload(entry)),
-    done: done && { at: done.at, by: done.by, to: done.to },
+    done: done === undefined ? undefined : { at: done.at, by: done.by, to: done.to },
   };
 }
 

@@ -42,7 +42,7 @@ export class Parked implements Api.StanAdminParked {
     const failures = new Failures();
     const [found] = await failures.readStores(this.stores, async (store) => {
       const [parked] = await store.read((admin) => admin.listParked(entity, 1));
-      return parked && { store, entity, expected: parked.expected };
+      return parked === undefined ? undefined : { store, entity, expected: parked.expected };
     });
     if (found !== undefined) return found;
     failures.throwIfAny();

@@ -95,7 +95,8 @@ export function acceptConnectionFlags(command: Command): Command {
 
 function toAccessOption(name: keyof JetStreamAccess, env: CliIo['env']): Option {
   const { flag, help, variable } = jetStreamAccessSettings[name];
-  const option = new Option(flag, `${help} (${variable})`).default(readJetStreamAccess(env)[name] || undefined);
+  const value = readJetStreamAccess(env)[name];
+  const option = new Option(flag, `${help} (${variable})`).default(value === false ? undefined : value);
   return option.required ? option.argParser((text) => parseText(text)) : option;
 }
 

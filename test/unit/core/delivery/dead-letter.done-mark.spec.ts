@@ -10,7 +10,6 @@ const marker: DoneMarker = {
   at: '2026-01-01T00:00:00.000Z',
   by: 'a@b',
 };
-const storedAt = new Date(0);
 
 describe('a done marker', () => {
   it('round-trips, and is not parsed as a dead letter', () => {
