@@ -1,6 +1,7 @@
 /** The placeholder for a value of `toArrayLiteral()`. The adapters' libraries disagree on how to send an array, so it is text. */
 export function arrayParameter(number: number, type: 'bigint' | 'text'): string {
-  return `CAST(CAST($${number} AS text) AS ${type}[])`;
+  // Without the subquery Postgres parses the text again for every row. The outer cast lets `ANY` take it as an array.
+  return `CAST((SELECT CAST(CAST($${number} AS text) AS ${type}[])) AS ${type}[])`;
 }
 
 /** `undefined` becomes NULL. */
