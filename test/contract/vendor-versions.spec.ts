@@ -10,7 +10,7 @@ import { cleanUpAfterTest } from '../support/cleanup.js';
 import type { Contract } from '../support/contract.js';
 import { contract, listenerFor } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
-import { connectOfRenamed } from '../support/renamed-vendor.js';
+import { loadRenamedConnect } from '../support/renamed-vendor.js';
 
 const driverOver = (connect: VendorConnect) =>
   driverChoice(stanBroker, (options) => new StanDriver(options, { vendorConnect: connect }));
@@ -68,7 +68,7 @@ contract(
         ['inbound', 'parsed by the package itself'],
         ['selectServer', 'server URLs are read by the package itself'],
       ])('carries every event all the same, and says so: %s', async (name, says) => {
-        const { seen, log } = await runThrough(t, connectOfRenamed({ nats: [name] }));
+        const { seen, log } = await runThrough(t, loadRenamedConnect({ nats: [name] }));
         expect(seen).toEqual(whole);
         const line = log.find((text) => text.includes(`Client.${name} must be`));
         expect(line).toMatch(/nats 1\.4\.\d+: /);
@@ -76,7 +76,7 @@ contract(
       });
 
       it('is refused where a server URL needs it', async () => {
-        const connect = connectOfRenamed({ nats: ['selectServer'] });
+        const connect = loadRenamedConnect({ nats: ['selectServer'] });
         const error = await refusalOf(t, connect, `nats://us%3Aer:p%40ss@127.0.0.1:${String(t.broker.port)}`);
         expect(error?.code).toBe('STAN_INCOMPATIBLE_DEPENDENCY');
         expect(error?.message).toContain('Client.selectServer');
@@ -84,20 +84,20 @@ contract(
     });
 
     it('carries every event where only the package knows how to tell the acks of publishes from the rest', async () => {
-      const { seen, log } = await runThrough(t, connectOfRenamed({ stan: ['ackSubscription'] }));
+      const { seen, log } = await runThrough(t, loadRenamedConnect({ stan: ['ackSubscription'] }));
       expect(seen).toEqual(whole);
       const line = log.find((text) => text.includes('Stan.ackSubscription must be'));
       expect(line).toContain('acks of publishes are parsed by the package itself');
     });
 
     it.each(['pubAckMap', 'pubAckOutstanding'])('carries every event where its client keeps no %s', async (name) => {
-      const { seen, log } = await runThrough(t, connectOfRenamed({ stan: [name] }));
+      const { seen, log } = await runThrough(t, loadRenamedConnect({ stan: [name] }));
       expect(seen).toEqual(whole);
       expect(log.join('\n')).not.toContain('must be');
     });
 
     it('warns of nothing where all are there', async () => {
-      const { seen, log } = await runThrough(t, connectOfRenamed({}));
+      const { seen, log } = await runThrough(t, loadRenamedConnect({}));
       expect(seen).toEqual(whole);
       expect(log.join('\n')).not.toContain('must be');
     });
@@ -105,7 +105,7 @@ contract(
     it.each(['removeAck', 'closeWithError', 'processMsg', 'nc'])(
       'a client without %s is refused at once, with both versions',
       async (name) => {
-        const error = await refusalOf(t, connectOfRenamed({ stan: [name] }));
+        const error = await refusalOf(t, loadRenamedConnect({ stan: [name] }));
         expect(error).toMatchObject({
           ...{ code: 'STAN_INCOMPATIBLE_DEPENDENCY', retryable: false, dependency: 'node-nats-streaming' },
           ...{ version: '0.3.2', testedVersion: '0.3.2', member: `Stan.${name}` },
@@ -116,18 +116,18 @@ contract(
     it.each(['pubPrefix', 'ackSubject', 'connId', 'pingBytes', 'pingTimer'])(
       'a client without %s is refused once it has connected',
       async (name) => {
-        const error = await refusalOf(t, connectOfRenamed({ stan: [name] }));
+        const error = await refusalOf(t, loadRenamedConnect({ stan: [name] }));
         expect(error).toMatchObject({ code: 'STAN_INCOMPATIBLE_DEPENDENCY', member: `Stan.${name}` });
       },
     );
 
     it('a client that does not say what the server has said about itself is refused', async () => {
-      const error = await refusalOf(t, connectOfRenamed({ nats: ['info'] }));
+      const error = await refusalOf(t, loadRenamedConnect({ nats: ['info'] }));
       expect(error).toMatchObject({ code: 'STAN_INCOMPATIBLE_DEPENDENCY', dependency: 'nats', member: 'Client.info' });
     });
 
     it('a subscription that could send no ack is refused', async () => {
-      const driver = driverOver(connectOfRenamed({ stan: ['ackInbox'] }));
+      const driver = driverOver(loadRenamedConnect({ stan: ['ackInbox'] }));
       const listener = listenerFor(fresh('ticket'), {}, () => undefined);
       await expect(t.app({ controllers: [listener], server: { driver } })).rejects.toMatchObject({
         ...{ code: 'STAN_INCOMPATIBLE_DEPENDENCY', member: 'Subscription.ackInbox' },

@@ -10,7 +10,7 @@ import { effectsInMongo, effectsInPostgres } from '../support/effects.js';
 import { fresh } from '../support/fresh.js';
 import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
 import { usePostgres } from '../support/postgres/use-postgres.js';
-import { bundleOf } from '../support/processes/bundle.js';
+import { bundleProgram } from '../support/processes/bundle.js';
 import { eventually } from '../support/wait.js';
 
 /** `BATCH_ROUNDS=10` repeats the faults ten times, with a second member that keeps running. */
@@ -89,7 +89,7 @@ async function run(t: Contract, effects: Effects, plan: readonly { signal: strin
 }
 
 async function startMember(settings: object) {
-  const program = await bundleOf(join(import.meta.dirname, '..', 'support', 'processes', 'batch-member.mjs'));
+  const program = await bundleProgram(join(import.meta.dirname, '..', 'support', 'processes', 'batch-member.mjs'));
   const child = spawn(process.execPath, [program, JSON.stringify(settings)], { stdio: ['pipe', 'pipe', 'inherit'] });
   let isClosed = false;
   const closed = once(child, 'close').then(() => (isClosed = true));

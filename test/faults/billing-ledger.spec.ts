@@ -8,7 +8,7 @@ import type { Contract } from '../support/contract.js';
 import { contract } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
 import { usePostgres } from '../support/postgres/use-postgres.js';
-import { bundleOf } from '../support/processes/bundle.js';
+import { bundleProgram } from '../support/processes/bundle.js';
 import { eventually, quietFor } from '../support/wait.js';
 
 /** `BILLING_ROUNDS=5` repeats the four faults five times, with freezes that outlast every time limit. */
@@ -171,7 +171,7 @@ function countEventsByRuns(runs: readonly Run[]): Record<string, number> {
 }
 
 async function startInstance(settings: object, runs: Run[]) {
-  const program = await bundleOf(join(import.meta.dirname, '..', 'support', 'processes', 'billing-member.mjs'));
+  const program = await bundleProgram(join(import.meta.dirname, '..', 'support', 'processes', 'billing-member.mjs'));
   const child = spawn(process.execPath, [program, JSON.stringify(settings)], { stdio: ['pipe', 'pipe', 'inherit'] });
   cleanUpAfterTest(() => child.kill('SIGKILL'));
   await new Promise<void>((resolve, reject) => {

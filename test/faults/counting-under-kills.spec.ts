@@ -11,7 +11,7 @@ import { effectsInMongo, effectsInPostgres } from '../support/effects.js';
 import { fresh } from '../support/fresh.js';
 import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
 import { usePostgres } from '../support/postgres/use-postgres.js';
-import { bundleOf } from '../support/processes/bundle.js';
+import { bundleProgram } from '../support/processes/bundle.js';
 import { eventually, quietFor } from '../support/wait.js';
 
 /** More with `COUNTING_SEEDS=20`. */
@@ -150,7 +150,7 @@ async function run(
 }
 
 async function startMember(settings: object): Promise<ChildProcess> {
-  const program = await bundleOf(join(import.meta.dirname, '..', 'support', 'processes', 'counting-member.mjs'));
+  const program = await bundleProgram(join(import.meta.dirname, '..', 'support', 'processes', 'counting-member.mjs'));
   const child = spawn(process.execPath, [program, JSON.stringify(settings)], { stdio: ['pipe', 'pipe', 'inherit'] });
   cleanUpAfterTest(() => child.kill('SIGKILL'));
   await new Promise<void>((resolve, reject) => {

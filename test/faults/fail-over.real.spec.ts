@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import type { ClientStan } from 'nestjs-stan';
 import { StanHealthIndicator, StanMonitoring } from 'nestjs-stan';
 import { listenerFor } from '../support/contract.js';
-import { FailOverScene, places, quickPings } from '../support/fail-over-scene.js';
+import { FailOverWorkload, nodeRoles, quickPings } from '../support/fail-over-workload.js';
 import { fresh } from '../support/fresh.js';
 import { connectRawClient } from '../support/raw-client.js';
 import type { RawClient } from '../support/raw-client.js';
@@ -31,12 +31,12 @@ async function killLeader(topology: Topology): Promise<RealServer> {
 describe.skipIf(!hasServer).each(topologyNames)('%s, whose leader is killed under load', (name) => {
   it('rejects nothing, loses nothing that was acknowledged, and handles nothing again that the guard knows', async () => {
     const topology = await startTopology(name);
-    const scene = await FailOverScene.start(topology);
+    const scene = await FailOverWorkload.start(topology);
     scene.load(4);
     await eventually(() => expect(scene.acknowledgedCount).toBeGreaterThan(200), { timeoutMs: 60_000 });
     await killLeader(topology);
     await topology.leader();
-    await Promise.all(places.map((place) => scene.published(place)));
+    await Promise.all(nodeRoles.map((role) => scene.published(role)));
     const counts = await scene.end();
     expect(scene.rejections).toEqual([]);
     expect(counts).toMatchObject({ acknowledged: counts.published, handledTwiceBySequence: 0 });

@@ -8,7 +8,7 @@ import { contract } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
 import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
 import { query, startReplicatedPostgres } from '../support/postgres/replicated-postgres.js';
-import { bundleOf } from '../support/processes/bundle.js';
+import { bundleProgram } from '../support/processes/bundle.js';
 import { startTcpProxy } from '../support/tcp-proxy.js';
 import { eventually, quietFor } from '../support/wait.js';
 
@@ -209,7 +209,7 @@ function compare(
 async function startWriter(settings: object, checkout?: string) {
   const file = 'test/support/processes/outbox-writer.mjs';
   const program =
-    checkout === undefined ? await bundleOf(join(import.meta.dirname, '../..', file)) : join(checkout, file);
+    checkout === undefined ? await bundleProgram(join(import.meta.dirname, '../..', file)) : join(checkout, file);
   const child = spawn(process.execPath, [program, JSON.stringify(settings)], { stdio: ['pipe', 'pipe', 'inherit'] });
   cleanUpAfterTest(() => child.kill('SIGKILL'));
   const untilPrinted = (word: string) =>

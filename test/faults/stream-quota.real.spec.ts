@@ -5,13 +5,13 @@ import { jetstream } from 'nestjs-stan/jetstream';
 import { describe, expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { listenerFor } from '../support/contract.js';
-import { natsWith } from '../support/nats-config.js';
+import { startNatsWithConfig } from '../support/nats-config.js';
 import { startServiceApp } from '../support/service-app.js';
 
 const mebibyte = 1_024 * 1_024;
 
 const startAccount = (limits: string) =>
-  natsWith(
+  startNatsWithConfig(
     `accounts { SHOP { jetstream { ${limits} }, users: [{ user: shop, password: shop }] } }\nno_auth_user: shop`,
   );
 

@@ -4,7 +4,7 @@ import type { StanContext } from 'nestjs-stan';
 import { openTelemetry } from 'nestjs-stan/opentelemetry';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { listenerFor } from '../support/contract.js';
-import { natsWith } from '../support/nats-config.js';
+import { startNatsWithConfig } from '../support/nats-config.js';
 import { startStanApp, startStanClient } from '../support/stan-app.js';
 import { eventually } from '../support/wait.js';
 import { goHeaders } from './toolchains.js';
@@ -18,7 +18,7 @@ describe.skipIf(!isAvailable)(`nats.go${isAvailable ? '' : ' (skipped: Go is not
   beforeAll(() => goHeaders.prepare(), 500_000);
 
   it('[JS-PUB-5] exchanges headers, event ids and the trace with a service', async () => {
-    const broker = await natsWith('');
+    const broker = await startNatsWithConfig('');
     const exporter = new InMemorySpanExporter();
     const tracerProvider = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] });
     const telemetry = openTelemetry({ tracerProvider, propagator: new W3CTraceContextPropagator() });

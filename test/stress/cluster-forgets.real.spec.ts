@@ -3,8 +3,8 @@
 import type { Message, Subscription } from 'node-nats-streaming';
 import { describe, expect, it } from 'vitest';
 import { fresh } from '../support/fresh.js';
-import type { SubscriptionFacts } from '../support/monitoring.js';
-import { brokerFacts } from '../support/monitoring.js';
+import type { SubscriptionStats } from '../support/monitoring.js';
+import { createStanMonitor } from '../support/monitoring.js';
 import type { RawClient } from '../support/raw-client.js';
 import { connectRawClient } from '../support/raw-client.js';
 import type { RealServer } from '../support/real-server.js';
@@ -28,7 +28,7 @@ interface Outcome {
   readonly cameAgain: number;
   readonly stored: number;
   /** What the next leader says of the subscription. */
-  readonly next: Pick<SubscriptionFacts, 'last_sent' | 'pending_count'>;
+  readonly next: Pick<SubscriptionStats, 'last_sent' | 'pending_count'>;
 }
 
 describe.skipIf(findRealServer() === undefined)('a real cluster, by its own monitoring', () => {
@@ -155,7 +155,7 @@ async function outcomeOf(
   unacked: number,
   ...others: readonly Events[]
 ): Promise<Outcome> {
-  const facts = brokerFacts(() => next.monitoringUrl);
+  const facts = createStanMonitor(() => next.monitoringUrl);
   const before = events.countOf(unacked);
   for (const each of [events, ...others]) each.releaseAll();
   await eventually(async () => expect(await facts.pendingCount(subject)).toBe(0), { timeoutMs: 30_000 });

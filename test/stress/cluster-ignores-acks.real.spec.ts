@@ -1,7 +1,7 @@
 // STAN-FO-10 on a real cluster. The subscription has to arrive during a promotion, so the case is set up until it does.
 import { describe, expect, it } from 'vitest';
 import { fresh } from '../support/fresh.js';
-import { brokerFacts } from '../support/monitoring.js';
+import { createStanMonitor } from '../support/monitoring.js';
 import { connectRawClient } from '../support/raw-client.js';
 import { findRealServer } from '../support/real-server.js';
 import type { Topology } from '../support/topologies.js';
@@ -21,7 +21,7 @@ describe.skipIf(findRealServer() === undefined)('a real cluster (needs npm run s
       const subject = fresh('orders');
       const { scene, messages } = await subscribeDuringPromotion(topology, subject);
       const leader = await topology.leader();
-      const facts = brokerFacts(() => leader.monitoringUrl);
+      const facts = createStanMonitor(() => leader.monitoringUrl);
       await eventually(
         async () => expect(await facts.subscriptions(subject)).toMatchObject([{ last_sent: 3, pending_count: 0 }]),
         { timeoutMs: 30_000 },

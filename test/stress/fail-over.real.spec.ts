@@ -1,7 +1,7 @@
 // What a fail-over costs, measured: `npx vitest run --project stress test/stress/fail-over.real.spec.ts`. Each topology has
 // its leader killed five times under load; the figures stand in docs/nats-streaming.md.
 import { expect, it } from 'vitest';
-import { FailOverScene, places } from '../support/fail-over-scene.js';
+import { FailOverWorkload, nodeRoles } from '../support/fail-over-workload.js';
 import { startTopology, topologyNames } from '../support/topologies.js';
 import { eventually, quietFor } from '../support/wait.js';
 
@@ -9,7 +9,7 @@ const kills = Number(process.env['FAIL_OVER_KILLS'] ?? 5);
 
 it.each(topologyNames)('%s: rejects nothing and loses nothing over several kills of its leader', async (name) => {
   const topology = await startTopology(name);
-  const scene = await FailOverScene.start(topology, { pingIntervalMs: 5_000, connectTimeoutMs: 2_000 });
+  const scene = await FailOverWorkload.start(topology, { pingIntervalMs: 5_000, connectTimeoutMs: 2_000 });
   const pausesAfterLeaderMs: number[] = [];
   scene.load(4);
   for (let kill = 0; kill < kills; kill += 1) {
@@ -23,7 +23,7 @@ it.each(topologyNames)('%s: rejects nothing and loses nothing over several kills
     }
     await topology.leader();
     const ledSince = performance.now();
-    await Promise.all(places.map((place) => scene.published(place)));
+    await Promise.all(nodeRoles.map((role) => scene.published(role)));
     pausesAfterLeaderMs.push(Math.round(performance.now() - ledSince));
     if (!leader.isRunning()) await leader.start();
     await quietFor(3_000);

@@ -3,8 +3,8 @@ import type { StanBroker } from 'nestjs-stan/broker';
 import { describe, it } from 'vitest';
 import { startEmbeddedBroker } from './embedded-broker.js';
 import { startEmbeddedJetStream } from './embedded-jetstream-broker.js';
-import type { BrokerFacts } from './monitoring.js';
-import { brokerFacts } from './monitoring.js';
+import type { BrokerMonitor } from './monitoring.js';
+import { createStanMonitor } from './monitoring.js';
 import type { ServerState } from './real-server.js';
 import { startJetStreamBroker } from './jetstream-broker.js';
 import { findRealServer, startRealServer } from './real-server.js';
@@ -67,7 +67,7 @@ export interface TestBroker {
   readonly url: string;
   readonly monitoringUrl: string;
   /** What its monitoring endpoints say. */
-  readonly facts: BrokerFacts;
+  readonly facts: BrokerMonitor;
   /** What a server or a client is given as its option `driver`. */
   readonly driver?: StanDriverChoice;
   /** What the commands have to be told by the environment, besides the URL. */
@@ -172,14 +172,14 @@ export function describeBrokers(
   for (const row of rows.filter(isWanted)) {
     if (row.missing && process.env['CI'] === 'true') throw new Error(`${row.title} is missing in CI: ${row.missing}`);
     const absent = needs.find((feature) => !row.features[feature]);
-    const reason = row.missing ?? (absent && whyWithout(row, absent));
+    const reason = row.missing ?? (absent && describeMissingFeature(row, absent));
     if (reason !== undefined) describe.skip(`${title} | ${row.title} (skipped: ${reason})`, () => suite(row));
     else describe(`${title} | ${row.title}`, () => suite(row));
   }
 }
 
 /** Why a case that needs a feature is not run there. */
-export function whyWithout({ lacks }: BrokerRow, feature: keyof BrokerFeatures): string {
+export function describeMissingFeature({ lacks }: BrokerRow, feature: keyof BrokerFeatures): string {
   const why = lacks?.[feature];
   return why === undefined ? `no ${feature}` : `no ${feature}: ${why}`;
 }
@@ -214,7 +214,7 @@ async function startRealBroker(options: TestBrokerOptions): Promise<TestBroker> 
     get monitoringUrl() {
       return server.monitoringUrl;
     },
-    facts: brokerFacts(() => server.monitoringUrl),
+    facts: createStanMonitor(() => server.monitoringUrl),
     advance: () => Promise.resolve(),
     restart: (how) => server.restart(how),
     kill: () => server.kill(),

@@ -5,7 +5,7 @@ import type { ClientStan, StanClientOptions, StanContext, StanSubscriptionOption
 import { StanEventPattern } from 'nestjs-stan';
 import { afterAll, beforeAll, it } from 'vitest';
 import type { BrokerFeatures, BrokerRow, TestBroker, TestBrokerOptions } from './brokers.js';
-import { brokers, describeBrokers, whyWithout } from './brokers.js';
+import { brokers, describeBrokers, describeMissingFeature } from './brokers.js';
 import type { RawClient } from './raw-client.js';
 import { connectRawClient } from './raw-client.js';
 import type { StanApp, StanAppOptions } from './stan-app.js';
@@ -61,7 +61,7 @@ export function contract(
       pass: (ms) => (running().hasVirtualClock ? running().advance(ms) : quietFor(ms)),
       only: (feature, title, test) => {
         if (row.features[feature]) it(title, test);
-        else it.skip(`${title} (${whyWithout(row, feature)})`);
+        else it.skip(`${title} (${describeMissingFeature(row, feature)})`);
       },
     });
   };

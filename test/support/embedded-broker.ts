@@ -2,7 +2,7 @@ import { StanBroker } from 'nestjs-stan/broker';
 import type { BrokerFeatures, TestBroker, TestBrokerOptions } from './brokers.js';
 import { cleanUpAfterTest } from './cleanup.js';
 import { freePort } from './free-port.js';
-import { brokerFacts } from './monitoring.js';
+import { createStanMonitor } from './monitoring.js';
 
 /** Starts the embedded broker for a suite; the same shape as a real server. */
 export async function startEmbeddedBroker(features: BrokerFeatures, options: TestBrokerOptions): Promise<TestBroker> {
@@ -27,7 +27,7 @@ export async function startEmbeddedBroker(features: BrokerFeatures, options: Tes
     port: broker.port,
     url: broker.url,
     monitoringUrl: broker.monitoringUrl ?? '',
-    facts: brokerFacts(() => broker.monitoringUrl ?? ''),
+    facts: createStanMonitor(() => broker.monitoringUrl ?? ''),
     hasVirtualClock: clock === 'virtual',
     embedded: broker,
     advance: async (ms) => (clock === 'virtual' ? broker.advance(ms) : undefined),

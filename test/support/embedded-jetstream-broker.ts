@@ -3,7 +3,7 @@ import { jetstream } from 'nestjs-stan/jetstream';
 import type { BrokerFeatures, TestBroker, TestBrokerOptions } from './brokers.js';
 import { cleanUpAfterTest } from './cleanup.js';
 import { freePort } from './free-port.js';
-import { jetStreamFacts } from './jetstream-broker.js';
+import { createJetStreamMonitor } from './jetstream-broker.js';
 
 /** Starts the embedded broker as JetStream; the same shape as a real server. */
 export async function startEmbeddedJetStream(
@@ -27,7 +27,7 @@ export async function startEmbeddedJetStream(
     port: broker.port,
     url: broker.url,
     monitoringUrl: broker.monitoringUrl ?? '',
-    facts: jetStreamFacts(() => [broker.monitoringUrl ?? '']),
+    facts: createJetStreamMonitor(() => [broker.monitoringUrl ?? '']),
     hasVirtualClock: clock === 'virtual',
     embedded: broker,
     advance: async (ms) => (clock === 'virtual' ? broker.advance(ms) : undefined),

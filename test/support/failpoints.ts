@@ -19,7 +19,7 @@ export const storePoints: readonly StorePoint[] = (['count', 'park', 'drain'] as
   })),
 );
 
-export function titleOf({ action, moment }: StorePoint): string {
+export function describeStorePoint({ action, moment }: StorePoint): string {
   const names = { count: 'an advance', park: 'a park', drain: 'the run of a parked event' };
   return `${moment} of ${names[action]}`;
 }

@@ -2,8 +2,8 @@ import { connect } from '@nats-io/transport-node';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { covers } from '../../lib/core/options/subject-patterns.js';
 import type { BrokerFeatures, TestBroker, TestBrokerOptions } from './brokers.js';
-import { rangeOf } from './monitoring.js';
-import type { BrokerFacts, ChannelFacts, SubscriptionFacts } from './monitoring.js';
+import { listSequences } from './monitoring.js';
+import type { BrokerMonitor, ChannelInfo, SubscriptionStats } from './monitoring.js';
 import { startRealServer } from './real-server.js';
 import { withDeadline } from './wait.js';
 
@@ -34,7 +34,7 @@ export async function startJetStreamBroker(features: BrokerFeatures, options: Te
     get monitoringUrl() {
       return server.monitoringUrl;
     },
-    facts: jetStreamFacts(
+    facts: createJetStreamMonitor(
       () => [server.monitoringUrl],
       () => server.url,
     ),
@@ -75,7 +75,7 @@ interface StreamDetail {
  * The same facts as STAN's monitoring gives, from `/jsz` and `/connz` of all servers. In a cluster the leader of a stream,
  * and of a consumer, is the one that knows.
  */
-export function jetStreamFacts(monitoringUrls: () => readonly string[], url?: () => string): BrokerFacts {
+export function createJetStreamMonitor(monitoringUrls: () => readonly string[], url?: () => string): BrokerMonitor {
   const get = async (url: string, path: string): Promise<unknown> => {
     const read = async () => (await fetch(`${url}${path}`)).json();
     return withDeadline(read(), { what: `an answer from ${path}` });
@@ -112,7 +112,7 @@ export function jetStreamFacts(monitoringUrls: () => readonly string[], url?: ()
     await connection.close();
     return answer.json<{ state: { subjects?: Record<string, number> } }>().state.subjects?.[subject] ?? 0;
   };
-  const channel = async (subject: string): Promise<ChannelFacts | undefined> => {
+  const channel = async (subject: string): Promise<ChannelInfo | undefined> => {
     const found = await stream(subject);
     if (found === undefined) return undefined;
     const { bytes, first_seq, last_seq } = found.state;
@@ -125,7 +125,7 @@ export function jetStreamFacts(monitoringUrls: () => readonly string[], url?: ()
   };
   const sequences = async (subject: string): Promise<number[]> => {
     const found = await stream(subject);
-    if (found === undefined || found.config.subjects?.includes(subject)) return rangeOf(await channel(subject));
+    if (found === undefined || found.config.subjects?.includes(subject)) return listSequences(await channel(subject));
     const connection = await connect({ servers: url?.() ?? [] });
     const place = `$JS.API.STREAM.MSG.GET.${found.name}`;
     const all: number[] = [];
@@ -156,7 +156,7 @@ export function jetStreamFacts(monitoringUrls: () => readonly string[], url?: ()
   };
 }
 
-function toSubscription(detail: ConsumerDetail): SubscriptionFacts {
+function toSubscription(detail: ConsumerDetail): SubscriptionStats {
   const { config, num_ack_pending: pending, num_waiting: waiting, delivered } = detail;
   const of = (name: string) => config.metadata?.[`nestjs-stan.${name}`] ?? '';
   const [durable, group] = [of('durable'), of('group')];

@@ -1,7 +1,7 @@
 // nats-server with JetStream as the nemesis needs it: one server, or a cluster of three that keeps each stream three times.
 import { fresh } from './fresh.js';
-import { jetStreamFacts } from './jetstream-broker.js';
-import type { BrokerFacts } from './monitoring.js';
+import { createJetStreamMonitor } from './jetstream-broker.js';
+import type { BrokerMonitor } from './monitoring.js';
 import type { RealServer } from './real-server.js';
 import { startRealServer } from './real-server.js';
 import type { Topology } from './topologies.js';
@@ -10,7 +10,7 @@ import { eventually } from './wait.js';
 
 /** A topology whose facts are asked of all its servers: each knows only what it leads. */
 export interface JetStreamTopology extends Topology {
-  readonly facts: BrokerFacts;
+  readonly facts: BrokerMonitor;
 }
 
 /** Starts one server. */
@@ -20,7 +20,7 @@ export async function startJetStreamSingle(): Promise<JetStreamTopology> {
     ...{ name: 'single', clusterId: server.clusterId, nodes: [server], entrances: [server] },
     leader: () => Promise.resolve(server),
     ...{ partition: undefined, heal: () => undefined },
-    facts: jetStreamFacts(() => [server.monitoringUrl]),
+    facts: createJetStreamMonitor(() => [server.monitoringUrl]),
   };
 }
 
@@ -46,7 +46,9 @@ export async function startJetStreamCluster(subject: string): Promise<JetStreamT
     partition: (node) => mesh.cutOff(nodes.indexOf(node)),
     heal: () => mesh.heal(),
     closeNetwork: () => mesh.close(),
-    facts: jetStreamFacts(() => nodes.filter((node) => node.isRunning()).map(({ monitoringUrl }) => monitoringUrl)),
+    facts: createJetStreamMonitor(() =>
+      nodes.filter((node) => node.isRunning()).map(({ monitoringUrl }) => monitoringUrl),
+    ),
   };
 }
 

@@ -2,28 +2,28 @@ import type { Subscriptionz } from 'nestjs-stan';
 import { withDeadline } from './wait.js';
 
 /** One subscription as `/streaming/channelsz?subs=1` shows it. */
-export type SubscriptionFacts = Subscriptionz;
+export type SubscriptionStats = Subscriptionz;
 
 /** One channel as `/streaming/channelsz` shows it. */
-export interface ChannelFacts {
+export interface ChannelInfo {
   readonly name: string;
   readonly msgs: number;
   readonly bytes: number;
   readonly first_seq: number;
   readonly last_seq: number;
-  readonly subscriptions: readonly SubscriptionFacts[];
+  readonly subscriptions: readonly SubscriptionStats[];
 }
 
 /** What a broker itself says, read straight from its endpoints and not through the library that is being tested. */
-export interface BrokerFacts {
+export interface BrokerMonitor {
   /** The channel with its subscriptions, or `undefined` while nobody has used it. */
-  channel(subject: string): Promise<ChannelFacts | undefined>;
+  channel(subject: string): Promise<ChannelInfo | undefined>;
   /** How many messages are stored in the channel: 0 for one that nobody has used. */
   storedCount(subject: string): Promise<number>;
   /** Of the stored messages: 1, 2, 3 … unless other subjects have places in the same stream. */
   sequences(subject: string): Promise<readonly number[]>;
   /** The channel's subscriptions; each member of a queue group has its own row. */
-  subscriptions(subject: string): Promise<readonly SubscriptionFacts[]>;
+  subscriptions(subject: string): Promise<readonly SubscriptionStats[]>;
   /** Deliveries of the channel that wait for an ack, all subscriptions together. */
   pendingCount(subject: string): Promise<number>;
   /** True when the channel has subscriptions and all of them are offline durables. */
@@ -33,12 +33,12 @@ export interface BrokerFacts {
 }
 
 /** Facts from the monitoring port at `monitoringUrl`, looked up again each time. */
-export function brokerFacts(monitoringUrl: () => string): BrokerFacts {
+export function createStanMonitor(monitoringUrl: () => string): BrokerMonitor {
   const get = (path: string) => fetchJson(`${monitoringUrl()}${path}`);
 
   const channel = async (subject: string) => {
     const found = (await get(`/streaming/channelsz?channel=${encodeURIComponent(subject)}&subs=1`)) as
-      (Omit<ChannelFacts, 'subscriptions'> & { subscriptions?: SubscriptionFacts[] }) | undefined;
+      (Omit<ChannelInfo, 'subscriptions'> & { subscriptions?: SubscriptionStats[] }) | undefined;
     return found && { ...found, subscriptions: found.subscriptions ?? [] };
   };
   const subscriptions = async (subject: string) => (await channel(subject))?.subscriptions ?? [];
@@ -47,7 +47,7 @@ export function brokerFacts(monitoringUrl: () => string): BrokerFacts {
     channel,
     subscriptions,
     storedCount: async (subject) => (await channel(subject))?.msgs ?? 0,
-    sequences: async (subject) => rangeOf(await channel(subject)),
+    sequences: async (subject) => listSequences(await channel(subject)),
     pendingCount: async (subject) => (await subscriptions(subject)).reduce((sum, one) => sum + one.pending_count, 0),
     isOffline: async (subject) => {
       const all = await subscriptions(subject);
@@ -61,7 +61,7 @@ export function brokerFacts(monitoringUrl: () => string): BrokerFacts {
 }
 
 /** The sequences of a channel that has a numbering of its own. */
-export function rangeOf(channel?: Pick<ChannelFacts, 'msgs' | 'first_seq'>): number[] {
+export function listSequences(channel?: Pick<ChannelInfo, 'msgs' | 'first_seq'>): number[] {
   return Array.from({ length: channel?.msgs ?? 0 }, (_, index) => index + (channel?.first_seq ?? 1));
 }
 

@@ -6,7 +6,7 @@ import { cleanUpAfterTest } from './cleanup.js';
 import { startRealServer } from './real-server.js';
 
 /** Starts a real nats-server with JetStream and this configuration file, for the running test. */
-export async function natsWith(config: string) {
+export async function startNatsWithConfig(config: string) {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-nats-'));
   cleanUpAfterTest(() => rmSync(folder, { recursive: true, force: true }));
   writeFileSync(join(folder, 'nats.conf'), config);

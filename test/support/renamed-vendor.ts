@@ -10,7 +10,7 @@ const requireHere = createRequire(import.meta.url);
  * The vendor's `connect()` from copies of its two packages in which some private members have other names, as in a later
  * version of them. The copies work; only who looks for the old names finds nothing.
  */
-export function connectOfRenamed(names: { readonly nats?: string[]; readonly stan?: string[] }): VendorConnect {
+export function loadRenamedConnect(names: { readonly nats?: string[]; readonly stan?: string[] }): VendorConnect {
   const stanPath = requireHere.resolve('node-nats-streaming/lib/stan.js');
   const natsPath = createRequire(stanPath).resolve('nats/lib/nats.js');
   const nats = load(natsPath, names.nats ?? [], {});

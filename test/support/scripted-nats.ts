@@ -12,7 +12,7 @@ export interface ScriptedPublish {
 }
 
 /** What the script answers: JSON, a status line such as `503`, or nothing, in so many words where it is lost. */
-export type ScriptedAnswer = { readonly [key: string]: unknown } | { readonly status: string } | 'lost' | undefined;
+export type ScriptedReply = { readonly [key: string]: unknown } | { readonly status: string } | 'lost' | undefined;
 
 /**
  * A NATS server that does what a test says: it takes publishes and subscriptions, and answers by `script`. It keeps no
@@ -24,12 +24,12 @@ export class ScriptedNats {
   private readonly subscriptions = new Map<Socket, Map<string, string>>();
 
   private constructor(
-    private readonly script: (publish: ScriptedPublish) => ScriptedAnswer,
+    private readonly script: (publish: ScriptedPublish) => ScriptedReply,
     private readonly version: string,
   ) {}
 
   static async start(
-    script: (publish: ScriptedPublish) => ScriptedAnswer,
+    script: (publish: ScriptedPublish) => ScriptedReply,
     { version = '2.15.2' } = {},
   ): Promise<ScriptedNats> {
     const nats = new ScriptedNats(script, version);
@@ -116,7 +116,10 @@ export class ScriptedNats {
   private take(publish: ScriptedPublish): void {
     // No script maps subjects.
     const traceInbox = /Nats-Trace-Dest: (\S+)/.exec(publish.headers)?.[1];
-    if (traceInbox !== undefined) { this.send(traceInbox, { data: '{"events":[{"type":"in","kind":0}]}' }); return; }
+    if (traceInbox !== undefined) {
+      this.send(traceInbox, { data: '{"events":[{"type":"in","kind":0}]}' });
+      return;
+    }
     this.publishes.push(publish);
     const answer = this.script(publish);
     if (answer === undefined || answer === 'lost' || publish.reply === '') return;

@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import type { BrokerRow } from './brokers.js';
 import { cleanUpAfterTest, showWhenTestFails } from './cleanup.js';
-import { bundleOf } from './processes/bundle.js';
+import { bundleProgram } from './processes/bundle.js';
 import { eventually, withDeadline } from './wait.js';
 
 /** What the service in the process listens to. */
@@ -26,7 +26,7 @@ export interface ServiceProcessOptions {
 }
 
 /** A handler has begun with an event, finished or failed, by the machine's clock. */
-export interface HandlerFact {
+export interface HandlerReport {
   readonly started?: number;
   readonly done?: number;
   readonly failed?: number;
@@ -42,7 +42,7 @@ export interface ServiceProcess {
   /** Events whose handler has finished, in order. */
   readonly done: readonly number[];
   /** Both, with their times. */
-  readonly facts: readonly HandlerFact[];
+  readonly facts: readonly HandlerReport[];
   /** Everything that it has written, its log too. */
   readonly output: string;
   kill(signal: NodeJS.Signals): void;
@@ -54,11 +54,11 @@ export interface ServiceProcess {
 
 /** Starts the service from the built package (`npm run build` first) and waits until it listens. */
 export async function startServiceProcess(options: ServiceProcessOptions): Promise<ServiceProcess> {
-  const program = await bundleOf(join(import.meta.dirname, 'processes', 'consumer.mjs'));
+  const program = await bundleProgram(join(import.meta.dirname, 'processes', 'consumer.mjs'));
   const child = spawn(process.execPath, [program, JSON.stringify(options)], { stdio: ['pipe', 'pipe', 'pipe'] });
   const output: string[] = [];
   const [started, done]: [number[], number[]] = [[], []];
-  const facts: HandlerFact[] = [];
+  const facts: HandlerReport[] = [];
   let isReady = false;
   let rest = '';
   child.stderr.setEncoding('utf8').on('data', (text: string) => output.push(text));
@@ -69,7 +69,7 @@ export async function startServiceProcess(options: ServiceProcessOptions): Promi
       output.push(line);
       // Nest's warnings go to stdout as well.
       if (!line.startsWith('{')) continue;
-      const fact = JSON.parse(line) as HandlerFact & { readonly ready?: true };
+      const fact = JSON.parse(line) as HandlerReport & { readonly ready?: true };
       isReady ||= fact.ready === true;
       if (fact.ready !== true) facts.push(fact);
       if (fact.started !== undefined) started.push(fact.started);

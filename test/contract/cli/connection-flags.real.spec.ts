@@ -6,7 +6,7 @@ import { runCli } from '../../../lib/cli/run-cli.js';
 import { withChannels } from '../../../lib/cli/shared/connection.js';
 import { makeCertificate } from '../../support/certificate.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
-import { natsWith } from '../../support/nats-config.js';
+import { startNatsWithConfig } from '../../support/nats-config.js';
 import { makeOperatorMode } from '../../support/operator-jwt.js';
 import { findRealServer, startRealServer } from '../../support/real-server.js';
 import type { ServerKind } from '../../support/real-server.js';
@@ -78,7 +78,7 @@ it.skipIf(!findRealServer('jetstream'))(
   async () => {
     const { cert, key } = makeCertificate();
     const permissions = '{ subscribe: ["_shop.>", "$JS.EVENT.>"] }';
-    const { url } = await natsWith(`jetstream { domain: hub }
+    const { url } = await startNatsWithConfig(`jetstream { domain: hub }
     tls { cert_file: "${cert}", key_file: "${key}", handshake_first: true }
     authorization { users: [{ user: ann, password: secret, permissions: ${permissions} }] }`);
     const login = { NATS_URL: url, NATS_DRIVER: 'jetstream', NATS_USER: 'ann', NATS_PASSWORD: 'secret', NATS_CA: cert };

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { runCli } from '../../../lib/cli/run-cli.js';
 import { contract } from '../../support/contract.js';
-import { countingWorld } from '../../support/counting-world.js';
+import { createVersionedService } from '../../support/versioned-service.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
 import { testIo } from '../../support/test-io.js';
 
@@ -23,7 +23,7 @@ contract('find --database', (t) => {
   }
 
   it('says which version an event was handled as, and which one is parked', async () => {
-    const w = await countingWorld(t, postgres);
+    const w = await createVersionedService(t, postgres);
     await w.start();
     await w.publish(['a', 0], ['a', 1], ['a', 3]);
     await t.eventually(async () => (await w.effects()).length === 2 && (await w.parked.list()).length === 1);
@@ -39,7 +39,7 @@ contract('find --database', (t) => {
   it.each(['header', 'delivery', ({ id }: { id: string }) => id] as const)(
     'says that an event is in the inbox, by whichever id: %s',
     async (id) => {
-      const w = await countingWorld(t, postgres);
+      const w = await createVersionedService(t, postgres);
       await w.start({ version: undefined, inbox: { id } });
       await w.publish(['a', 0]);
       await t.eventually(async () => (await w.effects()).length === 1);
@@ -54,7 +54,7 @@ contract('find --database', (t) => {
   );
 
   it('refuses a schema without an event store, and makes none', async () => {
-    const w = await countingWorld(t, postgres);
+    const w = await createVersionedService(t, postgres);
     await w.publish(['a', 0]);
     const nowhere = postgres.schema();
     const { exitCode, err } = await find(w.subject, nowhere, '--id', 'a.0');

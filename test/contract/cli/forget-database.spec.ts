@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { contract } from '../../support/contract.js';
-import { countingWorld } from '../../support/counting-world.js';
+import { createVersionedService } from '../../support/versioned-service.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
 import { runCommand } from '../../support/run-command.js';
 
@@ -8,7 +8,7 @@ const postgres = usePostgres();
 
 contract('forget --database', (t) => {
   it('lets a service rebuild its read model, and leaves the records of others', async () => {
-    const w = await countingWorld(t, postgres);
+    const w = await createVersionedService(t, postgres);
     const forget = (...argv: string[]) =>
       runCommand(t.broker, 'forget', w.service, '--database', postgres.url, '--schema', w.schema, ...argv);
     const consumers = async () => {

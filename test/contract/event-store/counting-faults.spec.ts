@@ -5,22 +5,23 @@ import { expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import type { Contract } from '../../support/contract.js';
 import { contract } from '../../support/contract.js';
-import type { CountingWorld, WorldOptions } from '../../support/counting-world.js';
-import { countingWorld, ticketVersions } from '../../support/counting-world.js';
-import { storePoints, titleOf, withPoints } from '../../support/failpoints.js';
+import type { VersionedService, VersionedServiceOptions } from '../../support/versioned-service.js';
+import { createVersionedService, ticketVersions } from '../../support/versioned-service.js';
+import { storePoints, describeStorePoint, withPoints } from '../../support/failpoints.js';
 import type { StorePoint } from '../../support/failpoints.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
 import { latch } from '../../support/wait.js';
 
 const postgres = usePostgres();
-const world = (t: Contract, options?: WorldOptions): Promise<CountingWorld> => countingWorld(t, postgres, options);
+const world = (t: Contract, options?: VersionedServiceOptions): Promise<VersionedService> =>
+  createVersionedService(t, postgres, options);
 const overPool = () => fromPg<pg.PoolClient>(postgres.pool);
 const parkAtOnce = { ...ticketVersions, waitMs: 0 };
-const isEmpty = async (w: CountingWorld) => (await w.parked.list()).length === 0;
+const isEmpty = async (w: VersionedService) => (await w.parked.list()).length === 0;
 
 contract('the version gate where the event store fails', (t) => {
   for (const point of storePoints) {
-    it(`counts every event once where it fails ${titleOf(point)}`, async () => {
+    it(`counts every event once where it fails ${describeStorePoint(point)}`, async () => {
       let hits = 0;
       const failing = withPoints(overPool(), (reached) => {
         if (hits > 0 || !isSame(reached, point)) return;
@@ -284,7 +285,7 @@ function isSame(one: StorePoint, other: StorePoint): boolean {
 }
 
 /** Another member counts a version of key "a", whose handler writes nothing. */
-async function advance({ store, service }: CountingWorld, version: number): Promise<void> {
+async function advance({ store, service }: VersionedService, version: number): Promise<void> {
   const rules = { stream: 'ticket', key: 'a', version, first: 0, mode: 'every', unknownKey: 'first' } as const;
   await store.transaction((tx) => store.advance(tx, { consumer: service, ...rules }));
 }
@@ -301,7 +302,7 @@ function beforeText(sql: StanSql<pg.PoolClient>, text: RegExp, wait: () => Promi
 }
 
 /** Whether a statement on the table of versions waits for a lock. */
-async function waitsAtVersions({ schema }: CountingWorld): Promise<boolean> {
+async function waitsAtVersions({ schema }: VersionedService): Promise<boolean> {
   const { rows } = await postgres.pool.query<{ waiting: string }>(
     `SELECT count(*) AS waiting FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE $1`,
     [`%"${schema}".versions%`],

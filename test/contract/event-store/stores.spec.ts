@@ -30,7 +30,7 @@ import pg from 'pg';
 import { DataSource } from 'typeorm';
 import type { EntityManager } from 'typeorm';
 import { afterAll, describe, expect, it } from 'vitest';
-import { prismaOn } from '../../support/postgres/prisma-client.mjs';
+import { createPrismaClient } from '../../support/postgres/prisma-client.mjs';
 import type { PrismaTransaction } from '../../support/postgres/prisma-client.mjs';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { fresh } from '../../support/fresh.js';
@@ -71,7 +71,7 @@ const adapters: Record<string, (url?: string) => StanSql<unknown> | Promise<Stan
     return fromKnex(db);
   },
   Prisma: (url = postgres.url) => {
-    const prisma = prismaOn(url);
+    const prisma = createPrismaClient(url);
     atEnd.push(() => prisma.$disconnect());
     return fromPrisma(prisma);
   },
@@ -108,7 +108,7 @@ describe('MemoryEventStore', () => {
     const texts = async () =>
       (await postgres.pool.query<{ text: string }>(`SELECT text FROM ${table}`)).rows.map(({ text }) => text);
     const dataSource = await typeOrmOn(postgres.url);
-    const prisma = prismaOn(postgres.url);
+    const prisma = createPrismaClient(postgres.url);
     atEnd.push(() => prisma.$disconnect());
     const insert = `INSERT INTO ${table} VALUES ($1)`;
 
@@ -324,7 +324,7 @@ describe('a round of the outbox relay', () => {
   const withPool: typeof adapters = {
     'Prisma and its pool': (url) => {
       const pool = ownPool(url);
-      return fromPrisma(prismaOn(pool), { pool });
+      return fromPrisma(createPrismaClient(pool), { pool });
     },
     'Kysely and its pool': (url) => {
       const pool = ownPool(url);

@@ -14,8 +14,8 @@ import { DataSource } from 'typeorm';
 import { expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract } from '../../support/contract.js';
-import type { TicketEvent } from '../../support/counting-world.js';
-import { ticketVersions } from '../../support/counting-world.js';
+import type { TicketEvent } from '../../support/versioned-service.js';
+import { ticketVersions } from '../../support/versioned-service.js';
 import { fresh } from '../../support/fresh.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
 

@@ -6,14 +6,20 @@ import { expect, it } from 'vitest';
 import { replaySubject } from '../../../lib/core/delivery/dead-letter.js';
 import type { Contract } from '../../support/contract.js';
 import { contract } from '../../support/contract.js';
-import type { CountingWorld as World, TicketEvent, Work, WorldOptions } from '../../support/counting-world.js';
-import { countingWorld, ticketVersions } from '../../support/counting-world.js';
+import type {
+  VersionedService as World,
+  TicketEvent,
+  Work,
+  VersionedServiceOptions,
+} from '../../support/versioned-service.js';
+import { createVersionedService, ticketVersions } from '../../support/versioned-service.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
 import { latch } from '../../support/wait.js';
 
 const postgres = usePostgres();
 const gate = ticketVersions;
-const world = (t: Contract, options?: WorldOptions): Promise<World> => countingWorld(t, postgres, options);
+const world = (t: Contract, options?: VersionedServiceOptions): Promise<World> =>
+  createVersionedService(t, postgres, options);
 
 const isEmpty = async (world: World) => (await world.parked.list()).length === 0;
 

@@ -4,7 +4,7 @@ import { jetstream } from 'nestjs-stan/jetstream';
 import { expect, it } from 'vitest';
 import { contract, emitAll, listenerFor, upTo } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
-import { operatorScene } from '../../support/operator-scene.js';
+import { createOperatorStream } from '../../support/operator-stream.js';
 import { natsServerMinor, startRealServer } from '../../support/real-server.js';
 import { startStanApp, startStanClient } from '../../support/stan-app.js';
 import { eventually, quietFor } from '../../support/wait.js';
@@ -15,7 +15,7 @@ const soon = { timeoutMs: 40_000 };
 contract(
   'a changed set-up',
   (t) => {
-    const scene = (config: object = {}) => operatorScene(t, config);
+    const scene = (config: object = {}) => createOperatorStream(t, config);
 
     it('reads on in the stream that its subject was moved to, after what is left in the old one', async () => {
       const { stream, subject, other, manager, seen, serve, publish } = await scene();

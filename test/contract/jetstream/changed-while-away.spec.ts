@@ -4,7 +4,7 @@ import { jetstream } from 'nestjs-stan/jetstream';
 import { expect, it } from 'vitest';
 import { contract, emitAll, listenerFor, upTo } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
-import { operatorScene } from '../../support/operator-scene.js';
+import { createOperatorStream } from '../../support/operator-stream.js';
 import { startRealServer } from '../../support/real-server.js';
 import { startStanApp, startStanClient } from '../../support/stan-app.js';
 import { startTcpProxy } from '../../support/tcp-proxy.js';
@@ -19,7 +19,7 @@ contract(
   (t) => {
     const scene = async (config: object = {}) => {
       const network = await startTcpProxy(() => t.broker.port);
-      const common = await operatorScene(t, config, { servers: network.url, ...quickly });
+      const common = await createOperatorStream(t, config, { servers: network.url, ...quickly });
       const { stream, subject, other, manager, consumer } = common;
       const move = async (more: object = {}) => {
         const name = fresh('MOVED');

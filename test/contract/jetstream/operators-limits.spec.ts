@@ -8,7 +8,7 @@ import { expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract, emitAll, listenerFor, upTo } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
-import { natsWith } from '../../support/nats-config.js';
+import { startNatsWithConfig } from '../../support/nats-config.js';
 import { natsServerMinor } from '../../support/real-server.js';
 import { runCommand } from '../../support/run-command.js';
 import { startStanApp, startStanClient } from '../../support/stan-app.js';
@@ -22,7 +22,7 @@ const shopMay = (publish: readonly string[], subscribe = ['_INBOX.>']) =>
     { user: admin, password: admin }
     { user: shop, password: shop, permissions: ${JSON.stringify({ publish, subscribe })} }
   ] }`;
-const natsForShop = (publish: readonly string[]) => natsWith(shopMay(publish));
+const natsForShop = (publish: readonly string[]) => startNatsWithConfig(shopMay(publish));
 const connection = { user: 'shop', pass: 'shop' };
 
 contract(
@@ -44,7 +44,7 @@ contract(
       ['how many events may wait for their ack', 'max_ack_pending: 7'],
       ['how long a stream knows an event again', 'duplicate_window: "30s"'],
     ])('handles all events on a server that limits %s', async (_, limit) => {
-      const broker = await natsWith(`jetstream { limits { ${limit} } }`);
+      const broker = await startNatsWithConfig(`jetstream { limits { ${limit} } }`);
       const seen: unknown[] = [];
       const options = { durableName: 'orders', startAt: 'first' } as const;
       await startStanApp({ broker, controllers: [listenerFor('orders', options, (id) => void seen.push(id))] });
@@ -70,7 +70,10 @@ contract(
     });
 
     it('reads large events from a server that holds little for one connection', async () => {
-      const broker = { ...(await natsWith('jetstream {}\n max_pending: 8MB')), cliEnv: { NATS_DRIVER: 'jetstream' } };
+      const broker = {
+        ...(await startNatsWithConfig('jetstream {}\n max_pending: 8MB')),
+        cliEnv: { NATS_DRIVER: 'jetstream' },
+      };
       const client = await startStanClient(broker);
       const image = 'x'.repeat(900_000);
       const ids = upTo(60);
@@ -106,7 +109,7 @@ contract(
     it.skipIf(natsServerMinor() < 11)(
       'stores all events of an app that publishes faster than the server writes (a limit of nats-server 2.11 and later)',
       async () => {
-        const broker = await natsWith('jetstream { max_buffered_msgs: 50, sync_interval: always }');
+        const broker = await startNatsWithConfig('jetstream { max_buffered_msgs: 50, sync_interval: always }');
         const client = await startStanClient(broker);
         await client.emitAsync('orders', 'first');
         await emitAll(client, 'orders', upTo(300));
@@ -184,7 +187,7 @@ contract(
     it.skipIf(natsServerMinor() < 11)(
       'stores and handles events again once its inboxes are allowed again (nats-server 2.10 switches JetStream off when it reads its file again)',
       async () => {
-        const broker = await natsWith(shopMay(['>']));
+        const broker = await startNatsWithConfig(shopMay(['>']));
         const seen: unknown[] = [];
         await startStanApp({
           ...{ broker, server: { connection } },
@@ -253,7 +256,7 @@ contract(
         ['orders:se%3Acret', 'authorization { user: orders, password: "se:cret" }'],
         ['t0ken', 'authorization { token: t0ken }'],
       ]) {
-        const broker = await natsWith(config!);
+        const broker = await startNatsWithConfig(config!);
         const servers = broker.url.replace('//', `//${login}@`);
         await (await startStanClient(broker, { servers })).emitAsync('orders', 1);
         const connecting = startStanClient(broker, { servers: servers.replace('nats:', 'tls:') });

@@ -4,7 +4,7 @@ import { jetstream } from 'nestjs-stan/jetstream';
 import { expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract, listenerFor, Recorder } from '../../support/contract.js';
-import { natsWith } from '../../support/nats-config.js';
+import { startNatsWithConfig } from '../../support/nats-config.js';
 import { natsServerDelaySupport, natsServerMinor } from '../../support/real-server.js';
 import { startStanApp, startStanClient } from '../../support/stan-app.js';
 import { eventually } from '../../support/wait.js';
@@ -15,7 +15,7 @@ const mappings = `mappings {
 }`;
 
 async function startServer(config = mappings, login = {}) {
-  const broker = await natsWith(config);
+  const broker = await startNatsWithConfig(config);
   const connection = await connect({ servers: broker.url, ...login });
   cleanUpAfterTest(() => connection.close());
   const { streams } = await jetstreamManager(connection);

@@ -4,7 +4,7 @@ import { chmod, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { cleanUpAfterTest, showWhenTestFails } from '../../support/cleanup.js';
-import { putNewPostgres } from '../../support/postgres/new-postgres.js';
+import { createDataDirectory } from '../../support/postgres/data-directory.js';
 import { eventually, withDeadline } from '../../support/wait.js';
 import { programs } from './test-shop.js';
 
@@ -34,7 +34,7 @@ export async function startShopProcess(
   // For root, whose Postgres runs as another user.
   await chmod(folder, 0o755);
   // The course begins without one.
-  await putNewPostgres(join(folder, 'postgres'));
+  await createDataDirectory(join(folder, 'postgres'));
   const child = spawn(process.execPath, [join(programs, 'playground', 'main.js'), '--port', '0', ...args], {
     env: { ...process.env, DATA_DIR: folder, NATS_URL: '', DATABASE_URL: '', ...env },
     stdio: ['ignore', 'pipe', 'pipe'],

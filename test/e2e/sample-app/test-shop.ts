@@ -9,7 +9,7 @@ import { Instances } from '../../../sample-app/playground/shop/instances.js';
 import type { TestBroker } from '../../support/brokers.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { freePort } from '../../support/free-port.js';
-import { bundleOf } from '../../support/processes/bundle.js';
+import { bundleProgram } from '../../support/processes/bundle.js';
 import { eventually } from '../../support/wait.js';
 
 /** The compiled services: separate processes cannot run the sources. `npm run test:e2e` builds them. */
@@ -20,7 +20,7 @@ export const programs = join(
 
 /** The same folder with the instances alone, which start sooner from there. */
 const bundledPrograms = async () =>
-  join(await bundleOf(join(programs, 'playground', 'instance', 'main.js')), '../../..');
+  join(await bundleProgram(join(programs, 'playground', 'instance', 'main.js')), '../../..');
 
 /** Both services in several processes on a broker, and a look into their databases. */
 export interface TestShop {

@@ -1,6 +1,6 @@
 import { startJetStreamCluster, startJetStreamSingle } from '../../support/jetstream-topologies.js';
-import type { BrokerFacts } from '../../support/monitoring.js';
-import { brokerFacts } from '../../support/monitoring.js';
+import type { BrokerMonitor } from '../../support/monitoring.js';
+import { createStanMonitor } from '../../support/monitoring.js';
 import type { RealServer } from '../../support/real-server.js';
 import type { TcpProxy } from '../../support/tcp-proxy.js';
 import { startTcpProxy } from '../../support/tcp-proxy.js';
@@ -30,7 +30,7 @@ export interface WorldOptions {
 
 /** Everything that a run is made of: servers, and for each process a proxy of its own in front of them. */
 export class World {
-  readonly facts: BrokerFacts;
+  readonly facts: BrokerMonitor;
   /** How many nodes did not end when they were asked to, and were killed. */
   unfinishedStops = 0;
   private leader: RealServer;
@@ -41,10 +41,10 @@ export class World {
     private readonly proxies: ReadonlyMap<ChildName, TcpProxy>,
     private readonly children: ReadonlyMap<ChildName, Child>,
     readonly record: ReturnType<typeof openHistory>,
-    facts?: BrokerFacts,
+    facts?: BrokerMonitor,
   ) {
     this.leader = server;
-    this.facts = facts ?? brokerFacts(() => this.leader.monitoringUrl);
+    this.facts = facts ?? createStanMonitor(() => this.leader.monitoringUrl);
   }
 
   /** The servers and their proxies; no other process yet. */

@@ -13,4 +13,4 @@ export interface Prisma {
 }
 
 /** A real Prisma client; disconnecting it is the caller's. */
-export function prismaOn(urlOrPool: string | object): Prisma;
+export function createPrismaClient(urlOrPool: string | object): Prisma;

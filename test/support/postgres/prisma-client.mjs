@@ -23,7 +23,7 @@ const PrismaClient = getPrismaClient({
   },
 });
 
-export function prismaOn(urlOrPool) {
+export function createPrismaClient(urlOrPool) {
   return new PrismaClient({
     adapter: new PrismaPg(typeof urlOrPool === 'string' ? { connectionString: urlOrPool } : urlOrPool),
   });

@@ -8,7 +8,7 @@ import { freePort } from '../free-port.js';
 import { retryStart } from '../start-retries.js';
 import { startTcpProxy } from '../tcp-proxy.js';
 import { eventually } from '../wait.js';
-import { putNewPostgres } from './new-postgres.js';
+import { createDataDirectory } from './data-directory.js';
 
 /** Starts a Postgres with an asynchronous streaming standby. Both are stopped when the test ends. */
 export async function startReplicatedPostgres() {
@@ -18,7 +18,7 @@ export async function startReplicatedPostgres() {
   await chmod(folder, 0o755);
   // Two copies of a cluster that was shut down cleanly need no base backup.
   const [primaryData, standbyData] = [join(folder, 'primary'), join(folder, 'standby')];
-  await Promise.all([putNewPostgres(primaryData), putNewPostgres(standbyData)]);
+  await Promise.all([createDataDirectory(primaryData), createDataDirectory(standbyData)]);
   await appendFile(join(primaryData, 'postgresql.conf'), 'wal_keep_size = 1GB\n');
   const primary = await retryStart('Postgres', async () =>
     EmbeddedPostgres.start({ folder: primaryData, port: await freePort() }),

@@ -7,7 +7,7 @@ import { EmbeddedPostgres } from '../../../sample-app/database/embedded-postgres
 import { freePort } from '../free-port.js';
 import { fresh } from '../fresh.js';
 import { retryStart } from '../start-retries.js';
-import { putNewPostgres } from './new-postgres.js';
+import { createDataDirectory } from './data-directory.js';
 
 /** A database of its own for each test that asks for one. */
 export interface UsedPostgres {
@@ -49,7 +49,7 @@ export async function startPostgres(): Promise<{ url: string; stop: () => Promis
   const folder = await mkdtemp(join(tmpdir(), 'nestjs-stan-postgres-'));
   // For root, whose Postgres runs as another user.
   await chmod(folder, 0o755);
-  await putNewPostgres(join(folder, 'data'));
+  await createDataDirectory(join(folder, 'data'));
   const postgres = await retryStart('Postgres', async () =>
     EmbeddedPostgres.start({ folder: join(folder, 'data'), port: await freePort() }),
   );

@@ -12,7 +12,7 @@ const external = /^(@grpc\/|@mikro-orm\/|@nestjs\/websockets|@prisma\/|(lmdb|mon
  * The same program with its packages in a few files instead of nearly two thousand, which take most of the time of a start:
  * tests start hundreds of processes. Made once for each build; its path ends as the given one does.
  */
-export function bundleOf(program: string): Promise<string> {
+export function bundleProgram(program: string): Promise<string> {
   const bundle = bundlesHere.get(program) ?? makeBundle(program);
   bundlesHere.set(program, bundle);
   return bundle;

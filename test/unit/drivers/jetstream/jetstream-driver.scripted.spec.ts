@@ -5,11 +5,11 @@ import { describe, expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
 import { listenerFor } from '../../../support/contract.js';
 import { ScriptedNats } from '../../../support/scripted-nats.js';
-import type { ScriptedAnswer, ScriptedPublish } from '../../../support/scripted-nats.js';
+import type { ScriptedReply, ScriptedPublish } from '../../../support/scripted-nats.js';
 import { startStanApp } from '../../../support/stan-app.js';
 import { eventually } from '../../../support/wait.js';
 
-type Script = (publish: ScriptedPublish) => ScriptedAnswer;
+type Script = (publish: ScriptedPublish) => ScriptedReply;
 
 const state = { first_seq: 1 };
 const delivered = { stream_seq: 0 };

@@ -25,7 +25,7 @@ export const ticketVersions = {
 const duplicateWindowMs = 100;
 
 /** A service whose handler writes each effect into a table, within its transaction. */
-export interface CountingWorld {
+export interface VersionedService {
   readonly subject: string;
   readonly dead: string;
   readonly service: string;
@@ -46,16 +46,16 @@ export interface CountingWorld {
 
 export type Work = (event: TicketEvent, context: StanContext) => unknown;
 
-export interface WorldOptions {
+export interface VersionedServiceOptions {
   readonly sql?: StanSql<pg.PoolClient>;
   readonly deserializer?: StanDeserializer;
 }
 
-export async function countingWorld(
+export async function createVersionedService(
   t: Contract,
   postgres: UsedPostgres,
-  { sql: givenSql, ...serverOptions }: WorldOptions = {},
-): Promise<CountingWorld> {
+  { sql: givenSql, ...serverOptions }: VersionedServiceOptions = {},
+): Promise<VersionedService> {
   const [subject, dead, service, schema] = [fresh('ticket'), fresh('dead'), fresh('orders'), postgres.schema()];
   const sql = givenSql ?? fromPg<pg.PoolClient>(postgres.pool);
   const storeOver = (adapter: StanSql<pg.PoolClient>, options: PostgresEventStoreOptions = {}) =>

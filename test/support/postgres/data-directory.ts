@@ -15,7 +15,7 @@ const run = promisify(execFile);
  * Puts the data of a Postgres that nobody has used into `folder`, which must not exist. To make them takes a second of
  * processor time, so they are made once, in .cache, and copied.
  */
-export async function putNewPostgres(folder: string): Promise<void> {
+export async function createDataDirectory(folder: string): Promise<void> {
   const { initdb } = await findPostgresBinaries();
   const manifest = await readFile(join(dirname(initdb), '..', '..', 'package.json'), 'utf8');
   const { version } = JSON.parse(manifest) as { version: string };

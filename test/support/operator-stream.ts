@@ -9,7 +9,7 @@ import type { Contract } from './contract.js';
 import { fresh } from './fresh.js';
 
 /** A stream of two subjects, an operator who can change it, and a service that handles the first subject. */
-export async function operatorScene(t: Contract, config: object, server: Partial<StanServerOptions> = {}) {
+export async function createOperatorStream(t: Contract, config: object, server: Partial<StanServerOptions> = {}) {
   const [stream, subject, other] = [fresh('SHOP'), fresh('placed'), fresh('paid')] as const;
   const connection = await connect({ servers: t.broker.url });
   cleanUpAfterTest(() => connection.close());

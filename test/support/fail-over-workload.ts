@@ -10,8 +10,8 @@ import type { Topology } from './topologies.js';
 import { eventually } from './wait.js';
 
 /** Which NATS server a client is connected to: that of the node that dies, or another one. */
-export const places = ['dying', 'staying'] as const;
-export type Place = (typeof places)[number];
+export const nodeRoles = ['dying', 'staying'] as const;
+export type NodeRole = (typeof nodeRoles)[number];
 
 const ackWaitMs = 2_000;
 
@@ -50,10 +50,10 @@ export interface FailOverCounts {
 }
 
 /** A publisher and a member of a durable queue group on the server that dies, and both on one that stays, under load. */
-export class FailOverScene {
+export class FailOverWorkload {
   readonly subject = fresh('orders');
-  readonly members = new Map<Place, Member>();
-  readonly publishers = new Map<Place, Publisher>();
+  readonly members = new Map<NodeRole, Member>();
+  readonly publishers = new Map<NodeRole, Publisher>();
   readonly rejections: unknown[] = [];
   private readonly runs = new Map<string, number>();
   private readonly runsBySequence = new Map<string, number>();
@@ -67,11 +67,11 @@ export class FailOverScene {
   private constructor(readonly topology: Topology) {}
 
   /** Connects everybody; `options` are for clients and services alike. */
-  static async start(topology: Topology, options: Partial<StanServerOptions> = {}): Promise<FailOverScene> {
-    const scene = new FailOverScene(topology);
+  static async start(topology: Topology, options: Partial<StanServerOptions> = {}): Promise<FailOverWorkload> {
+    const scene = new FailOverWorkload(topology);
     const leader = await topology.leader();
-    for (const place of places) {
-      const servers = urlsFor(place, topology, leader);
+    for (const role of nodeRoles) {
+      const servers = urlsFor(role, topology, leader);
       const broker = { url: servers[0] ?? '', clusterId: topology.clusterId };
       const common = { ...quickPings, ...options, servers };
       const handled = new Map<string, number>();
@@ -80,13 +80,13 @@ export class FailOverScene {
         server: { ...common, subscription: { ...durableQueue('orders'), ackWaitMs, maxInFlight: 256 } },
         controllers: [
           listenerFor(scene.subject, {}, (id: string, context) => {
-            scene.handle(place, id, context.getSequence(), handled);
+            scene.handle(role, id, context.getSequence(), handled);
           }),
         ],
       });
-      scene.members.set(place, { server, watch: watchConnection(server), handled });
+      scene.members.set(role, { server, watch: watchConnection(server), handled });
       const client = await startStanClient(broker, common);
-      scene.publishers.set(place, { client, watch: watchConnection(client) });
+      scene.publishers.set(role, { client, watch: watchConnection(client) });
     }
     return scene;
   }
@@ -95,16 +95,16 @@ export class FailOverScene {
   load(everyMs: number): void {
     let turn = 0;
     this.timer = setInterval(() => {
-      const place = places[turn % places.length] ?? 'dying';
+      const role = nodeRoles[turn % nodeRoles.length] ?? 'dying';
       turn += 1;
-      this.publish(place);
+      this.publish(role);
     }, everyMs);
   }
 
-  publish(place: Place): void {
-    const publisher = this.publishers.get(place);
+  publish(role: NodeRole): void {
+    const publisher = this.publishers.get(role);
     this.publishedCount += 1;
-    const id = `${place}-${this.publishedCount}`;
+    const id = `${role}-${this.publishedCount}`;
     const outcome = publisher!.client.emitAsync(this.subject, id).then(
       ({ attempts }) => {
         this.resolvedAt.push(performance.now());
@@ -121,9 +121,9 @@ export class FailOverScene {
     return this.acknowledged.size;
   }
 
-  /** Waits until a publish of this place, made now, is acknowledged. */
-  async published(place: Place): Promise<void> {
-    await this.publishers.get(place)?.client.emitAsync(this.subject, `check-${fresh('x')}`);
+  /** Waits until a publish of this role, made now, is acknowledged. */
+  async published(role: NodeRole): Promise<void> {
+    await this.publishers.get(role)?.client.emitAsync(this.subject, `check-${fresh('x')}`);
   }
 
   /** Ends the load; resolves when every publish has its outcome and everything acknowledged is handled. */
@@ -155,10 +155,10 @@ export class FailOverScene {
     };
   }
 
-  private handle(place: Place, id: string, sequence: number, handled: Map<string, number>): void {
+  private handle(role: NodeRole, id: string, sequence: number, handled: Map<string, number>): void {
     for (const [runs, key] of [
       [this.runs, id],
-      [this.runsBySequence, `${place} ${sequence}`],
+      [this.runsBySequence, `${role} ${sequence}`],
       [handled, id],
     ] as const)
       runs.set(key, (runs.get(key) ?? 0) + 1);
@@ -166,7 +166,7 @@ export class FailOverScene {
 }
 
 /** The server of the leader first, or one of the others; each client may go on to the rest. */
-function urlsFor(place: Place, { entrances }: Topology, leader: RealServer): string[] {
+function urlsFor(role: NodeRole, { entrances }: Topology, leader: RealServer): string[] {
   const [own, others] = [entrances.filter((it) => it === leader), entrances.filter((it) => it !== leader)];
-  return (place === 'dying' ? [...own, ...others] : [...others, ...own]).map(({ url }) => url);
+  return (role === 'dying' ? [...own, ...others] : [...others, ...own]).map(({ url }) => url);
 }
