@@ -1,3 +1,4 @@
+import { parseMonitoringUrls } from '../core/environment/environment.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { uniqueClientId } from '../core/options/connection.js';
 import { resolveConnectionPart } from '../core/options/resolve-server.js';
@@ -111,7 +112,10 @@ const limitRules = {
   payloadBytes: limit,
 };
 const optionRules = {
-  monitoring: { expected: 'an http:// or https:// URL, or several', accepts: isHttpUrls },
+  monitoring: {
+    expected: 'an http:// or https:// URL, or several',
+    accepts: (value: unknown) => isHttpUrls(toUrls(value)),
+  },
   stores: is.listOf({ expected: 'an event store', accepts: isObject }),
   timeoutMs: is.wholeNumber(1, maxTimerMs),
   limits: { expected: 'an object', accepts: isObject },
@@ -119,6 +123,11 @@ const optionRules = {
   log: is.callback,
   mayCreateChannels: is.flag,
 };
+
+/** A string may be anything that NATS_MONITORING_URL accepts. */
+function toUrls<Other>(value: string | Other): string[] | Other {
+  return typeof value === 'string' ? parseMonitoringUrls(value) : value;
+}
 
 function createContext(options: StanAdminOptions): AdminContext {
   is.assertArguments('', options, optionRules);
@@ -150,7 +159,7 @@ function createContext(options: StanAdminOptions): AdminContext {
   };
   const session = new Session({
     options: resolveConnectionPart(address, stanOptionNames, { owner }),
-    monitoring: monitoring === undefined ? undefined : new StanMonitoring({ url: monitoring, timeoutMs }),
+    monitoring: monitoring === undefined ? undefined : new StanMonitoring({ url: toUrls(monitoring), timeoutMs }),
     log: options.log ?? (() => undefined),
   });
   return {
