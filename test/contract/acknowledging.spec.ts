@@ -12,13 +12,13 @@ import { contract, emitAll, listenerFor, Recorder, upTo } from '../support/contr
 import { fresh } from '../support/fresh.js';
 import { eventually, latch } from '../support/wait.js';
 
-/** Shorter than the shortest ack wait allowed would be an error; on the real server it is real time. */
+/** The minimum ack wait. On the real server it passes in real time. */
 const ackWaitMs = 1_000;
 
 const fails = (): never => {
   throw new Error('planned failure');
 };
-/** Ways to fail; each reports that the delivery has arrived where it fails. */
+/** Ways for a delivery to fail. Each calls `arrived` at the point of failure. */
 const failures: readonly [
   title: string,
   fail: (arrived: () => void) => { handle: Handle; decorators?: MethodDecorator[] },
@@ -40,7 +40,7 @@ const failures: readonly [
   ['a failing pipe', (arrived) => around(UsePipes({ transform: () => failAfter(arrived) } satisfies PipeTransform))],
   ['a failing guard', (arrived) => around(UseGuards({ canActivate: () => failAfter(arrived) } satisfies CanActivate))],
   [
-    'a guard that says no',
+    'a guard that returns false',
     (arrived) => around(UseGuards({ canActivate: () => isFalseAfter(arrived) } satisfies CanActivate)),
   ],
   [
@@ -79,10 +79,10 @@ contract('acknowledging', (t) => {
 
   describe('after the handler', () => {
     const successes: readonly [string, Handle][] = [
-      ['returns nothing', () => undefined],
+      ['returns undefined', () => undefined],
       ['returns a value', () => ({ ok: true })],
       ['resolves', () => Promise.resolve('done')],
-      ['returns an observable of nothing', () => EMPTY],
+      ['returns an empty observable', () => EMPTY],
       ['returns an observable of one value', () => of(1)],
       ['returns an observable of many values', () => of(1, 2, 3)],
       ['resolves to an observable', () => Promise.resolve(of(1, 2))],
@@ -105,7 +105,7 @@ contract('acknowledging', (t) => {
       expect(seen.count).toBe(1);
     });
 
-    it('B9 acks no sooner than its promise resolves', async () => {
+    it('B9 does not ack before its promise resolves', async () => {
       const subject = fresh('orders');
       const [started, mayEnd] = [latch(), latch()];
       const listener = listenerFor(subject, { startAt: 'first' }, async () => {
@@ -121,7 +121,7 @@ contract('acknowledging', (t) => {
       await becomesAcked(subject);
     });
 
-    it('B9 acks when its observable completes, not at a value', async () => {
+    it('B9 acks when its observable completes, not when it emits', async () => {
       const subject = fresh('orders');
       const stream = new Subject<number>();
       await t.app({ controllers: [listenerFor(subject, { startAt: 'first' }, (): Observable<number> => stream)] });
@@ -136,8 +136,8 @@ contract('acknowledging', (t) => {
     });
   });
 
-  describe('a failure', () => {
-    it.each(failures)('B10 leaves the event unacked, for another delivery: %s', async (_, makeFailure) => {
+  describe('when handling fails', () => {
+    it.each(failures)('leaves the event unacked for redelivery: %s', async (_, makeFailure) => {
       const subject = fresh('orders');
       let arrivals = 0;
       const { handle, decorators } = makeFailure(() => (arrivals += 1));
@@ -147,7 +147,7 @@ contract('acknowledging', (t) => {
       expect(await pending(subject)).toBe(1);
     });
 
-    it('B10 leaves the event unacked when a request-scoped controller cannot be made', async () => {
+    it('leaves the event unacked when a request-scoped controller cannot be instantiated', async () => {
       const subject = fresh('orders');
       let constructions = 0;
       @Controller({ scope: Scope.REQUEST })
@@ -158,7 +158,7 @@ contract('acknowledging', (t) => {
         }
         @StanEventPattern(subject, { ackWaitMs, startAt: 'first' })
         handle(): void {
-          // nothing to do: being called is what counts
+          // The test only checks whether the method is called.
         }
       }
       await t.app({ controllers: [Broken] });
@@ -168,7 +168,7 @@ contract('acknowledging', (t) => {
       expect(constructions).toBe(3);
     });
 
-    it('B11 counts as handled when an exception filter swallows it', async () => {
+    it('acks the event if an exception filter swallows the error', async () => {
       const subject = fresh('orders');
       const seen = new Recorder();
       const listener = listenerFor(
@@ -191,7 +191,7 @@ contract('acknowledging', (t) => {
     it.each([
       ['throws', () => new Rethrow()],
       ['returns an observable that errors', () => new Rewrap()],
-    ])('B11 stays a failure when the exception filter %s', async (_, makeFilter) => {
+    ])('leaves the event unacked when the exception filter %s', async (_, makeFilter) => {
       const subject = fresh('orders');
       const seen = new Recorder();
       const listener = listenerFor(
@@ -210,10 +210,10 @@ contract('acknowledging', (t) => {
     });
   });
 
-  describe('by hand', () => {
+  describe('ack modes', () => {
     const manual = { ackMode: 'manual', ackWaitMs, startAt: 'first' } as const;
 
-    it('B12 acks when the handler says so, before it has finished', async () => {
+    it('B12 acks when the handler calls ack(), before it has finished', async () => {
       const subject = fresh('orders');
       const mayEnd = latch();
       const seen = new Recorder();
@@ -231,7 +231,7 @@ contract('acknowledging', (t) => {
       mayEnd.open();
     });
 
-    it('B12 takes a second ack for nothing', async () => {
+    it('B12 ignores a second ack()', async () => {
       const subject = fresh('orders');
       const seen = new Recorder();
       const listener = listenerFor(subject, manual, (data, context) => {
@@ -248,7 +248,7 @@ contract('acknowledging', (t) => {
       expect(seen.count).toBe(1);
     });
 
-    it('B12 sends the event again when nobody acks', async () => {
+    it('B12 redelivers the event if ack() is never called', async () => {
       const subject = fresh('orders');
       const seen = new Recorder();
       await t.app({ controllers: [listenerFor(subject, manual, (data, context) => seen.add(data, context))] });
@@ -257,7 +257,7 @@ contract('acknowledging', (t) => {
       expect(seen.deliveries.slice(0, 3).map(({ redeliveryCount }) => redeliveryCount)).toEqual([0, 1, 2]);
     });
 
-    it('B12 acks from another tick, after the handler has returned', async () => {
+    it('B12 accepts ack() in a later tick, after the handler has returned', async () => {
       const subject = fresh('orders');
       const seen = new Recorder();
       const listener = listenerFor(subject, manual, (data, context) => {
@@ -270,7 +270,7 @@ contract('acknowledging', (t) => {
       await becomesAcked(subject);
     });
 
-    it('B12 does nothing after close, and does not throw', async () => {
+    it('B12 ignores ack() after close, without throwing', async () => {
       const subject = fresh('orders');
       const durable = { ...manual, durableName: fresh('durable') };
       let late: StanContext | undefined;
@@ -284,7 +284,7 @@ contract('acknowledging', (t) => {
     });
   });
 
-  it('B12 counts an event as done on arrival when the mode says so, even if its handler fails', async () => {
+  it('B12 with onDelivery, acks on arrival even if the handler fails', async () => {
     const subject = fresh('orders');
     const seen = new Recorder();
     const listener = listenerFor(subject, { ackMode: 'onDelivery', ackWaitMs, startAt: 'first' }, (data, context) => {
@@ -299,7 +299,7 @@ contract('acknowledging', (t) => {
     expect(seen.count).toBe(1);
   });
 
-  it('B13 delivers the next event only after the ack, at maxInFlight 1', async () => {
+  it('delivers the next event only after the ack, at maxInFlight 1', async () => {
     const subject = fresh('orders');
     const seen = new Recorder<number>();
     const gates = [latch(), latch(), latch()];
@@ -319,7 +319,7 @@ contract('acknowledging', (t) => {
     await becomesAcked(subject);
   });
 
-  it('B14 settles two handlers of one subject independently of each other', async () => {
+  it('acks independently for two handlers of one subject', async () => {
     const subject = fresh('orders');
     const [good, bad] = [new Recorder(), new Recorder()];
     await t.app({
@@ -341,7 +341,7 @@ contract('acknowledging', (t) => {
     expect([pendingOf.get('good'), pendingOf.get('bad')]).toEqual([0, 1]);
   });
 
-  it('B15 goes on after 1 000 handlers have thrown, with no unhandled rejection', async () => {
+  it('keeps handling events after 1 000 handler errors, with no unhandled rejection', async () => {
     const subject = fresh('orders');
     const rejections: unknown[] = [];
     const onRejection = (reason: unknown) => void rejections.push(reason);
@@ -357,19 +357,19 @@ contract('acknowledging', (t) => {
     await emitAll(client, subject, upTo(1_000));
     await eventually(() => seen.count === 1_000, { what: '1 000 failures' });
     await client.emitAsync(subject, 1_000);
-    await eventually(() => seen.count === 1_001, { what: 'the event after them' });
+    await eventually(() => seen.count === 1_001, { what: 'the next event' });
     await eventually(async () => expect(await pending(subject)).toBe(1_000));
     process.off('unhandledRejection', onRejection);
     expect(rejections).toEqual([]);
   });
 
-  describe('bytes that cannot be decoded', () => {
+  describe('undecodable payloads', () => {
     const policies: readonly [UndecodablePolicy, string, number][] = [
       ['leave', 'stay unacked', 1],
       ['ack', 'are acked', 0],
       ['deadLetter', 'go to the dead-letter subject and are acked', 0],
     ];
-    it.each(policies)('B16 under the policy %s: they %s, and the next event flows', async (policy, _, pendingAfter) => {
+    it.each(policies)('with the policy %s, they %s and the next event is handled', async (policy, _, pendingAfter) => {
       const [subject, deadLetters] = [fresh('orders'), fresh('dead-letters')];
       const seen = new Recorder();
       const options = {

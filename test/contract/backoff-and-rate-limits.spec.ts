@@ -24,7 +24,7 @@ contract(
   (t) => {
     t.only(
       'nack',
-      'lets other events pass a full window of waiting ones, and keeps their step across a deploy',
+      'lets other events pass a full window of waiting events, and keeps their backoff step across a deploy',
       async () => {
         const seen = new Recorder<string>();
         const lastAttempts: unknown[] = [];
@@ -52,7 +52,7 @@ contract(
       },
     );
 
-    t.only('nack', 'shows in the overview, where waiting events are no finding', async () => {
+    t.only('nack', 'shows waiting events in the overview without reporting a finding', async () => {
       const options = { backoffMs: [3_600_000], rateLimit: 'provider', maxInFlight: 2 };
       const seen = new Recorder();
       const service = createService(t, options, (data, context) => {
@@ -95,7 +95,7 @@ contract(
 );
 
 contract('rateLimit', (t) => {
-  it('waits for a point before the transaction, and reports a failing limiter until it works', async () => {
+  it('waits for the limiter before opening the transaction, and reports a failing limiter until it recovers', async () => {
     const seen = new Recorder();
     const store = new MemoryEventStore();
     const ids: string[] = [];

@@ -76,7 +76,7 @@ contract('StanBatch', (t) => {
     };
   }
 
-  it('dead-letters one bad event alone, and writes the others once', async () => {
+  it('dead-letters only the bad event, and writes the others once', async () => {
     const subject = await publish(upTo(50));
     const written: number[] = [];
     const write = (items: number[]) => {
@@ -126,7 +126,7 @@ contract('StanBatch', (t) => {
     expect(service.errors).toEqual([new Error('seven')]);
   });
 
-  it('runs a handler again that acks manually and has returned before its entity was written', async () => {
+  it('reruns a manual-ack handler that returned before its entity was written', async () => {
     const subject = await publish(upTo(10));
     const stored: number[] = [];
     const batch = new StanBatch(saveTo(stored, rejectSeven));
@@ -196,7 +196,7 @@ contract('StanBatch', (t) => {
     expect(written).toEqual([1, 2]);
   });
 
-  it('fails the start if the store of a batch lacks its tables, but not if it is down', async () => {
+  it('fails to start if the store of a batch lacks its tables, but not if the store is down', async () => {
     const startWith = (error: Error) => {
       const Listener = listenerFor(fresh('views'), durableQueue('views'), () => undefined);
       class Views extends Listener {

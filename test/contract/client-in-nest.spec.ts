@@ -34,7 +34,7 @@ async function channelTexts(t: Contract, subject: string): Promise<string[]> {
 
 contract('a client in a Nest app', (t) => {
   it.each(['microservice', 'hybrid app'])(
-    'G51 lets handlers that run while a %s stops publish to the end, and then leaves the server',
+    'G51 lets running handlers publish while a %s stops, and then disconnects',
     async (kind) => {
       const [subject, results] = [fresh('orders'), fresh('results')];
       const [isRunning, mayGoOn] = [latch(), latch()];
@@ -66,7 +66,7 @@ contract('a client in a Nest app', (t) => {
     },
   );
 
-  it('can be published to from onModuleDestroy', async () => {
+  it('can publish from onModuleDestroy', async () => {
     const subject = fresh('goodbye');
     @Injectable()
     class Goodbye implements OnModuleDestroy {
@@ -83,7 +83,7 @@ contract('a client in a Nest app', (t) => {
     expect(await channelTexts(t, subject)).toEqual(['"bye"']);
   });
 
-  it('flushes what nobody awaits when the app is closed', async () => {
+  it('flushes unawaited publishes when the app closes', async () => {
     const subject = fresh('flush');
     @Module({ imports: [StanModule.register(clientOptions(t))] })
     class AppModule {}
@@ -116,7 +116,7 @@ contract('a client in a Nest app', (t) => {
     await eventually(async () => expect(await t.broker.facts.clientIds()).not.toContain(options.clientId));
   });
 
-  it('serves two clients of one app side by side', async () => {
+  it('works next to a second client in the same app', async () => {
     const subject = fresh('two');
     @Injectable()
     class Publisher {
@@ -140,7 +140,7 @@ contract('a client in a Nest app', (t) => {
     expect((await channelTexts(t, subject)).sort()).toEqual(['1', '2']);
   });
 
-  it('F47 does not hold up the start of the app while the broker is away, and says so in the log', async () => {
+  it('F47 does not block startup while the broker is down, and logs the outage', async () => {
     const logger = collectingLogger();
     const options = clientOptions(t, {
       servers: `nats://127.0.0.1:${await freePort()}`,

@@ -35,7 +35,7 @@ function handlerOf(
 }
 
 contract('typed events', (t) => {
-  it('C5 refuses an invalid payload before anything is sent, and before a session is opened', async () => {
+  it('rejects an invalid payload before opening a session or sending anything', async () => {
     const subject = fresh('orders');
     const events = defineEvents({ [subject]: order });
     let connects = 0;
@@ -55,7 +55,7 @@ contract('typed events', (t) => {
     expect(connects).toBe(0);
   });
 
-  it('C5 reports an invalid payload of emit() that nobody subscribed to', async () => {
+  it('reports an invalid payload when the observable of emit() has no subscriber', async () => {
     const subject = fresh('orders');
     const client = await t.client({ contract: defineEvents({ [subject]: order }) });
     const reported: Error[] = [];
@@ -64,7 +64,7 @@ contract('typed events', (t) => {
     await eventually(() => expect(reported).toMatchObject([{ code: 'STAN_INVALID_PAYLOAD' }]));
   });
 
-  it('C8 keeps the order of events where schemas work asynchronously', async () => {
+  it('preserves event order with asynchronous schemas', async () => {
     const subject = fresh('orders');
     const slow = order.refine(async ({ price }) => {
       if (price % 2 === 0) await new Promise((resolve) => setImmediate(resolve));
@@ -80,7 +80,7 @@ contract('typed events', (t) => {
     expect(seen.data.map(({ price }) => price)).toEqual(Array.from({ length: 20 }, (_, price) => price));
   });
 
-  it('C9 dead-letters an invalid event at its first delivery, with the reason, and calls neither guard, pipe nor handler', async () => {
+  it('dead-letters an invalid event on first delivery, with the reason, without calling guards, pipes or the handler', async () => {
     const [subject, dead] = [fresh('orders'), fresh('dead-letters')];
     const calls: string[] = [];
     const guard: CanActivate = { canActivate: () => calls.push('guard') > 0 };
@@ -113,7 +113,7 @@ contract('typed events', (t) => {
     await eventually(async () => expect(await t.broker.facts.pendingCount(subject)).toBe(0));
   });
 
-  it.each(['leave', 'ack'] as const)("C9 follows onUndecodable: '%s' for an invalid event", async (onUndecodable) => {
+  it.each(['leave', 'ack'] as const)("follows onUndecodable: '%s' for an invalid event", async (onUndecodable) => {
     const subject = fresh('orders');
     const runs: unknown[] = [];
     const listener = handlerOf(
@@ -137,7 +137,7 @@ contract('typed events', (t) => {
     );
   });
 
-  it('C10 gives a handler events of every version as the newest, from publishers with and without a contract', async () => {
+  it('upcasts every version to the latest, from publishers with and without a contract', async () => {
     const subject = fresh('orders');
     const events = defineEvents({ [subject]: firstVersion(v1).next(order, (old) => ({ ...old, price: 0 })) });
     const seen = new Recorder();
@@ -155,7 +155,7 @@ contract('typed events', (t) => {
     );
   });
 
-  it('C12 leaves a newer version to another process of the queue group that knows it', async () => {
+  it('leaves a newer version to a queue group member that supports it', async () => {
     const subject = fresh('orders');
     const group = { queueGroup: fresh('group'), durableName: 'orders', startAt: 'first', ackWaitMs: 1_000 } as const;
     const [oldRuns, newRuns] = [[] as unknown[], [] as unknown[]];
@@ -173,7 +173,7 @@ contract('typed events', (t) => {
     await eventually(async () => expect(await t.broker.facts.pendingCount(subject)).toBe(0));
   });
 
-  it('C12 dead-letters a version that nobody knows after maxDeliveries, without tries in the process', async () => {
+  it('dead-letters an unknown version after maxDeliveries, without in-process retries', async () => {
     const [subject, dead] = [fresh('orders'), fresh('dead-letters')];
     const options = {
       startAt: 'first',
@@ -192,7 +192,7 @@ contract('typed events', (t) => {
     expect(failures).toEqual([1, 2]);
   });
 
-  it('C16 checks two handlers of one subject by the contract of each', async () => {
+  it("validates against each handler's own contract when two handlers share a subject", async () => {
     const subject = fresh('orders');
     const [strict, loose] = [[] as unknown[], [] as unknown[]];
     await t.app({
@@ -207,7 +207,7 @@ contract('typed events', (t) => {
     await eventually(() => expect([strict, loose]).toEqual([[{ id: '2', price: 3 }], [{ id: '1' }, { id: '2' }]]));
   });
 
-  it('C17 reports an invalid event that was acknowledged on delivery, once', async () => {
+  it('reports an invalid event once if it was acked on delivery', async () => {
     const subject = fresh('orders');
     const runs: unknown[] = [];
     const events = defineEvents({ [subject]: order });
@@ -222,7 +222,7 @@ contract('typed events', (t) => {
     await eventually(() => expect([runs, told]).toEqual([[{ id: '2', price: 3 }], ['STAN_INVALID_PAYLOAD']]));
   });
 
-  it('C7 writes the same bytes with a contract of first versions as without one', async () => {
+  it('publishes the same bytes with a version 1 contract as without a contract', async () => {
     const subject = fresh('orders');
     const bytes: string[] = [];
     await t.app({
@@ -241,7 +241,7 @@ contract('typed events', (t) => {
     expect(bytes[1]).toBe(bytes[0]);
   });
 
-  it('C13 handles a dead letter again once a new release takes what was refused', async () => {
+  it('handles a replayed dead letter once a new release accepts its payload', async () => {
     const [subject, dead, group] = [fresh('orders'), fresh('dead-letters'), fresh('group')];
     const options = { ...durableQueue(group), deadLetter: { subject: dead } };
     const first = await t.app({

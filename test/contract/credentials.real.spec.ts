@@ -1,4 +1,4 @@
-// Credentials files as people save and replace them, and other signed logins, on real servers of both brokers.
+// Credentials files as users save and replace them, and other signed logins, on real servers of both brokers.
 import { mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -33,7 +33,7 @@ const driverOf = (kind: ServerKind) => (kind === 'stan' ? {} : { driver: jetstre
 describe.each(['stan', 'jetstream'] as const)('credentials for a real server: %s', (kind) => {
   const unavailable = !findRealServer(kind);
 
-  it.skipIf(unavailable)('are read from files whose lines editors and secret stores have changed', async () => {
+  it.skipIf(unavailable)('are read from files that an editor or a secret store has reformatted', async () => {
     const { server, creds, file } = await startWithOperator(kind);
     const kinds = {
       'as nsc writes it': creds,
@@ -51,7 +51,7 @@ describe.each(['stan', 'jetstream'] as const)('credentials for a real server: %s
     }
   });
 
-  it.skipIf(unavailable)('that cannot be used are refused at once by the name of their file', async () => {
+  it.skipIf(unavailable)('are rejected immediately, with the file name, if they are unusable', async () => {
     const { server, creds, file } = await startWithOperator(kind);
     const refusals = {
       'cannot be read: ENOENT': () => rmSync(file),
@@ -73,7 +73,7 @@ describe.each(['stan', 'jetstream'] as const)('credentials for a real server: %s
     }
   });
 
-  it.skipIf(unavailable)('may be away while the server restarts', async () => {
+  it.skipIf(unavailable)('may be temporarily missing while the server restarts', async () => {
     const { server, file } = await startWithOperator(kind);
     const client = await startStanClient(server, { ...driverOf(kind), connection: { userCreds: file } });
     await client.emitAsync('order.placed', 1);
@@ -82,7 +82,7 @@ describe.each(['stan', 'jetstream'] as const)('credentials for a real server: %s
     await expect(client.emitAsync('order.placed', 2)).resolves.not.toThrow();
   });
 
-  it.skipIf(unavailable)('may be signed by a function of the user, which may fail at a reconnect', async () => {
+  it.skipIf(unavailable)('can be signed by a user function, even if it fails during a reconnect', async () => {
     const user = nkeys.createUser();
     const stan = '{ user: stan, password: stan }';
     const folder = folderWith({

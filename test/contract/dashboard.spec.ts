@@ -35,7 +35,7 @@ contract(
       return { service, subject, state, fail, dashboard: { url: `${await app.getUrl()}/stan`, audit } };
     }
 
-    it('redacts before it searches or cuts, and replays the original', async () => {
+    it('redacts before searching or truncating, and replays the original', async () => {
       const { service, subject, state, fail, dashboard } = await startBilling();
       const order = { id: 'a', paymentToken: 'hunter2', note: 'x'.repeat(70_000) };
       await fail(order);

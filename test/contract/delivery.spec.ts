@@ -6,7 +6,7 @@ import { fresh } from '../support/fresh.js';
 import { eventually, quietFor } from '../support/wait.js';
 
 contract('delivery', (t) => {
-  it('A1 hands each of 100 events to the handler with its data, subject, sequence and time, not redelivered', async () => {
+  it('A1 delivers 100 events with their data, subject, sequence and timestamp, none marked as redelivered', async () => {
     const subject = fresh('orders');
     const seen: { data: unknown; raw: string; subject: string; sequence: number; time: Date; redelivered: boolean }[] =
       [];
@@ -34,7 +34,7 @@ contract('delivery', (t) => {
     await eventually(async () => expect(await t.broker.facts.pendingCount(subject)).toBe(0), { what: 'all acks' });
   });
 
-  it('A1 writes the JSON of the data alone, which any other STAN client reads', async () => {
+  it('A1 publishes plain JSON that any other STAN client can read', async () => {
     const subject = fresh('orders');
     const client = await t.client();
     const receipt = await client.emitAsync(subject, { id: 7, tags: ['a', null] });
@@ -45,7 +45,7 @@ contract('delivery', (t) => {
     expect((messages[0] as Message).getRawData().toString()).toBe('{"id":7,"tags":["a",null]}');
   });
 
-  t.only('stanWire', "A1 gives the driver's own message, and bytes that a handler may change", async () => {
+  t.only('stanWire', "A1 exposes the driver's native message, and bytes that the handler may modify", async () => {
     const subject = fresh('orders');
     const native: Message[] = [];
     const raw: string[] = [];
@@ -70,7 +70,7 @@ contract('delivery', (t) => {
     expect(raw).toEqual(['xxxx', '"ü"']);
   });
 
-  t.only('stanWire', 'A1 drops bytes on its inbox that are no STAN message, says so, and goes on', async () => {
+  t.only('stanWire', 'A1 drops and reports a non-STAN message on its inbox, and keeps delivering', async () => {
     const subject = fresh('orders');
     const seen: unknown[] = [];
     const { server } = await t.app({
@@ -87,11 +87,11 @@ contract('delivery', (t) => {
     expect(new Set(warnings.map(({ about }) => about))).toEqual(new Set([subject]));
   });
 
-  it('A3 hands 5 000 events to 50 members of one queue group, together exactly all of them', async () => {
+  it('delivers each of 5 000 events exactly once across 50 members of a queue group', async () => {
     const subject = fresh('orders');
     const queueGroup = fresh('workers');
     const perMember = upTo(50).map(() => [] as number[]);
-    // ten apps with five handlers each would clash on one queue group, so: ten apps in five rounds
+    // Five handlers of one queue group would clash within an app, so ten apps are started in each of five rounds.
     await Promise.all(
       perMember.map((mine) =>
         t.app({
@@ -105,7 +105,7 @@ contract('delivery', (t) => {
     expect([...perMember.flat()].sort((a, b) => a - b)).toEqual(upTo(5_000));
   });
 
-  it('A4 keeps 20 channels apart that are used in parallel', async () => {
+  it('keeps the events of 20 concurrently used channels apart', async () => {
     const subjects = upTo(20).map((index) => fresh(`channel${index}`));
     const seen = new Map(subjects.map((subject) => [subject, [] as unknown[]]));
     await t.app({
@@ -137,12 +137,12 @@ contract(
       startAt: (middle: Date, fourth: number) => StartAt,
       expected: readonly number[],
     ][] = [
-      ['new events alone', () => 'new', [6]],
+      ['new events only', () => 'new', [6]],
       ['the last stored event', () => 'lastReceived', [5, 6]],
       ['the first event', () => 'first', [1, 2, 3, 4, 5, 6]],
       ['a sequence', (_, fourth) => ({ sequence: fourth }), [4, 5, 6]],
       ['a point in time', (middle) => ({ time: middle }), [4, 5, 6]],
-      ['a time ago', (middle) => ({ agoMs: Date.now() - middle.getTime() }), [4, 5, 6]],
+      ['a time delta', (middle) => ({ agoMs: Date.now() - middle.getTime() }), [4, 5, 6]],
     ];
 
     it.each(startPositions)('A8 starts at %s', async (_, startAt, expected) => {
@@ -151,7 +151,7 @@ contract(
       for (const id of [1, 2, 3]) await client.emitAsync(subject, id);
       await quietFor(300);
       const middle = new Date();
-      // A time ago counts from the subscribe request, so the start of the app must fit in here.
+      // A time delta is measured from the subscribe request, so the app must start within this margin.
       const position = startAt(middle, 4);
       await quietFor(typeof position === 'object' && 'agoMs' in position ? 2_000 : 300);
       for (const id of [4, 5]) await client.emitAsync(subject, id);
@@ -166,7 +166,7 @@ contract(
       expect(seen.data).toEqual(expected);
     });
 
-    it('A8 goes on where a durable stopped, whatever the start position says', async () => {
+    it('A8 resumes a durable from its position, ignoring the start position', async () => {
       const subject = fresh('orders');
       const [clientId, durableName] = [fresh('service'), fresh('durable')];
       const seen = new Recorder<number>();
@@ -182,11 +182,11 @@ contract(
       await first.close();
       await emitAll(client, subject, [3, 4]);
       await session('new');
-      await eventually(() => seen.count >= 4, { what: 'what came in between' });
+      await eventually(() => seen.count >= 4, { what: 'the events published in between' });
       expect(seen.data).toEqual([1, 2, 3, 4]);
     });
 
-    it('A8 takes one start position and no more', async () => {
+    it('A8 rejects more than one start position', async () => {
       const both = { sequence: 3, time: new Date() } as never;
       const listener = listenerFor(fresh('orders'), { startAt: both }, () => undefined);
       await expect(t.app({ controllers: [listener] })).rejects.toMatchObject({ code: 'STAN_INVALID_OPTION' });

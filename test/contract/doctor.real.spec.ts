@@ -22,12 +22,12 @@ const done = JSON.stringify({
 describeBrokers(
   'the doctor',
   () => {
-    it('names a store that is memory, and not one of files', async () => {
+    it('doctor reports a memory store, but not a file store', async () => {
       expect(await findingsOn(await startRealServer({ store: 'memory' }))).toEqual(['memory-store']);
       expect(await findingsOn(await startRealServer())).toEqual([]);
     });
 
-    it('names the number of channels once few are left', async () => {
+    it('doctor reports the channel count when it nears the limit', async () => {
       const { server, publish } = await scene('-mc', '5');
       for (const name of ['a', 'b', 'c']) await publish(name, 1);
       expect(await findingsOn(server)).toEqual([]);
@@ -35,7 +35,7 @@ describeBrokers(
       expect(await findingsOn(server)).toEqual(['many-channels']);
     });
 
-    it('names events that limits have dropped, or are about to drop, before a durable got them', async () => {
+    it('doctor reports events that limits have dropped, or will soon drop, before a durable received them', async () => {
       const { server, publish, subscribe, read } = await scene('-mm', '100');
       await subscribe('behind', { durable: 'orders' });
       await subscribe('read', { durable: 'orders' });
@@ -54,7 +54,7 @@ describeBrokers(
       expect(await findingsOn(server)).not.toContain('events-lost read orders');
     });
 
-    it('names an offline durable with events, and the new name of a service that left them behind', async () => {
+    it('doctor reports an offline durable with a backlog, and the new name of the service that left it', async () => {
       const { server, publish, subscribe } = await scene();
       await subscribe('gone', { durable: 'mail' });
       await subscribe('renamed', { durable: 'orders' });
@@ -65,7 +65,7 @@ describeBrokers(
       expect(await findingsOn(server)).toEqual(['offline gone mail', 'renamed renamed orders']);
     });
 
-    it('names a group without a durable name, members with different limits, and a stalled one', async () => {
+    it('doctor reports a group without a durable name, members with different limits, and a stalled member', async () => {
       const { server, publish, subscribe } = await scene();
       await subscribe('plain', { group: 'orders', stays: true });
       await subscribe('differ', { group: 'orders', durable: 'orders', stays: true, maxInFlight: 5 });
@@ -79,7 +79,7 @@ describeBrokers(
       await eventually(async () => expect(await findingsOn(server)).toContain('stalled stalled orders'));
     });
 
-    it('names open dead letters', async () => {
+    it('doctor reports open dead letters', async () => {
       const { server, publish, subscribe } = await scene();
       await subscribe('orders:dead.replay', { durable: 'orders', stays: true });
       await publish('orders:dead', 1, letter);
@@ -89,13 +89,13 @@ describeBrokers(
       expect(await findingsOn(server)).toEqual(['dead-letters orders:dead']);
     });
 
-    it('says that it looks at a standby', async () => {
+    it('doctor reports that the server is a standby', async () => {
       const { nodes } = await startTopology('ft');
       const found = await Promise.all(nodes.map((server) => findingsOn(server)));
       expect(found.flat()).toEqual(['standby']);
     });
 
-    it('finds the same on JetStream', async () => {
+    it('doctor reports the same findings on JetStream', async () => {
       const server = await startRealServer({ kind: 'jetstream' });
       const connection = await connect({ servers: server.url });
       const { streams, consumers } = await jetstreamManager(connection);
@@ -112,7 +112,7 @@ describeBrokers(
       await connection.close();
     });
 
-    it('prints findings with their remedy, and ends with 1 from the wanted severity on', async () => {
+    it('doctor prints findings with their remedy, and exits with 1 at or above the given severity', async () => {
       const server = await startRealServer({ store: 'memory' });
       const { out, exitCode } = await doctor(server, []);
       expect(out).toBe(
@@ -163,7 +163,7 @@ async function scene(...args) {
   return {
     server,
     subscribe,
-    /** Reads as many events under a durable name as are there, and closes. */
+    /** Reads all stored events under a durable name, then closes the subscription. */
     read: async (subject, { durable, count }) => {
       let seen = 0;
       const onMessage = (message) => {

@@ -7,7 +7,7 @@ import { startTcpProxy } from '../support/tcp-proxy.js';
 import { eventually } from '../support/wait.js';
 
 contract('durables', (t) => {
-  it('D28 reads 5 000 events in five sessions: none is lost, none is handled twice', async () => {
+  it('D28 handles 5 000 events exactly once across five sessions', async () => {
     const subject = fresh('orders');
     const [clientId, durableName] = [fresh('service'), fresh('durable')];
     await emitAll(await t.client(), subject, upTo(5_000));
@@ -29,7 +29,7 @@ contract('durables', (t) => {
     expect(await t.broker.facts.pendingCount(subject)).toBe(0);
   });
 
-  it('D29 leaves a durable offline after app.close(), not gone, with what was not handled', async () => {
+  it('D29 keeps the durable and its unhandled events after app.close()', async () => {
     const subject = fresh('orders');
     const seen = new Recorder();
     const app = await t.app({
@@ -45,7 +45,7 @@ contract('durables', (t) => {
     expect(await t.broker.facts.clientIds()).not.toContain(app.clientId);
   });
 
-  it('D30 resumes under the same client id after the process before it vanished without a goodbye', async () => {
+  it('D30 resumes under the same client id after the previous process crashed', async () => {
     const subject = fresh('orders');
     const [clientId, durableName] = [fresh('service'), fresh('durable')];
     const proxy = await startTcpProxy(() => t.broker.port);
@@ -72,11 +72,13 @@ contract('durables', (t) => {
       context.ack();
     });
     await t.app({ server: { clientId }, controllers: [resumed] });
-    await eventually(() => expect(new Set(after.data)).toEqual(new Set([3, 4, 5, 6])), { what: 'the rest' });
+    await eventually(() => expect(new Set(after.data)).toEqual(new Set([3, 4, 5, 6])), {
+      what: 'the remaining events',
+    });
     await eventually(async () => expect(await t.broker.facts.pendingCount(subject)).toBe(0));
   });
 
-  it('D33 gets its durable back although the answer to its first subscribe request was lost', async () => {
+  it('D33 resumes its durable although the reply to the first subscribe request was lost', async () => {
     const subject = fresh('orders');
     const proxy = await startTcpProxy(() => t.broker.port);
     const [seen, logger] = [new Recorder(), collectingLogger()];
@@ -97,9 +99,9 @@ contract('durables', (t) => {
         });
       },
     });
-    // Where one request makes the durable, it is there; where several do, the first of them gets no answer.
+    // If the broker creates a durable in one request, it exists now. If it needs several, the first gets no reply.
     const isWithoutAnswer = () => (t.broker.features.sessions ? hasDurable() : logger.lines.some(isFailedAttempt));
-    await eventually(isWithoutAnswer, { what: 'a request without an answer' });
+    await eventually(isWithoutAnswer, { what: 'a request whose reply is dropped' });
     expect(isSpoilt).toBe(true);
     proxy.restore();
     await listening;
@@ -108,7 +110,7 @@ contract('durables', (t) => {
     expect(await t.broker.facts.subscriptions(subject)).toHaveLength(1);
   });
 
-  it('D33 waits for a client id that is taken, and gets it once it is free', async () => {
+  it('D33 waits for a client id that is in use, and connects once it is free', async () => {
     const subject = fresh('orders');
     const holder = await t.rawClient();
     const seen = new Recorder();
@@ -123,7 +125,7 @@ contract('durables', (t) => {
     await eventually(() => seen.count === 1);
   });
 
-  t.only('clientIdIsExclusive', 'D33 ends in an error that names the client id when it stays taken', async () => {
+  t.only('clientIdIsExclusive', 'D33 fails with an error that names the client id if it stays in use', async () => {
     const holder = await t.rawClient();
     const listening = t.app({
       server: { clientId: holder.clientId, reconnect: { firstConnectTimeoutMs: 500, initialDelayMs: 50 } },

@@ -12,7 +12,7 @@ import { fresh } from '../support/fresh.js';
 
 const cause = new Error('the seat is taken');
 
-/** A catch-all that does with the exception what the test says. */
+/** A catch-all filter that delegates to the given function. */
 function filterThat(answer: (exception: unknown, host: ArgumentsHost) => unknown): ExceptionFilter {
   @Catch()
   class Filter implements ExceptionFilter {
@@ -23,14 +23,14 @@ function filterThat(answer: (exception: unknown, host: ArgumentsHost) => unknown
   return new Filter();
 }
 
-/** As many an application has it for HTTP. */
+/** A typical filter written for HTTP. */
 function answerHttp(exception: unknown, host: ArgumentsHost): void {
   const response = host.switchToHttp().getResponse<{ status(code: number): { json(body: unknown): void } }>();
   const status = exception instanceof HttpException ? exception.getStatus() : 500;
   response.status(status).json({ status });
 }
 
-/** Newer releases of Nest 12 take `null` for an answer, older ones do not. */
+/** Newer releases of Nest 12 treat `null` as a filter's response; older releases do not. */
 function isAnswerForNest(value: unknown): Promise<boolean> {
   const handler = new RpcExceptionsHandler();
   handler.setCustomFilters([{ func: () => value as never, exceptionMetatypes: [] }]);
@@ -42,7 +42,7 @@ function isAnswerForNest(value: unknown): Promise<boolean> {
 }
 
 contract('an exception filter', (t) => {
-  /** A service whose handler fails once for each event; resolves with what became of the first. */
+  /** Starts a service whose handler fails once per event, and resolves with the outcome of the first event. */
   const handleWith = async (filter: ExceptionFilter) => {
     const subject = fresh('filtered');
     const errors: HandlerErrorEvent[] = [];
@@ -59,13 +59,13 @@ contract('an exception filter', (t) => {
     return { errors: errors.map(({ error }) => error), pending: () => t.broker.facts.pendingCount(subject) };
   };
 
-  it('that answers nothing at once has not answered, for Nest: the event is left to the server, with its cause', async () => {
+  it('that returns undefined synchronously leaves the event unacked, with its cause', async () => {
     const { errors, pending } = await handleWith(filterThat(() => undefined));
     expect(errors).toEqual([cause]);
     expect(await pending()).toBe(1);
   });
 
-  it('that answers null at once has answered if the installed Nest says so', async () => {
+  it('that returns null synchronously handles the error only if the installed Nest treats null as a response', async () => {
     const { errors, pending } = await handleWith(filterThat(() => null));
     const isAnswer = await isAnswerForNest(null);
     expect(errors).toEqual(isAnswer ? [] : [cause]);
@@ -75,33 +75,33 @@ contract('an exception filter', (t) => {
   it.each<[string, () => unknown]>([
     ['a value', () => 'handled'],
     ['of(null)', () => of(null)],
-    ['an empty stream', () => EMPTY],
-    ['a promise of nothing', () => Promise.resolve()],
+    ['an empty observable', () => EMPTY],
+    ['a promise of undefined', () => Promise.resolve()],
     ['a promise of null', () => Promise.resolve(null)],
-    ['a promise of an empty stream', () => Promise.resolve(EMPTY)],
-  ])('that answers %s has handled the event', async (_what, answer) => {
+    ['a promise of an empty observable', () => Promise.resolve(EMPTY)],
+  ])('that returns %s gets the event acked', async (_what, answer) => {
     const { errors, pending } = await handleWith(filterThat(answer));
     expect(errors).toEqual([]);
     await t.eventually(async () => (await pending()) === 0);
   });
 
   it.each<[string, (exception: unknown) => unknown]>([
-    ['a stream that errors', (exception) => throwError(() => exception)],
-    ['a promise of one', (exception) => Promise.resolve(throwError(() => exception))],
+    ['an observable that errors', (exception) => throwError(() => exception)],
+    ['a promise of an observable that errors', (exception) => Promise.resolve(throwError(() => exception))],
     ['a promise that rejects', (exception) => firstValueFrom(throwError(() => exception))],
-  ])('that answers %s leaves the event to the server, with its cause', async (_what, answer) => {
+  ])('that returns %s leaves the event unacked, with its cause', async (_what, answer) => {
     const { errors, pending } = await handleWith(filterThat(answer));
     expect(errors).toEqual([cause]);
     expect(await pending()).toBe(1);
   });
 
-  it('made for HTTP fails itself, and that is what is told', async () => {
+  it('written for HTTP throws its own error, which is reported', async () => {
     const { errors, pending } = await handleWith(filterThat(answerHttp));
     expect(String(errors[0])).toContain('status is not a function');
     expect(await pending()).toBe(1);
   });
 
-  it('made for HTTP that passes events on, as the guide has it, leaves the cause as it was', async () => {
+  it('written for HTTP preserves the cause if it rethrows for events, as the guide shows', async () => {
     const { errors, pending } = await handleWith(
       filterThat((exception, host) => {
         if (host.getType() === 'rpc') return throwError(() => exception);

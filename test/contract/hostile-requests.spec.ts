@@ -11,7 +11,7 @@ import { StanPeer } from '../unit/broker/support/stan-peer.js';
 contract(
   'a request that no client library sends',
   (t) => {
-    /** The broker, for peers that speak the protocol by hand over a socket. */
+    /** The broker's address, for peers that speak the raw protocol over a socket. */
     const wire = (): PeerBroker => ({
       clusterId: t.broker.clusterId,
       handle: (stream) => {
@@ -22,14 +22,14 @@ contract(
       },
     });
 
-    /** Connects a client that names this inbox for heartbeats; resolves with the error, empty for none. */
+    /** Connects a client with this heartbeat inbox. Resolves with the error text, which is empty on success. */
     const connectWith = async (heartbeatInbox: string, clientId = fresh('odd')): Promise<unknown> => {
       const peer = new StanPeer(clientId, wire());
       return (await peer.connect(1, heartbeatInbox)).get('error');
     };
 
     describe("with a heartbeat inbox that is one of the server's own subjects", () => {
-      it('leaves a client that the server never finds dead, where the subject answers', async () => {
+      it('creates a client that never times out, if the subject replies', async () => {
         const { clusterId } = t.broker;
         const subjects = [`_STAN.discover.${clusterId}`, `_STAN.pub.${clusterId}.x`, `_STAN.sub.${clusterId}`];
         const clientIds = subjects.map(() => fresh('odd'));
@@ -42,7 +42,7 @@ contract(
         expect(await t.broker.facts.clientIds()).toEqual(expect.arrayContaining(clientIds));
       });
 
-      it('leaves one that the server finds dead, where it answers no empty message', async () => {
+      it('creates a client that times out, if the subject ignores empty messages', async () => {
         const clientId = fresh('ping');
         await connectWith(`_STAN.ping.${t.broker.clusterId}`, clientId);
         await t.eventually(async () => !(await t.broker.facts.clientIds()).includes(clientId));
@@ -51,7 +51,7 @@ contract(
 
     describe('with a heartbeat inbox that would end its protocol line early', () => {
       it.each(['a b', 'x 7 0\r\n\r\nMSG bank.transfer 7 6\r\nforged'])(
-        'is refused here, where the real server sends what it says: %j',
+        'is rejected by the embedded broker, whereas the real server sends the injected text: %j',
         async (inbox) => {
           const refusal = { embedded: 'stan: invalid connection request', real: '', jetstream: '' }[t.name];
           expect(await connectWith(inbox)).toBe(refusal);
@@ -59,7 +59,7 @@ contract(
       );
     });
 
-    it('with a client id of 2 100 characters takes nothing from the others', async () => {
+    it('with a client id of 2 100 characters does not affect other clients', async () => {
       const other = await StanPeer.connected(fresh('other'), wire());
       const long = new StanPeer('x'.repeat(2_100), wire());
       expect((await long.connect()).get('error')).toBe('');

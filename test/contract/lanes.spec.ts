@@ -12,12 +12,12 @@ interface Versioned {
 
 const lane = ({ id }: Versioned) => id;
 
-/** Events of all keys in turns, as a channel has them. */
+/** Interleaves the events of all keys, as they would be in a channel. */
 function inTurns(keys: number, versions: number): Versioned[] {
   return upTo(versions).flatMap((version) => upTo(keys).map((key) => ({ id: `k${key}`, version })));
 }
 
-/** Runs of handlers per key; notes each that overlaps another one of its key, or is not the next version. */
+/** Tracks handler runs per key, and records any run that overlaps another of its key or is out of order. */
 class Order {
   readonly violations: string[] = [];
   private readonly running = new Set<string>();
@@ -41,7 +41,7 @@ class Order {
     this.handled.set(id, version + 1);
   }
 
-  /** How many events of a key are handled. */
+  /** The number of handled events per key. */
   count(id: string): number {
     return this.handled.get(id) ?? 0;
   }
@@ -52,7 +52,7 @@ class Order {
 }
 
 contract('lanes', (t) => {
-  it('keep the order of 100 keys, 32 at a time, through failures, retries and redeliveries, and leave nothing behind', async () => {
+  it('preserve the order of 100 keys at concurrency 32 through failures, retries and redeliveries, and leak nothing', async () => {
     const subject = fresh('ticket');
     const order = new Order();
     const attempts = new Map<string, number>();
@@ -65,7 +65,7 @@ contract('lanes', (t) => {
       await settled();
       await settled();
       order.fail(event);
-      // One in ten fails: half of them once, which a retry mends, half of them until the server sends them again.
+      // One event in ten fails: half of those succeed on a retry, and the other half only on a redelivery.
       const place = event.version * 100 + Number(event.id.slice(1));
       if (place % 10 === 3 && attempt <= (place % 20 === 3 ? 1 : 2)) throw new Error('planned failure');
       order.succeed(event);
@@ -79,7 +79,7 @@ contract('lanes', (t) => {
     await t.eventually(() => expect(server.load()).toMatchObject([{ running: 0, waiting: 0, lanes: 0 }]));
   });
 
-  it('hold up the events of a key that fails, and no others', async () => {
+  it('block only the events of the failing key', async () => {
     const subject = fresh('ticket');
     const order = new Order();
     let isMended = false;
@@ -103,7 +103,7 @@ contract('lanes', (t) => {
     expect(expired).toEqual([]);
   });
 
-  it('go on behind an event that is dead-lettered, and behind one without a usable key', async () => {
+  it('continue after a dead-lettered event, and after an event without a usable key', async () => {
     const subject = fresh('ticket');
     const handled: string[] = [];
     const options = { lane, maxDeliveries: 1, deadLetter: { subject: fresh('dead') } };

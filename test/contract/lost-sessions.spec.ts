@@ -17,7 +17,7 @@ const quick = {
   reconnect: { initialDelayMs: 20, maxDelayMs: 100 },
 };
 
-/** A subscription without a durable, whose events the server sends again only in a session after this one. */
+/** A non-durable subscription whose ack wait is so long that events are only redelivered in a later session. */
 const plain = { startAt: 'first', ackWaitMs: 60_000, maxInFlight: 1_000 } as const;
 
 /** An app behind a proxy of its own. */
@@ -40,17 +40,17 @@ async function startApp(t: Contract, subject: string, handle: (data: never) => v
 }
 
 contract(
-  'a session that is lost',
+  'a lost session',
   (t) => {
     it.each([
       ['that the server has forgotten', false],
       ['whose server was silent', true],
-    ])('%s resumes at an event that was lost on the wire, and runs no other one twice', async (_, isSilent) => {
+    ])('%s resumes at the event that was lost on the wire, and runs no other event twice', async (_, isSilent) => {
       const subject = fresh('orders');
       const { proxy, seen, clientId, count } = await startApp(t, subject, () => undefined);
       const client = await t.client();
       proxy.loseNext('lost on the wire');
-      // One after the other, so that the broker writes each one by itself.
+      // Publish sequentially, so that the broker writes each event separately.
       for (const [data, handled] of [
         [1, 1],
         ['lost on the wire', 1],
@@ -73,7 +73,7 @@ contract(
       await eventually(async () => expect(await t.broker.facts.pendingCount(subject)).toBe(0));
     });
 
-    it('runs a few events again at most, where one of the first was given up', async () => {
+    it('reruns at most one event if an early event was given up', async () => {
       const subject = fresh('orders');
       const { seen, clientId, count } = await startApp(t, subject, (data) => {
         if (data === 0) throw new NonRetriableException('never');
@@ -89,7 +89,7 @@ contract(
       expect(seen.count - 3_001).toBeLessThanOrEqual(1);
     });
 
-    it('has every event of a server handled that lost its state and whose clock is behind', async () => {
+    it('still handles every event if the server lost its state and its clock is behind', async () => {
       const subject = fresh('orders');
       const { clusterId } = t.broker;
       const ahead = await StanBroker.start({ clusterId, clock: 'virtual' });
@@ -113,7 +113,7 @@ contract(
       await eventually(() => expect(seen.data).toEqual(['a1', 'a2', 'a3', 'b1', 'b2', 'b3', 'b4']));
     });
 
-    it('sends open publishes again before those of a listener that is told of the next one', async () => {
+    it('resends pending publishes before those made by a listener for the new session', async () => {
       const subject = fresh('orders');
       const proxy = await startTcpProxy(() => t.broker.port);
       const client = await t.client({ ...quick, servers: proxy.url });

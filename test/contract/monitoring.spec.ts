@@ -9,7 +9,7 @@ contract(
     const monitoring = () => new StanMonitoring({ url: t.broker.monitoringUrl });
 
     describe('server and store', () => {
-      it('are told with the cluster id, the version and the limits', async () => {
+      it('are returned with the cluster id, the version and the limits', async () => {
         expect(await monitoring().serverz()).toMatchObject({ cluster_id: t.broker.clusterId, state: 'STANDALONE' });
         const { limits, total_msgs } = await monitoring().storez();
         expect(limits.max_channels).toBe(0);
@@ -18,7 +18,7 @@ contract(
     });
 
     describe('a channel with a durable queue group', () => {
-      it('is told with its messages and its subscription, and is in the list', async () => {
+      it('is listed, and returned with its messages and its subscription', async () => {
         const subject = fresh('monitored');
         const client = await t.rawClient();
         await client.publish(subject, 'one');
@@ -42,13 +42,13 @@ contract(
         expect(names).toContain(subject);
       });
 
-      it('is undefined where nobody has used it', async () => {
+      it('is undefined if it has never been used', async () => {
         expect(await monitoring().channelz(fresh('never'))).toBeUndefined();
       });
     });
 
     describe('a client', () => {
-      it('is told by its id and is in the list; an unknown one is undefined', async () => {
+      it('is listed and returned by its id, and an unknown id returns undefined', async () => {
         const client = await t.rawClient();
         expect(await monitoring().clientz(client.clientId)).toMatchObject({ id: client.clientId, subs_count: 0 });
         expect((await monitoring().clientsz()).clients.map(({ id }) => id)).toContain(client.clientId);

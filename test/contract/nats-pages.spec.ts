@@ -3,7 +3,7 @@ import { contract } from '../support/contract.js';
 
 const words = (text: string): string[] => text.trim().split(/\s+/);
 
-/** What a NATS server without accounts, routes and JetStream tells; the order is the server's. */
+/** The fields of a NATS server without accounts, routes or JetStream, in the server's order. */
 const fields = {
   '/varz': words(`server_id server_name version proto go host port max_connections ping_interval ping_max http_host
     http_port http_base_path https_port auth_timeout max_control_line max_payload max_pending cluster gateway leaf mqtt
@@ -27,12 +27,12 @@ const fields = {
 };
 
 contract(
-  "the NATS server's pages",
+  'NATS monitoring endpoints',
   (t) => {
     const get = (path: string) => fetch(`${t.broker.monitoringUrl}${path}`);
     const json = async (path: string) => (await (await get(path)).json()) as Record<string, unknown>;
 
-    describe('a page', () => {
+    describe('the endpoint', () => {
       it.each(Object.entries(fields))('%s has the fields of the real server', async (path, expected) => {
         await t.rawClient();
         const answer = await get(path);
@@ -48,7 +48,7 @@ contract(
           expect(page).toContain(`./${path}`);
       });
 
-      it('/subsz counts at least the subscriptions that a STAN server serves with', async () => {
+      it("/subsz counts at least the STAN server's internal subscriptions", async () => {
         expect((await json('/subsz'))['num_subscriptions']).toBeGreaterThanOrEqual(7);
       });
     });
@@ -63,10 +63,10 @@ contract(
       }
       const rows = async (query: string) =>
         ((await json(`/connz?limit=100000&${query}`)) as { connections: Row[] }).connections;
-      /** The connection that a raw client has just opened: ids only grow. */
+      /** The connection that a raw client has just opened, which has the highest id. */
       const newest = async () => (await rows('')).at(-1)!;
 
-      it('is listed with its counts and, where asked for, its subscriptions', async () => {
+      it('is listed with its counters and, on request, its subscriptions', async () => {
         await t.rawClient();
         const row = await newest();
         expect(row).toMatchObject({ kind: 'Client', type: 'nats', ip: '127.0.0.1', lang: 'node' });
@@ -78,7 +78,7 @@ contract(
         expect(withDetails?.subscriptions_list_detail?.map(({ cid }) => cid)).toContain(row.cid);
       });
 
-      it('is not listed when it is gone', async () => {
+      it('is not listed after it has closed', async () => {
         const client = await t.rawClient();
         const { cid } = await newest();
         await client.close();
@@ -86,7 +86,7 @@ contract(
       });
     });
 
-    describe('a query that cannot be read', () => {
+    describe('an invalid query', () => {
       it.each([
         ['/connz?sort=nonsense', 'invalid sorting option: nonsense'],
         ['/connz?sort=stop', 'sort by stop only valid on closed connections'],
@@ -94,7 +94,7 @@ contract(
         ['/connz?auth=maybe', `Error decoding boolean for 'auth': strconv.ParseBool: parsing "maybe": invalid syntax`],
         ['/connz?state=half', 'Error decoding state for half'],
         ['/accountz?acc=nobody', 'Account nobody does not exist'],
-      ])('%s is answered with 400 and the reason', async (path, reason) => {
+      ])('%s returns 400 with the reason', async (path, reason) => {
         const answer = await get(path);
         expect([answer.status, await answer.text()]).toEqual([400, reason]);
       });

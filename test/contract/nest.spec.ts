@@ -23,7 +23,7 @@ class TicketCreated {
   title!: string;
 }
 
-/** The four global enhancers of Nest, each telling `calls` that it was there. */
+/** A global pipe, guard, interceptor and filter, each of which records its call in `calls`. */
 function globalEnhancers(calls: string[]) {
   const guard: CanActivate = { canActivate: () => Boolean(calls.push('guard')) };
   const interceptor = {
@@ -54,14 +54,14 @@ function ticketsListener(subject: string, options: StanSubscriptionOptions, seen
   return TicketsListener;
 }
 
-contract('in Nest', (t) => {
+contract('Nest integration', (t) => {
   const pending = (subject: string) => t.broker.facts.pendingCount(subject);
 
-  describe('B17 global pipes, guards, interceptors and filters', () => {
+  describe('global pipes, guards, interceptors and filters', () => {
     const exercise = async (subject: string, seen: TicketCreated[], calls: string[]) => {
       const client = await t.client();
       await client.emitAsync(subject, { id: 1, title: 'good' });
-      // Before the next one, whose guard may otherwise be asked first.
+      // Wait before publishing the next event, whose guard could otherwise run first.
       await eventually(() => expect(calls).toEqual(['guard', 'interceptor', 'completed']));
       await client.emitAsync(subject, { id: 'x', title: 7 });
       await client.emitAsync(subject, { id: 2, title: 'fails' });
@@ -104,7 +104,7 @@ contract('in Nest', (t) => {
     });
   });
 
-  it('B17 leaves an event unacked that fails validation, and hands on the next', async () => {
+  it('leaves an event unacked if it fails validation, and delivers the next', async () => {
     const [subject, seen] = [fresh('tickets'), [] as TicketCreated[]];
     await t.app({
       controllers: [ticketsListener(subject, { startAt: 'first' }, seen)],
@@ -117,7 +117,7 @@ contract('in Nest', (t) => {
     await eventually(async () => expect(await pending(subject)).toBe(1));
   });
 
-  it('B18 takes the same options from @EventPattern as from @StanEventPattern', async () => {
+  it('accepts the same options in @EventPattern as in @StanEventPattern', async () => {
     const subject = fresh('orders');
     const seen = new Recorder();
     @Controller()
@@ -143,7 +143,7 @@ contract('in Nest', (t) => {
       expect(await t.broker.facts.subscriptions(subject)).toMatchObject([{ max_inflight: 3 }]);
   });
 
-  it('B18 calls the processing hooks once per event, the end hook after the work is done', async () => {
+  it('calls the processing hooks once per event, and the end hook after the handler has finished', async () => {
     const subject = fresh('orders');
     const calls: string[] = [];
     const { server } = await t.app({
@@ -172,7 +172,7 @@ contract('in Nest', (t) => {
     ]);
   });
 
-  it('B18 reports a failing handler once, to the logger and to on()', async () => {
+  it('reports a failing handler once, to the logger and to on()', async () => {
     const subject = fresh('orders');
     const { log, server } = await t.app({
       controllers: [
@@ -193,7 +193,7 @@ contract('in Nest', (t) => {
     expect(told).toEqual([{ about: subject, sequence, message: 'planned failure 4711', next: 'redelivery' }]);
   });
 
-  it('B18 tells its status on server and client, and gives the client of the driver by unwrap()', async () => {
+  it('reports the status of server and client, and exposes the native client through unwrap()', async () => {
     const statuses: string[] = [];
     const app = await t.app({
       controllers: [listenerFor(fresh('orders'), {}, () => undefined)],
@@ -213,7 +213,7 @@ contract('in Nest', (t) => {
     expect(clientStatuses.at(-1)).toBe('closed');
   });
 
-  it('B18 makes a new request-scoped controller for each event', async () => {
+  it('creates a new request-scoped controller for each event', async () => {
     const subject = fresh('orders');
     let instances = 0;
     const seen: unknown[] = [];
@@ -253,7 +253,7 @@ contract('in Nest', (t) => {
       expect(await t.broker.facts.storedCount(subject)).toBe(1);
     });
 
-    it('injects several clients by their names, each a session of its own', async () => {
+    it('injects several clients by name, each with its own session', async () => {
       const [first, second] = [clientOptions(t), clientOptions(t)];
       @Injectable()
       class Orders {
@@ -286,7 +286,7 @@ contract('in Nest', (t) => {
       expect(await t.broker.facts.storedCount(subject)).toBe(1);
     });
 
-    it('emits when the observable of emit() is subscribed to, and also when nobody does', async () => {
+    it('publishes whether or not the observable of emit() is subscribed to', async () => {
       const subject = fresh('orders');
       const client = await t.client();
       client.emit(subject, 1);

@@ -5,7 +5,7 @@ import { describe, expect, it } from 'vitest';
 import { contract, listenerFor } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
 
-contract('refused at start', (t) => {
+contract('startup validation', (t) => {
   const base = () => ({
     clusterId: t.broker.clusterId,
     driver: t.broker.driver,
@@ -13,7 +13,7 @@ contract('refused at start', (t) => {
     servers: t.broker.url,
   });
 
-  describe('D35 a connection option', () => {
+  describe('D35 rejects a connection option', () => {
     const illegal: readonly [option: string, wrong: Record<string, unknown>, says: RegExp][] = [
       ['clusterId', { clusterId: undefined }, /clusterId/],
       ['clusterId', { clusterId: 'a b' }, /clusterId/],
@@ -29,7 +29,7 @@ contract('refused at start', (t) => {
       ['an unknown name inside reconnect', { reconnect: { initialDelay: 1 } }, /initialDelay.*initialDelayMs/],
     ];
     it.each(illegal)('%s: %o', (_, wrong, says) => {
-      // One that may be left out where servers are found without it.
+      // This option is not required by a driver that finds servers without it.
       if (!t.broker.features.clusterIds && 'clusterId' in wrong && wrong['clusterId'] === undefined) return;
       for (const Transport of [ServerStan, ClientStan]) {
         const make = () => new Transport({ ...base(), ...wrong });
@@ -39,7 +39,7 @@ contract('refused at start', (t) => {
     });
   });
 
-  describe('D35 a subscription option', () => {
+  describe('D35 rejects a subscription option', () => {
     const illegal: readonly [wrong: Record<string, unknown>, says: RegExp][] = [
       [{ ackWaitMs: 1_500 }, /ackWaitMs.*1500/],
       [{ ackWaitMs: 0 }, /ackWaitMs.*0/],
@@ -65,11 +65,14 @@ contract('refused at start', (t) => {
       });
     });
 
-    it.each(['orders.*', 'orders.>'])('the pattern "%s"; on JetStream if no stream covers it', async (pattern) => {
-      const listener = listenerFor(pattern, {}, () => undefined);
-      const code = t.broker.features.stanWire ? 'STAN_INVALID_SUBJECT' : 'STAN_SUBSCRIBE_FAILED';
-      await expect(t.app({ controllers: [listener] })).rejects.toMatchObject({ code });
-    });
+    it.each(['orders.*', 'orders.>'])(
+      'the pattern "%s" (on JetStream, only if no stream covers it)',
+      async (pattern) => {
+        const listener = listenerFor(pattern, {}, () => undefined);
+        const code = t.broker.features.stanWire ? 'STAN_INVALID_SUBJECT' : 'STAN_SUBSCRIBE_FAILED';
+        await expect(t.app({ controllers: [listener] })).rejects.toMatchObject({ code });
+      },
+    );
 
     it.each(['a..b', '.a', 'a.', '', 'with space'])('the subject "%s"', async (subject) => {
       const listener = listenerFor(subject, {}, () => undefined);
@@ -88,7 +91,7 @@ contract('refused at start', (t) => {
     });
   });
 
-  it("D35 two handlers that would take each other's place on the server, both by name", async () => {
+  it('D35 rejects two handlers that would share one subscription, and names both', async () => {
     const subject = fresh('orders');
     const same = { queueGroup: 'orders', durableName: 'orders' };
     const twice = t.app({ controllers: [listenerFor(subject, same, () => 1), listenerFor(subject, same, () => 2)] });
@@ -98,7 +101,7 @@ contract('refused at start', (t) => {
     });
   });
 
-  it('D35 a @MessagePattern handler', async () => {
+  it('D35 rejects a @MessagePattern handler', async () => {
     @Controller()
     class Listener {
       @MessagePattern('sum')
@@ -111,7 +114,7 @@ contract('refused at start', (t) => {
     });
   });
 
-  it('D35 leaves nothing open: the client id is free again at once', async () => {
+  it('D35 closes the connection after a failure, so the client id is free immediately', async () => {
     const clientId = fresh('service');
     const broken = listenerFor(fresh('orders'), { ackWaitMs: 1_500 }, () => undefined);
     await expect(t.app({ server: { clientId }, controllers: [broken] })).rejects.toThrow();

@@ -4,7 +4,7 @@ import { fresh } from '../support/fresh.js';
 import { eventually } from '../support/wait.js';
 
 contract('order', (t) => {
-  it('E36 hands 1 000 events to one subscriber by sequence', async () => {
+  it('E36 delivers 1 000 events to one subscriber in sequence order', async () => {
     const subject = fresh('orders');
     const seen = new Recorder<number>();
     await t.app({
@@ -16,7 +16,7 @@ contract('order', (t) => {
     expect(seen.data).toEqual(upTo(1_000));
   });
 
-  it('E37 keeps strict order at maxInFlight 1, also where handlers fail', async () => {
+  it('E37 stays strict at maxInFlight 1, even when handlers fail', async () => {
     const subject = fresh('orders');
     const handled: number[] = [];
     const failedOnce = new Set<number>();
@@ -34,7 +34,7 @@ contract('order', (t) => {
     expect(failedOnce.size).toBe(3);
   });
 
-  it('E38 never goes back in first deliveries, with redeliveries in between', async () => {
+  it('E38 keeps first deliveries in sequence, with redeliveries in between', async () => {
     const subject = fresh('orders');
     const seen = new Recorder<number>();
     const listener = listenerFor(

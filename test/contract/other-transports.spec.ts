@@ -18,7 +18,7 @@ interface Hybrid {
   readonly subject: string;
   readonly logger: CollectingLogger;
   readonly tcp: ClientProxy;
-  /** What the handlers of events failed with, as `ServerStan` reports it. */
+  /** The errors of event handlers, as `ServerStan` reports them. */
   readonly failures: unknown[];
 }
 
@@ -58,7 +58,7 @@ contract('another transport in the same application', (t) => {
     return { subject, logger, tcp, failures };
   }
 
-  /** What the caller over TCP is answered. */
+  /** The response that the TCP caller receives. */
   const answerTo = async ({ tcp }: Hybrid, kind: string): Promise<unknown> =>
     firstValueFrom(tcp.send('buy', kind)).then(
       () => undefined,
@@ -73,11 +73,11 @@ contract('another transport in the same application', (t) => {
     expect(logged[0]).toContain('RpcExceptionsHandler');
   });
 
-  it('answers with an RpcException as it was thrown', async () => {
+  it('replies with an RpcException unchanged', async () => {
     expect(await answerTo(await startHybrid(), 'rpc')).toEqual({ status: 'error', message: 'sold out' });
   });
 
-  it('an event beside it fails with the original, which Nest does not log', async () => {
+  it('does not affect event handlers, which fail with the original error, unlogged by Nest', async () => {
     const hybrid = await startHybrid();
     await (await t.client()).emitAsync(hybrid.subject, 'unknown');
     await t.eventually(() => expect(hybrid.failures).toEqual(['password=secret']));

@@ -7,7 +7,7 @@ import { fresh } from '../support/fresh.js';
 contract(
   'sparesOutages',
   (t) => {
-    it('gives up no event in an outage, whatever maxDeliveries says, and health tells it', async () => {
+    it('dead-letters no event during an outage, regardless of maxDeliveries, and reports it in health', async () => {
       const { subject, deadLetters, start } = scene();
       let isAway = true;
       const handled: number[] = [];
@@ -30,7 +30,7 @@ contract(
       await t.eventually(async () => (await health.check()).stan.status === 'up');
     });
 
-    it('lets good events pass behind more bad ones than maxInFlight, and gives those up', async () => {
+    it('handles good events queued behind more than maxInFlight bad ones, and dead-letters the bad ones', async () => {
       const { subject, deadLetters, start } = scene();
       const handled: number[] = [];
       await start((id) => {
@@ -51,7 +51,7 @@ contract(
       expect(deadLetters.toSorted((one, other) => one - other)).toEqual(upTo(30));
     });
 
-    it('spares a lone event whose error isOutage recognizes', async () => {
+    it('does not dead-letter a lone event whose error isOutage recognizes', async () => {
       const { subject, deadLetters, start } = scene({ maxDeliveries: 1, isOutage: ({ code }) => code === 'ERP_DOWN' });
       let runs = 0;
       await start(() => {
@@ -62,7 +62,7 @@ contract(
       expect(deadLetters).toEqual([]);
     });
 
-    /** A handler with 8 places and an ack wait of a second, and the events that it has given up. */
+    /** A handler with 8 slots and a one-second ack wait, and the events that it has dead-lettered. */
     function scene(overrides: StanSubscriptionOptions = {}) {
       const subject = fresh('tickets');
       const dead = fresh('dead');
@@ -83,7 +83,7 @@ contract(
         });
       return { subject, deadLetters, start };
     }
-    // What the app remembers of failures has its own clock, beside which a virtual one can be too slow.
+    // The app's failure memory has its own clock, which a virtual clock can lag behind.
   },
   { clock: 'real' },
 );

@@ -14,8 +14,8 @@ interface Row {
   readonly number: number;
 }
 
-contract('emit() below the relay of an outbox', (t) => {
-  it('never completes while the server is dead: it fails once its time is over', async () => {
+contract('emit() called by an outbox relay', (t) => {
+  it('fails after its timeout, and never completes, while the server is down', async () => {
     const client = await t.client({ publishTimeoutMs: 400 });
     const seen: string[] = [];
     await t.broker.kill();
@@ -41,7 +41,7 @@ contract('emit() below the relay of an outbox', (t) => {
     expect(seen[0]).toMatch(/^error STAN_/);
   });
 
-  it('gets every row out at least once, those of a key in order, over a restart of the server', async () => {
+  it('publishes every row at least once, in order per key, across a server restart', async () => {
     const subject = fresh('ticket');
     const stored = await collect(t, subject);
     const client = await t.client({ publishTimeoutMs: 5_000 });
@@ -65,7 +65,7 @@ contract('emit() below the relay of an outbox', (t) => {
     const inOrder = stored.toSorted((one, other) => one.sequence - other.sequence).map(({ row }) => row);
     for (const key of keys) {
       const numbers = inOrder.filter((row) => row.key === key).map(({ number }) => number);
-      // Late duplicates, never early news.
+      // Duplicates may arrive late, but no row arrives early.
       expect([...new Set(numbers)]).toEqual(Array.from({ length: 12 }, (_, number) => number));
       expect(numbers.length).toBeGreaterThan(12);
     }
@@ -73,8 +73,8 @@ contract('emit() below the relay of an outbox', (t) => {
 });
 
 /**
- * What a relay does for one key: one row after the other, the next one once the observable of `emit()` has completed. It dies
- * now and then between that and the note that the row is done, and so begins with a row that is published.
+ * Relays the rows of one key in order, waiting for each `emit()` to complete. It sometimes crashes before marking a row
+ * as done, and then restarts with a row that is already published.
  */
 async function relay(client: ClientStan, subject: string, rows: readonly Row[]): Promise<void> {
   let runs = 0;

@@ -74,7 +74,7 @@ contract(
     });
 
     it.each([false, true])(
-      'publishes a delayed event again whose id was used before (telemetry: %s)',
+      'publishes a delayed event that reuses an earlier id (telemetry: %s)',
       async (isObserved) => {
         const subject = fresh('poll');
         const { add } = await start(isObserved ? { telemetry: openTelemetry() } : {});
@@ -106,7 +106,7 @@ contract(
       await eventually(async () => (await health.check()).stan.status === 'up', patient);
     });
 
-    it('connects by itself after the client has given up, and sets aside an event that turns out too large', async () => {
+    it('reconnects after the client has given up, and sets aside an event that turns out to be too large', async () => {
       const subject = fresh('order');
       const proxy = await startTcpProxy(() => t.broker.port);
       proxy.refuse();
@@ -176,7 +176,7 @@ contract(
 
     t.only(
       'dedup',
-      'stores an event once that a relay publishes again because it could not record the ack',
+      'deduplicates an event that the relay republishes because it could not record the ack',
       async () => {
         const subject = fresh('order');
         const store = new MemoryEventStore({ sweepMs: 20 });

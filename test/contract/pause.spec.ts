@@ -7,7 +7,7 @@ import { runCommand } from '../support/run-command.js';
 import { eventually, quietFor } from '../support/wait.js';
 
 contract('pause and resume', (t) => {
-  it('lets running handlers finish, handles nothing while paused, and goes on where it stopped', async () => {
+  it('lets running handlers finish, handles nothing while paused, and resumes from the same position', async () => {
     const { subject, service, control, client } = await scene();
     const seen = new Recorder();
     let finish = () => {};
@@ -34,7 +34,7 @@ contract('pause and resume', (t) => {
     expect(await healthOf(app)).toMatchObject({ status: 'up' });
   });
 
-  it('by command reaches all instances, also those that start later, and outlives a restart', async () => {
+  it('from the CLI reaches all instances, including those started later, and survives a restart', async () => {
     const { subject, service, control, client } = await scene();
     const seen = new Recorder();
     const [one, other] = [
@@ -56,7 +56,7 @@ contract('pause and resume', (t) => {
     expect(seen.data).toEqual(upTo(10));
   });
 
-  it('goes on by itself after its time', async () => {
+  it('resumes automatically when a timed pause expires', async () => {
     const { subject, service, control, client } = await scene();
     const seen = new Recorder();
     const app = await start({ subject, service, control }, seen);
@@ -80,7 +80,7 @@ contract('pause and resume', (t) => {
     expect(seen.data).toEqual([0, 1, 2]);
   });
 
-  it('without a control channel says what to switch on, or pauses the consumer where the server can', async () => {
+  it('without a control channel, pauses the consumer if the server can, or else names the option to enable', async () => {
     const { subject, service, client } = await scene();
     const seen = new Recorder();
     const app = await start({ subject, service, control: undefined }, seen);
@@ -100,18 +100,18 @@ contract('pause and resume', (t) => {
     expect((await command('paused')).out).toContain(service);
     const findings = JSON.parse((await command('doctor', '--json')).out).filter((one) => one.service === service);
     expect(findings).toMatchObject([{ severity: 'info', rule: 'paused' }]);
-    // A pause without an end has one on the server, in a hundred years.
+    // The server needs a deadline, so an indefinite pause lasts a hundred years.
     expect(await command('pause', subject, '--service', service)).toMatchObject({ exitCode: 0 });
     const [row] = JSON.parse((await command('paused', '--json', '--service', service)).out);
     expect(row).toEqual({ subject, service });
-    // Now somebody has given the service a control channel.
+    // Now the service has a control channel.
     await emitAll(client, `${service}:control`, [{ version: 1, paused: [] }]);
     expect(await command('resume', subject, '--service', service)).toMatchObject({ exitCode: 0 });
     await eventually(() => seen.count === 1);
     await eventually(async () => expect(await healthOf(app)).toMatchObject({ status: 'up' }));
   });
 
-  it('by command names members that do not follow the control channel', async () => {
+  it('from the CLI lists the members that do not follow the control channel', async () => {
     const { subject, service, control } = await scene();
     const follower = await start({ subject, service, control }, new Recorder());
     const earlier = await start({ subject, service, control: undefined }, new Recorder());
@@ -123,7 +123,7 @@ contract('pause and resume', (t) => {
     expect(err).not.toContain(follower.clientId);
   });
 
-  it('refuses a service that does not read the subject', async () => {
+  it('rejects a service that does not subscribe to the subject', async () => {
     const { subject, client } = await scene();
     await emitAll(client, subject, [1]);
     expect(await command('pause', subject, '--service', 'nobody')).toMatchObject({
@@ -131,7 +131,7 @@ contract('pause and resume', (t) => {
     });
   });
 
-  it('refuses a subject that is not there, and says if nobody reads it', async () => {
+  it('rejects an unknown subject, and reports a subject without subscribers', async () => {
     const { subject, service, control, client } = await scene();
     await start({ subject, service, control }, new Recorder());
     const pause = (name) => command('pause', name, '--service', service);
@@ -143,7 +143,7 @@ contract('pause and resume', (t) => {
     expect(await pause(subject)).toMatchObject({ exitCode: 0, err: '' });
   });
 
-  it('resumes what is not paused without harm, and refuses a subject that the service neither pauses nor reads', async () => {
+  it('ignores a resume when not paused, and rejects a subject that the service has neither paused nor subscribed to', async () => {
     const { subject, service, control } = await scene();
     const { server } = await start({ subject, service, control }, new Recorder());
     const resume = (name) => command('resume', name, '--service', service);
@@ -157,7 +157,7 @@ contract('pause and resume', (t) => {
     expect(await resume(subject)).toMatchObject({ exitCode: 0, err: expect.stringContaining('has no pause') });
   });
 
-  it('resumes twice what nobody reads now', async () => {
+  it('can resume a subject twice while it has no subscriber', async () => {
     const { subject, service, control, client } = await scene();
     const app = await start({ subject, service, control }, new Recorder());
     const other = fresh('other');
@@ -168,7 +168,7 @@ contract('pause and resume', (t) => {
     for (const name of ['pause', 'resume', 'resume']) expect(await run(name)).toMatchObject({ exitCode: 0 });
   });
 
-  it('keeps every change of people who pause and resume at the same time', async () => {
+  it('loses no change when several users pause and resume concurrently', async () => {
     const { subject, service, control, client } = await scene();
     await start({ subject, service, control }, new Recorder());
     const others = upTo(6).map(() => fresh('other'));
@@ -183,7 +183,7 @@ contract('pause and resume', (t) => {
     expect(new Set(JSON.parse(out).map((pause) => pause.subject))).toEqual(new Set(others));
   });
 
-  it('keeps the changes of a program and of a command at the same time', async () => {
+  it('loses no change when the API and the CLI are used concurrently', async () => {
     const { subject, service, control, client } = await scene();
     const apps = [await start({ subject, service, control }, new Recorder())];
     apps.push(await start({ subject, service, control }, new Recorder()));
@@ -199,7 +199,7 @@ contract('pause and resume', (t) => {
     });
   });
 
-  it('is no fault for the doctor while the service runs; once it is down, that is', async () => {
+  it('is reported by doctor as a problem only once the service is down', async () => {
     const { subject, service, control, client } = await scene();
     const app = await start({ subject, service, control }, new Recorder());
     expect(await command('pause', subject, '--service', service)).toMatchObject({ exitCode: 0 });
@@ -227,7 +227,7 @@ contract('pause and resume', (t) => {
     );
   });
 
-  it('lists a control channel of any name under its service, and refuses one that is not there', async () => {
+  it('lists a control channel of any name under its service, and rejects an unknown one', async () => {
     const { subject, service } = await scene();
     const control = fresh('switches');
     await start({ subject, service, control }, new Recorder());
@@ -237,7 +237,7 @@ contract('pause and resume', (t) => {
     expect(await command('paused', '--control', 'tpyo')).toMatchObject({ exitCode: 2 });
   });
 
-  it('changes no channel that holds not a control channel', async () => {
+  it('does not write to a channel that is not a control channel', async () => {
     const { subject, service, control, client } = await scene();
     await emitAll(client, subject, [1]);
     await emitAll(client, control, ['on']);
@@ -246,7 +246,7 @@ contract('pause and resume', (t) => {
     expect(await t.broker.facts.storedCount(control)).toBe(1);
   });
 
-  it('neither replaces nor follows the pauses of a newer release, and says so', async () => {
+  it('neither overwrites nor obeys pauses written by a newer release, and reports them', async () => {
     const { subject, service, control, client } = await scene();
     await client.emitAsync(control, { version: 2, paused: [{ subject, by: 'ann' }] });
     const refused = { exitCode: 2, err: expect.stringContaining(`"${control}" are of a newer release (version 2`) };

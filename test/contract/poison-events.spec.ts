@@ -87,7 +87,7 @@ contract(
   'poison events and outages with the defaults of forRoot()',
   (t) => {
     // The scenarios spend their time waiting for ack waits, so they run side by side.
-    it('end as the table in the guide says', { timeout: 120_000 }, async () => {
+    it("have the outcomes listed in the guide's table", { timeout: 120_000 }, async () => {
       const rows = await Promise.all(scenarios.map(async (scenario) => [scenario.title, await play(scenario)]));
       expect(Object.fromEntries(rows)).toEqual(
         Object.fromEntries(scenarios.map(({ title, expected }) => [title, expected])),

@@ -11,7 +11,7 @@ import { collectingLogger, startUnconnectedClient } from '../support/stan-app.js
 import { startTcpProxy } from '../support/tcp-proxy.js';
 import { eventually, nextTurn, quietFor } from '../support/wait.js';
 
-/** Sends the data as it is, so that a test says every byte. */
+/** Sends the data unchanged, so that the test controls every byte. */
 const asItIs = { serialize: (packet: unknown) => (packet as { data: Buffer }).data };
 
 interface Outcome {
@@ -20,7 +20,7 @@ interface Outcome {
   readonly error?: StanError;
 }
 
-/** Emits the ids at once, and says what became of each. */
+/** Emits all ids concurrently, and returns the outcome of each. */
 function emitIds(client: ClientStan, subject: string, ids: readonly number[]): Promise<Outcome>[] {
   return ids.map((id) =>
     client.emitAsync(subject, id).then(
@@ -30,7 +30,7 @@ function emitIds(client: ClientStan, subject: string, ids: readonly number[]): P
   );
 }
 
-/** The ids that the channel holds, in the order of storing. */
+/** The ids in the channel, in stored order. */
 async function storedIds(t: Contract, subject: string): Promise<number[]> {
   const expected = await t.broker.facts.storedCount(subject);
   const messages = expected === 0 ? [] : await (await t.rawClient()).readAll(subject, expected);
@@ -38,7 +38,7 @@ async function storedIds(t: Contract, subject: string): Promise<number[]> {
   return messages.map((message) => Number(message.getRawData().toString()));
 }
 
-/** What holds whatever the network did: told as stored means stored, told as not stored means not. */
+/** Asserts that events reported as stored are in the channel, and that events reported as not stored are absent. */
 function expectHonest(outcomes: readonly Outcome[], stored: readonly number[]): void {
   const held = new Set(stored);
   const lost = outcomes.filter(({ id, receipt }) => receipt !== undefined && !held.has(id));
@@ -53,13 +53,13 @@ function mayBeStored(error: StanError): boolean {
 
 contract('publishing', (t) => {
   it.each<[string, Buffer]>([
-    ['no bytes at all', Buffer.alloc(0)],
+    ['an empty payload', Buffer.alloc(0)],
     ['one zero byte', Buffer.from([0])],
-    ['every byte there is', Buffer.from(upTo(256))],
+    ['all 256 byte values', Buffer.from(upTo(256))],
     ['unicode', Buffer.from('zażółć 漢字 🎟️ \u0000 end', 'utf8')],
-    ['bytes that are no UTF-8', Buffer.from([0xff, 0xfe, 0x80, 0xc3, 0x28])],
-    ['line ends of the NATS protocol', Buffer.from('\r\nPUB x 0\r\n\r\n')],
-  ])('A2 stores %s as they are', async (_what, bytes) => {
+    ['bytes that are not valid UTF-8', Buffer.from([0xff, 0xfe, 0x80, 0xc3, 0x28])],
+    ['NATS protocol line endings', Buffer.from('\r\nPUB x 0\r\n\r\n')],
+  ])('A2 stores %s unchanged', async (_what, bytes) => {
     const subject = fresh('bytes');
     await (await t.client({ serializer: asItIs })).emitAsync(subject, bytes);
     const messages = await (await t.rawClient()).readAll(subject, 1);
@@ -67,7 +67,7 @@ contract('publishing', (t) => {
     expect(Buffer.from(messages[0]!.getRawData())).toEqual(bytes);
   });
 
-  it('A2 hands JSON null, numbers, strings and unicode to the handler as they were emitted', async () => {
+  it('A2 delivers JSON null, numbers, strings and Unicode unchanged', async () => {
     const subject = fresh('json');
     const values = [null, 0, -1.5, '', 'zażółć 漢字 🎟️', true, [], {}, [null], { a: { b: [1, '2', null] } }];
     const recorder = new Recorder();
@@ -78,7 +78,7 @@ contract('publishing', (t) => {
     await eventually(() => expect(recorder.data).toEqual(values));
   });
 
-  it('names in the receipt what JSON could not keep of an event', async () => {
+  it('lists in the receipt the values that JSON could not represent', async () => {
     const subject = fresh('emptied');
     const client = await t.client();
     const order = { id: 1, total: new Map([['EUR', 5]]), lines: [{ tags: new Set(['a']) }] };
@@ -90,7 +90,7 @@ contract('publishing', (t) => {
     expect(messages[0]!.getData()).toBe('{"order":{"id":1,"total":{},"lines":[{"tags":{}}]}}');
   });
 
-  it('A2 takes what the server takes to the last byte; one more is refused, stores nothing and harms nothing', async () => {
+  it('A2 accepts a payload of exactly the maximum size, and rejects one more byte without side effects', async () => {
     const subject = fresh('large');
     const client = await t.client({ serializer: asItIs });
     const limitBytes = await client.emitAsync(subject, Buffer.alloc(2_000_000)).then(
@@ -110,7 +110,7 @@ contract('publishing', (t) => {
     expect(messages.map((message) => message.getRawData().length)).toEqual([limitBytes, 1]);
   });
 
-  it('A5 close() during 10 000 publishes lets each have an outcome that is true', async () => {
+  it('A5 reports an accurate outcome for each of 10 000 publishes interrupted by close()', async () => {
     const subject = fresh('closing');
     const client = await t.client();
     const outcomes = emitIds(client, subject, upTo(10_000));
@@ -121,7 +121,7 @@ contract('publishing', (t) => {
     expectHonest(told, await storedIds(t, subject));
   });
 
-  it('A5 close() that runs out of drainTimeoutMs rejects the rest, and says which may be stored', async () => {
+  it('A5 rejects the remaining publishes when close() exceeds drainTimeoutMs, and marks those that may be stored', async () => {
     const subject = fresh('closing');
     const proxy = await startTcpProxy(() => t.broker.port);
     const client = await t.client({ servers: proxy.url, drainTimeoutMs: 300, maxPublishInFlight: 100 });
@@ -137,7 +137,7 @@ contract('publishing', (t) => {
   });
 
   it.each([{ maxReconnectAttempts: 1 }, { reconnect: false }])(
-    'A5 the loss of the server during 10 000 publishes counts as success for none, with a client that has %j',
+    'A5 reports no false success when the server dies during 10 000 publishes, with client options %j',
     async (connection) => {
       const subject = fresh('killed');
       const client = await t.client({ connection, publishTimeoutMs: 1_500, drainTimeoutMs: 500 });
@@ -152,7 +152,7 @@ contract('publishing', (t) => {
     },
   );
 
-  it('A5 goes on by itself after the server was killed and is back, with a client that does not reconnect', async () => {
+  it('A5 recovers after the server is killed and restarted, even with client reconnects disabled', async () => {
     const subject = fresh('back');
     const client = await t.client({
       connection: { reconnect: false },
@@ -166,22 +166,22 @@ contract('publishing', (t) => {
     expect(told.filter(({ error }) => error !== undefined)).toEqual([]);
     const stored = await storedIds(t, subject);
     expectHonest(told, stored);
-    // First copies are in the order of emitting.
+    // The first copy of each event is in emit order.
     expect([...new Set(stored)]).toEqual(upTo(10_000));
   });
 
-  it('A7 never has more publishes without an ack on the server than maxPublishInFlight', async () => {
+  it('A7 never has more than maxPublishInFlight unacked publishes', async () => {
     const subject = fresh('window');
     const proxy = await startTcpProxy(() => t.broker.port);
     const client = await t.client({ servers: proxy.url, maxPublishInFlight: 50 });
-    // The channel is there before the network is bad.
+    // Create the channel before degrading the network.
     await client.emitAsync(subject, -1);
     proxy.delay(60_000, 'toClient');
     const outcomes = emitIds(client, subject, upTo(500));
     await eventually(async () => (await t.broker.facts.storedCount(subject)) === 51);
     await quietFor(300);
     expect(await t.broker.facts.storedCount(subject)).toBe(51);
-    // Cuts what is delayed: what was not acked is sent again, and stored again by a broker that does not know it.
+    // Drops the delayed data. Unacked events are resent, and a broker without deduplication stores them again.
     proxy.delay(0, 'toClient');
     proxy.cut();
     const told = await Promise.all(outcomes);
@@ -192,7 +192,7 @@ contract('publishing', (t) => {
     expect(stored).toEqual([-1, ...(t.broker.features.dedup ? [] : upTo(50)), ...upTo(500)]);
   });
 
-  it('A7 stores 100 000 events that are emitted at once, each once and in order', async () => {
+  it('A7 stores 100 000 concurrently emitted events exactly once and in order', async () => {
     const subject = fresh('burst');
     const client = await t.client({ publishTimeoutMs: 60_000 });
     const told = await Promise.all(emitIds(client, subject, upTo(100_000)));
@@ -201,29 +201,25 @@ contract('publishing', (t) => {
     expect(await storedIds(t, subject)).toEqual(upTo(100_000));
   });
 
-  t.only(
-    'stanWire',
-    'A7 keeps its order with what a user publishes by unwrap(), whose acks reach the user',
-    async () => {
-      const subject = fresh('unwrapped');
-      const client = await t.client();
-      const native = client.unwrap<Stan>();
-      const acked: [unknown, string | undefined][] = [];
-      const guids: string[] = [];
-      const told: Promise<Outcome>[] = [];
-      for (const id of upTo(300)) {
-        if (id % 3 === 0) guids.push(native.publish(subject, String(id), (...ack) => void acked.push(ack)));
-        else told.push(...emitIds(client, subject, [id]));
-      }
-      const outcomes = await Promise.all(told);
-      await eventually(() => acked.length === 100);
-      expect(acked).toEqual(guids.map((guid) => [undefined, guid]));
-      expect(outcomes.filter(({ error }) => error !== undefined)).toEqual([]);
-      expect(await storedIds(t, subject)).toEqual(upTo(300));
-    },
-  );
+  t.only('stanWire', 'A7 preserves order with publishes made through unwrap(), whose acks reach the user', async () => {
+    const subject = fresh('unwrapped');
+    const client = await t.client();
+    const native = client.unwrap<Stan>();
+    const acked: [unknown, string | undefined][] = [];
+    const guids: string[] = [];
+    const told: Promise<Outcome>[] = [];
+    for (const id of upTo(300)) {
+      if (id % 3 === 0) guids.push(native.publish(subject, String(id), (...ack) => void acked.push(ack)));
+      else told.push(...emitIds(client, subject, [id]));
+    }
+    const outcomes = await Promise.all(told);
+    await eventually(() => acked.length === 100);
+    expect(acked).toEqual(guids.map((guid) => [undefined, guid]));
+    expect(outcomes.filter(({ error }) => error !== undefined)).toEqual([]);
+    expect(await storedIds(t, subject)).toEqual(upTo(300));
+  });
 
-  t.only('stanWire', 'A5 close() tells a user of unwrap() what became of the publishes made there', async () => {
+  t.only('stanWire', 'A5 settles the publishes made through unwrap() on close()', async () => {
     const subject = fresh('unwrapped');
     const proxy = await startTcpProxy(() => t.broker.port);
     const client = await t.client({ servers: proxy.url, drainTimeoutMs: 100 });
@@ -237,7 +233,7 @@ contract('publishing', (t) => {
     expect((await told[0])?.error).toMatchObject({ code: 'STAN_CLOSED', mayBeStored: true });
   });
 
-  it('A7 rejects what the buffer does not hold and stores exactly the rest', async () => {
+  it('A7 rejects events that overflow the buffer, and stores exactly the rest', async () => {
     const subject = fresh('overflow');
     const client = await t.client({ maxPendingPublishBytes: 100_000 });
     const told = await Promise.all(emitIds(client, subject, upTo(1_000)));
@@ -257,7 +253,7 @@ describe('publishing without a broker', () => {
     reconnect: { initialDelayMs: 20, maxDelayMs: 50, firstConnectTimeoutMs: 200 },
   });
 
-  it('A6 rejects emitAsync() and connect() once firstConnectTimeoutMs is over', async () => {
+  it('rejects emitAsync() and connect() after firstConnectTimeoutMs', async () => {
     const client = startUnconnectedClient({ ...(await options()), clientId: uniqueClientId('tickets') });
     const [connecting, emitting] = await Promise.allSettled([client.connect(), client.emitAsync('ticket:created', 1)]);
     expect(connecting).toMatchObject({ status: 'rejected', reason: expect.any(StanError) as StanError });
@@ -267,7 +263,7 @@ describe('publishing without a broker', () => {
     });
   });
 
-  it('A6 rejects an event at publishTimeoutMs where that is over first', async () => {
+  it('rejects an event after publishTimeoutMs if that expires first', async () => {
     const client = startUnconnectedClient({ ...(await options()), clientId: fresh('tickets'), publishTimeoutMs: 50 });
     await expect(client.emitAsync('ticket:created', 1)).rejects.toMatchObject({
       code: 'STAN_PUBLISH_TIMEOUT',
@@ -276,7 +272,7 @@ describe('publishing without a broker', () => {
     });
   });
 
-  it('A6 reports the failure of an emit() that nobody subscribed to, once', async () => {
+  it('reports a failure once when the observable of emit() has no subscriber', async () => {
     const logger = collectingLogger();
     Logger.overrideLogger(logger);
     const client = startUnconnectedClient({ ...(await options()), clientId: fresh('tickets') });

@@ -11,7 +11,7 @@ import { eventually } from '../support/wait.js';
 contract('queue groups', (t) => {
   const ascending = (values: readonly number[]) => [...values].sort((a, b) => a - b);
 
-  it('D31 hands each event to one member of a group, and every event to each group', async () => {
+  it('D31 deliver each event to every group, and to one member within a group', async () => {
     const subject = fresh('orders');
     const members = [
       { queueGroup: 'billing', seen: new Recorder<number>() },
@@ -33,7 +33,7 @@ contract('queue groups', (t) => {
 
   t.only(
     'limitsMembers',
-    '[STAN-QUEUE-1] D31 deals to whoever has the fewest unacked events: equal shares while nobody acks',
+    '[STAN-QUEUE-1] D31 prefer the member with the fewest unacked events, so shares are equal while no member acks',
     async () => {
       const subject = fresh('orders');
       const members = upTo(5).map(() => [] as StanContext[]);
@@ -52,7 +52,7 @@ contract('queue groups', (t) => {
     },
   );
 
-  it('names members that handle its events in another method, on both sides and at each start', async () => {
+  it("warn on both members, at each start, if they handle the group's events in different methods", async () => {
     const subject = fresh('orders');
     const group = fresh('billing');
     const start = (name: string, queueGroup = group) => {
@@ -81,7 +81,7 @@ contract('queue groups', (t) => {
     ]);
   });
 
-  it('D31 keeps two durable names of one queue group apart, as two groups', async () => {
+  it('D31 treat two durable names in one queue group as separate groups', async () => {
     const subject = fresh('orders');
     const [one, other] = [new Recorder<number>(), new Recorder<number>()];
     for (const [durableName, seen] of [
@@ -95,7 +95,7 @@ contract('queue groups', (t) => {
     await eventually(() => expect([one.data, other.data]).toEqual([upTo(10), upTo(10)]));
   });
 
-  it('D32 moves the pending events of a member that leaves to one that stays or joins', async () => {
+  it("D32 move a leaving member's pending events to a member that stays or joins", async () => {
     const subject = fresh('orders');
     const group = { ...durableQueue(fresh('orders')), ackWaitMs: 1_000 };
     let stuck = 0;
@@ -112,7 +112,7 @@ contract('queue groups', (t) => {
     await eventually(async () => expect(await t.broker.facts.pendingCount(subject)).toBe(0));
   });
 
-  it('D32 does not stall when a member dies without a goodbye', async () => {
+  it('D32 do not stall when a member crashes', async () => {
     const subject = fresh('orders');
     const group = { ...durableQueue(fresh('orders')), ackWaitMs: 1_000 };
     const proxy = await startTcpProxy(() => t.broker.port);
@@ -129,12 +129,12 @@ contract('queue groups', (t) => {
     proxy.refuse();
     await emitAll(client, subject, upTo(40).slice(20));
     await t.eventually(() => expect(ascending(alive.data)).toEqual(upTo(40)), {
-      what: 'all 40 at the other',
+      what: 'all 40 events at the other member',
       timeoutMs: 20_000,
     });
   });
 
-  it('D34 hands out all 50 events after ten apps of the group have opened and closed at once', async () => {
+  it('deliver all 50 events after ten members have started and stopped concurrently', async () => {
     const subject = fresh('orders');
     const group = durableQueue(fresh('orders'));
     const seen = new Recorder<number>();

@@ -32,7 +32,7 @@ contract(
       return { subject, runs, start };
     }
 
-    it('runs each due time once in two instances, as JSON whatever the deserializer', async () => {
+    it('run once per due time across two instances, as JSON regardless of the deserializer', async () => {
       const { runs, start } = createJob('* * * * * *', { timeZone: 'Europe/Berlin' });
       const deserializer = { deserialize: () => 'not for this handler' };
       await start({ deserializer });
@@ -48,7 +48,7 @@ contract(
       expect(server.problems()).toEqual([]);
     });
 
-    it('makes up the latest missed due time at the start, and does not run earlier events', async () => {
+    it('catch up on the latest missed due time at startup, and skip earlier ones', async () => {
       const { subject, runs, start } = createJob('0 0 1 1 *');
       const connection = {
         clusterId: t.broker.clusterId,
@@ -75,20 +75,20 @@ contract(
       ['an unknown time zone', '0 2 * * *', { timeZone: 'Mars/Olympus' }, /"timeZone" of Jobs.run/],
       ['no queue group', '0 2 * * *', { queueGroup: false }, /"queueGroup" of Jobs.run.*durable queue group/],
       ['no durable', '0 2 * * *', { durableName: false }, /"durableName" of Jobs.run.*durable queue group/],
-    ])('fails to start with %s', async (_title, expression, options, message) => {
+    ])('fail to start with %s', async (_title, expression, options, message) => {
       await expect(createJob(expression, options).start()).rejects.toThrow(message);
     });
 
-    it('fails to start with a wildcard', async () => {
+    it('fail to start with a wildcard', async () => {
       await expect(createJob('0 2 * * *', {}, 'jobs.*').start()).rejects.toThrow('a subject without wildcards');
     });
 
-    t.only('dedup', 'fails to start if the stream cannot drop simultaneous copies', async () => {
+    t.only('dedup', 'fail to start if the stream cannot deduplicate simultaneous copies', async () => {
       const driver = jetstream({ stream: { duplicateWindowMs: 1_000 } });
       await expect(createJob('0 2 * * *').start({ driver })).rejects.toThrow('a duplicate window of at least 10000 ms');
     });
 
-    t.only('dedup', 'fails to start if the stream deletes handled events', async () => {
+    t.only('dedup', 'fail to start if the stream deletes handled events', async () => {
       const { subject, start } = createJob('0 2 * * *');
       const nats = (await t.client()).unwrap<NatsConnection>();
       const config = { name: fresh('queue'), subjects: [subject], retention: 'workqueue' };
@@ -96,7 +96,7 @@ contract(
       await expect(start()).rejects.toThrow(/retention "limits".* has "workqueue"/);
     });
 
-    t.only('stanWire', 'fails to start without a store', async () => {
+    t.only('stanWire', 'fail to start without a store', async () => {
       await expect(createJob('0 2 * * *').start({ store: undefined })).rejects.toThrow(
         /"store".*@StanCron of Jobs.run/,
       );

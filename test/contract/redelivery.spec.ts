@@ -8,7 +8,7 @@ const ackWaitMs = 1_000;
 contract('redelivery', (t) => {
   const pending = (subject: string) => t.broker.facts.pendingCount(subject);
 
-  it('C19 brings all 100 events through a handler that fails twice on each', async () => {
+  it('completes all 100 events with a handler that fails twice on each', async () => {
     const subject = fresh('orders');
     const done = new Set<number>();
     const runs = new Map<number, number>();
@@ -25,7 +25,7 @@ contract('redelivery', (t) => {
     await eventually(async () => expect(await pending(subject)).toBe(0));
   });
 
-  it('C20 sends an event again after ackWaitMs and not before, with the same sequence and a count that grows by one', async () => {
+  it('C20 happens only after ackWaitMs, with the same sequence and an incremented count', async () => {
     const subject = fresh('orders');
     const seen = new Recorder();
     const listener = listenerFor(subject, { ackWaitMs: 2_000, startAt: 'first' }, (data, context) => {
@@ -45,7 +45,7 @@ contract('redelivery', (t) => {
     expect(seen.deliveries.map(({ redeliveryCount }) => redeliveryCount)).toEqual([0, 1, 2, 3]);
   });
 
-  it('C21 never sends again what has been acked', async () => {
+  it('never happens for an acked event', async () => {
     const subject = fresh('orders');
     const seen = new Recorder<number>();
     const listener = listenerFor(subject, { ackWaitMs, startAt: 'first' }, (id: number, context) =>
@@ -61,7 +61,7 @@ contract('redelivery', (t) => {
     await eventually(() => expect(seen.data).toEqual(upTo(21)));
   });
 
-  it('C24 gives a new subscriber all 50 events that three others failed 100 times each and left', async () => {
+  it('C24 gives a new subscriber all 50 events after three others failed each 100 times and left', async () => {
     const subject = fresh('orders');
     const group = { queueGroup: 'orders', durableName: fresh('durable'), startAt: 'first', ackWaitMs } as const;
     const failureCounts = [0, 0, 0];
@@ -91,7 +91,7 @@ contract('redelivery', (t) => {
     await eventually(async () => expect(await pending(subject)).toBe(0));
   });
 
-  it('C25 has 99 events done before one poison event of 100 is tried again', async () => {
+  it('completes the other 99 events before one poison event is retried', async () => {
     const subject = fresh('orders');
     const done: number[] = [];
     let poisonRuns = 0;
@@ -113,7 +113,7 @@ contract('redelivery', (t) => {
 contract(
   'redelivery while handlers run',
   (t) => {
-    it('C22 runs each handler once where ten events take longer than ack wait, one after the other', async () => {
+    it('runs each of ten events once when handling them in sequence takes longer than the ack wait', async () => {
       const subject = fresh('orders');
       const runs: number[] = [];
       const listener = listenerFor(subject, { ackWaitMs, concurrency: 1, startAt: 'first' }, async (id: number) => {
@@ -132,7 +132,7 @@ contract(
       expect([...runs].sort((a, b) => a - b)).toEqual(upTo(10));
     });
 
-    it('C22 starts no second run of an event whose handler still runs when ack wait is over', async () => {
+    it('starts no second run if the handler is still running when the ack wait expires', async () => {
       const subject = fresh('orders');
       const runs: number[] = [];
       const listener = listenerFor(subject, { ackWaitMs, startAt: 'first' }, async (id: number) => {
@@ -146,7 +146,7 @@ contract(
       expect(runs).toEqual([1, 2]);
     });
 
-    it('C22 leaves events that have waited here past ack wait to the member that got them meanwhile', async () => {
+    it('drops events that were queued locally past their ack wait and redelivered to another member', async () => {
       const subject = fresh('orders');
       const group = { queueGroup: 'orders', startAt: 'first', ackWaitMs: 3_000 } as const;
       const mayEnd = latch();
@@ -162,12 +162,13 @@ contract(
       await eventually(() => expect(free.length).toBeGreaterThanOrEqual(3), {
         what: 'redeliveries to the free member',
       });
-      // The server counts ack wait from its sending, this process from the arrival: on a busy machine a good deal later.
+      // The server measures the ack wait from sending, and this process from arrival, which is much later on a busy
+      // machine.
       await quietFor(1_000);
       mayEnd.open();
       await eventually(async () => expect(await t.broker.facts.pendingCount(subject)).toBe(0), { what: 'all acks' });
       expect(new Set([...busy, ...free])).toEqual(new Set(upTo(8)));
-      // the one that was running here may have been handed to the other one too; nothing else may have two runs
+      // Only the event that was running here may also have gone to the other member. No other event may run twice.
       expect(busy.slice(1).filter((id) => free.includes(id))).toEqual([]);
     });
 

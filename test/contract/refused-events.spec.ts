@@ -18,7 +18,7 @@ class Order {
   id!: number;
 }
 
-/** A pipe that refuses each event in its own words. */
+/** A pipe that rejects every event with the given error. */
 const pipeThat = (error: () => unknown): PipeTransform => ({
   transform: (value: unknown) => {
     if ((value as { id?: unknown }).id === 'bad') throw error();
@@ -52,8 +52,8 @@ const validatedBy = (validate: () => Promise<boolean> | boolean) =>
 
 const overflow = (): boolean => !overflow();
 
-contract('an event that is refused', (t) => {
-  /** What became of an event after its first failure. */
+contract('a rejected event', (t) => {
+  /** Returns the outcome of an event's first failure. */
   const after = async (controller: (subject: string) => Parameters<typeof t.app>[0]): Promise<string> => {
     const subject = fresh('orders');
     const { server } = await t.app(controller(subject));
@@ -78,16 +78,22 @@ contract('an event that is refused', (t) => {
 
   it.each<[string, PipeTransform]>([
     ['a ValidationPipe', new ValidationPipe()],
-    ['one without messages', new ValidationPipe({ disableErrorMessages: true })],
-    ['one with another status', new ValidationPipe({ errorHttpStatusCode: HttpStatus.CONFLICT })],
-    ['one that makes plain errors', new ValidationPipe({ exceptionFactory: () => new Error('bad') })],
-    ['one that makes errors later', new ValidationPipe({ exceptionFactory: async () => new RpcException('bad') })],
-    ['one that makes strings', new ValidationPipe({ exceptionFactory: () => 'timeout must be a number' })],
+    ['a ValidationPipe without messages', new ValidationPipe({ disableErrorMessages: true })],
+    ['a ValidationPipe with another status', new ValidationPipe({ errorHttpStatusCode: HttpStatus.CONFLICT })],
+    ['a ValidationPipe that creates plain errors', new ValidationPipe({ exceptionFactory: () => new Error('bad') })],
+    [
+      'a ValidationPipe that creates errors asynchronously',
+      new ValidationPipe({ exceptionFactory: async () => new RpcException('bad') }),
+    ],
+    [
+      'a ValidationPipe that throws strings',
+      new ValidationPipe({ exceptionFactory: () => 'timeout must be a number' }),
+    ],
     ['a subclass that converts the result', new ConvertingPipe()],
-    ['one that overflows the stack', new ValidationPipe({ expectedType: validatedBy(overflow) })],
-    ['another pipe of Nest', new ParseIntPipe()],
-    ['a pipe of the app, with status 400', pipeThat(() => new BadRequestException('bad'))],
-  ])('by %s is given up at once', async (_who, pipe) => {
+    ['a ValidationPipe that overflows the stack', new ValidationPipe({ expectedType: validatedBy(overflow) })],
+    ['another built-in pipe', new ParseIntPipe()],
+    ['a custom pipe with status 400', pipeThat(() => new BadRequestException('bad'))],
+  ])('is given up immediately if it was rejected by %s', async (_who, pipe) => {
     expect(await after((subject) => listener(subject, pipe))).toBe('givenUp');
   });
 
@@ -109,7 +115,7 @@ contract('an event that is refused', (t) => {
     ['throws NonRetriableException', () => Promise.reject(new NonRetriableException('banned')), 'givenUp'],
     ['finds it invalid', () => false, 'undecodable'],
     ['overflows the stack', overflow, 'undecodable'],
-  ])('if the validator of a contract %s', async (_what, validate, expected) => {
+  ])('is not retried if the validator of a contract %s', async (_what, validate, expected) => {
     const subject = fresh('orders');
     const events = defineEvents({ [subject]: validatedBy(validate) });
     @Controller()
@@ -128,16 +134,16 @@ contract('an event that is refused', (t) => {
     expect(outcomes).toEqual([expected]);
   });
 
-  it('by a pipe that does not find what the event is about is tried again', async () => {
+  it('is retried if a pipe throws NotFoundException', async () => {
     const pipe = pipeThat(() => new NotFoundException('no such order'));
     expect(await after((subject) => listener(subject, pipe))).toBe('redelivery');
   });
 
   it.each<[string, () => unknown, string]>([
     ['400 without a list of problems', () => new BadRequestException('order 1 does not exist'), 'redelivery'],
-    ['422 without one', () => new UnprocessableEntityException('no seats left'), 'redelivery'],
-    ['400 with one', () => new BadRequestException(['id must be a number']), 'givenUp'],
-  ])('by its method with status %s', async (_what, error, next) => {
+    ['422 without a list of problems', () => new UnprocessableEntityException('no seats left'), 'redelivery'],
+    ['400 with a list of problems', () => new BadRequestException(['id must be a number']), 'givenUp'],
+  ])('is retried only without a list of problems if its handler throws status %s', async (_what, error, next) => {
     const fail = () => {
       throw error();
     };
@@ -154,13 +160,18 @@ contract('an event that is refused', (t) => {
   }
 
   it.each<[string, unknown, (exception: unknown) => unknown, string]>([
-    ['a text', new NonRetriableException('sold out'), (error) => (error as RpcException).getError(), 'givenUp'],
+    ['a string', new NonRetriableException('sold out'), (error) => (error as RpcException).getError(), 'givenUp'],
     ['an object', new NonRetriableException('sold out'), () => ({ status: 'error' }), 'givenUp'],
-    ['a text', new RetryLaterException(3_600_000), () => 'later', 'redelivery'],
-    ['a final error', new Error('sold out'), () => new NonRetriableException('sold out'), 'givenUp'],
-    ['a later try', new NonRetriableException('sold out'), () => new RetryLaterException(3_600_000), 'redelivery'],
+    ['a string', new RetryLaterException(3_600_000), () => 'later', 'redelivery'],
+    ['a non-retriable error', new Error('sold out'), () => new NonRetriableException('sold out'), 'givenUp'],
+    [
+      'a RetryLaterException',
+      new NonRetriableException('sold out'),
+      () => new RetryLaterException(3_600_000),
+      'redelivery',
+    ],
   ])(
-    'means what the exception filter says, or else what it has replaced: %s for %o',
+    "is classified by the exception filter's error, or else by the original: %s replaces %o",
     async (_a, error, answer, next) => {
       const fail = () => {
         throw error;

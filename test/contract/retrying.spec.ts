@@ -7,7 +7,7 @@ import { eventually } from '../support/wait.js';
 contract('retrying', (t) => {
   const pending = (subject: string) => t.broker.facts.pendingCount(subject);
 
-  it('C26 tries again in the process, as often as attempts says, without a redelivery', async () => {
+  it('retries in the process up to `attempts` times, without a redelivery', async () => {
     const subject = fresh('orders');
     const seen = new Recorder();
     const listener = listenerFor(
@@ -25,7 +25,7 @@ contract('retrying', (t) => {
     expect(seen.deliveries.every(({ redelivered }) => !redelivered)).toBe(true);
   });
 
-  it('C26 leaves the event to the server when the attempts are used up', async () => {
+  it('leaves the event for redelivery when the attempts are used up', async () => {
     const subject = fresh('orders');
     const seen = new Recorder();
     const listener = listenerFor(
@@ -43,7 +43,7 @@ contract('retrying', (t) => {
     expect(seen.deliveries.map(({ redeliveryCount }) => redeliveryCount)).toEqual([0, 0, 1, 1]);
   });
 
-  it('C26 tries again only what retryOn accepts', async () => {
+  it('retries only the errors that retryOn accepts', async () => {
     const subject = fresh('orders');
     const seen = new Recorder();
     const retryOn = (error: unknown) => !(error instanceof RangeError);
@@ -64,10 +64,10 @@ contract('retrying', (t) => {
     expect(seen.data.filter((data) => data === 1)).toHaveLength(2);
   });
 
-  it('C26 holds back a redelivery that RetryLaterException asked to come later', async () => {
+  it('delays the redelivery after a RetryLaterException', async () => {
     const subject = fresh('orders');
     const seen = new Recorder();
-    // A broker that can be asked to wait does so by its own clock.
+    // A broker that supports delayed naks waits on its own clock.
     const nowMs = () => (t.broker.features.nack && t.broker.embedded?.clock.nowMs()) || performance.now();
     const runsAtMs: number[] = [];
     const listener = listenerFor(subject, { startAt: 'first', ackWaitMs: 1_000 }, (data, context) => {
@@ -77,13 +77,13 @@ contract('retrying', (t) => {
     });
     await t.app({ controllers: [listener] });
     await (await t.client()).emitAsync(subject, 1);
-    await t.eventually(() => seen.count === 2, { what: 'the later try', timeoutMs: 15_000 });
+    await t.eventually(() => seen.count === 2, { what: 'the deferred retry', timeoutMs: 15_000 });
     await eventually(async () => expect(await pending(subject)).toBe(0));
     const [first = 0, second = 0] = runsAtMs;
     expect(second - first).toBeGreaterThan(2_000);
   });
 
-  it('C26 makes no further attempt after NonRetriableException', async () => {
+  it('makes no further attempt after NonRetriableException', async () => {
     const subject = fresh('orders');
     const [dead, seen] = [fresh('dead-letters'), new Recorder()];
     const options = { startAt: 'first', retry: { attempts: 5, delayMs: 1 }, deadLetter: { subject: dead } } as const;
@@ -98,7 +98,7 @@ contract('retrying', (t) => {
     expect(seen.count).toBe(1);
   });
 
-  it('C27 dead-letters an event after maxDeliveries, and acks it only then', async () => {
+  it('dead-letters an event after maxDeliveries, and acks it only then', async () => {
     const subject = fresh('orders');
     const [dead, seen] = [fresh('dead-letters'), new Recorder()];
     const options = { startAt: 'first', ackWaitMs: 1_000, maxDeliveries: 3, deadLetter: { subject: dead } } as const;
@@ -115,7 +115,7 @@ contract('retrying', (t) => {
     expect(seen.deliveries.map(({ redeliveryCount }) => redeliveryCount)).toEqual([0, 1, 2]);
   });
 
-  it('C27 counts the deliveries to all members of a queue group together', async () => {
+  it('counts the deliveries to all members of a queue group together', async () => {
     const subject = fresh('orders');
     const [dead, seen] = [fresh('dead-letters'), new Recorder<number>()];
     const options = {
@@ -136,7 +136,9 @@ contract('retrying', (t) => {
     };
     const members = await Promise.all([member(), member()]);
     await emitAll(await t.client(), subject, upTo(10));
-    await t.eventually(async () => expect(await t.broker.facts.storedCount(dead)).toBe(10), { what: 'ten letters' });
+    await t.eventually(async () => expect(await t.broker.facts.storedCount(dead)).toBe(10), {
+      what: 'ten dead letters',
+    });
     await eventually(async () => expect(await pending(subject)).toBe(0));
     expect(members.every((runs) => runs.length > 0)).toBe(true);
     for (const id of upTo(10))
@@ -145,12 +147,12 @@ contract('retrying', (t) => {
       ]);
   });
 
-  it('C27 leaves an event in place whose dead letter the server does not take, and hands on the others', async () => {
+  it('leaves an event unacked if the server rejects its dead letter, and delivers the other events', async () => {
     const subject = fresh('orders');
     const [dead, handled] = [fresh('dead-letters'), [] as string[]];
     const options = { startAt: 'first', deadLetter: { subject: dead } } as const;
     const listener = listenerFor(subject, options, (text: string) => {
-      // Fits into an event, and beside the shortest thing that a dead letter can say no more.
+      // Small enough for an event, but too large for even the shortest dead letter.
       if (text.length > 1_000) throw new NonRetriableException('too much');
       handled.push(text);
     });
@@ -163,7 +165,7 @@ contract('retrying', (t) => {
     await eventually(() => expect(handled).toEqual(['next']));
     await eventually(() => expect(failures).toHaveLength(1));
     expect(failures).toMatchObject([{ code: 'STAN_DEAD_LETTER_FAILED', cause: { code: 'STAN_PAYLOAD_TOO_LARGE' } }]);
-    // The ack of the other one may still be on its way.
+    // The other event's ack may still be in flight.
     await eventually(async () => expect(await pending(subject)).toBe(1));
     expect(await t.broker.facts.storedCount(dead)).toBe(0);
   });

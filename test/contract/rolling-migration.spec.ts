@@ -6,7 +6,7 @@ import { contract, listenerFor, upTo } from '../support/contract.js';
 import type { Contract } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
 
-/** What the course's classes and most transports do: node-nats-streaming with manual acks. */
+/** An instance built as in the course and most transports: node-nats-streaming with manual acks. */
 async function startOldInstance(t: Contract, subject: string, name: string) {
   const [client, handled] = [await t.rawClient(), [] as number[]];
   const options = client.stan
@@ -27,7 +27,7 @@ async function startOldInstance(t: Contract, subject: string, name: string) {
 contract(
   'a rolling migration from another transport',
   (t) => {
-    it('shares the work of one durable queue between old and new instances, and leaves it whole to the new ones', async () => {
+    it('shares one durable queue between old and new instances, and loses nothing when the old ones stop', async () => {
       const [subject, name, handled] = [fresh('orders'), fresh('queue'), [] as number[]];
       const publisher = await t.rawClient();
       const publish = async (ids: readonly number[]) => {
@@ -50,7 +50,7 @@ contract(
       await publish(upTo(60).slice(40));
       await t.eventually(() => expect(both()).toEqual(upTo(60)));
 
-      // And back: the old one takes up the durable where the new one left it.
+      // Roll back: the old instance resumes the durable where the new one stopped.
       await app.close();
       await publish(upTo(70).slice(60));
       const again = await startOldInstance(t, subject, name);

@@ -11,7 +11,7 @@ import type { Handle } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
 import { eventually, latch, quietFor } from '../support/wait.js';
 
-/** An interceptor that does with the run what the test says. */
+/** An interceptor that delegates to the given function. */
 function around(change: (run: Observable<unknown>) => Observable<unknown>): MethodDecorator {
   class Interceptor implements NestInterceptor {
     intercept(_context: ExecutionContext, next: CallHandler): Observable<unknown> {
@@ -21,8 +21,8 @@ function around(change: (run: Observable<unknown>) => Observable<unknown>): Meth
   return UseInterceptors(Interceptor);
 }
 
-contract('a run that an interceptor answers early', (t) => {
-  /** An event whose handler is behind an interceptor. */
+contract('a run whose interceptor finishes before the handler', (t) => {
+  /** Publishes an event to a handler behind an interceptor. */
   const handle = async (decorator: MethodDecorator, run: Handle, options: StanSubscriptionOptions = {}) => {
     const subject = fresh('orders');
     const all = { startAt: 'first', retry: { attempts: 3, delayMs: 1, jitter: 0 }, ...options } as const;
@@ -35,7 +35,7 @@ contract('a run that an interceptor answers early', (t) => {
     return seen;
   };
 
-  it('is tried again when the method has ended, not beside it', async () => {
+  it('is retried only after the handler has finished', async () => {
     const [ends, steps] = [latch(), [] as string[]];
     const seen = await handle(around(timeout(5)), async () => {
       steps.push('begins');
@@ -51,7 +51,7 @@ contract('a run that an interceptor answers early', (t) => {
     expect(seen.errors).toMatchObject([{ name: 'TimeoutError' }]);
   });
 
-  it('is over when the method has ended, if the answer is a value', async () => {
+  it('completes only after the handler has finished, if the interceptor emits a value', async () => {
     const ends = latch();
     const answered = around((run) => run.pipe(timeout({ each: 5, with: () => of('in time') })));
     const seen = await handle(answered, () => ends.promise);
@@ -61,7 +61,7 @@ contract('a run that an interceptor answers early', (t) => {
     await eventually(() => seen.handled === 1);
   });
 
-  it('lets go of a method that hangs, one ack wait after the answer', async () => {
+  it('stops waiting for a hanging handler one ack wait after the interceptor has finished', async () => {
     let runs = 0;
     const run = () => {
       runs += 1;
@@ -72,7 +72,7 @@ contract('a run that an interceptor answers early', (t) => {
     expect(runs).toBe(2);
   });
 
-  it('has failed in a transaction that the method may still write to, whatever the answer was', async () => {
+  it("fails regardless of the interceptor's result if the handler may still write to its transaction", async () => {
     let runs = 0;
     const run = () => {
       runs += 1;
@@ -87,18 +87,18 @@ contract('a run that an interceptor answers early', (t) => {
 
   it.each<[string, MethodDecorator, Handle]>([
     ['has failed', around(timeout(5)), () => NEVER],
-    ['is satisfied', around(take(1)), () => from([1, 2, 3])],
-  ])('is over at once if the method has returned a stream, and its reader %s', async (_what, decorator, run) => {
+    ['has unsubscribed', around(take(1)), () => from([1, 2, 3])],
+  ])('ends immediately if the handler returned an observable whose subscriber %s', async (_what, decorator, run) => {
     const seen = await handle(decorator, run);
     await eventually(() => seen.handled + seen.errors.length > 0);
   });
 });
 
-contract('an error that is answered by another one', (t) => {
+contract('an error that an interceptor replaces', (t) => {
   it.each<[string, (error: unknown) => unknown]>([
-    ['a text', () => 'sorry'],
-    ['an error of its own', () => new Error('sorry')],
-  ])('keeps its meaning if an interceptor makes %s of it', async (_what, answer) => {
+    ['a string', () => 'sorry'],
+    ['another error', () => new Error('sorry')],
+  ])('keeps its classification when it is replaced by %s', async (_what, answer) => {
     const { NonRetriableException } = await import('nestjs-stan');
     const subject = fresh('orders');
     const decorator = around((run) =>

@@ -10,7 +10,7 @@ const realOnly = brokers.filter(({ name }) => name === 'real');
 describeBrokers(
   'the real server under test',
   () => {
-    it('comes back on the same port after a kill, with or without state', async () => {
+    it('restarts on the same port after a kill, with or without its state', async () => {
       const server = await startRealServer();
       const { url } = server;
       await server.restart();
@@ -21,7 +21,7 @@ describeBrokers(
       expect(server.log.filter((line) => line.includes('No recovered state'))).toHaveLength(2);
     });
 
-    it('answers nothing while it is frozen', async () => {
+    it('does not respond while it is frozen', async () => {
       const server = await startRealServer({ store: 'memory' });
       let heard = '';
       await server.freeze();
@@ -34,7 +34,7 @@ describeBrokers(
       await eventually(() => heard.startsWith('INFO '), { what: 'the greeting' });
     });
 
-    it('takes two servers at once, each on ports of its own', async () => {
+    it('can run twice at the same time, on separate ports', async () => {
       const [one, two] = await Promise.all([startRealServer(), startRealServer()]);
       expect(new Set([one.port, two.port, one.monitoringUrl, two.monitoringUrl]).size).toBe(4);
     });

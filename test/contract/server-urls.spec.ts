@@ -18,7 +18,7 @@ async function startBroker(options: Partial<StanBrokerOptions>): Promise<StanBro
   return broker;
 }
 
-/** Publishes one event over these servers; rejects where that is not possible. */
+/** Publishes one event through these servers, and rejects if that fails. */
 async function publishOver(servers: string | string[], options: Partial<StanClientOptions> = {}): Promise<number> {
   const client = new ClientStan({
     ...{ clusterId: 'test-cluster', clientId: fresh('publisher'), servers },
@@ -41,12 +41,12 @@ describe('user, password and token in a server URL', () => {
     expect(await publishOver(`nats://${inUrl}@127.0.0.1:${String(broker.port)}`)).toBe(1);
   });
 
-  it('are decoded where the token is all there is', async () => {
+  it('are decoded if the URL has only a token', async () => {
     const broker = await startBroker({ auth: { token: 't@ken:#1' } });
     expect(await publishOver(`nats://t%40ken%3A%231@127.0.0.1:${String(broker.port)}`)).toBe(1);
   });
 
-  it('are those of the server that the client turns to', async () => {
+  it('are taken from the URL of the server that the client connects to', async () => {
     const broker = await startBroker({ auth: { user: 'a@b', pass: 'c:d' } });
     const gone = await startBroker({});
     const goneUrl = `nats://other:x@127.0.0.1:${String(gone.port)}`;
@@ -60,19 +60,19 @@ describe('user, password and token in a server URL', () => {
     ['a%20b%', 'a b%'],
     ['%ff', '%ff'],
     ['%E2%82%ACx%', '€x%'],
-  ])('may hold a percent sign that begins no escape: %s', async (written, pass) => {
+  ])('may contain a percent sign that is not an escape: %s', async (written, pass) => {
     const broker = await startBroker({ auth: { user: 'shop', pass } });
     expect(await publishOver(`nats://shop:${written}@127.0.0.1:${String(broker.port)}`)).toBe(1);
   });
 
-  it('give way to those in `connection`', async () => {
+  it('are overridden by those in `connection`', async () => {
     const broker = await startBroker({ auth: { user: 'app', pass: 'p/#?@:1' } });
     const servers = `nats://wrong:wrong@127.0.0.1:${String(broker.port)}`;
     expect(await publishOver(servers, { connection: { user: 'app', pass: 'p/#?@:1' } })).toBe(1);
   });
 
   it.each(['nats://user:p#ss@host', 'nats://user:p/ss@host', 'nats://user:p?ss@host', 'nats://to#ken@h'])(
-    'are refused where they are not encoded, with both ways out and without the secret: %s',
+    'are rejected if not encoded, with both remedies and without the secret: %s',
     (servers) => {
       const make = () => new ClientStan({ clusterId: 'test-cluster', clientId: 'a', servers });
       expect(make).toThrow(expect.objectContaining({ code: 'STAN_INVALID_OPTION', option: 'servers' }) as Error);
@@ -83,7 +83,7 @@ describe('user, password and token in a server URL', () => {
 });
 
 describe.skipIf(!hasIpv6Loopback)('an IPv6 address', () => {
-  it('is reached in brackets, also after another server, with credentials', async () => {
+  it('is reachable in brackets, also as the second server and with credentials', async () => {
     const broker = await startBroker({ host: '::1', auth: { user: 'u', pass: 'p@1' } });
     const url = `nats://u:p%401@[::1]:${String(broker.port)}`;
     expect(await publishOver(url)).toBe(1);

@@ -21,8 +21,8 @@ import type { ServiceApp } from '../support/service-app.js';
 import { startServiceApp } from '../support/service-app.js';
 import { eventually, quietFor } from '../support/wait.js';
 
-contract('a service by its name', (t) => {
-  it('has each event handled by one instance, old ones too, and publishes', async () => {
+contract('a forRoot() service', (t) => {
+  it('publishes, and handles each event on one instance, including old events', async () => {
     const [service, subject] = [fresh('orders'), fresh('tickets')];
     await emitAll(await t.client(), subject, upTo(10));
     const seen = new Recorder();
@@ -40,7 +40,7 @@ contract('a service by its name', (t) => {
     });
   });
 
-  it('stores what a handler refuses for good as a dead letter of the service', async () => {
+  it("stores a permanently failed event in the service's dead letters", async () => {
     const [service, subject] = [fresh('orders'), fresh('tickets')];
     const letters: unknown[] = [];
     const refuse = () => {
@@ -69,7 +69,7 @@ contract('a service by its name', (t) => {
     expect(() => server.unwrap()).toThrow('not connected');
   });
 
-  it('names the handlers that get no events if only HTTP is started', async () => {
+  it('lists the handlers that receive no events if only HTTP is started', async () => {
     const controllers = [listenerFor(fresh('tickets'), {}, () => undefined)];
     const { health, log } = await startServiceApp(t.broker, {
       ...{ options: { service: fresh('orders') }, controllers },
@@ -81,7 +81,7 @@ contract('a service by its name', (t) => {
     });
   });
 
-  it('starts in an app that answers HTTP already, and only once', async () => {
+  it('starts only once, also in an app that already serves HTTP', async () => {
     const subject = fresh('tickets');
     const seen = new Recorder();
     const controllers = [listenerFor(subject, {}, (data, context) => seen.add(data, context))];
@@ -96,7 +96,7 @@ contract('a service by its name', (t) => {
     await eventually(() => seen.count === 1);
   });
 
-  it('says once that a pipe came too late for events, and nothing of one that did not', async () => {
+  it('warns once about a pipe registered too late for events, but not about one registered in time', async () => {
     const subject = fresh('tickets');
     const seen = new Recorder();
     const controllers = [listenerFor(subject, {}, (data, context) => seen.add(data, context))];
@@ -118,7 +118,7 @@ contract('a service by its name', (t) => {
     expect(seen.data).toEqual([2]);
   });
 
-  it('says what to do if a guard written for HTTP refuses its events', async () => {
+  it('explains the fix if a guard written for HTTP rejects its events', async () => {
     const subject = fresh('tickets');
     @Module({ providers: [{ provide: APP_GUARD, useValue: { canActivate: () => false } }] })
     class Guards {}
@@ -132,7 +132,7 @@ contract('a service by its name', (t) => {
     );
   });
 
-  it('says so if a server that the app connects by hand gets each event, too', async () => {
+  it('warns if a manually connected server also receives each event', async () => {
     const { url: servers, clusterId, driver } = t.broker;
     const startBeside = async (group: string, transportId: symbol) => {
       const { log } = await startServiceApp(t.broker, {
@@ -152,7 +152,7 @@ contract('a service by its name', (t) => {
     expect(await startBeside('shop', Symbol('east'))).toBe(false);
   });
 
-  it('is one for all modules that import it', async () => {
+  it('is shared by all modules that import it', async () => {
     const { url, clusterId, driver } = t.broker;
     const options = { service: fresh('orders'), clientId: fresh('orders') };
     @Module({ imports: [StanModule.forRoot({ servers: url, clusterId, ...(driver && { driver }), ...options })] })
@@ -165,7 +165,7 @@ contract('a service by its name', (t) => {
     await eventually(async () => (await health.check()).stan.status === 'up');
   });
 
-  it('says so if other modules give it another name', async () => {
+  it('reports modules that give it different names', async () => {
     const { url, clusterId, driver } = t.broker;
     const mails = StanModule.forRoot({ service: 'mails', servers: url, clusterId, ...(driver && { driver }) });
     const { log } = await startServiceApp(t.broker, { options: { service: 'orders' }, imports: [mails] });
@@ -174,7 +174,7 @@ contract('a service by its name', (t) => {
     ).toHaveLength(1);
   });
 
-  it('that only publishes has nothing to say about the handlers of another transport', async () => {
+  it("that only publishes does not warn about another transport's handlers", async () => {
     @Controller()
     class Orders {
       @MessagePattern('get_order', Transport.TCP)
@@ -192,7 +192,7 @@ contract('a service by its name', (t) => {
     await eventually(async () => expect(await health.check()).toEqual({ stan: { status: 'up', client: 'connected' } }));
   });
 
-  it('is measured without further options', async () => {
+  it('exports metrics without further options', async () => {
     const registry = new Registry();
     const subject = fresh('tickets');
     const { client } = await startServiceApp(t.broker, {
@@ -205,13 +205,13 @@ contract('a service by its name', (t) => {
     expect(await registry.metrics()).not.toContain('stan_monitoring_up 0');
   });
 
-  it('says how many old events a first start handles, and nothing at the next one', async () => {
+  it('logs the number of old events on the first start only', async () => {
     const [service, subject] = [fresh('orders'), fresh('tickets')];
     await emitAll(await t.client(), subject, upTo(30));
     const seen = new Recorder();
     const controllers = [listenerFor(subject, {}, (data, context) => seen.add(data, context))];
     const first = await startServiceApp(t.broker, { options: { service }, controllers });
-    // In a stream with other subjects they are not counted.
+    // They are not counted in a stream that has other subjects.
     const told = `"${service}" handles "${subject}" from its first event on: (30 are stored, )?the oldest `;
     await eventually(() => first.log.some(({ level, text }) => level === 'warn' && new RegExp(told).test(text)));
     await eventually(() => seen.count === 30);
@@ -223,7 +223,7 @@ contract('a service by its name', (t) => {
     expect(next.log.filter(({ text }) => text.includes('from its first event on'))).toEqual([]);
   });
 
-  it('is told of another one with its name, whose subjects are others', async () => {
+  it('warns about another service with the same name and different subjects', async () => {
     const service = fresh('orders');
     const [shared, own, other] = [fresh('tickets'), fresh('payments'), fresh('mails')];
     const start = (subjects: string[]) =>
@@ -242,7 +242,7 @@ contract('a service by its name', (t) => {
     ]);
   });
 
-  it('is told of another one with its name that handles the same subjects in another class', async () => {
+  it('warns about another service with the same name that handles the same subjects in another class', async () => {
     const [service, subject] = [fresh('orders'), fresh('tickets')];
     const start = (name: string) => {
       const controller = listenerFor(subject, {}, () => undefined);
@@ -268,9 +268,9 @@ function namesakesIn(apps: readonly ServiceApp[]): string[] {
 }
 
 contract(
-  'a service on a server that has all the channels that it allows',
+  'a service on a server at its channel limit',
   (t) => {
-    it('handles its events, and health says what is missing', async () => {
+    it('handles its events, and health reports the missing channels', async () => {
       const subject = fresh('tickets');
       const client = await t.client();
       await client.emitAsync(subject, 1);
@@ -303,7 +303,7 @@ contract(
 contract(
   'a new service on a server that has room for exactly its subjects',
   (t) => {
-    it('gets them all, and goes without its own channels', async () => {
+    it('subscribes to all of them, and runs without its internal channels', async () => {
       const subjects = [fresh('tickets'), fresh('payments')];
       const seen = new Recorder();
       const controllers = subjects.map((subject) =>

@@ -15,7 +15,7 @@ const EAST = Symbol('east');
 const WEST = Symbol('west');
 
 contract('several clusters in one app', (t) => {
-  it('B17 gives each server the handlers of its own transport id, also where their subjects are the same', async () => {
+  it('routes handlers to servers by transport id, even if their subjects are the same', async () => {
     const subject = fresh('tickets');
     const seen: string[] = [];
 

@@ -12,7 +12,7 @@ import { startTcpProxy } from '../support/tcp-proxy.js';
 import { eventually, latch, quietFor } from '../support/wait.js';
 
 contract('shutdown', (t) => {
-  it('G51 lets running handlers finish, has their acks arrive, and then closes', async () => {
+  it('G51 waits for running handlers and their acks before closing', async () => {
     const subject = fresh('orders');
     const seen = new Recorder<number>();
     const mayEnd = latch();
@@ -38,7 +38,7 @@ contract('shutdown', (t) => {
     expect(await t.broker.facts.clientIds()).not.toContain(app.clientId);
   });
 
-  it('G52 gives up on a handler that outlives drainTimeoutMs; its event stays pending', async () => {
+  it('abandons a handler that exceeds drainTimeoutMs, and leaves its event pending', async () => {
     const subject = fresh('orders');
     const [started, mayEnd] = [latch(), latch()];
     const app = await t.app({
@@ -57,7 +57,7 @@ contract('shutdown', (t) => {
     mayEnd.open();
   });
 
-  describe('ends the last handler before providers are destroyed', () => {
+  describe('finishes the last handler before providers are destroyed', () => {
     const steps: string[] = [];
     const serviceOf = (subject: string) => {
       const [started, mayEnd] = [latch(), latch()];
@@ -71,7 +71,7 @@ contract('shutdown', (t) => {
       return { started, mayEnd, module: { controllers: [handler], providers: [provider] } };
     };
 
-    it('in a microservice that a signal stops', async () => {
+    it('in a microservice stopped by a signal', async () => {
       const subject = fresh('orders');
       const { started, mayEnd, module } = serviceOf(subject);
       const { app } = await t.app({ ...module, configure: (made) => made.enableShutdownHooks(['SIGUSR2']) });
@@ -211,7 +211,7 @@ contract('shutdown', (t) => {
       it('takes no new events while a handler is still running', async () => {
         const mayEnd = latch();
         const group = await stopOneOfTwo({}, () => mayEnd.promise);
-        // Events that the server sends before it knows would wait for the handler.
+        // Events sent before the server learns of the shutdown would wait for the handler.
         await group.stopping.server.unwrap<{ flush(): Promise<void> }>().flush();
         await group.expectHandledByOther();
         mayEnd.open();
@@ -226,14 +226,14 @@ contract('shutdown', (t) => {
     }
   });
 
-  describe('G53 close', () => {
-    it('is the same twice, and at the same time', async () => {
+  describe('close', () => {
+    it('is idempotent, also when called concurrently', async () => {
       const { app } = await t.app({ controllers: [listenerFor(fresh('orders'), {}, () => undefined)] });
       await Promise.all([app.close(), app.close()]);
       await app.close();
     });
 
-    it('ends an attempt to connect to a broker that is not there', async () => {
+    it('aborts a connection attempt to an unreachable broker', async () => {
       const nowhere = `nats://127.0.0.1:${await freePort()}`;
       let starting: Promise<unknown> | undefined;
       const app = await new Promise<{ close(): Promise<void> }>((resolve) => {
@@ -248,7 +248,7 @@ contract('shutdown', (t) => {
       await outcome;
     });
 
-    it('ends an attempt to reconnect', async () => {
+    it('aborts a reconnect attempt', async () => {
       const subject = fresh('orders');
       const proxy = await startTcpProxy(() => t.broker.port);
       const app = await t.app({
@@ -263,7 +263,7 @@ contract('shutdown', (t) => {
       expect(proxy.acceptedCount).toBe(attempts);
     });
 
-    it('can be called from inside of a handler', async () => {
+    it('can be called from inside a handler', async () => {
       const subject = fresh('orders');
       const closed = latch();
       const app = await t.app({
@@ -276,7 +276,7 @@ contract('shutdown', (t) => {
     });
   });
 
-  it('G55 starts again after close, under the same names, and goes on where it stopped', async () => {
+  it('allows a restart under the same names, which resumes from the same position', async () => {
     const subject = fresh('orders');
     const clientId = fresh('service');
     const group = durableQueue(fresh('orders'));
@@ -293,7 +293,7 @@ contract('shutdown', (t) => {
     }
   });
 
-  it('G55 connects a client again that was closed', async () => {
+  it('allows a closed client to connect again', async () => {
     const subject = fresh('orders');
     const client = await t.client();
     await client.emitAsync(subject, 1);

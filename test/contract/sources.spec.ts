@@ -26,7 +26,7 @@ function heldHandler() {
   return { started, handle, endAll };
 }
 
-// A new source gets a row in `sources`, and has to pass.
+// Add every new event source to `sources`, so that it runs these tests.
 for (const source of sources) {
   contract(`an event that ${source.title}`, (t) => {
     const scene = () => new SourceFixture(t, source, postgres);
@@ -45,7 +45,7 @@ for (const source of sources) {
       expect(s.reported).toEqual({ failures: [], undecodable: [], deadLetters: [] });
     });
 
-    it('waits for a free place', async () => {
+    it('waits for a free concurrency slot', async () => {
       const s = scene();
       const { started, handle, endAll } = heldHandler();
       const { server } = await s.start({ concurrency: 1, ackWaitMs: 30_000 }, handle);
@@ -58,7 +58,7 @@ for (const source of sources) {
       endAll();
     });
 
-    it('waits for its turn in its lane, beside other lanes', async () => {
+    it('waits for earlier events in its lane, while other lanes run', async () => {
       const s = scene();
       const { started, handle, endAll } = heldHandler();
       const { server } = await s.start({ lane: ({ lane }: SourceEvent) => lane, ackWaitMs: 30_000 }, handle);
@@ -71,7 +71,7 @@ for (const source of sources) {
       endAll();
     });
 
-    it('is a dead letter after a final failure', async () => {
+    it('is dead-lettered after a non-retriable failure', async () => {
       const s = scene();
       let runs = 0;
       await s.start({}, () => {
@@ -84,7 +84,7 @@ for (const source of sources) {
       expect(s.reported.deadLetters).toMatchObject([{ message: 'sold out' }]);
     });
 
-    it('runs again when its handler has asked for it, not earlier', async () => {
+    it('is retried no earlier than its handler requested', async () => {
       const s = scene();
       const atMs: number[] = [];
       await s.start({}, () => {
@@ -98,7 +98,7 @@ for (const source of sources) {
       expect(s.reported.deadLetters).toEqual([]);
     });
 
-    it('is a dead letter that no handler has seen, if its bytes are bad', async () => {
+    it('is dead-lettered without running the handler if it is undecodable', async () => {
       const s = scene();
       let runs = 0;
       await s.start({}, () => void (runs += 1));
@@ -109,7 +109,7 @@ for (const source of sources) {
       expect([runs, s.reported.undecodable.length, s.reported.failures]).toEqual([0, 1, []]);
     });
 
-    it('uses up no delivery while the event store is away', async () => {
+    it('uses up no delivery while the event store is down', async () => {
       const s = scene();
       const ran: string[] = [];
       const { server } = await s.start({ maxDeliveries: 1, ackWaitMs: 1_000 }, ({ id }: SourceEvent) => ran.push(id));
@@ -122,7 +122,7 @@ for (const source of sources) {
       expect(s.reported.deadLetters).toEqual([]);
     });
 
-    it('has failed only when its method has ended, although an interceptor answers before', async () => {
+    it('fails only after its handler has finished, even if an interceptor fails earlier', async () => {
       const s = scene();
       const ends = latch();
       let runs = 0;
@@ -140,7 +140,7 @@ for (const source of sources) {
       expect(s.reported.failures).toMatchObject([{ name: 'TimeoutError' }]);
     });
 
-    it('stays where it is if the service stops before its run', async () => {
+    it('is kept if the service stops before running it', async () => {
       const s = scene();
       const { started, handle, endAll } = heldHandler();
       const options = { concurrency: 1, maxDeliveries: 1, ackWaitMs: 2_000 };
@@ -160,7 +160,7 @@ for (const source of sources) {
   });
 }
 
-/** An interceptor that fails after so many milliseconds, while the method works on. */
+/** An interceptor that fails after the given time, while the handler keeps running. */
 function answersAfter(ms: number): MethodDecorator {
   return UseInterceptors({
     intercept: (_context: ExecutionContext, next: CallHandler) => next.handle().pipe(timeout(ms)),

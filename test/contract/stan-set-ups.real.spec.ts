@@ -1,4 +1,4 @@
-// NATS Streaming as operators set it up: permissions, idle channels that are deleted, one client id for two clients.
+// NATS Streaming as operators configure it: permissions, deletion of idle channels, and duplicate client ids.
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,7 +11,7 @@ import { startTcpProxy } from '../support/tcp-proxy.js';
 import { eventually } from '../support/wait.js';
 
 describe.skipIf(!findRealServer())('a real nats-streaming-server', () => {
-  /** A server whose user "shop" may publish and subscribe to these subjects alone. */
+  /** A server whose user "shop" may publish and subscribe only to these subjects. */
   const startWithUser = (publish: readonly string[], subscribe = ['_INBOX.>', '_STAN.>']) => {
     const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-conf-'));
     cleanUpAfterTest(() => rmSync(folder, { recursive: true, force: true }));
@@ -27,7 +27,7 @@ describe.skipIf(!findRealServer())('a real nats-streaming-server', () => {
     return startRealServer({ args: ['-c', join(folder, 'stan.conf')] });
   };
 
-  it('refuses a service that may not subscribe, with the permission that it needs', async () => {
+  it('rejects a service that may not subscribe, and the error names the missing permission', async () => {
     const broker = await startWithUser(['_STAN.discover.>', '_STAN.close.*']);
     const service = startStanApp({
       broker,
@@ -38,14 +38,14 @@ describe.skipIf(!findRealServer())('a real nats-streaming-server', () => {
     await expect(service).rejects.toThrow(/Permissions Violation for Publish to "_STAN\.sub\..*user's permissions/);
   });
 
-  it('names the permission that a user lacks to hear whether its events are stored', async () => {
+  it('names the permission that a user needs to receive publish acks', async () => {
     const broker = await startWithUser(['_STAN.>', '_INBOX.>'], ['_INBOX.>']);
     const { log } = await startStanApp({ broker, server: { connection: { user: 'shop', pass: 'shop' } } });
     const advice = 'publishes time out; add "_STAN.acks.>" to its permissions to subscribe';
     await eventually(() => log.some(({ text }) => text.includes(advice)));
   });
 
-  it('has a publish that permissions forbid rejected at once, and all others stored meanwhile', async () => {
+  it('rejects a forbidden publish immediately, and still stores all others', async () => {
     const publish = ['_STAN.discover.>', '_STAN.close.*', '_STAN.pub.*.order.placed', '_STAN.discover.*.pings'];
     const broker = await startWithUser(publish);
     const client = await startStanClient(broker, { connection: { user: 'shop', pass: 'shop' } });
@@ -57,7 +57,7 @@ describe.skipIf(!findRealServer())('a real nats-streaming-server', () => {
     ]);
   });
 
-  it('sends what was published to a channel that it deleted and made again while a service was away', async () => {
+  it('delivers the events of a channel that was deleted and recreated while the service was down', async () => {
     const server = await startRealServer({ args: ['-mi', '1s', '-hbi', '1s', '-hbt', '1s', '-hbf', '1'] });
     const { clusterId } = server;
     const network = await startTcpProxy(() => server.port);
@@ -83,7 +83,7 @@ describe.skipIf(!findRealServer())('a real nats-streaming-server', () => {
     await eventually(() => expect(seen).toEqual(all([1, 2, 3, 4, 5, 6])), { timeoutMs: 20_000 });
   }, 60_000);
 
-  it('refuses the second client of a process that has the id of a live one, long before the time to connect is over', async () => {
+  it('rejects a second client in the process with the same id, well before the connect timeout', async () => {
     const broker = await startRealServer();
     const first = await startStanClient(broker, { clientId: 'orders' });
     const second = startStanClient(broker, { clientId: 'orders', reconnect: { firstConnectTimeoutMs: 600_000 } });

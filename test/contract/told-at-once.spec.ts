@@ -6,8 +6,8 @@ import { fresh } from '../support/fresh.js';
 import { startUnconnectedClient } from '../support/stan-app.js';
 import { latch } from '../support/wait.js';
 
-contract('what somebody waits for', (t) => {
-  /** A client that nobody has connected yet, and what it says of each attempt. */
+contract('feedback while connecting and stopping', (t) => {
+  /** An unconnected client, and the error that it reports for each attempt. */
   const lateClient = (options: Partial<StanClientOptions>) => {
     const client = startUnconnectedClient({
       ...{ clusterId: t.broker.clusterId, clientId: fresh('late'), servers: t.broker.url },
@@ -21,10 +21,10 @@ contract('what somebody waits for', (t) => {
     return { client, told };
   };
 
-  describe('a client id that is taken', () => {
+  describe('a client id in use', () => {
     t.only(
       'clientIdIsExclusive',
-      'by a ServerStan of this process is told as that, with the first attempt',
+      'by a ServerStan in this process is reported as such on the first attempt',
       async () => {
         const clientId = fresh('one');
         await t.app({ controllers: [listenerFor(fresh('x'), {}, () => undefined)], server: { clientId } });
@@ -40,7 +40,7 @@ contract('what somebody waits for', (t) => {
       },
     );
 
-    t.only('clientIdIsExclusive', 'by a listener is told at its start, before the publisher has an event', async () => {
+    t.only('clientIdIsExclusive', 'by a listener is reported at startup, before the first publish', async () => {
       const clientId = fresh('one');
       const { client } = lateClient({ clientId });
       const { log } = await t.app({
@@ -53,7 +53,7 @@ contract('what somebody waits for', (t) => {
       await client.close();
     });
 
-    t.only('clientIdIsExclusive', 'by another process is the message of a publish that waited for it', async () => {
+    t.only('clientIdIsExclusive', 'by another process is named in the error of a waiting publish', async () => {
       const { clientId } = await t.rawClient();
       const { client } = lateClient({ clientId });
       const failure = await client.emitAsync(fresh('x'), 1).catch((error: unknown) => error);
@@ -64,14 +64,14 @@ contract('what somebody waits for', (t) => {
     });
   });
 
-  t.only('clusterIds', 'a cluster that nobody serves is named in the message of a publish', async () => {
+  t.only('clusterIds', 'an unknown cluster id is named in the error of a publish', async () => {
     const { client } = lateClient({ clusterId: 'nobody-serves-it' });
     const failure = await client.emitAsync(fresh('x'), 1).catch((error: unknown) => error);
     expect(failure).toMatchObject({ code: 'STAN_NOT_CONNECTED' });
     expect(failureText(failure)).toContain('clusterId "nobody-serves-it" is correct');
   });
 
-  it('an app says that it subscribes before it does, and that it listens when all its subscriptions stand', async () => {
+  it('an app logs before it subscribes, and again when all subscriptions are active', async () => {
     const { log, clientId } = await t.app({
       controllers: [fresh('a'), fresh('b')].map((subject) => listenerFor(subject, {}, () => undefined)),
     });
@@ -82,7 +82,7 @@ contract('what somebody waits for', (t) => {
     ]);
   });
 
-  it('a stop that waits for a handler says so', async () => {
+  it('a shutdown logs that it is waiting for a handler', async () => {
     const subject = fresh('slow');
     const [running, release] = [latch(), latch()];
     const app = await t.app({

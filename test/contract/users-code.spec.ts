@@ -13,8 +13,8 @@ import { latch } from '../support/wait.js';
 
 const group = (name: string) => ({ queueGroup: name, durableName: name, startAt: 'first', ackWaitMs: 1_000 }) as const;
 
-contract("what a user's code does", (t) => {
-  /** Resolves once the server waits for no ack of the channel, and has so many messages there. */
+contract('unusual user code', (t) => {
+  /** Resolves once the channel has the given number of messages and no pending acks. */
   const settled = (subject: string, stored: number) =>
     t.eventually(
       async () =>
@@ -22,7 +22,7 @@ contract("what a user's code does", (t) => {
     );
 
   describe('a handler', () => {
-    it('that is an async generator has run to its end before the ack', async () => {
+    it('that is an async generator runs to completion before the ack', async () => {
       const subject = fresh('generator');
       const [middle, release] = [latch(), latch()];
       const steps: string[] = [];
@@ -117,7 +117,7 @@ contract("what a user's code does", (t) => {
     });
   });
 
-  it('an end hook that throws leaves the event as the handler settled it', async () => {
+  it("a throwing end hook does not change the event's outcome", async () => {
     const subject = fresh('hook');
     const recorder = new Recorder();
     const { server } = await t.app({
@@ -129,11 +129,11 @@ contract("what a user's code does", (t) => {
     expect(recorder.count).toBe(1);
   });
 
-  it('a logger that throws or rejects for our lines ends nothing', async () => {
+  it('a logger that throws or rejects does not stop the service', async () => {
     const subject = fresh('logger');
     const dead = fresh('dead');
     const options = { ...group('g'), maxDeliveries: 1, deadLetter: { subject: dead } };
-    // Nest has lines of its own, whose promises it drops.
+    // Nest ignores the promises of its own log calls.
     const reject = (...values: unknown[]): unknown =>
       values.includes('ServerStan') ? Promise.reject(new Error('the log is gone')) : undefined;
     await t.app({
@@ -157,7 +157,7 @@ contract("what a user's code does", (t) => {
       ['a promise', () => Promise.resolve(1)],
       ['a function', () => () => 1],
       ['a symbol', () => Symbol('x')],
-    ])('%s is refused, and nothing is stored', async (_what, make) => {
+    ])('%s is rejected, and nothing is stored', async (_what, make) => {
       const subject = fresh('no-data');
       const client = await t.client();
       await expect(client.emitAsync(subject, make())).rejects.toMatchObject({ code: 'STAN_SERIALIZATION_FAILED' });
@@ -165,7 +165,7 @@ contract("what a user's code does", (t) => {
       expect(await t.broker.facts.storedCount(subject)).toBe(1);
     });
 
-    it('has its time limit while its serializer never settles, and later events are stored', async () => {
+    it('times out if the serializer never settles, and later events are stored', async () => {
       const subject = fresh('stuck');
       const client = await t.client({
         publishTimeoutMs: 300,
@@ -178,7 +178,7 @@ contract("what a user's code does", (t) => {
       expect(await t.broker.facts.storedCount(subject)).toBe(1);
     });
 
-    it('tells next, error and complete in the context of the caller', async () => {
+    it("calls next, error and complete in the caller's async context", async () => {
       const storage = new AsyncLocalStorage<string>();
       const client = await t.client();
       const told: (string | undefined)[] = [];

@@ -15,7 +15,7 @@ import { loadRenamedConnect } from '../support/renamed-vendor.js';
 const driverOver = (connect: VendorConnect) =>
   driverChoice(stanBroker, (options) => new StanDriver(options, { vendorConnect: connect }));
 
-/** Publishes, handles, fails once and publishes again; with headers, and with an event larger than one chunk. */
+/** Publishes, handles, fails once and publishes again, with headers and with an event larger than one chunk. */
 async function runThrough(t: Contract, connect: VendorConnect): Promise<{ seen: unknown[]; log: readonly string[] }> {
   const subject = fresh('ticket');
   const seen: unknown[] = [];
@@ -57,9 +57,9 @@ async function refusalOf(t: Contract, connect: VendorConnect, servers = t.broker
 }
 
 contract(
-  'versions of the packages below',
+  'client library versions',
   (t) => {
-    describe('a version of nats without an internal that only makes us faster', () => {
+    describe('a version of nats that lacks an internal used only for speed', () => {
       it.each([
         ['sendCommand', 'sent by the publish() of the package'],
         ['flushPending', 'sent by the publish() of the package'],
@@ -67,7 +67,7 @@ contract(
         ['pstate', 'parsed by the package itself'],
         ['inbound', 'parsed by the package itself'],
         ['selectServer', 'server URLs are read by the package itself'],
-      ])('carries every event all the same, and says so: %s', async (name, says) => {
+      ])('still delivers every event, with a warning: %s', async (name, says) => {
         const { seen, log } = await runThrough(t, loadRenamedConnect({ nats: [name] }));
         expect(seen).toEqual(whole);
         const line = log.find((text) => text.includes(`Client.${name} must be`));
@@ -75,7 +75,7 @@ contract(
         expect(line).toContain(says);
       });
 
-      it('is refused where a server URL needs it', async () => {
+      it('is rejected if a server URL needs that internal', async () => {
         const connect = loadRenamedConnect({ nats: ['selectServer'] });
         const error = await refusalOf(t, connect, `nats://us%3Aer:p%40ss@127.0.0.1:${String(t.broker.port)}`);
         expect(error?.code).toBe('STAN_INCOMPATIBLE_DEPENDENCY');
@@ -83,27 +83,27 @@ contract(
       });
     });
 
-    it('carries every event where only the package knows how to tell the acks of publishes from the rest', async () => {
+    it('delivers every event if only the library can distinguish publish acks from other messages', async () => {
       const { seen, log } = await runThrough(t, loadRenamedConnect({ stan: ['ackSubscription'] }));
       expect(seen).toEqual(whole);
       const line = log.find((text) => text.includes('Stan.ackSubscription must be'));
       expect(line).toContain('acks of publishes are parsed by the package itself');
     });
 
-    it.each(['pubAckMap', 'pubAckOutstanding'])('carries every event where its client keeps no %s', async (name) => {
+    it.each(['pubAckMap', 'pubAckOutstanding'])('delivers every event if its client has no %s', async (name) => {
       const { seen, log } = await runThrough(t, loadRenamedConnect({ stan: [name] }));
       expect(seen).toEqual(whole);
       expect(log.join('\n')).not.toContain('must be');
     });
 
-    it('warns of nothing where all are there', async () => {
+    it('logs no warning if all internals are present', async () => {
       const { seen, log } = await runThrough(t, loadRenamedConnect({}));
       expect(seen).toEqual(whole);
       expect(log.join('\n')).not.toContain('must be');
     });
 
     it.each(['removeAck', 'closeWithError', 'processMsg', 'nc'])(
-      'a client without %s is refused at once, with both versions',
+      'a client without %s is rejected immediately, with both versions',
       async (name) => {
         const error = await refusalOf(t, loadRenamedConnect({ stan: [name] }));
         expect(error).toMatchObject({
@@ -114,19 +114,19 @@ contract(
     );
 
     it.each(['pubPrefix', 'ackSubject', 'connId', 'pingBytes', 'pingTimer'])(
-      'a client without %s is refused once it has connected',
+      'a client without %s is rejected once it has connected',
       async (name) => {
         const error = await refusalOf(t, loadRenamedConnect({ stan: [name] }));
         expect(error).toMatchObject({ code: 'STAN_INCOMPATIBLE_DEPENDENCY', member: `Stan.${name}` });
       },
     );
 
-    it('a client that does not say what the server has said about itself is refused', async () => {
+    it("a client that does not expose the server's INFO is rejected", async () => {
       const error = await refusalOf(t, loadRenamedConnect({ nats: ['info'] }));
       expect(error).toMatchObject({ code: 'STAN_INCOMPATIBLE_DEPENDENCY', dependency: 'nats', member: 'Client.info' });
     });
 
-    it('a subscription that could send no ack is refused', async () => {
+    it('a subscription that cannot send acks is rejected', async () => {
       const driver = driverOver(loadRenamedConnect({ stan: ['ackInbox'] }));
       const listener = listenerFor(fresh('ticket'), {}, () => undefined);
       await expect(t.app({ controllers: [listener], server: { driver } })).rejects.toMatchObject({

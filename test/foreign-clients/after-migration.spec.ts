@@ -9,11 +9,11 @@ import { goReader } from './toolchains.js';
 const isAvailable = await goReader.isAvailable();
 if (!isAvailable && process.env['CI'] === 'true') throw new Error('go is missing in CI');
 
-describe.skipIf(!isAvailable)(`a service in Go${isAvailable ? '' : ' (skipped: no go here)'}`, () => {
+describe.skipIf(!isAvailable)(`a service in Go${isAvailable ? '' : ' (skipped: Go is not installed)'}`, () => {
   beforeAll(() => goReader.prepare(), 500_000);
 
   it.each(['a group', 'a durable of one client'])(
-    'goes on where it was on STAN after its move: %s',
+    'resumes from its STAN position after the migration: %s',
     async (kind) => {
       const scene = await MigrationScene.start('real');
       await scene.startCopying();

@@ -7,12 +7,12 @@ import { startStanApp, startStanClient } from '../support/stan-app.js';
 import { eventually } from '../support/wait.js';
 import { goClient, pythonClient } from './toolchains.js';
 
-/** The official clients of other languages, as they are, against both brokers. */
+/** Runs the unmodified official clients of other languages against both brokers. */
 const inCi = process.env['CI'] === 'true';
 
 const counted = (from: number, to: number) => Array.from({ length: to - from + 1 }, (_, index) => from + index);
 
-/** What each of the clients says of the same course of things, see go/main.go and python/client.py. */
+/** The output that every client must print for the same scenario. See go/main.go and python/client.py. */
 const expectedFacts = {
   published: 10,
   'first sequences': counted(1, 10),
@@ -25,7 +25,7 @@ const expectedFacts = {
 
 const traceparent = '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01';
 
-/** Events with headers and without, as an app emits them, and what their handlers are to be shown. */
+/** Events with and without headers, and what their handlers should receive. */
 const withHeaders = [
   { data: { id: 1 }, options: undefined, expected: {} },
   {
@@ -36,7 +36,7 @@ const withHeaders = [
   { data: [null, 'three'], options: { headers: { long: 'x'.repeat(4_000) } }, expected: { long: 'x'.repeat(4_000) } },
 ];
 
-/** The field `reply` of the wire, which the other clients show or keep: the text form of the headers. */
+/** The text form of the headers, which other clients see in the `reply` field. */
 function readReply(reply: string): URLSearchParams {
   const prefix = 'stan-headers/1?';
   expect(reply === '' || reply.startsWith(prefix)).toBe(true);
@@ -55,13 +55,13 @@ describe.each([
     beforeAll(() => client.prepare(), 500_000);
 
     describeBrokers('against', (row) => {
-      it('sees what it would see on the real server', { timeout: 120_000 }, async () => {
+      it('behaves as it does on the real server', { timeout: 120_000 }, async () => {
         const broker = await row.start({ clock: 'real' });
         const seen = await client.play(broker.url, broker.clusterId, fresh('foreign'));
         expect(seen).toEqual({ ...expectedFacts, ...more });
       });
 
-      it('[STAN-PUB-8] reads bare JSON of events with headers, also again, and gives its own none', async () => {
+      it('[STAN-PUB-8] reads events with headers as plain JSON, also when redelivered, and publishes events without headers', async () => {
         const broker = await row.start({ clock: 'real' });
         const subject = fresh('exchange');
         const publisher = await startStanClient(broker);

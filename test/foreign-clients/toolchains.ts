@@ -8,19 +8,19 @@ const run = promisify(execFile);
 const cache = join(import.meta.dirname, '..', '..', '.cache', 'foreign');
 const onWindows = process.platform === 'win32';
 
-/** What a client has said, by fact. */
+/** A client's output, keyed by the name of each observation. */
 export type ForeignFacts = Readonly<Record<string, unknown>>;
 
-/** A client in another language: how to make it ready, and how to run it. */
+/** How to build and run a client in another language. */
 export interface ForeignClient {
   readonly name: string;
-  /** What has to be on this machine. */
+  /** The tool that must be installed. */
   readonly tool: string;
-  /** Resolves with false where the tool is missing. */
+  /** Resolves with false if the tool is missing. */
   isAvailable(): Promise<boolean>;
-  /** Fetches its packages and builds it, into a folder that git ignores. */
+  /** Fetches the client's dependencies and builds it into a git-ignored folder. */
   prepare(): Promise<void>;
-  /** Runs it through the course of a durable, or through an exchange of events; resolves with what it said, by fact. */
+  /** Runs the durable scenario or the exchange scenario, and resolves with the client's output. */
   play(url: string, clusterId: string, channel: string, ...course: readonly string[]): Promise<ForeignFacts>;
 }
 
@@ -40,7 +40,7 @@ export const goClient: ForeignClient = {
 
 const goReaderBinary = join(cache, onWindows ? 'go-jetstream.exe' : 'go-jetstream');
 
-/** A service in Go, with nats.go 1.31.0, that reads from a consumer of JetStream which is there already. */
+/** A Go service (nats.go 1.31.0) that reads from an existing JetStream consumer. */
 export const goReader = {
   isAvailable: goClient.isAvailable,
   prepare: async (): Promise<void> => {
@@ -48,7 +48,7 @@ export const goReader = {
     const cwd = join(import.meta.dirname, 'go-jetstream');
     await run('go', ['build', '-o', goReaderBinary, '.'], { cwd, timeout: 240_000 });
   },
-  /** Takes and acks so many events; resolves with what it said, by fact. */
+  /** Receives and acks the given number of events, and resolves with the client's output. */
   read: (url: string, stream: string, consumer: string, count: number): Promise<ForeignFacts> =>
     facts(goReaderBinary, [url, stream, consumer, String(count)]),
 };

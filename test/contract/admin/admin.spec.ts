@@ -121,7 +121,7 @@ contract(
       expect(open).toEqual(['no seat 4', 'sold out']);
     });
 
-    it('redacts before it searches and cuts, also inside a dead letter that is read as an event', async () => {
+    it('redacts before searching and truncating, also inside a dead letter that is read as an event', async () => {
       const payload = encodePayload(Buffer.from('{"pin":"4711","name":"Ann"}'));
       const { queue, sequences } = await createQueue(['no seat'], { payload, headers: { token: 'hunter2' } });
       const redact = {

@@ -23,11 +23,11 @@ function fileWith(name: string, text: string): string {
 
 interface Access {
   readonly server: readonly string[];
-  /** As the command takes them. */
+  /** Formatted as the CLI expects them. */
   readonly flags: Readonly<Record<string, string>>;
 }
 
-/** What a server asks for, and the flags that give it. */
+/** The credentials that a server requires, and the flags that supply them. */
 const accesses: Record<string, (kind: ServerKind) => Access> = {
   '--user and --password': () => ({
     server: ['--user', 'ann', '--pass', 'secret'],

@@ -22,7 +22,7 @@ contract('find --database', (t) => {
     return event?.eventStore;
   }
 
-  it('says which version an event was handled as, and which one is parked', async () => {
+  it('shows the version at which an event was handled, and which version is parked', async () => {
     const w = await createVersionedService(t, postgres);
     await w.start();
     await w.publish(['a', 0], ['a', 1], ['a', 3]);
@@ -37,7 +37,7 @@ contract('find --database', (t) => {
   });
 
   it.each(['header', 'delivery', ({ id }: { id: string }) => id] as const)(
-    'says that an event is in the inbox, by whichever id: %s',
+    'finds an event in the inbox by any kind of id: %s',
     async (id) => {
       const w = await createVersionedService(t, postgres);
       await w.start({ version: undefined, inbox: { id } });
@@ -53,7 +53,7 @@ contract('find --database', (t) => {
     },
   );
 
-  it('refuses a schema without an event store, and makes none', async () => {
+  it('rejects a schema without an event store, and does not create one', async () => {
     const w = await createVersionedService(t, postgres);
     await w.publish(['a', 0]);
     const nowhere = postgres.schema();

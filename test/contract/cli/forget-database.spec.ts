@@ -7,7 +7,7 @@ import { runCommand } from '../../support/run-command.js';
 const postgres = usePostgres();
 
 contract('forget --database', (t) => {
-  it('lets a service rebuild its read model, and leaves the records of others', async () => {
+  it('lets a service rebuild its read model, and keeps the records of other services', async () => {
     const w = await createVersionedService(t, postgres);
     const forget = (...argv: string[]) =>
       runCommand(t.broker, 'forget', w.service, '--database', postgres.url, '--schema', w.schema, ...argv);

@@ -16,7 +16,7 @@ async function forget(t: Contract, argv: readonly string[], answer?: string) {
 }
 
 contract('nestjs-stan forget', (t) => {
-  /** A service that has read two subjects and is stopped, with an event that it has not handled on the first. */
+  /** A stopped service with durables on two subjects, and one unhandled event on the first. */
   const startService = async (options: (name: string) => object) => {
     const [name, first, second] = [fresh('orders'), fresh('placed'), fresh('paid')];
     const controllers = [first, second].map((subject) => listenerFor(subject, options(name), () => undefined));
@@ -31,7 +31,7 @@ contract('nestjs-stan forget', (t) => {
   it.each([
     ['a queue group', (name: string) => durableQueue(name)],
     ['a client', (name: string) => ({ durableName: name })],
-  ])('removes the durables of %s that is gone, and only them', async (_whose, options) => {
+  ])('removes only the durables of %s that is offline', async (_whose, options) => {
     const service = await startService(options);
     const other = await t.app({
       controllers: [listenerFor(service.first, durableQueue(fresh('billing')), () => undefined)],
@@ -49,7 +49,7 @@ contract('nestjs-stan forget', (t) => {
     await other.close();
   });
 
-  it('does not make old replays run again, and drops requests to dead-letter', async () => {
+  it('does not rerun old replays, and drops pending dead-letter requests', async () => {
     const [name, subject] = [fresh('mails'), fresh('placed')];
     const runs: number[] = [];
     const handle = (id: number) => {
@@ -83,7 +83,7 @@ contract('nestjs-stan forget', (t) => {
     expect(subscriptions.filter(({ is_durable }) => is_durable)).toEqual([]);
   });
 
-  it('refuses while somebody is connected', async () => {
+  it('fails while an instance is connected', async () => {
     const service = await startService(durableQueue);
     const refused = await forget(t, [service.name, '--yes']);
     expect(refused.code).toBe(2);
@@ -92,9 +92,9 @@ contract('nestjs-stan forget', (t) => {
   });
 
   it.each([
-    ['nobody can be asked', undefined, 'add --yes'],
-    ['the answer is no', 'n', 'nothing was changed'],
-    ['there is no answer', '', 'nothing was changed'],
+    ['it cannot prompt for confirmation', undefined, 'add --yes'],
+    ['the user declines', 'n', 'nothing was changed'],
+    ['the prompt gets no input', '', 'nothing was changed'],
   ])('changes nothing if %s', async (_why, answer, text) => {
     const service = await startService(durableQueue);
     await service.close();
@@ -104,7 +104,7 @@ contract('nestjs-stan forget', (t) => {
     expect(await service.durables()).toHaveLength(2);
   });
 
-  it('leaves a subject alone that the service has paused', async () => {
+  it('skips a subject that the service has paused', async () => {
     const name = fresh('orders');
     const subject = fresh('placed');
     const { server } = await t.app({
@@ -115,7 +115,7 @@ contract('nestjs-stan forget', (t) => {
     const { clusterId } = t.broker;
     const refused = await forget(t, [name, '--channel', subject, '--yes', '--cluster', clusterId]);
     expect(refused.code).toBe(2);
-    // It leads to the same server.
+    // This address leads to the same server.
     expect(refused.text).toContain(`nestjs-stan resume ${subject} --service ${name} --cluster ${clusterId}`);
   });
 });

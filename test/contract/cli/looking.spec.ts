@@ -4,7 +4,7 @@ import { contract, emitAll, listenerFor, upTo } from '../../support/contract.js'
 import { fresh } from '../../support/fresh.js';
 import { runCommand, startCommand } from '../../support/run-command.js';
 
-contract('commands that look', (t) => {
+contract('read-only commands', (t) => {
   const run = (...argv: string[]) => runCommand(t.broker, ...argv);
 
   async function json(...argv: string[]) {
@@ -13,7 +13,7 @@ contract('commands that look', (t) => {
     return JSON.parse(out) as Record<string, unknown>[];
   }
 
-  /** A service that has handled 2 of 5 events and is gone. */
+  /** A stopped service that has handled 2 of 5 events. */
   async function shop() {
     const subject = fresh('ticket');
     let handled = 0;
@@ -28,7 +28,7 @@ contract('commands that look', (t) => {
     return subject;
   }
 
-  it('lag: a row for each service, and 1 if more is to be handled than --above allows', async () => {
+  it('lag prints a row per service, and exits with 1 if the lag exceeds --above', async () => {
     const subject = await shop();
     const row = { subject, service: 'orders', behind: 3, unacked: 0, members: 0, offline: true, lost: 0 };
     expect(await json('lag', '--subject', subject)).toEqual([row]);
@@ -39,7 +39,7 @@ contract('commands that look', (t) => {
     expect(out).toMatch(/^SUBJECT +SERVICE +BEHIND +UNACKED +MEMBERS +OFFLINE +LOST\n\S+ +orders +3 +0 +0 +yes +0\n$/);
   });
 
-  it('lag: 2 if --above is to watch a service or a subject that nobody has', async () => {
+  it('lag exits with 2 if --above is given for an unknown service or subject', async () => {
     const subject = await shop();
     const unknown = { exitCode: 2, err: 'no subscription of this kind\n' };
     expect(await run('lag', '--subject', subject, '--service', 'ordres', '--above', '9')).toMatchObject(unknown);
@@ -47,17 +47,17 @@ contract('commands that look', (t) => {
     expect(await run('lag', '--subject', subject, '--service', 'ordres')).toMatchObject({ ...unknown, exitCode: 0 });
   });
 
-  it('channels: what is kept, and for whom', async () => {
+  it('channels lists the stored events and the subscribers of each channel', async () => {
     const subject = await shop();
     const found = (await json('channels')).find((one) => one['subject'] === subject);
     const { first, last } = found as { first: number; last: number };
-    // Of the whole stream, if that has other subjects, too.
+    // The figures cover the whole stream, including its other subjects.
     expect(found).toMatchObject({ events: last - first + 1, services: ['orders'] });
     expect(last).toBe((await t.broker.facts.sequences(subject)).at(-1));
     expect((await run('channels')).out).toContain(`${first}-${last}`);
   });
 
-  it('peek: the last events, whole as JSON and cut in a table', async () => {
+  it('peek prints the last events, in full as JSON and truncated in a table', async () => {
     const subject = await shop();
     const events = await json('peek', subject, '--last', '2');
     const [, , , fourth, fifth] = await t.broker.facts.sequences(subject);
@@ -70,7 +70,7 @@ contract('commands that look', (t) => {
     expect(out).not.toContain('\u001b');
   });
 
-  it('tail: events as they come, until it is stopped', async () => {
+  it('tail prints events as they arrive until it is stopped', async () => {
     const subject = await shop();
     const { io, ended } = startCommand(t.broker, 'tail', subject, '--json');
     await t.eventually(() => io.err().includes('waiting for events'));
@@ -84,7 +84,7 @@ contract('commands that look', (t) => {
     expect(await ended).toBe(0);
   });
 
-  it('find: an event by id, sequence or field, and how far each service is', async () => {
+  it("find locates an event by id, sequence or field, and shows each service's progress", async () => {
     const subject = await shop();
     const [, second, , fourth, fifth] = await t.broker.facts.sequences(subject);
     const [handled] = await json('find', subject, '--id', '1');
@@ -101,7 +101,7 @@ contract('commands that look', (t) => {
     expect((await run('find', subject, '--where', '=3')).err).toBe('error: --where takes field=value, got "=3"\n');
   });
 
-  it('find, peek: a number of 64 bits is shown as it was published', async () => {
+  it('find and peek print a 64-bit number as it was published', async () => {
     const subject = fresh('ticket');
     const client = await t.client({ serializer: { serialize: () => '{"id":9007199254740993}' } });
     await client.emitAsync(subject, {});
@@ -112,7 +112,7 @@ contract('commands that look', (t) => {
     expect((await run('peek', subject, '--json')).out).toContain('"id": 9007199254740993\n');
   });
 
-  it('find: says which service gave up on the event, and why', async () => {
+  it('find shows which service dead-lettered the event, and why', async () => {
     const [subject, dead] = [fresh('ticket'), fresh('failed')];
     const options = { ...durableQueue('orders'), maxDeliveries: 1, deadLetter: { subject: dead } };
     const fail = () => {
@@ -132,7 +132,7 @@ contract('commands that look', (t) => {
   });
 
   it.each([['peek'], ['tail'], ['find', '--sequence', '1']])(
-    '%s refuses a name that the server does not have, and does not make it',
+    '%s rejects an unknown channel and does not create it',
     async (command, ...rest) => {
       const typo = fresh('tpyo');
       const { exitCode, err } = await run(command, typo, ...rest);
@@ -153,7 +153,7 @@ contract('commands that look', (t) => {
       return { get, stop: () => (io.stop(), ended) };
     }
 
-    it('tells the lag of a service that is down, to Prometheus and to KEDA', async () => {
+    it('reports the lag of a stopped service to Prometheus and KEDA', async () => {
       const subject = await shop();
       const { get, stop } = await exporter();
       const labels = `{subject="${subject}",queue_group="orders",durable="orders"}`;
@@ -170,7 +170,7 @@ contract('commands that look', (t) => {
     });
   });
 
-  it('many events are read in order', async () => {
+  it('reads a large number of events in order', async () => {
     const subject = fresh('ticket');
     await emitAll(await t.client(), subject, upTo(1_500));
     const events = await json('peek', subject, '--last', '1400');

@@ -14,14 +14,14 @@ const payloads = [
   'plain text',
 ];
 
-contract('payloads in the commands', (t) => {
+contract('payloads in the CLI', (t) => {
   async function publish(subject: string, all: readonly (string | Buffer)[]) {
     const client = await t.client({ serializer: { serialize: ({ data }) => data } });
     for (const payload of all) await client.emitAsync(subject, payload);
     return subject;
   }
 
-  it('are searched as handlers read them, numbers by their exact value', async () => {
+  it('are searched as handlers decode them, with numbers compared exactly', async () => {
     const subject = await publish(fresh('orders'), payloads);
     const find = async (...search: string[]) => {
       const { out } = await runCommand(t.broker, 'find', subject, '--json', ...search);

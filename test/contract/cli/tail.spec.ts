@@ -8,7 +8,7 @@ const options = { clock: 'real', heartbeat: { intervalMs: 200, timeoutMs: 200, f
 contract(
   'tail',
   (t) => {
-    it.each(['kept', 'lost'] as const)('goes on after a restart of the server, its events %s', async (state) => {
+    it.each(['kept', 'lost'] as const)('resumes after a server restart with the stored events %s', async (state) => {
       const subject = fresh('ticket');
       const publish = async (...ids: string[]) => {
         const client = await t.rawClient();

@@ -29,7 +29,7 @@ interface ListedEntry {
 
 contract('the dead-letters command', (t) => {
   describe('list', () => {
-    it('tells that there are none, also if nobody has used the subject; JetStream says so, and makes no stream', async () => {
+    it('reports an empty list, also for an unused subject, for which JetStream says so and creates no stream', async () => {
       const dead = fresh('dead');
       const result = await run(t, ['list', '--subject', dead]);
       const isAsked = t.broker.driver !== undefined;
@@ -38,7 +38,7 @@ contract('the dead-letters command', (t) => {
       if (isAsked) expect(await t.broker.facts.channel(dead)).toBeUndefined();
     });
 
-    it('shows each with its number, age, event, service, handler, tries and cause', async () => {
+    it('shows each dead letter with its sequence, age, event, service, handler, tries and cause', async () => {
       const { dead, event } = await shopWith(t, 2);
       const { out, err } = await run(t, ['list', '--subject', dead], { inMs: 90_000 });
       const lines = out.trimEnd().split('\n');
@@ -49,7 +49,7 @@ contract('the dead-letters command', (t) => {
       expect(err).toContain('2 open, 0 done');
     });
 
-    it('shows bytes that are no dead letter, and reads on after them', async () => {
+    it('shows a message that is not a dead letter, and continues after it', async () => {
       const { dead, client } = await shopWith(t, 1);
       await client.publish(dead, 'not \u001b[31mours');
       await client.publish(dead, createDeadLetterBytes({ sequence: 3 }));
@@ -72,12 +72,12 @@ contract('the dead-letters command', (t) => {
       });
     }
 
-    it('asks the monitoring port of a STAN server only', async () => {
+    it('queries the monitoring port only on STAN', async () => {
       const { dead } = await shopWith(t, 1);
       expect(await list(t, dead, '--monitoring', t.broker.monitoringUrl)).toHaveLength(1);
     });
 
-    it('reads more than the server sends at once', async () => {
+    it('reads more dead letters than the server delivers in one window', async () => {
       const { dead } = await shopWith(t, 2_500);
       expect((await list(t, dead)).map(({ sequence }) => sequence)).toEqual(
         Array.from({ length: 2_500 }, (_, i) => i + 1),
@@ -86,7 +86,7 @@ contract('the dead-letters command', (t) => {
   });
 
   describe('show', () => {
-    it('prints payload, stack and all facts of one', async () => {
+    it('prints the payload, stack and metadata of a dead letter', async () => {
       const { dead } = await shopWith(t, 2);
       const { out } = await run(t, ['show', '2', '--subject', dead]);
       for (const part of ['{"id":2}', 'at Tickets.created', 'orders-0', 'deliveries', '5']) expect(out).toContain(part);
@@ -104,7 +104,7 @@ contract('the dead-letters command', (t) => {
       expect((await run(t, ['show', '3', '--subject', dead])).err).toContain('there is no dead letter 3');
     });
 
-    it('fails where there is no such number', async () => {
+    it('fails for an unknown sequence', async () => {
       const { dead } = await shopWith(t, 1);
       expect(await run(t, ['show', '7', '--subject', dead])).toMatchObject({ exitCode: 1, out: '' });
     });
@@ -123,7 +123,7 @@ contract('the dead-letters command', (t) => {
       expect(all[0]?.done).toMatchObject({ to: event, by: expect.stringContaining('@') as string });
     });
 
-    it('keeps bytes that are no text', async () => {
+    it('preserves binary payloads', async () => {
       const { dead, event, client } = await shopWith(t, 0);
       const bytes = Buffer.from([0, 255, 128]);
       await client.publish(dead, createDeadLetterBytes({ subject: event, payload: encodePayload(bytes) }));
@@ -133,7 +133,7 @@ contract('the dead-letters command', (t) => {
       expect(stored[0]?.getRawData()).toEqual(bytes);
     });
 
-    it('with --handler sends the whole dead letter to the replay subject of the service, and the event subject gets nothing', async () => {
+    it("with --handler, sends the whole dead letter to the service's replay subject and nothing to the event subject", async () => {
       const { dead, event, client } = await shopWith(t, 1);
       await run(t, ['replay', '--all', '--handler', '--subject', dead]);
       const [replayed] = await textsOn(t, client, replaySubject(dead), 1);
@@ -147,7 +147,7 @@ contract('the dead-letters command', (t) => {
       expect(await list(t, dead)).toEqual([]);
     });
 
-    it('with --dry-run says what it would do and does nothing', async () => {
+    it('with --dry-run, prints the plan and changes nothing', async () => {
       const { dead, event, client } = await shopWith(t, 2);
       const { out } = await run(t, ['replay', '--all', '--dry-run', '--subject', dead]);
       expect(out).toContain(`would be: 1 replayed to ${event}`);
@@ -163,7 +163,7 @@ contract('the dead-letters command', (t) => {
       ['show', '1', '--json'],
       ['replay', '1', '--dry-run'],
       ['replay', '1'],
-    ])('lets nothing from an event steer the terminal or begin a line: %s %s', async (...command) => {
+    ])('escapes terminal control characters and line breaks from an event: %s %s', async (...command) => {
       const hostile = 'a\u001b[2J\u009b31m\u202e\r\nSEQ forged';
       const dead = fresh('dead');
       const client = await t.rawClient();
@@ -182,7 +182,7 @@ contract('the dead-letters command', (t) => {
       if (command.includes('--json')) expect(JSON.stringify(JSON.parse(out))).toContain(JSON.stringify(hostile));
     });
 
-    it('takes a range, and only what is open in it', async () => {
+    it('replays only the open dead letters in a range', async () => {
       const { dead, event, client } = await shopWith(t, 5);
       await run(t, ['drop', '3', '--subject', dead]);
       await run(t, ['replay', '--from', '2', '--to', '4', '--subject', dead]);
@@ -190,7 +190,7 @@ contract('the dead-letters command', (t) => {
       expect((await list(t, dead)).map(({ sequence }) => sequence)).toEqual([1, 5]);
     });
 
-    it('takes one that is done only when asked to once more', async () => {
+    it('replays a finished dead letter only on explicit request', async () => {
       const { dead, event, client } = await shopWith(t, 1);
       await run(t, ['replay', '1', '--subject', dead]);
       const second = await run(t, ['replay', '1', '--subject', dead]);
@@ -200,7 +200,7 @@ contract('the dead-letters command', (t) => {
       expect(await textsOn(t, client, event, 2)).toEqual(['{"id":1}', '{"id":1}']);
     });
 
-    it('refuses what it cannot send, before it sends anything', async () => {
+    it('rejects an unsendable dead letter before sending anything', async () => {
       const { dead, event, client } = await shopWith(t, 1);
       await client.publish(dead, 'not ours');
       expect(await run(t, ['replay', '--all', '--subject', dead])).toMatchObject({ exitCode: 1 });
@@ -208,20 +208,20 @@ contract('the dead-letters command', (t) => {
       expect(await textsOn(t, client, event, 1)).toEqual(['sentinel']);
     });
 
-    it('is for one person at a time: of two who replay all at once, each event is sent once', async () => {
+    it('sends each event once when two users replay everything concurrently', async () => {
       const { dead, event, client } = await shopWith(t, 100);
       const replay = ['replay', '--all', '--subject', dead, '--timeout', '2000'];
       const both = await Promise.all([run(t, replay), run(t, replay)]);
-      // The second is refused, or comes when the first is done and finds nothing to do.
+      // The second command is either rejected, or starts after the first and finds nothing to do.
       expect(both.map(({ exitCode }) => exitCode)).toContain(0);
       await client.publish(event, 'sentinel');
       expect((await textsOn(t, client, event, 101)).at(-1)).toBe('sentinel');
       expect(await list(t, dead)).toEqual([]);
-      // The lock has gone with the command.
+      // The lock is released when the command ends.
       expect(await run(t, replay)).toMatchObject({ exitCode: 0 });
     });
 
-    it('with --edit sends what somebody has made of the payload, and keeps the original', async () => {
+    it('with --edit, sends the edited payload and keeps the original', async () => {
       const { dead, event, client } = await shopWith(t, 2);
       const edit = (editor: string, ...more: string[]) =>
         run(t, ['replay', '1', '--edit', '--subject', dead, ...more], { env: { EDITOR: editor } });
@@ -255,14 +255,14 @@ contract('the dead-letters command', (t) => {
       expect((await edit('sed -i s/1/42/', await contractOf(event))).err).toMatch(
         /does not match .*payload\/id must be <= 41.*nothing was sent/,
       );
-      expect((await edit('false', await contractOf('other'))).err).toContain(
+      expect((await edit('false', await contractOf('output'))).err).toContain(
         `does not describe the events of "${event}"`,
       );
       expect(await edit('sed -i s/1/41/', await contractOf(event))).toMatchObject({ exitCode: 0 });
       expect(await textsOn(t, client, event, 1)).toEqual(['{"id":41}']);
     });
 
-    it('prints JSON for programs', async () => {
+    it('can be printed as JSON', async () => {
       const { dead, event } = await shopWith(t, 1);
       const { out } = await run(t, ['replay', '1', '--json', '--subject', dead]);
       expect(JSON.parse(out)).toEqual({ dryRun: false, steps: [{ sequence: 1, action: 'replayed', to: event }] });
@@ -270,7 +270,7 @@ contract('the dead-letters command', (t) => {
   });
 
   describe('drop', () => {
-    it('marks as done, and sends nothing', async () => {
+    it('marks the dead letter as done and sends nothing', async () => {
       const { dead, event, client } = await shopWith(t, 2);
       await client.publish(dead, 'not ours');
       expect(await run(t, ['drop', '1', '3', '--subject', dead])).toMatchObject({
@@ -283,8 +283,8 @@ contract('the dead-letters command', (t) => {
     });
   });
 
-  describe('two people at once', () => {
-    t.only('clientIdIsExclusive', 'the second is refused while the first is at it', async () => {
+  describe('concurrent use', () => {
+    t.only('clientIdIsExclusive', 'rejects a second command while the first is running', async () => {
       const { dead } = await shopWith(t, 1);
       const first = await t.rawClient(`nestjs-stan-dead-letters-${dead.replace(/[^a-zA-Z0-9_-]/g, '_')}`);
       const second = await run(t, ['drop', '1', '--subject', dead, '--timeout', '1000']);
@@ -313,7 +313,7 @@ async function list(t: Contract, dead: string, ...more: string[]): Promise<Liste
   return JSON.parse(out) as ListedEntry[];
 }
 
-/** A service's dead-letter subject with so many dead letters of one event subject. */
+/** Fills a service's dead-letter subject with dead letters of one event subject. */
 async function shopWith(t: Contract, count: number) {
   const dead = fresh('dead');
   const event = fresh('ticket');
@@ -327,7 +327,7 @@ async function shopWith(t: Contract, count: number) {
   return { dead, event, client };
 }
 
-/** The first messages of a channel, once so many are there. */
+/** Waits for the first messages of a channel and returns them. */
 async function textsOn(t: Contract, client: RawClient, subject: string, count: number): Promise<string[]> {
   const messages = await client.readAll(subject, count);
   return messages.map((message) => message.getRawData().toString('utf8'));

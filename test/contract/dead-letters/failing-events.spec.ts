@@ -61,7 +61,7 @@ contract(
       await eventually(async () => expect((await add('1')).err).toContain('has already acked'), patiently);
     });
 
-    it('is dead-lettered without a run by an instance that starts later, even after a pause in between', async () => {
+    it('is dead-lettered without a run by an instance that starts later, even after a pause', async () => {
       const { service, subject, runs, start, add, deadLetters } = setUp({ maxInFlight: 1 });
       await (await start()).close();
       await emitAll(await t.client(), subject, ['bad', 'bad', 'good']);
@@ -77,13 +77,17 @@ contract(
       await eventually(() => runs.includes('bad'), patiently);
     });
 
-    t.only('sessions', 'is dead-lettered on request before the delay that its handler asked for', async () => {
-      const { subject, runs, start, add, deadLetters } = setUp({}, new RetryLaterException(3_600_000));
-      await (await start()).client.emitAsync(subject, 'bad');
-      await eventually(() => runs.length === 1);
-      await add('1');
-      await eventually(async () => expect(await deadLetters()).toHaveLength(1), patiently);
-    });
+    t.only(
+      'sessions',
+      'is dead-lettered on request without waiting for the delay that its handler asked for',
+      async () => {
+        const { subject, runs, start, add, deadLetters } = setUp({}, new RetryLaterException(3_600_000));
+        await (await start()).client.emitAsync(subject, 'bad');
+        await eventually(() => runs.length === 1);
+        await add('1');
+        await eventually(async () => expect(await deadLetters()).toHaveLength(1), patiently);
+      },
+    );
 
     it('cannot be dead-lettered by a wrong name or sequence, or without the option deadLetter', async () => {
       const { subject, start, add, runs } = setUp({ deadLetter: false });
@@ -99,7 +103,7 @@ contract(
       expect(await run('dead-letters', 'list', ...misspelled)).toMatchObject(refusal('no service "odrers"'));
     });
 
-    it('is listed by --service on a subject of any name, without those of other services', async () => {
+    it("is listed by --service whatever its dead-letter subject is called, without other services' dead letters", async () => {
       const options = { maxDeliveries: 1, sparesOutages: false, deadLetter: { subject: fresh('failed') } };
       const [one, other] = [setUp(options), setUp(options)];
       for (const { start, subject } of [one, other]) await (await start()).client.emitAsync(subject, 'bad');

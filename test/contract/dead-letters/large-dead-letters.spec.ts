@@ -64,7 +64,7 @@ contract('an event near max_payload that fails permanently', (t) => {
     await t.eventually(() => expect(state.handled).toEqual([true]));
   });
 
-  it('returns whole if its handler has been removed', async () => {
+  it('returns intact to the dead letters if its handler has been removed', async () => {
     const { app, start, command, listOpen } = await startCatalog();
     await listOpen(1);
     await app.close();
@@ -75,7 +75,7 @@ contract('an event near max_payload that fails permanently', (t) => {
     expect(entries[0].letter.error.message).toMatch(/has no handler/);
   });
 
-  it('is not run for a reference whose first part is gone, which becomes a dead letter that says so', async () => {
+  it('becomes a new dead letter with an explanation, without a run, if its first part is gone', async () => {
     const { dead, state, client, listOpen } = await startCatalog();
     const [{ sequence, letter }] = await listOpen(1);
     state.isBroken = false;

@@ -13,8 +13,8 @@ interface Ticket {
 }
 
 contract('dead letters of a running service', (t) => {
-  describe('an event that one of two services gave up on', () => {
-    it('is listed, and replayed with --handler runs in that service alone, with its original sequence', async () => {
+  describe('an event that one of two services dead-lettered', () => {
+    it('is listed, and after replay --handler runs only in that service, with its original sequence', async () => {
       const shop = await startShop(t);
       await shop.publish({ id: 1 });
       await shop.whenDead(1);
@@ -32,7 +32,7 @@ contract('dead letters of a running service', (t) => {
       expect(await listed(t, shop.dead)).toEqual([]);
     });
 
-    it('replayed to its subject reaches both services', async () => {
+    it('reaches both services when it is replayed to its subject', async () => {
       const shop = await startShop(t);
       await shop.publish({ id: 1 });
       await shop.whenDead(1);
@@ -41,7 +41,7 @@ contract('dead letters of a running service', (t) => {
       await t.eventually(() => shop.orders.count === 1 && shop.billing.count === 2);
     });
 
-    it('comes back as a new dead letter, of the original event, when the handler fails once more', async () => {
+    it('becomes a new dead letter of the original event when the handler fails again', async () => {
       const shop = await startShop(t);
       await shop.publish({ id: 1 });
       await shop.whenDead(1);
@@ -62,7 +62,7 @@ contract('dead letters of a running service', (t) => {
 });
 
 contract('a dead letter of one of two handlers of its subject', (t) => {
-  /** A service whose two handlers have the names that a build gave their classes. */
+  /** A service with two handlers whose class names come from the build. */
   const startRelease = async (subjects: { event: string; dead: string }, names: readonly string[], isDown: boolean) => {
     const runs: string[] = [];
     const shared = { ...durableQueue('orders'), maxDeliveries: 1, deadLetter: { subject: subjects.dead } };
@@ -75,7 +75,7 @@ contract('a dead letter of one of two handlers of its subject', (t) => {
     return { runs, app: await t.app({ controllers: [stock, mailer] }) };
   };
 
-  it('is replayed to its own subscription, whatever the next build names the classes', async () => {
+  it('is replayed to its own subscription, even if the next build renames the classes', async () => {
     const subjects = { event: fresh('order'), dead: fresh('dead') };
     const first = await startRelease(subjects, ['d', 'u'], true);
     await (await t.client()).emitAsync(subjects.event, {});
@@ -92,7 +92,7 @@ contract('a dead letter of one of two handlers of its subject', (t) => {
     expect(second.runs).toEqual(['mail']);
   });
 
-  it('is found by the name of its handler if it names no subscription, or one that is gone', async () => {
+  it('is routed by handler name if its subscription is not recorded or no longer exists', async () => {
     const subjects = { event: fresh('order'), dead: fresh('dead') };
     const { runs } = await startRelease(subjects, ['Stock', 'Mailer'], false);
     const client = await t.rawClient();
@@ -110,8 +110,8 @@ contract('a dead letter of one of two handlers of its subject', (t) => {
   });
 });
 
-contract('replayed letters of a paused handler', (t) => {
-  it('do not keep those of other handlers from coming, and run after the pause', async () => {
+contract('replayed dead letters of a paused handler', (t) => {
+  it('do not block the replays of other handlers, and run after the pause', async () => {
     const [paused, other, dead] = [fresh('ticket'), fresh('order'), fresh('dead')];
     const runs = { paused: 0, other: 0 };
     const shared = { ...durableQueue('orders'), deadLetter: { subject: dead }, ackWaitMs: 5_000 };
@@ -140,7 +140,7 @@ contract('replayed letters of a paused handler', (t) => {
   });
 });
 
-/** Two services on one event subject; `orders` gives every event up until it is mended. */
+/** Two services on one subject. `orders` dead-letters every event until it is fixed. */
 async function startShop(t: Contract) {
   const event = fresh('ticket');
   const dead = fresh('dead');

@@ -4,15 +4,15 @@ import type { DifferentialServer } from './servers.js';
 import { describeTrace } from './trace.js';
 import type { Trace } from './trace.js';
 
-/** A trace on which two servers showed different things. */
+/** A trace on which two servers behaved differently. */
 export interface Difference {
   readonly trace: Trace;
-  /** Where they part, in a line. */
+  /** One line that describes the first difference. */
   readonly summary: string;
   readonly report: string;
 }
 
-/** Plays a trace on both servers at the same time and says where they part, if they do. */
+/** Plays a trace on both servers concurrently and returns the first difference, if any. */
 export async function compareOnce(
   trace: Trace,
   left: DifferentialServer,
@@ -53,7 +53,7 @@ function lineDifferences(leftName: string, left: string, rightName: string, righ
   ];
 }
 
-/** Leaves out one step after the other for as long as the difference stays, and as long as there is time. */
+/** Removes steps one at a time while the difference persists, until the time is up. */
 export async function shrink(
   difference: Difference,
   again: (trace: Trace) => Promise<Difference | undefined>,
@@ -69,7 +69,7 @@ export async function shrink(
   return smallest;
 }
 
-/** Runs `work` over `items`, `limit` at a time, in their order. */
+/** Runs `work` over `items` in order, at most `limit` at a time. */
 export async function inParallel<T, R>(
   items: readonly T[],
   limit: number,

@@ -31,7 +31,7 @@ const weightsOf: Readonly<Record<Profile, Readonly<Record<StepName, number>>>> =
   restart: { ...weights, cut: 1, restart: 8 },
 };
 
-/** Makes the trace of a seed. */
+/** Generates the trace for a seed. */
 export function generateTrace(seed: number, profile: Profile): Trace {
   return { seed, profile, steps: new Generator(new Random(seed), profile).steps() };
 }
@@ -41,7 +41,7 @@ class Generator {
   private readonly open = new Map<string, string>();
   private readonly connected = new Set(['x', 'y']);
   private nextSub = 1;
-  /** Who has subscribed to what, durably: what is closed should often be taken up again. */
+  /** The durable subscriptions so far, so that closed durables are often resumed. */
   private readonly durables: Pick<SubscribeStep, 'client' | 'channel' | 'queueGroup' | 'durableName'>[] = [];
   private readonly batches = new Map<string, number>();
   private readonly published = new Map<string, number>();
@@ -97,7 +97,7 @@ class Generator {
     }
   }
 
-  /** Mostly one for which the step makes sense. */
+  /** Usually picks a client for which the step is valid. */
   private pickClient(name: StepName): string {
     const wantsAbsent = name === 'connect' || name === 'reattach';
     const fitting = clients.filter((client) => this.connected.has(client) !== wantsAbsent);
@@ -114,7 +114,7 @@ class Generator {
     const count = this.random.pick([1, 1, 2, 3, 5, 8]);
     if (spaced) this.batches.set(channel, (this.batches.get(channel) ?? 0) + 1);
     this.published.set(channel, (this.published.get(channel) ?? 0) + count);
-    // Whether a message is delivered before a limit drops it is a race within a burst.
+    // Within a burst, delivery of a message races with its removal by a channel limit.
     const burst = this.profile !== 'limits' && this.random.chance(0.5);
     return { do: 'publish', client, channel, count, burst, size: this.random.pick([0, 1, 10, 60]), spaced };
   }
@@ -149,7 +149,7 @@ class Generator {
   }
 
   private ackWait(): number {
-    // Where limits drop messages, whether one is still there when its ack wait is over is a race.
+    // With channel limits, the removal of a message races with the end of its ack wait.
     if (this.profile === 'limits') return LONG_ACK_WAIT_SECS;
     return { long: LONG_ACK_WAIT_SECS, short: 1, illegal: 0 }[
       this.random.weighted({ long: 60, short: 37, illegal: 3 })
@@ -179,7 +179,7 @@ class Generator {
       const which = this.random.pick(['oldest', 'oldest', 'newest', 'all', 'middle'] as const);
       return { do: 'ack', sub, which, count: this.random.integer(1, 4) };
     }
-    // A second close of the same subscription is an operation worth seeing, now and then.
+    // Occasionally close the same subscription twice.
     if (name !== 'ackNothing' && this.random.chance(0.85)) this.open.delete(sub);
     return { do: name, sub };
   }

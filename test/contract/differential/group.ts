@@ -8,35 +8,35 @@ export interface Member {
   readonly group: Group;
   readonly session: number;
   subscription: StanSubscription | undefined;
-  /** Neither closed nor swept away with its session. */
+  /** Not closed, either directly or with its session. */
   isOpen: boolean;
-  /** Its client was without TCP for a while: what was sent to it then, nobody knows. */
+  /** Its client was disconnected for a while, so some deliveries to it may not have been observed. */
   isLossy: boolean;
 }
 
 /**
- * What receives a channel's messages as one: a queue group with all its members, or a single subscription. Which member
- * of a group gets a message is the server's own business, so deliveries are seen per group.
+ * A queue group with all its members, or a single subscription. The server is free to pick any member for a message, so
+ * deliveries are compared per group.
  */
 export class Group {
   readonly members: Member[] = [];
-  /** Sequence to the member that has it unacked. */
+  /** Maps each unacked sequence to the member that holds it. */
   readonly unacked = new Map<number, Member>();
   private readonly counts = new Map<number, number>();
   private readonly seen = new Set<number>();
   private log: { sequence: number; redelivered: boolean; count: number }[] = [];
   private again = new Set<number>();
-  /** Redeliveries come when a timer says so, hence at no particular step. */
+  /** Redeliveries are driven by a timer, so they belong to no particular step. */
   isTimed = false;
   /**
-   * [STAN-QUEUE-6] A member left unacked messages to several others: all of them come again in that step, but chance says
-   * who has them then, and so what comes again when the next member leaves.
+   * [STAN-QUEUE-6] A member left unacked messages to several others. All are redelivered in that step, but to arbitrary
+   * members, so the redeliveries after the next member leaves are unpredictable.
    */
   private isSharedOut = false;
   private isByChance = false;
   /** Some redeliveries went to a member that was dead already. */
   hasLostMembers = false;
-  /** Broken promises that hold at any moment, whatever the timing. */
+  /** Violations of invariants that do not depend on timing. */
   readonly violations: string[] = [];
   lastArrival = 0;
 
@@ -50,14 +50,14 @@ export class Group {
     if (member.step.ackWaitSecs < LONG_ACK_WAIT_SECS) this.isTimed = true;
   }
 
-  /** Members leave: one, or all that their session had. */
+  /** Removes one member, or all members of a session. */
   leave(members: readonly Member[]): void {
     const unackedCount = [...this.unacked.values()].filter((holder) => members.includes(holder)).length;
-    // What was sent to a dead connection is unacked as well, and nobody saw it arrive.
+    // Messages sent to a dead connection are unacked too, but were never observed.
     const mayHaveSeveral = unackedCount > 1 || this.isLossy || this.hasLostMembers;
     if (this.openMembers.length > 2 && mayHaveSeveral) this.isSharedOut = true;
     for (const member of members) member.isOpen = false;
-    // What was pending belongs to nobody now; a durable that comes back gets it as new arrivals.
+    // Pending messages have no owner now. A resumed durable receives them as new arrivals.
     if (this.openMembers.length === 0) this.unacked.clear();
   }
 
@@ -95,7 +95,7 @@ export class Group {
     this.seen.add(sequence);
   }
 
-  /** What arrived since the last call, in the form that two servers must agree on. */
+  /** The arrivals since the last call, normalized for comparison between servers. */
   takeArrivals(): string[] {
     const log = this.log;
     this.log = [];
@@ -111,7 +111,7 @@ export class Group {
     return words.map(({ word }) => word);
   }
 
-  /** Starts to look for redeliveries anew. */
+  /** Clears the record of redeliveries. */
   forgetRedeliveries(): void {
     this.again = new Set();
   }

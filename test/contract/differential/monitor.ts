@@ -13,7 +13,7 @@ export interface ChannelRow {
   readonly subscriptions?: readonly SubscriptionRow[] | null;
 }
 
-/** Reads a server's monitoring port over kept-alive connections: many looks a second, and few sockets. */
+/** Polls a server's monitoring port over keep-alive connections, so that frequent polls use few sockets. */
 export class Monitor {
   private readonly agent = new Agent({ keepAlive: true, maxSockets: 8 });
 

@@ -8,7 +8,7 @@ export interface NatsMessage {
   readonly data: Buffer;
 }
 
-/** A bare NATS connection over TCP: everything under one wildcard subscription, and a socket that can be torn down. */
+/** A minimal NATS connection with a single wildcard subscription and a socket that tests can destroy. */
 export class NatsConnection {
   private received: Buffer = Buffer.alloc(0);
   private readonly pongs: (() => void)[] = [];
@@ -28,7 +28,7 @@ export class NatsConnection {
     });
   }
 
-  /** Connects and subscribes to `subject`; resolves once the server has taken both. */
+  /** Connects and subscribes to `subject`. Resolves once the server has processed both. */
   static async open(port: number, subject: string, onMessage: (message: NatsMessage) => void): Promise<NatsConnection> {
     const socket = createConnection({ host: '127.0.0.1', port });
     const connection = new NatsConnection(socket, onMessage);
@@ -57,7 +57,7 @@ export class NatsConnection {
     if (this.failed !== undefined) throw this.failed;
   }
 
-  /** Cuts the TCP connection without a word to the server. */
+  /** Drops the TCP connection without notifying the server. */
   async cut(): Promise<void> {
     if (this.socket.destroyed) return;
     const closed = new Promise<void>((resolve) => this.socket.once('close', () => resolve()));

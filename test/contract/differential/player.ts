@@ -10,7 +10,7 @@ import type { SubscribeRequest } from './stan-client.js';
 import { describeStep, isLegalChannel } from './trace.js';
 import type { Step, SubscribeStep, Trace } from './trace.js';
 
-/** What one step showed, free of names and times that differ from run to run. */
+/** The outcome of one step, without the names and times that vary between runs. */
 export interface Observation {
   readonly step: string;
   readonly outcome: string;
@@ -18,10 +18,10 @@ export interface Observation {
   readonly channels: readonly ChannelSnapshot[];
 }
 
-/** Everything that playing a trace on one server showed. */
+/** The outcome of playing a trace on one server. */
 export interface History {
   readonly observations: readonly Observation[];
-  /** Broken promises that need no second server to be seen. */
+  /** Invariant violations, which are detected without a second server. */
   readonly violations: readonly string[];
 }
 
@@ -31,7 +31,7 @@ const spacingMarginMs = 90;
 const illegalPublishPatienceMs = 1_500;
 const noticeDeathTimeoutMs = 15_000;
 
-/** Plays a trace on a server, one step after the other, and notes what can be seen once each has come to rest. */
+/** Plays a trace step by step, and records the observable state once each step has settled. */
 export async function playTrace(trace: Trace, server: DifferentialServer): Promise<History> {
   const player = new Player(server);
   try {
@@ -73,7 +73,7 @@ class Player {
     return { observations, violations };
   }
 
-  /** Closes every session, so that the next trace finds a server without this one's clients. */
+  /** Closes every session, so that no client is left for the next trace. */
   async end(): Promise<void> {
     for (const { client } of this.sessions.values()) if (client.isAttached) await client.closeSession();
     for (const client of this.everyClient) await client.cut();
@@ -204,7 +204,7 @@ class Player {
     const channel = this.channel(step.channel);
     if (step.spaced) await this.space(step.channel);
     const answers = new Set<string>();
-    // The server may leave a publish to an illegal channel without an answer.
+    // The server may not reply to a publish to an illegal channel.
     const patienceMs = isLegalChannel(step.channel) ? undefined : illegalPublishPatienceMs;
     const publishOne = async () => answers.add(await client.publish(channel, this.payload(step.size), patienceMs));
     if (step.burst) await Promise.all(Array.from({ length: step.count }, publishOne));
@@ -285,7 +285,7 @@ class Player {
     const { queueGroup, durableName, channel, sub } = step;
     const key = queueGroup === undefined ? sub : `${channel}/${durableName ?? ''}:${queueGroup}`;
     const known = this.groups.get(key);
-    // A group that has no member left begins anew, with what it had pending where it is durable.
+    // A group without members starts afresh. A durable group keeps its pending messages.
     if (known !== undefined && known.openMembers.length > 0) return known;
     const group = new Group(key, queueGroup !== undefined);
     this.groups.set(key, group);
@@ -361,7 +361,7 @@ class Player {
     try {
       await eventually(() => groups.every((group) => group.allCameAgain), { timeoutMs: 6_000 });
     } catch {
-      // Said below: the lists of the two servers then differ.
+      // Reported below, where the lists of the two servers will differ.
     }
     return groups.map((group) => `${group.key} again ${group.redelivered.join(' ')}`).join('; ');
   }

@@ -1,6 +1,6 @@
 /**
- * The few lines of protobuf that the STAN protocol needs, written for the tests alone: a test that decoded with the
- * broker's own codec could not see the codec's mistakes.
+ * A minimal protobuf codec for the STAN protocol. Tests that decoded with the broker's own codec could not detect its
+ * bugs.
  */
 export type FieldValue = string | Uint8Array | number | bigint | undefined;
 

@@ -14,14 +14,14 @@ export interface DifferentialServer {
   readonly clusterId: string;
   readonly port: number;
   readonly monitor: Monitor;
-  /** Ends it in good order and starts it again on the same port with its state. */
+  /** Stops the server gracefully and restarts it on the same port with its state. */
   restart(): Promise<void>;
   close(): Promise<void>;
 }
 
 const clusterId = 'differential';
 
-/** How each profile sets a server up: flags of the real one, and the embedded broker's options that mean the same. */
+/** For each profile, the flags of the real server and the equivalent options of the embedded broker. */
 const setups: Readonly<Record<Profile, { flags: readonly string[]; options: StanBrokerOptions }>> = {
   plain: { flags: [], options: {} },
   limits: {
@@ -35,7 +35,7 @@ const setups: Readonly<Record<Profile, { flags: readonly string[]; options: Stan
   restart: { flags: [], options: {} },
 };
 
-/** Starts the real server as the profile wants it; the caller closes it. */
+/** Starts the real server with the profile's flags. The caller closes it. */
 export async function startReal(profile: Profile): Promise<DifferentialServer> {
   const server = await startRealServer({
     clusterId,
@@ -61,7 +61,7 @@ export async function startReal(profile: Profile): Promise<DifferentialServer> {
   };
 }
 
-/** Starts the embedded broker as the profile wants it; the caller closes it. */
+/** Starts the embedded broker with the profile's options. The caller closes it. */
 export async function startEmbedded(profile: Profile): Promise<DifferentialServer> {
   const directory = mkdtempSync(join(tmpdir(), 'nestjs-stan-differential-'));
   const { options } = setups[profile];

@@ -4,7 +4,7 @@ import { eventually } from '../../support/wait.js';
 
 const settleTimeoutMs = 10_000;
 
-/** What the two servers must agree on about one channel, once it has come to rest. */
+/** The settled state of a channel, on which both servers must agree. */
 export interface ChannelSnapshot {
   readonly channel: string;
   readonly messages: string;
@@ -12,9 +12,9 @@ export interface ChannelSnapshot {
 }
 
 /**
- * Waits until a trace's channels have come to rest: every live subscription is caught up or stalled, the server's
- * count of pending messages is what arrived here, and two looks in a row show the same. A rest that never comes is not
- * an error by itself; the snapshot then shows what hangs.
+ * Waits until a trace's channels have settled: every live subscription is caught up or stalled, the server's pending
+ * count matches the deliveries received, and two consecutive polls agree. A timeout is not an error; the snapshot then
+ * shows what is stuck.
  */
 export async function settle(
   monitor: Monitor,
@@ -36,7 +36,7 @@ export async function settle(
   try {
     await eventually(look, { timeoutMs: settleTimeoutMs, intervalMs: 6 });
   } catch {
-    // The snapshot below shows what did not come to rest.
+    // The snapshot below shows what did not settle.
   }
   return rows.map((row) => snapshot(row, prefix));
 }

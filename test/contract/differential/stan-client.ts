@@ -43,12 +43,12 @@ interface ConnectAnswer {
 
 const requestTimeoutMs = 8_000;
 
-/** The answer `'no answer'` stands for a request that the server left without one. */
+/** The result of a request to which the server did not reply. */
 export const NO_ANSWER = 'no answer';
 
 /**
- * A STAN client that does exactly what it is told: no automatic acks, no reconnect, every error text in plain sight.
- * Answers are error texts as the server wrote them, `''` for success.
+ * A STAN client without automatic acks or reconnects. Requests resolve with the server's error text, or `''` for
+ * success.
  */
 export class StanClient {
   private readonly root = `_INBOX.${randomBytes(9).toString('hex')}`;
@@ -66,7 +66,7 @@ export class StanClient {
     private readonly port: () => number,
   ) {}
 
-  /** Opens the TCP connection (again), with interest in every inbox of this client. */
+  /** Opens or reopens the TCP connection, and subscribes to every inbox of this client. */
   async attach(): Promise<void> {
     this.connection = await NatsConnection.open(this.port(), `${this.root}.>`, (message) => this.dispatch(message));
   }
@@ -75,7 +75,7 @@ export class StanClient {
     return this.connection.isOpen;
   }
 
-  /** Cuts TCP; the session at the server stays as it is. */
+  /** Drops the TCP connection but leaves the session open on the server. */
   async cut(): Promise<void> {
     await this.connection.cut();
   }
@@ -84,7 +84,7 @@ export class StanClient {
     return this.connection.flush();
   }
 
-  /** Opens the session; the answer is the server's error text. */
+  /** Opens the session. Resolves with the server's error text. */
   async connect(): Promise<string> {
     const request = encodeMessage({ 1: this.clientId, 2: `${this.root}.hb`, 3: 1, 4: this.connId, 5: 5, 6: 3 });
     const data = await this.request(`_STAN.discover.${this.clusterId}`, request);
@@ -182,7 +182,7 @@ export class StanClient {
     return answer === undefined ? NO_ANSWER : new DecodedMessage(answer).text(1);
   }
 
-  /** Sends a request whose body the caller made; resolves with the bytes of the answer. */
+  /** Sends a request with a raw body, and resolves with the bytes of the reply. */
   request(subject: string, data: Uint8Array, patienceMs = requestTimeoutMs): Promise<Buffer | undefined> {
     const reply = `${this.root}.r.${this.nextReply++}`;
     return new Promise((resolve) => {

@@ -1,6 +1,6 @@
 /**
- * A trace: what a handful of clients do, one step after another. Plain data, so that it prints, replays from its seed
- * and shrinks by leaving steps out; a step whose client or subscription does not exist (any more) does nothing.
+ * A trace is a sequence of steps by a few clients. It is plain data, so it can be printed, replayed from its seed and
+ * shrunk by removing steps. A step whose client or subscription does not exist is a no-op.
  */
 export type StartPoint =
   | { readonly at: 'new' | 'lastReceived' | 'first' }
@@ -22,21 +22,21 @@ export interface SubscribeStep {
 
 export type Step =
   | { readonly do: 'connect'; readonly client: string }
-  /** TCP is cut; the session stays at the server. */
+  /** Drops the TCP connection but leaves the session open on the server. */
   | { readonly do: 'cut'; readonly client: string }
   /** A new TCP connection of the same session. */
   | { readonly do: 'reattach'; readonly client: string }
-  /** TCP is cut and the server given the time to notice that the client is dead. */
+  /** Drops the TCP connection and waits for the server to detect the dead client. */
   | { readonly do: 'die'; readonly client: string }
   | { readonly do: 'closeSession'; readonly client: string }
   | { readonly do: 'ping'; readonly client: string; readonly connId: 'own' | 'unknown' }
-  /** `spaced`: well apart in time from every publish before it, so that a time can name the gap. */
+  /** `spaced` leaves a gap after the previous publish, so that a start time can fall into it. */
   | {
       readonly do: 'publish';
       readonly client: string;
       readonly channel: string;
       readonly count: number;
-      /** All at once, or each after the ack of the one before. */
+      /** Whether to publish concurrently or wait for each ack. */
       readonly burst: boolean;
       readonly size: number;
       readonly spaced: boolean;
@@ -48,16 +48,16 @@ export type Step =
       readonly which: 'oldest' | 'newest' | 'all' | 'middle';
       readonly count: number;
     }
-  /** An ack for what is not pending: acked before, or never delivered. */
+  /** Acks a message that is not pending: already acked, or never delivered. */
   | { readonly do: 'ackNothing'; readonly sub: string }
   | { readonly do: 'close'; readonly sub: string }
   | { readonly do: 'unsubscribe'; readonly sub: string }
-  /** Until every unacked delivery of the subscriptions with a short ack wait has come again. */
+  /** Waits until every unacked message of the subscriptions with a short ack wait has been redelivered. */
   | { readonly do: 'awaitRedelivery' }
-  /** The server ends in good order and comes back with its state. */
+  /** Restarts the server gracefully, with its state. */
   | { readonly do: 'restart' };
 
-/** The ways in which a server of the differential test is set up; each trace is made for one. */
+/** The server configurations of the differential test. Each trace is generated for one profile. */
 export const profiles = ['plain', 'limits', 'heartbeats', 'restart'] as const;
 export type Profile = (typeof profiles)[number];
 
@@ -67,15 +67,15 @@ export interface Trace {
   readonly steps: readonly Step[];
 }
 
-/** From here on an ack wait is never over within a trace. */
+/** An ack wait of this length or more never expires during a trace. */
 export const LONG_ACK_WAIT_SECS = 60;
 
-/** True for the names a server takes as a channel. */
+/** Whether the server accepts the name as a channel. */
 export function isLegalChannel(name: string): boolean {
   return /^[a-z]+$/.test(name);
 }
 
-/** One line per step, to print a trace. */
+/** Formats a trace with one line per step. */
 export function describeTrace(trace: Trace): string {
   const lines = trace.steps.map((step, index) => `${String(index).padStart(3)} ${describeStep(step)}`);
   return [`seed ${trace.seed}, profile ${trace.profile}`, ...lines].join('\n');

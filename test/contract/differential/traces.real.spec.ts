@@ -10,13 +10,13 @@ import { profiles } from './trace.js';
 import type { Profile, Trace } from './trace.js';
 
 /**
- * Random traces of operations show the same history on the embedded broker and on a real server.
+ * Random traces must produce the same history on the embedded broker and on a real server.
  *
- * DIFFERENTIAL_SEED     first seed (a number, or `random`); a failure prints the seed of its trace
- * DIFFERENTIAL_TRACES   traces per profile, in place of the numbers below
- * DIFFERENTIAL_PROFILE  only this profile
- * DIFFERENTIAL_HICCUPS  how many of a hundred traces may part once and not again, in place of the number below: for a
- *                       machine so busy that timers of both servers come late
+ * - DIFFERENTIAL_SEED: the first seed (a number, or `random`). A failure prints the seed of its trace.
+ * - DIFFERENTIAL_TRACES: traces per profile, overriding the numbers below.
+ * - DIFFERENTIAL_PROFILE: runs only this profile.
+ * - DIFFERENTIAL_HICCUPS: the percentage of traces that may differ once but not on a rerun, for a machine so busy that
+ * the servers' timers fire late.
  */
 const inCi = process.env['CI'] === 'true';
 const firstSeed =
@@ -24,11 +24,11 @@ const firstSeed =
 const onlyProfile = process.env['DIFFERENTIAL_PROFILE'];
 const traceCounts: Readonly<Record<Profile, number>> = { plain: 24, limits: 21, heartbeats: 10, restart: 4 };
 /**
- * With more at a time the embedded broker's timers, in this process, come late. A restart is the whole server's, so those
- * traces have a pair of servers each.
+ * With more concurrency, the timers of the in-process broker fire late. A restart affects the whole server, so each
+ * trace with restarts gets its own pair of servers.
  */
 const parallel: Readonly<Record<Profile, number>> = { plain: 12, limits: 25, heartbeats: 15, restart: 4 };
-/** Of a hundred traces, how many may show a difference that a second play does not show: a hiccup of this machine. */
+/** The percentage of traces that may show a difference that a rerun does not reproduce. */
 const hiccupsPercent = Number(process.env['DIFFERENTIAL_HICCUPS'] ?? 5);
 
 type Start = (profile: Profile) => Promise<DifferentialServer>;
@@ -39,14 +39,14 @@ const wanted = profiles.filter((profile) => onlyProfile === undefined || profile
 const countOf = (profile: Profile) => Number(process.env['DIFFERENTIAL_TRACES'] ?? traceCounts[profile]);
 
 describe.skipIf(findRealServer() === undefined)('random traces (skipped without a real server)', () => {
-  // All at once, as they are few, and no server's timers are in this process.
-  describe.concurrent('two real servers show the same history, so the comparison itself is steady', () => {
+  // These can all run concurrently: they are few, and neither server's timers run in this process.
+  describe.concurrent('two real servers produce the same history, so the comparison is deterministic', () => {
     it.each(wanted)('profile %s', { timeout: 300_000 }, async (profile) => {
       await expectSameHistories(profile, Math.ceil(countOf(profile) / 10), startReal);
     });
   });
 
-  describe('the embedded broker shows the history of the real server', () => {
+  describe('the embedded broker produces the same history as the real server', () => {
     it.each(wanted)(`profile %s, from seed ${firstSeed}`, { timeout: 900_000 }, async (profile) => {
       await expectSameHistories(profile, countOf(profile), startEmbedded);
     });

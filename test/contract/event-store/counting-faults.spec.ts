@@ -19,9 +19,9 @@ const overPool = () => fromPg<pg.PoolClient>(postgres.pool);
 const parkAtOnce = { ...ticketVersions, waitMs: 0 };
 const isEmpty = async (w: VersionedService) => (await w.parked.list()).length === 0;
 
-contract('the version gate where the event store fails', (t) => {
+contract('the version gate when the event store fails', (t) => {
   for (const point of storePoints) {
-    it(`counts every event once where it fails ${describeStorePoint(point)}`, async () => {
+    it(`applies every event exactly once if the store fails ${describeStorePoint(point)}`, async () => {
       let hits = 0;
       const failing = withPoints(overPool(), (reached) => {
         if (hits > 0 || !isSame(reached, point)) return;
@@ -43,8 +43,8 @@ contract('the version gate where the event store fails', (t) => {
   }
 });
 
-contract('the version gate at a barrier', (t) => {
-  it('has two members at one version at the same moment make one effect; the other one is stale', async () => {
+contract('the version gate in a race', (t) => {
+  it('applies a version once when two members handle it concurrently, and skips the other as stale', async () => {
     const w = await world(t);
     const bothThere = latch();
     let there = 0;
@@ -54,7 +54,7 @@ contract('the version gate at a barrier', (t) => {
       await bothThere.promise;
     });
     const skipped: string[] = [];
-    // One event to each member, where a server can do that.
+    // One event per member, if the server supports that.
     const options = { ackWaitMs: 30_000, ...(t.broker.features.limitsMembers && { maxInFlight: 1 }) };
     for (const member of ['one', 'two']) {
       const server = await w.start(options, undefined, atBarrier);
@@ -69,7 +69,7 @@ contract('the version gate at a barrier', (t) => {
 
   t.only(
     'limitsMembers',
-    'has a redelivery wait for the run of its event by another member, and be stale',
+    'blocks a redelivery while another member runs the event, then skips it as stale',
     async () => {
       const w = await world(t);
       const mayEnd = latch();
@@ -84,7 +84,7 @@ contract('the version gate at a barrier', (t) => {
       }
       await w.publish(['a', 0]);
       await t.eventually(() => ran.length === 1);
-      // The second member stands at the row that the first one has advanced.
+      // The second member is blocked on the row that the first has updated.
       await t.eventually(() => waitsAtVersions(w), { timeoutMs: 30_000 });
       mayEnd.open();
       await t.eventually(() => skipped.length > 0);
@@ -103,7 +103,7 @@ contract('the version gate at a barrier', (t) => {
       const version = first ? 0 : 1;
       const isParking = latch();
       const mayPark = latch();
-      // It was found early, and now its predecessor overtakes it.
+      // The event was classified as early, and now its predecessor overtakes it.
       const slowToPark = beforeText(overPool(), /FOR UPDATE SKIP LOCKED/, async () => {
         isParking.open();
         await mayPark.promise;
@@ -120,7 +120,7 @@ contract('the version gate at a barrier', (t) => {
       expect(parked).toEqual([]);
     });
 
-    it(`has the ${which} wait for an event that is being parked, and run it`, async () => {
+    it(`makes the ${which} wait for an event that is being parked, and then run it`, async () => {
       const w = await world(t);
       if (!first) await advance(w, 0);
       const version = first ? 0 : 1;
@@ -131,7 +131,7 @@ contract('the version gate at a barrier', (t) => {
         isParking.open();
         await mayPark.promise;
       });
-      // No sweeper, so that nobody but the predecessor itself can find it.
+      // No sweeper, so that only the predecessor can find the parked event.
       await w.start({ version: parkAtOnce }, undefined, slowToPark, { sweepMs: 60_000 });
       await w.publish(['a', version + 1]);
       await isParking.wait();
@@ -148,7 +148,7 @@ contract('the version gate at a barrier', (t) => {
 contract('early events behind a slow predecessor', (t) => {
   for (const unknownKey of ['first', 'any'] as const) {
     for (const version of unknownKey === 'any' ? [7] : [0, 1]) {
-      it(`hold no connection while version ${version} of a key runs, unknown keys beginning with "${unknownKey}"`, async () => {
+      it(`hold no connection while version ${version} of a key runs, with unknownKey "${unknownKey}"`, async () => {
         const pool = new pg.Pool({ connectionString: postgres.url, max: 2 });
         cleanUpAfterTest(() => pool.end());
         const w = await world(t, { sql: fromPg<pg.PoolClient>(pool) });
@@ -159,14 +159,14 @@ contract('early events behind a slow predecessor', (t) => {
           if (event.id !== 'a' || event.version !== version) return;
           isRunning.open();
           await mayEnd.promise;
-          // What it needs beside its transaction is there.
+          // A connection is free for queries outside its transaction.
           await pool.query('SELECT 1');
         });
         await w.publish(['a', version]);
         await isRunning.wait();
         const early = Array.from({ length: 8 }, (_, i) => ['a', version + 1 + i] as const);
         await w.publish(...early);
-        // Another key goes on, again and again, in the one connection that is left.
+        // Another key keeps making progress on the one remaining connection.
         const firstOfOther = version === 1 ? 0 : version;
         for (const count of [1, 2, 3, 4]) {
           await w.publish(['b', firstOfOther + count - 1]);
@@ -180,7 +180,7 @@ contract('early events behind a slow predecessor', (t) => {
     }
   }
 
-  it('use up none of their deliveries while they wait for longer than the ack wait', async () => {
+  it('use up no deliveries while they wait longer than the ack wait', async () => {
     const w = await world(t);
     const [isRunning, mayEnd] = [latch(), latch()];
     const options = { version: parkAtOnce, ackWaitMs: 1_000, maxDeliveries: 2, deadLetter: { subject: w.dead } };
@@ -203,7 +203,7 @@ contract('early events behind a slow predecessor', (t) => {
 });
 
 contract('an outage of the database', (t) => {
-  it('uses up no deliveries, whichever instance has seen it, and after a restart', async () => {
+  it('uses up no deliveries on any instance, even after a restart', async () => {
     let isAway = false;
     let refused = 0;
     const sql = fromPg<pg.PoolClient>(postgres.pool);
@@ -237,12 +237,12 @@ contract('an outage of the database', (t) => {
   });
 });
 
-contract('what counting costs', (t) => {
+contract('the cost of exactly-once handling', (t) => {
   for (const [name, options] of [
     ['the version gate', {}],
     ['the inbox', { version: false, inbox: { id: 'header' } }],
   ] as const) {
-    it(`is one statement above the transaction of the handler, with ${name}`, async () => {
+    it(`is one extra statement in the handler's transaction, with ${name}`, async () => {
       const pool = new pg.Pool({ connectionString: postgres.url, max: 1 });
       cleanUpAfterTest(() => pool.end());
       const statements = statementsOf(pool);
@@ -253,7 +253,7 @@ contract('what counting costs', (t) => {
       statements.length = 0;
       await w.publish(['a', 1]);
       await t.eventually(async () => (await w.effects()).length === 2);
-      // All that went over the connection; a bare transaction is BEGIN, the handler's own INSERT and COMMIT.
+      // All statements on the connection. A plain transaction is BEGIN, the handler's INSERT and COMMIT.
       await t.eventually(() => statements.at(-1) === 'COMMIT');
       expect(statements.map((text) => text.trim().split(/\s/)[0])).toEqual([
         'BEGIN',
@@ -284,13 +284,13 @@ function isSame(one: StorePoint, other: StorePoint): boolean {
   return one.action === other.action && one.moment === other.moment;
 }
 
-/** Another member counts a version of key "a", whose handler writes nothing. */
+/** Applies a version of key "a" as another member would, with a handler that writes nothing. */
 async function advance({ store, service }: VersionedService, version: number): Promise<void> {
   const rules = { stream: 'ticket', key: 'a', version, first: 0, mode: 'every', unknownKey: 'first' } as const;
   await store.transaction((tx) => store.advance(tx, { consumer: service, ...rules }));
 }
 
-/** As `sql`, but waits before each statement of this text. */
+/** Wraps `sql` so that it waits before each statement with this text. */
 function beforeText(sql: StanSql<pg.PoolClient>, text: RegExp, wait: () => Promise<void>): StanSql<pg.PoolClient> {
   return {
     ...sql,
@@ -301,7 +301,7 @@ function beforeText(sql: StanSql<pg.PoolClient>, text: RegExp, wait: () => Promi
   };
 }
 
-/** Whether a statement on the table of versions waits for a lock. */
+/** Whether a statement on the versions table is waiting for a lock. */
 async function waitsAtVersions({ schema }: VersionedService): Promise<boolean> {
   const { rows } = await postgres.pool.query<{ waiting: string }>(
     `SELECT count(*) AS waiting FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE $1`,

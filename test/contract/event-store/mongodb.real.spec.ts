@@ -44,7 +44,7 @@ describeWithMongo('MongoEventStore', () => {
     await store.prepare();
     return store;
   };
-  /** A store, and a collection for what its handlers write. */
+  /** A store, and a collection that its handlers write to. */
   const makeWorld = async (options?: MongoEventStoreOptions) => {
     const name = mongo.database();
     const effects = await mongo.client.db(name).createCollection<{ _id: string }>('effects');
@@ -76,14 +76,14 @@ describeWithMongo('MongoEventStore', () => {
     });
   }
 
-  it.each([true, false])('warns at start only if the strict server API limits it (strict: %s)', async (strict) => {
+  it.each([true, false])('warns at startup only if the strict server API restricts it (strict: %s)', async (strict) => {
     const warn = vi.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
     cleanUpAfterTest(() => warn.mockRestore());
     await storeOn(fromMongo(await connect({ serverApi: { version: '1', strict } }), mongo.database()));
     expect(warn.mock.calls).toEqual(strict ? [[expect.stringMatching(/serverApi\.strict.*killed process/)]] : []);
   });
 
-  it('never reads a key as a query operator', async () => {
+  it('never interprets a key as a query operator', async () => {
     const { store } = await makeWorld();
     const entity = { consumer: 'orders', stream: 'ticket', key: '17', version: 2 };
     await store.transaction((session) => store.park(session, { ...entity, ...parkedFacts }, 0));
@@ -99,30 +99,33 @@ describeWithMongo('MongoEventStore', () => {
     expect(await new StanParked(store, 'orders').list({ key: 17 as never })).toHaveLength(1);
   });
 
-  it('refuses a server without transactions, and says how to get them', async () => {
+  it('rejects a server without transactions, and explains how to enable them', async () => {
     const standalone = await MongoServer.start({ as: 'standalone' });
     cleanUpAfterTest(() => standalone.close());
     const store = new MongoEventStore(fromMongo(await connect({}, standalone.url)));
     await expect(store.prepare()).rejects.toMatchObject({ code: 'STAN_NO_REPLICA_SET', found: 'standalone' });
   });
 
-  it.each(['', '?directConnection=true'])('refuses a set that was not initiated, with the URL %j', async (query) => {
-    const server = await MongoServer.start({ as: 'notInitiated' });
-    cleanUpAfterTest(() => server.close());
-    const client = new MongoClient(`${server.url}${query}`, { serverSelectionTimeoutMS: 2_000 });
-    cleanUpAfterTest(() => client.close());
-    const prepared = new MongoEventStore(fromMongo(client)).prepare();
-    await expect(prepared).rejects.toMatchObject({ code: 'STAN_NO_REPLICA_SET', found: 'notInitiated' });
-  });
+  it.each(['', '?directConnection=true'])(
+    'rejects a replica set that was not initiated, with the URL %j',
+    async (query) => {
+      const server = await MongoServer.start({ as: 'notInitiated' });
+      cleanUpAfterTest(() => server.close());
+      const client = new MongoClient(`${server.url}${query}`, { serverSelectionTimeoutMS: 2_000 });
+      cleanUpAfterTest(() => client.close());
+      const prepared = new MongoEventStore(fromMongo(client)).prepare();
+      await expect(prepared).rejects.toMatchObject({ code: 'STAN_NO_REPLICA_SET', found: 'notInitiated' });
+    },
+  );
 
-  it('refuses what is no client, and a connection that nobody has opened', async () => {
+  it('rejects a value that is not a client, and a connection that was never opened', async () => {
     expect(() => fromMongo('mongodb://localhost' as never)).toThrow(/expected a MongoClient/);
     expect(() => fromMongoose(undefined as never)).toThrow(/expected a Connection/);
     const unopened = new MongoEventStore(fromMongoose(mongoose.createConnection()));
     await expect(unopened.prepare()).rejects.toThrow(/await mongoose.connect\(url\) first/);
   });
 
-  it('refuses the collections of a newer release', async () => {
+  it('rejects collections created by a newer release', async () => {
     const { name, store } = await makeWorld();
     await mongo.client.db(name).collection<{ _id: number }>('nestjs_stan.migrations').insertOne({ _id: 2 });
     await store.prepare();
@@ -130,7 +133,7 @@ describeWithMongo('MongoEventStore', () => {
     await expect(again.prepare()).rejects.toMatchObject({ code: 'STAN_STORE_SCHEMA', found: 2 });
   });
 
-  it('makes indexes again that an administrator has dropped, by which a look for due events reads no payload', async () => {
+  it('recreates dropped indexes, so that polling for due events reads no payloads', async () => {
     const { name, store } = await makeWorld();
     const parked = mongo.client.db(name).collection('nestjs_stan.parked');
     await parked.dropIndexes();
@@ -155,7 +158,7 @@ describeWithMongo('MongoEventStore', () => {
     expect(plan['executionStats']).toMatchObject({ nReturned: 3, totalDocsExamined: 0 });
   });
 
-  it('refuses a secondary of a set', async () => {
+  it('rejects a secondary of a replica set', async () => {
     const [first, second] = [await MongoServer.start(), await MongoServer.start({ as: 'notInitiated' })];
     cleanUpAfterTest(() => Promise.all([first.close(), second.close()]));
     const admin = (await connect({}, first.url)).db('admin');
@@ -171,7 +174,7 @@ describeWithMongo('MongoEventStore', () => {
     });
   });
 
-  it('repeats a transaction that loses against another one, and keeps its last run alone', async () => {
+  it('retries a transaction after a write conflict, and keeps only its last run', async () => {
     const { store, effects } = await makeWorld();
     await effects.insertOne({ _id: 'counter' });
     let runs = 0;
@@ -196,7 +199,7 @@ describeWithMongo('MongoEventStore', () => {
     });
   });
 
-  it('rejects if the work has caught an error of the database, names the reasons, and runs it once', async () => {
+  it('rejects with the causes, without a retry, if the callback has swallowed a database error', async () => {
     const { store, effects } = await makeWorld();
     await effects.insertOne({ _id: 'a' });
     let runs = 0;
@@ -210,7 +213,7 @@ describeWithMongo('MongoEventStore', () => {
     expect(await effects.countDocuments()).toBe(1);
   });
 
-  it('names the limit above which the server has ended the transaction of a handler', async () => {
+  it("names the time limit after which the server aborted a handler's transaction", async () => {
     const server = await MongoServer.start({ args: ['--setParameter', 'transactionLifetimeLimitSeconds=1'] });
     cleanUpAfterTest(() => server.close());
     const client = await connect({}, server.url);
@@ -227,7 +230,7 @@ describeWithMongo('MongoEventStore', () => {
     await expect(outcome).rejects.toMatchObject({ code: 'STAN_TRANSACTION_TIMEOUT', ...limit });
   });
 
-  it('runs a transaction again that its server has lost in a restart', async () => {
+  it('retries a transaction that the server lost in a restart', async () => {
     const server = await MongoServer.start();
     cleanUpAfterTest(() => server.close());
     // On a busy machine the restart takes longer than the default of 20 s.
@@ -242,7 +245,7 @@ describeWithMongo('MongoEventStore', () => {
     expect([isFirst, runs]).toEqual([true, 2]);
   }, 180_000);
 
-  it('sweeps the outbox on a server that is too slow for the time limit of a write', async () => {
+  it('sweeps the outbox on a server that is too slow for the write timeout', async () => {
     const server = await MongoServer.start({ args: ['--setParameter', 'enableTestCommands=1'] });
     cleanUpAfterTest(() => server.close());
     const client = await connect({}, server.url);
@@ -253,7 +256,7 @@ describeWithMongo('MongoEventStore', () => {
     for (const { run } of sweeps) await run();
   });
 
-  it('ends the transactions that a dead process has left open', async () => {
+  it('aborts transactions that a dead process left open', async () => {
     const { name, store } = await makeWorld();
     const proxy = await startTcpProxy(() => mongo.server.port);
     const dying = await connect({ directConnection: true }, `mongodb://127.0.0.1:${proxy.port}/`);
@@ -266,14 +269,14 @@ describeWithMongo('MongoEventStore', () => {
       await isOver.promise;
     });
     await hasLock.wait();
-    // Without a word, as if its machine had gone.
+    // Drop the connection silently, as if the machine had died.
     await proxy.close();
     expect(await store.transaction((session) => store.advance(session, event))).toBe('next');
     isOver.open();
     await expect(dead).rejects.toThrow();
   });
 
-  it('takes its records back if a handler has committed them by itself and fails then', async () => {
+  it('removes its records if a handler commits the transaction itself and then fails', async () => {
     const { store } = await makeWorld();
     const event = { ...rules, ...parkedFacts, consumer: 'orders', version: 1 };
     await store.transaction((session) => store.advance(session, { ...event, version: 0 }));
@@ -303,7 +306,7 @@ describeWithMongo('MongoEventStore', () => {
     await expect(run((session) => session.commitTransaction())).rejects.toMatchObject(early);
   });
 
-  it('rejects if a handler has rolled the transaction back by itself: its event has not counted', async () => {
+  it('rejects, and does not record the event, if a handler rolls back the transaction itself', async () => {
     const { store } = await makeWorld();
     const outcome = store.transaction(async (session) => {
       await store.recordInbox(session, 'orders', 'e1', 0);
@@ -312,7 +315,7 @@ describeWithMongo('MongoEventStore', () => {
     await expect(outcome).rejects.toThrow(/rolled back/);
   });
 
-  it("records in an app's own transaction, and leaves that whole if another one is in the way", async () => {
+  it("records in the app's own transaction, and leaves it intact on a conflict with another", async () => {
     const { store, effects } = await makeWorld();
     const event = { ...rules, ...parkedFacts, consumer: 'orders', version: 1 };
     await mongo.client.withSession((session) =>
@@ -327,7 +330,7 @@ describeWithMongo('MongoEventStore', () => {
     expect(await store.listParked('orders', { limit: 2 })).toHaveLength(1);
   });
 
-  it('the statement of the docs takes over the versions that a service has kept by itself', async () => {
+  it("imports a service's existing versions with the statement from the docs", async () => {
     const { name, store } = await makeWorld();
     const tickets = mongo.client.db(name).collection('tickets');
     const { insertedId } = await tickets.insertOne({ version: 4 });
@@ -339,13 +342,13 @@ describeWithMongo('MongoEventStore', () => {
     const takeOver = () => tickets.aggregate(JSON.parse(pipeline) as object[]).toArray();
     await takeOver();
     expect([await advance(4), await advance(6), await advance(5)]).toEqual(['stale', 'early', 'next']);
-    // What has counted since is kept if the statement is run once more.
+    // Running the statement again keeps the versions that were applied in the meantime.
     await takeOver();
     expect(await advance(5)).toBe('stale');
   });
 
   contract('the handlers of a service with mongoose', (t) => {
-    it('write in the transaction of their event without being given a session; find --database knows the event', async () => {
+    it("write in their event's transaction without being passed a session, and find --database finds the event", async () => {
       const own = new mongoose.Mongoose();
       own.set('transactionAsyncLocalStorage', true);
       const url = `${mongo.server.url}${mongo.database()}`;
@@ -371,7 +374,7 @@ describeWithMongo('MongoEventStore', () => {
       for (const version of [0, 1, 3]) await client.emitAsync(subject, { id: 'a', version }, { id: `a.${version}` });
       const parked = new StanParked(store, service);
       await t.eventually(async () => (await Ticket.countDocuments()) === 2 && (await parked.list()).length === 1);
-      // The first run has left nothing, neither its ticket nor its version: else the second would have been stale.
+      // The first run left neither its ticket nor its version; otherwise the second run would have been stale.
       expect(await Ticket.find().sort({ version: 1 }).lean()).toMatchObject([{ _id: 'a.0' }, { _id: 'a.1' }]);
       expect(failures).toHaveLength(1);
 

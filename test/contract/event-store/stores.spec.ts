@@ -45,7 +45,7 @@ afterAll(async () => {
   for (const close of atEnd) await close();
 });
 
-/** A pool as an app makes it, without a listener for errors. */
+/** A pool as an app would create it, without an error listener. */
 function ownPool(url = postgres.url): pg.Pool {
   const pool = new pg.Pool({ connectionString: url });
   atEnd.push(() => pool.end());
@@ -102,7 +102,7 @@ describe('MemoryEventStore', () => {
   for (const { title, run } of eventStoreContract(() => new MemoryEventStore())) it(title, run);
   for (const { title, run } of outboxContract(() => new MemoryEventStore())) it(`outbox: ${title}`, run);
 
-  it("gives handlers the transaction of the test's own database: with TypeORM, and with Prisma", async () => {
+  it("passes handlers a transaction of the test's own database, with TypeORM and with Prisma", async () => {
     const table = postgres.schema();
     await postgres.pool.query(`CREATE TABLE ${table} (text text)`);
     const texts = async () =>
@@ -120,7 +120,10 @@ describe('MemoryEventStore', () => {
   });
 });
 
-/** A first run that fails after its write, and a second one: the store and the database keep only what the second one did. */
+/**
+ * The first run fails after its write and the second succeeds. The store and the database keep only the second run's
+ * writes.
+ */
 async function countOnce<Tx>(store: MemoryEventStore<Tx>, write: (tx: Tx) => Promise<unknown>) {
   const event = { ...rules, consumer: 'orders', version: 0 };
   const run = (failure?: Error) =>
@@ -152,7 +155,7 @@ for (const [name, adapter] of Object.entries(adapters)) {
       await checkStoreAdmin(new PostgresEventStore(await adapter(), { schema: postgres.schema() }));
     });
 
-    it('rejects where a statement failed and the work has swallowed its error: nothing was committed', async () => {
+    it('rejects and commits nothing if the callback has swallowed the error of a failed statement', async () => {
       const sql = await adapter();
       const swallowing = sql.transaction(async (tx) => {
         await sql.query(tx, 'SELECT nothing FROM nowhere', []).catch(() => undefined);
@@ -160,7 +163,7 @@ for (const [name, adapter] of Object.entries(adapters)) {
       await expect(swallowing).rejects.toThrow();
     });
 
-    it('takes its records back if a handler has committed them by itself and fails then', async () => {
+    it('removes its records if a handler commits the transaction itself and then fails', async () => {
       const [one, sql] = [await store(), await adapter()];
       const own = new PostgresEventStore(sql, { schema });
       const failure = new Error('fails after its commit');
@@ -187,7 +190,7 @@ for (const [name, adapter] of Object.entries(adapters)) {
       await expect(run('COMMIT')).rejects.toMatchObject(early);
     });
 
-    it('tells a transaction that lost against another one from other failures', async () => {
+    it('distinguishes a transaction conflict from other failures', async () => {
       const sql = await adapter();
       const failWith = (code: string) =>
         sql
@@ -200,7 +203,7 @@ for (const [name, adapter] of Object.entries(adapters)) {
       expect([lost, deadlock, other].map((error) => isConflict(error))).toEqual([true, true, false]);
     });
 
-    it('says why a statement has failed, without the payload in it', async () => {
+    it('reports why a statement failed, without including the payload', async () => {
       const [sql, own] = [await adapter(), postgres.schema()];
       const one = new PostgresEventStore(sql, { schema: own });
       await one.prepare();
@@ -213,10 +216,10 @@ for (const [name, adapter] of Object.entries(adapters)) {
       expect(inspect(error, { depth: 9 })).not.toContain('card-4711');
     });
 
-    it('outlives a connection that Postgres ends in the middle of a transaction', async () => {
+    it('survives a connection that Postgres terminates during a transaction', async () => {
       const sql = await adapter();
       const failure = new Error('the handler fails');
-      // Without a listener for it the error of the connection would end the process, which fails the run.
+      // Without a listener, the connection's error would crash the process and fail the test run.
       const loseConnection = (result: () => unknown) =>
         sql.transaction(async (tx) => {
           const [row] = await sql.query(tx, 'SELECT pg_backend_pid() AS pid', []);
@@ -233,7 +236,7 @@ for (const [name, adapter] of Object.entries(adapters)) {
       expect(await sql.transaction((tx) => sql.query(tx, 'SELECT 1 AS one', []))).toHaveLength(1);
     });
 
-    it('names the timeout by which Postgres has ended the transaction of a slow handler', async () => {
+    it("names the timeout after which Postgres aborted a slow handler's transaction", async () => {
       const schema = postgres.schema();
       await new PostgresEventStore(fromPg(postgres.pool), { schema }).prepare();
       const limit = { setting: 'idle_in_transaction_session_timeout', value: '500ms' };
@@ -256,19 +259,20 @@ for (const [name, adapter] of Object.entries(adapters)) {
       await expect(failing).rejects.toMatchObject({ code: 'STAN_TRANSACTION_TIMEOUT', cause: failure });
     });
 
-    it('takes writes again after the database was read-only, over the connections of that time', async () => {
+    it('accepts writes again after a read-only period, although the pool holds connections from that period', async () => {
       const sql = await adapter();
       const schema = postgres.schema();
       const store = new PostgresEventStore(sql, { schema });
       await store.prepare();
       const write = (id: string) => store.transaction((tx) => store.recordInbox(tx, 'orders', id, 0));
-      // As a provider does it while the disk is full, or a proxy that leads to a replica: only new connections notice the end.
+      // Like a provider with a full disk, or a proxy that routes to a replica: only new connections become writable
+      // again.
       await sql.transaction((tx) => sql.query(tx, 'SET SESSION default_transaction_read_only = on', []));
       await expect(write('a')).rejects.toMatchObject({ code: 'STAN_STORE_READ_ONLY' });
       expect(await write('a')).toBe(true);
     });
 
-    it('outlives a connection that Postgres ends while nobody uses it, as in a restart', async () => {
+    it('survives an idle connection that Postgres terminates, as in a restart', async () => {
       const sql = await adapter();
       const [row] = await sql.transaction((tx) => sql.query(tx, 'SELECT pg_backend_pid() AS pid', []));
       await postgres.pool.query('SELECT pg_terminate_backend($1, 5000)', [row?.['pid']]);
@@ -280,7 +284,7 @@ for (const [name, adapter] of Object.entries(adapters)) {
       'its run was given up': new UnfinishedHandlerError('ticket:updated', 1, 1_000),
       'it has failed': new Error('the card was refused'),
     })) {
-      it(`keeps nothing that a handler writes after ${end}`, async () => {
+      it(`discards what a handler writes after ${end}`, async () => {
         const { sql, insert, texts } = await tableOn(adapter);
         let transaction: unknown;
         const run = sql.transaction(async (tx) => {
@@ -295,7 +299,7 @@ for (const [name, adapter] of Object.entries(adapters)) {
       });
     }
 
-    it('runs nothing that a handler has not awaited in the transaction of another event', async () => {
+    it("never runs a handler's unawaited statement in another event's transaction", async () => {
       const { sql, insert, texts } = await tableOn(adapter);
       let transaction: unknown;
       await sql.transaction(async (tx) => void (transaction = tx));
@@ -311,7 +315,7 @@ for (const [name, adapter] of Object.entries(adapters)) {
       expect(await texts()).toEqual(isWritten === true ? ['late'] : []);
     });
 
-    it('rejects with the very error that the work has thrown', async () => {
+    it('rejects with the same error that the callback threw', async () => {
       const failure = new Error('the handler fails');
       const work = (await store()).transaction(() => Promise.reject(failure));
       await expect(work).rejects.toBe(failure);
@@ -395,13 +399,13 @@ describe('a round of the outbox relay', () => {
   });
 });
 
-describe('a pool that handlers also write over', () => {
+describe('a pool shared with handlers', () => {
   const smallPool = () => {
     const pool = new pg.Pool({ connectionString: postgres.url, max: 4 });
     atEnd.push(() => pool.end());
     return pool;
   };
-  /** An adapter, and a statement over the pool below it. */
+  /** An adapter, and a function that queries its underlying pool. */
   const cases: Record<string, () => Promise<{ sql: StanSql<unknown>; select: () => Promise<unknown> }>> = {
     pg: async () => {
       const pool = smallPool();
@@ -417,13 +421,13 @@ describe('a pool that handlers also write over', () => {
     },
   };
   for (const [name, make] of Object.entries(cases)) {
-    it(`has a connection left for them, however many run at the same time, with ${name}`, async () => {
+    it(`keeps a connection free for their queries at any concurrency, with ${name}`, async () => {
       const { sql, select } = await make();
       const handle = () =>
         sql.transaction(async (tx) => {
           await sql.query(tx, 'SELECT 1 AS one', []);
           await select();
-          // Such as that of an outbox.
+          // For example, the store of an outbox.
           await sql.transaction((own) => sql.query(own, 'SELECT 1 AS one', []));
         });
       await Promise.all(Array.from({ length: 9 }, handle));
@@ -438,7 +442,7 @@ describe('a parked event', () => {
     memory: () => new MemoryEventStore<unknown>(),
     postgres: () => new PostgresEventStore<unknown>(fromPg(postgres.pool), { schema: postgres.schema() }),
   };
-  it.each(['memory', 'postgres'] as const)('is left out of the due ones by its subject: %s', async (name) => {
+  it.each(['memory', 'postgres'] as const)('can be excluded from the due events by its subject: %s', async (name) => {
     const store: StanEventStore = makers[name]();
     await store.prepare();
     for (const subject of ['ticket:created', 'ticket:updated']) {
@@ -452,7 +456,7 @@ describe('a parked event', () => {
     expect(await keysOf('ticket:created', 'other')).toEqual(['ticket:updated']);
   });
 
-  it('is due again if its handler has committed by itself and fails then', async () => {
+  it('is due again if its handler commits the transaction itself and then fails', async () => {
     const store = new PostgresEventStore(fromPg<pg.PoolClient>(postgres.pool), { schema: postgres.schema() });
     await store.prepare();
     const event = { ...rules, ...parkedFacts, consumer: 'orders', version: 1 };
@@ -470,7 +474,7 @@ describe('a parked event', () => {
 });
 
 describe('the tables', () => {
-  it('are made once by processes that start at the same time', async () => {
+  it('are created once when several processes start concurrently', async () => {
     const schema = postgres.schema();
     const stores = [1, 2, 3].map(() => new PostgresEventStore(fromPg(postgres.pool), { schema }));
     await Promise.all(stores.map((store) => store.prepare()));
@@ -479,12 +483,12 @@ describe('the tables', () => {
     );
   });
 
-  it('are missed with the number of the migration in the mode "check"', async () => {
+  it('are reported as missing, with the migration number, in "check" mode', async () => {
     const store = new PostgresEventStore(fromPg(postgres.pool), { schema: postgres.schema(), migrate: 'check' });
     await expect(store.prepare()).rejects.toMatchObject({ code: 'STAN_STORE_SCHEMA', missing: 1, found: 0 });
   });
 
-  it('get an index again that an administrator has dropped', async () => {
+  it('get a dropped index recreated', async () => {
     const schema = postgres.schema();
     const indexes = async () =>
       (await postgres.pool.query('SELECT indexname FROM pg_indexes WHERE schemaname = $1 ORDER BY 1', [schema])).rows;
@@ -495,13 +499,13 @@ describe('the tables', () => {
     expect(await indexes()).toEqual(all);
   });
 
-  it('come from the printed statements as well, however often they are run', async () => {
+  it('can be created from the printed statements, which are idempotent', async () => {
     const schema = postgres.schema();
     for (let run = 1; run <= 2; run += 1) await postgres.pool.query(PostgresEventStore.migrationSql({ schema }));
     await new PostgresEventStore(fromPg(postgres.pool), { schema, migrate: 'check' }).prepare();
   });
 
-  it('wait for no handler if the printed statements are run again', async () => {
+  it('do not block on a running handler when the printed statements are run again', async () => {
     const schema = postgres.schema();
     const store = new PostgresEventStore(fromPg(postgres.pool), { schema });
     await store.prepare();
@@ -513,7 +517,7 @@ describe('the tables', () => {
     });
   });
 
-  it('come from the printed statements run by several processes at once, as a whole or one by one', async () => {
+  it('can be created by several processes that run the printed statements concurrently, together or one by one', async () => {
     for (let round = 0; round < 10; round += 1) {
       const schema = postgres.schema();
       const sql = PostgresEventStore.migrationSql({ schema });
@@ -526,7 +530,7 @@ describe('the tables', () => {
   });
 
   it.each(['auto', 'check', 'off'] as const)(
-    'are refused in a database that is read-only: migrate "%s"',
+    'are rejected in a read-only database, with migrate "%s"',
     async (migrate) => {
       const schema = postgres.schema();
       await new PostgresEventStore(fromPg(postgres.pool), { schema }).prepare();
@@ -538,7 +542,7 @@ describe('the tables', () => {
     },
   );
 
-  it('are not writable for a role that may only read them', async () => {
+  it('are reported as not writable for a read-only role', async () => {
     const role = postgres.schema();
     await postgres.pool.query(PostgresEventStore.migrationSql({ schema: role }));
     await postgres.pool.query(`CREATE ROLE ${role} LOGIN PASSWORD 'secret'; GRANT USAGE ON SCHEMA ${role} TO ${role};
@@ -553,7 +557,7 @@ describe('the tables', () => {
     await store.assertWritable();
   });
 
-  it('name what the role lacks, and who can help', async () => {
+  it('fail with an error that names the missing privilege and who can grant it', async () => {
     const role = postgres.schema();
     await postgres.pool.query(`CREATE ROLE ${role} LOGIN PASSWORD 'secret'`);
     const url = new URL(postgres.url);
@@ -574,19 +578,16 @@ describe('the tables', () => {
     await prepare();
   });
 
-  it.each(['user', 'Select', 'my-Shop'])(
-    'may be in a schema with a name that SQL reads only between quotes: %s',
-    async (schema) => {
-      const store = new PostgresEventStore(fromPg<pg.PoolClient>(postgres.pool), { schema });
-      await store.prepare();
-      for (const { title, run } of eventStoreContract(() => store)) {
-        if (title.startsWith('parks')) await run();
-      }
-      await postgres.pool.query(`DROP SCHEMA "${schema}" CASCADE`);
-    },
-  );
+  it.each(['user', 'Select', 'my-Shop'])('can be in a schema whose name needs quoting: %s', async (schema) => {
+    const store = new PostgresEventStore(fromPg<pg.PoolClient>(postgres.pool), { schema });
+    await store.prepare();
+    for (const { title, run } of eventStoreContract(() => store)) {
+      if (title.startsWith('parks')) await run();
+    }
+    await postgres.pool.query(`DROP SCHEMA "${schema}" CASCADE`);
+  });
 
-  it('are made in the schema of a role that may make tables there, but no schemas', async () => {
+  it('are created in an existing schema by a role that may create tables but not schemas', async () => {
     const role = postgres.schema();
     await postgres.pool.query(
       `CREATE ROLE ${role} LOGIN PASSWORD 'secret'; CREATE SCHEMA ${role} AUTHORIZATION ${role}`,
@@ -599,16 +600,16 @@ describe('the tables', () => {
     await pool.query(PostgresEventStore.migrationSql({ schema: role }));
   });
 
-  it('are refused in a schema whose name Postgres keeps for itself', () => {
+  it('are rejected in a schema whose name Postgres reserves', () => {
     expect(() => PostgresEventStore.migrationSql({ schema: 'pg_events' })).toThrow(/"schema"/);
   });
 
-  it('are never named by what could be more than a name', () => {
+  it('reject a name that could inject SQL', () => {
     expect(() => PostgresEventStore.migrationSql({ schema: 'a; DROP TABLE b' })).toThrow(/"schema"/);
   });
 });
 
-it('the statement of the docs takes over the versions of a table that a service has kept by itself', async () => {
+it("the statement from the docs imports the versions from a service's own table", async () => {
   const [schema, own] = [postgres.schema(), postgres.schema()];
   const store = new PostgresEventStore(fromPg<pg.PoolClient>(postgres.pool), { schema });
   await store.prepare();
@@ -625,7 +626,7 @@ it('the statement of the docs takes over the versions of a table that a service 
   expect(await advance(4)).toBe('stale');
   expect(await advance(6)).toBe('early');
   expect(await advance(5)).toBe('next');
-  // What has counted since is kept where the statement is run once more.
+  // Running the statement again keeps the versions that were applied in the meantime.
   await postgres.pool.query(statement);
   expect(await advance(5)).toBe('stale');
 });
@@ -639,7 +640,7 @@ async function statementOfDocs(heading: string): Promise<string> {
   return statement;
 }
 
-/** An adapter, and a table for what handlers write. */
+/** An adapter, and a table that handlers write to. */
 async function tableOn(adapter: () => StanSql<unknown> | Promise<StanSql<unknown>>) {
   const [sql, table] = [await adapter(), postgres.schema()];
   await postgres.pool.query(`CREATE TABLE ${table} (text text)`);

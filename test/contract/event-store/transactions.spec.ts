@@ -21,14 +21,14 @@ import { usePostgres } from '../../support/postgres/use-postgres.js';
 
 const postgres = usePostgres();
 
-/** How an app reaches its database, and how its handlers write with what `@StanTransaction()` gives them. */
+/** How an app connects to its database, and how its handlers write through `@StanTransaction()`. */
 interface Library {
   readonly sql: () => StanSql<unknown>;
   readonly imports?: ModuleMetadata['imports'];
   write(tx: unknown, text: string, values: unknown[]): Promise<unknown>;
 }
 
-/** `PrismaClient` as far as it is used here: its engine would be a download. */
+/** The part of `PrismaClient` that is used here. The real client would have to download its engine. */
 interface PrismaLikeTx {
   $queryRawUnsafe(text: string, ...values: unknown[]): Promise<unknown>;
 }
@@ -69,7 +69,7 @@ const libraries: Record<string, () => Library | Promise<Library>> = {
 
 contract('the transaction of a handler', (t) => {
   for (const [name, make] of Object.entries(libraries)) {
-    it(`is rolled back as a whole where the handler fails after its writes, with ${name}`, async () => {
+    it(`is rolled back completely when the handler fails after its writes, with ${name}`, async () => {
       const library = await make();
       const [schema, subject, service] = [postgres.schema(), fresh('ticket'), fresh('orders')];
       let runs = 0;
@@ -92,7 +92,7 @@ contract('the transaction of a handler', (t) => {
       await postgres.pool.query(`CREATE TABLE ${schema}.effects (text text)`);
       await (await t.client()).emitAsync(subject, { id: 'a', version: 0 });
       await t.eventually(async () => (await texts(`SELECT text FROM ${schema}.effects`)).length > 0);
-      // The first run has left nothing, neither its row nor its version: else the second would have been stale.
+      // The first run left neither its row nor its version; otherwise the second run would have been stale.
       expect(await texts(`SELECT text FROM ${schema}.effects`)).toEqual(['run 2 of 0']);
       expect(await texts(`SELECT version AS text FROM ${schema}.versions`)).toEqual(['0']);
       expect(failures).toEqual([fail]);
@@ -117,7 +117,7 @@ async function texts(query: string): Promise<string[]> {
 
 type PgAdapter = TransactionalAdapter<pg.Pool, pg.PoolClient, object>;
 
-/** An app's own adapter for pg, as the docs of @nestjs-cls/transactional say. */
+/** An app's own pg adapter, written as the docs of @nestjs-cls/transactional describe. */
 function pgAdapter(): PgAdapter {
   return {
     connection: postgres.pool,

@@ -24,7 +24,7 @@ const world = (t: Contract, options?: VersionedServiceOptions): Promise<World> =
 const isEmpty = async (world: World) => (await world.parked.list()).length === 0;
 
 contract('the version gate', (t) => {
-  it('counts each version once, in order, whatever order they come in and however often', async () => {
+  it('applies each version once and in order, despite reordering and duplicates', async () => {
     const w = await world(t);
     await w.start();
     await w.publish(['a', 1], ['b', 0], ['a', 0], ['a', 0], ['a', 3], ['b', 0], ['a', 2], ['a', 1]);
@@ -34,7 +34,7 @@ contract('the version gate', (t) => {
     expect(effects.filter((text) => text.startsWith('b'))).toEqual(['b.0']);
   });
 
-  it('gets through with its window full of early events and the missing one last', async () => {
+  it('makes progress when early events fill its window and the missing version arrives last', async () => {
     const w = await world(t);
     await w.start({ maxInFlight: 4 });
     const early = Array.from({ length: 8 }, (_, i) => ['a', i + 1] as const);
@@ -44,7 +44,7 @@ contract('the version gate', (t) => {
     expect(await w.parked.list()).toEqual([]);
   });
 
-  it('runs new events of a server that lost its store, whose sequences begin again', async () => {
+  it('handles new events after the server lost its store and restarted its sequences', async () => {
     const w = await world(t);
     await w.start();
     await w.publish(['a', 0], ['a', 1]);
@@ -55,7 +55,7 @@ contract('the version gate', (t) => {
     expect((await w.effects()).sort()).toEqual(['a.0', 'a.1', 'a.2', 'b.0']);
   });
 
-  it('has two members with the same event at once make one effect; the other one is stale', async () => {
+  it('applies an event once when two members handle it concurrently, and skips the other as stale', async () => {
     const w = await world(t);
     const skipped: string[] = [];
     const isRunning = latch();
@@ -75,7 +75,7 @@ contract('the version gate', (t) => {
     expect(await w.effects()).toEqual(['a.0']);
   });
 
-  it('leaves the gap of a dead-lettered version open; other keys go on, and its replay closes it', async () => {
+  it('blocks only the key of a dead-lettered version, until the replay closes the gap', async () => {
     const w = await world(t);
     let isMended = false;
     const server = await w.start({ deadLetter: { subject: w.dead }, maxDeliveries: 1 }, ({ id, version }) => {
@@ -93,7 +93,7 @@ contract('the version gate', (t) => {
     expect((await w.effects()).filter((text) => text.startsWith('a'))).toEqual(['a.0', 'a.1', 'a.2', 'a.3']);
   });
 
-  it('goes on behind a version that is given up by skip()', async () => {
+  it('continues past a version after skip()', async () => {
     const w = await world(t);
     const server = await w.start({ version: { ...gate, gapWarnMs: 1 } });
     const gaps: unknown[] = [];
@@ -107,7 +107,7 @@ contract('the version gate', (t) => {
     await t.eventually(() => server.openGapCount() === 0);
   });
 
-  it('keeps a parked event whose handler fails, tries it again, and dead-letters it after its last attempt', async () => {
+  it('keeps and retries a parked event whose handler fails, and dead-letters it after the last attempt', async () => {
     const w = await world(t);
     const failures: unknown[] = [];
     const letters: unknown[] = [];
@@ -132,13 +132,13 @@ contract('the version gate', (t) => {
     expect(await w.effects()).toEqual(['a.0']);
   });
 
-  it('has a sweeper run what a process left parked that died between its commit and its drain', async () => {
+  it('sweeps up events left parked by a process that died between commit and drain', async () => {
     const w = await world(t);
     const first = await w.start();
     await w.publish(['a', 1], ['a', 2]);
     await t.eventually(async () => (await w.parked.list()).length === 2);
     await first.close();
-    // What that process did last: version 0 counted, and nothing after it.
+    // The state that the process left: version 0 is applied, and no later one.
     const entity = { consumer: w.service, stream: 'ticket', key: 'a', version: 0 };
     await w.store.transaction((tx) => w.store.advance(tx, { ...entity, first: 0, mode: 'every', unknownKey: 'first' }));
     await w.start();
@@ -146,7 +146,7 @@ contract('the version gate', (t) => {
     expect(await w.effects()).toEqual(['a.1', 'a.2']);
   });
 
-  it('counts an event once whose process died between commit and ack', async () => {
+  it('applies an event once if the process died between commit and ack', async () => {
     const w = await world(t);
     const entity = { consumer: w.service, stream: 'ticket', key: 'a', version: 0 };
     await w.store.transaction((tx) => w.store.advance(tx, { ...entity, first: 0, mode: 'every', unknownKey: 'first' }));
@@ -160,7 +160,7 @@ contract('the version gate', (t) => {
     expect(skipped).toEqual(['stale']);
   });
 
-  it('is never stuck where an event parks while its predecessor commits', async () => {
+  it('does not get stuck when an event is parked while its predecessor commits', async () => {
     const w = await world(t);
     await w.start({ version: { ...gate, waitMs: 0 } });
     const keys = Array.from({ length: 40 }, (_, i) => `k${i}`);
@@ -181,7 +181,7 @@ contract('the version gate', (t) => {
     await t.eventually(async () => (await w.effects()).length === 1);
   });
 
-  it('never goes back in the mode "latest", and parks nothing', async () => {
+  it('never applies an older version in "latest" mode, and parks nothing', async () => {
     const w = await world(t);
     const server = await w.start({ concurrency: 1, version: { ...gate, mode: 'latest' } });
     const stale: unknown[] = [];
@@ -197,7 +197,7 @@ contract('the version gate', (t) => {
     expect(await w.parked.list()).toEqual([]);
   });
 
-  it('runs a transaction again that lost a serialization conflict, and counts no failure', async () => {
+  it('retries a transaction after a serialization conflict, without counting a failure', async () => {
     const conflicts: unknown[] = [];
     const w = await world(t, { sql: serializable((code) => conflicts.push(code)) });
     const failures: unknown[] = [];
@@ -205,11 +205,11 @@ contract('the version gate', (t) => {
     const change = `UPDATE ${w.schema}.shared SET n = n + 1`;
     const work: Work = async (_event, context) => {
       runs += 1;
-      // Another transaction changes the row after this one has begun: Postgres refuses this one's write.
+      // Another transaction changes the row after this one has begun, so Postgres rejects this one's write.
       if (runs === 1) await postgres.pool.query(change);
       await context.getTransaction<pg.PoolClient>().query(change);
     };
-    // No sweeper: its transactions, SERIALIZABLE as well, could be a part of conflicts.
+    // No sweeper: its transactions are SERIALIZABLE too, and could cause conflicts.
     const server = await w.start({}, work, undefined, { sweepMs: 60_000 });
     server.on('handlerError', ({ error }) => failures.push(error));
     await postgres.pool.query(`CREATE TABLE ${w.schema}.shared (id int PRIMARY KEY, n int)`);
@@ -221,7 +221,7 @@ contract('the version gate', (t) => {
     expect(failures).toEqual([]);
   });
 
-  it('gives an event up at once that has no usable key', async () => {
+  it('dead-letters an event without a usable key immediately', async () => {
     const w = await world(t);
     const server = await w.start({ deadLetter: { subject: w.dead } });
     const letters: unknown[] = [];
@@ -233,7 +233,7 @@ contract('the version gate', (t) => {
 });
 
 contract('the version gate behind a deserializer', (t) => {
-  it('shows the handler of a parked event, too, the id that was read in the payload', async () => {
+  it('passes the id from the payload to the handler of a parked event too', async () => {
     const w = await world(t, { deserializer: outboxEnvelope() });
     const ids: unknown[] = [];
     await w.start({}, (_event, context) => ids.push(context.getEventId()));
@@ -248,7 +248,7 @@ contract('the version gate behind a deserializer', (t) => {
 });
 
 contract('the inbox', (t) => {
-  it('counts an event id once, also where it was published twice', async () => {
+  it('applies an event id once, even if it was published twice', async () => {
     const w = await world(t);
     const server = await w.start({ version: false, inbox: { id: 'header' } });
     const skipped: unknown[] = [];
@@ -258,7 +258,7 @@ contract('the inbox', (t) => {
     expect(skipped).toEqual(['duplicate']);
   });
 
-  it('counts an id once that a deserializer reads in the payload', async () => {
+  it('deduplicates by an id that a deserializer reads from the payload', async () => {
     const w = await world(t, { deserializer: outboxEnvelope() });
     const server = await w.start({ version: false, inbox: { id: 'header' } });
     const skipped: unknown[] = [];
@@ -270,7 +270,7 @@ contract('the inbox', (t) => {
     expect(skipped).toEqual(['duplicate']);
   });
 
-  it('counts an id once that a function takes from the payload', async () => {
+  it('deduplicates by an id that a function reads from the payload', async () => {
     const w = await world(t);
     const id = (event: TicketEvent) => `${event.id}.${event.version}`;
     const server = await w.start({ version: false, inbox: { id } });
@@ -282,11 +282,11 @@ contract('the inbox', (t) => {
     expect(skipped).toEqual(['duplicate']);
   });
 
-  it("counts a delivery once by 'delivery', and an event that was published twice as two", async () => {
+  it("with 'delivery', deduplicates redeliveries but not an event that was published twice", async () => {
     const w = await world(t);
     const skipped: unknown[] = [];
     const inbox = { id: 'delivery', consumer: w.service } as const;
-    // Two groups that count in one name: each gets every event, as if it were delivered again.
+    // Two groups share one consumer name. Each receives every event, which simulates a redelivery.
     for (const group of ['one', 'two']) {
       const server = await w.start({ version: false, inbox, ...durableQueue(`${w.service}-${group}`) });
       server.on('deliverySkipped', ({ reason }) => skipped.push(reason));
@@ -296,7 +296,7 @@ contract('the inbox', (t) => {
     expect(skipped).toEqual(['duplicate', 'duplicate']);
   });
 
-  it('gives an event up without an id in its headers', async () => {
+  it('dead-letters an event without an id in its headers', async () => {
     const w = await world(t);
     const server = await w.start({ version: false, inbox: { id: 'header' }, deadLetter: { subject: w.dead } });
     const letters: unknown[] = [];
@@ -307,19 +307,19 @@ contract('the inbox', (t) => {
   });
 });
 
-/** As `@nestjs/outbox` sends an event. */
+/** Wraps an event as `@nestjs/outbox` does. */
 function envelope(topic: string, payload: TicketEvent) {
   return { id: `${payload.id}.${payload.version}`, topic, key: null, headers: {}, createdAt: Date.now(), payload };
 }
 
-/** As `dead-letters replay` does: each letter comes back on the replay subject. */
+/** Publishes each dead letter to the replay subject, as `dead-letters replay` does. */
 async function replay(t: Contract, dead: string): Promise<void> {
   const raw = await t.rawClient();
   const letters = await raw.readAll(dead, 1);
   await raw.publish(replaySubject(dead), letters[0]!.getRawData());
 }
 
-/** As fromPg(), but SERIALIZABLE, where concurrent transactions fail with 40001; tells the code of each failure. */
+/** Like fromPg(), but SERIALIZABLE, so concurrent transactions fail with 40001. Reports the code of each failure. */
 function serializable(onFailure: (code: unknown) => void): StanSql<pg.PoolClient> {
   const readCommitted = fromPg<pg.PoolClient>(postgres.pool);
   return {

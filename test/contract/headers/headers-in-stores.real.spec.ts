@@ -26,7 +26,7 @@ describeBrokers(
     describe('a SQL store', () => {
       const postgres = usePostgres();
 
-      it('O1 [STAN-PUB-8] keeps them, in Postgres, through a restart', async () => {
+      it('O1 [STAN-PUB-8] keeps headers in Postgres across a restart', async () => {
         const { flags } = await ServerDatabase.create(postgres.url);
         const server = await startRealServer({ store: 'given', args: flags });
         await (await startStanClient(server)).emitAsync(subject, { id: 7 }, options);
@@ -36,7 +36,7 @@ describeBrokers(
       });
     });
 
-    it('O1 [STAN-PUB-8] a raft cluster of three keeps them through the death of its leader, and of all three', async () => {
+    it('O1 [STAN-PUB-8] a three-node Raft cluster keeps headers when its leader dies, and when all nodes die', async () => {
       const cluster = await startCluster();
       const client = await startStanClient(cluster, { reconnect: { maxDelayMs: 500 } });
       await client.emitAsync(subject, { id: 7 }, options);
@@ -50,7 +50,7 @@ describeBrokers(
   brokers.filter(({ name }) => name === 'real'),
 );
 
-/** What a new handler sees beside the data of all events there are. */
+/** The metadata that a new handler sees for all stored events. */
 async function headersAt(broker: Broker): Promise<object[]> {
   const seen: object[] = [];
   const listener = listenerFor(subject, { startAt: 'first' }, (_data, context) => {
@@ -69,7 +69,7 @@ interface Cluster {
   restartAll(): Promise<void>;
 }
 
-/** Three servers that elect a leader among themselves, on one NATS cluster. */
+/** Three servers in one Raft group, on one NATS cluster. */
 async function startCluster(): Promise<Cluster> {
   const clusterId = fresh('raft');
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-raft-'));

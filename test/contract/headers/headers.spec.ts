@@ -20,7 +20,7 @@ const expected = { id: '01J-ü', key: 'order 7', traceparent, tenant: 'a&b=c' };
 
 contract('headers', (t) => {
   describe('O1 an event with headers', () => {
-    it('[STAN-PUB-8] shows them to its handler, and bare JSON to every other client', async () => {
+    it('[STAN-PUB-8] exposes them to its handler, while other clients see plain JSON', async () => {
       const subject = fresh('ticket');
       const seen = await listen(t, subject);
       await (await t.client()).emitAsync(subject, { id: 7 }, options);
@@ -30,7 +30,7 @@ contract('headers', (t) => {
       expect(message?.getData()).toBe('{"id":7}');
     });
 
-    it('shows them again in a redelivery', async () => {
+    it('keeps them in a redelivery', async () => {
       const subject = fresh('ticket');
       const seen: unknown[] = [];
       const failing = listenerFor(subject, { startAt: 'first', ackWaitMs: 1_000 }, (_data, context) => {
@@ -46,7 +46,7 @@ contract('headers', (t) => {
       ]);
     });
 
-    it('takes them along to the dead letter, and back in both kinds of replay', async () => {
+    it('keeps them in its dead letter and in both kinds of replay', async () => {
       const subject = fresh('ticket');
       const dead = fresh('dead');
       const seen: unknown[] = [];
@@ -83,7 +83,7 @@ contract('headers', (t) => {
     expect(seen).toEqual([{ ...expected, redelivered: false }, { redelivered: false }]);
   });
 
-  it('O1 are empty where the publisher was another client', async () => {
+  it('O1 are empty if another client published the event', async () => {
     const subject = fresh('ticket');
     const seen = await listen(t, subject);
     await (await t.rawClient()).publish(subject, '7');
@@ -91,7 +91,7 @@ contract('headers', (t) => {
     expect(seen).toEqual([{ redelivered: false }]);
   });
 
-  it('O4 are not written where there is nothing to write', async () => {
+  it('are not written if there are none', async () => {
     const subject = fresh('ticket');
     await (await t.client()).emitAsync(subject, 1, {});
     const [message] = await readAll(t, subject, 1);
@@ -100,7 +100,7 @@ contract('headers', (t) => {
     expect(replyOf((await readAll(t, subject, 2))[1])).not.toBe('');
   });
 
-  it('come with emit() by a record, under options that are given beside it', async () => {
+  it('can be passed to emit() in a record, and explicit options override them', async () => {
     const subject = fresh('ticket');
     const seen = await listen(t, subject);
     const client = await t.client();
@@ -116,7 +116,7 @@ contract('headers', (t) => {
     expect((await readAll(t, subject, 2)).map((message) => message.getData())).toEqual(['{"id":7}', '{"id":7}']);
   });
 
-  it("carry what a dispatch hook of Nest's has put beside the data, under what the publisher says", async () => {
+  it("include the metadata from Nest's dispatch hook, which the publisher's headers override", async () => {
     const subject = fresh('ticket');
     const seen = await listen(t, subject);
     const client = await t.client();
@@ -126,8 +126,8 @@ contract('headers', (t) => {
     expect(seen).toEqual([{ 'x-tenant': 'a', traceparent, redelivered: false }]);
   });
 
-  describe('O2 headers that cannot be sent', () => {
-    it('are refused before anything is sent: 4097 bytes, an illegal name, a value that is no text', async () => {
+  describe('headers that cannot be sent', () => {
+    it('are rejected before sending: 4097 bytes, an illegal name, a non-string value', async () => {
       const subject = fresh('ticket');
       const client = await t.client();
       const emit = (wrong: object) => client.emitAsync(subject, 1, wrong);
@@ -138,7 +138,7 @@ contract('headers', (t) => {
       expect(await readAll(t, subject, 1)).toHaveLength(1);
     });
 
-    it('count against the largest payload that the server takes, to the byte', async () => {
+    it("count towards the server's max payload, to the byte", async () => {
       const subject = fresh('ticket');
       const client = await t.client();
       const free = await freeBytes(client.emitAsync(subject, 'x'.repeat(2_000_000), { id: 'x'.repeat(1_000) }));
@@ -157,7 +157,7 @@ async function freeBytes(refused: Promise<unknown>): Promise<number> {
   return (error as PayloadTooLargeError).limitBytes;
 }
 
-/** What every handler of the subject sees beside the data, from its first event on. */
+/** Records the metadata of each event on the subject, starting from the first. */
 async function listen(t: Contract, subject: string): Promise<Record<string, unknown>[]> {
   const seen: Record<string, unknown>[] = [];
   const listener = listenerFor(subject, { startAt: 'first' }, (_data, context) => void seen.push(factsOf(context)));
@@ -171,7 +171,7 @@ function factsOf(context: StanContext): Record<string, unknown> {
   return { ...context.getMetadata(), redelivered: context.isRedelivered() };
 }
 
-/** The messages of a channel as node-nats-streaming shows them to somebody who does not use this package. */
+/** The messages of a channel as a plain node-nats-streaming client sees them. */
 async function readAll(t: Contract, subject: string, count: number): Promise<readonly Message[]> {
   const messages = await (await t.rawClient()).readAll(subject, count);
   expect(messages).toHaveLength(count);
@@ -179,7 +179,7 @@ async function readAll(t: Contract, subject: string, count: number): Promise<rea
 }
 
 function replyOf(message: Message | undefined): string {
-  // The vendor keeps what it has decoded there, and shows the field nowhere.
+  // node-nats-streaming keeps the decoded message there, and has no getter for this field.
   return (message as unknown as { msg: { getReply(): string } }).msg.getReply();
 }
 

@@ -8,7 +8,7 @@ import { fresh } from '../../support/fresh.js';
 
 const server = { deserializer: outboxEnvelope() };
 
-/** As `@nestjs/outbox` 0.1 makes it; the package itself is not needed for it. */
+/** The envelope of `@nestjs/outbox` 0.1, built without depending on that package. */
 function envelope(topic: string, payload: unknown) {
   return { id: '0197a', topic, key: 'order 1', headers: { Tenant: 'a' }, createdAt: Date.now(), payload };
 }
@@ -16,7 +16,7 @@ function envelope(topic: string, payload: unknown) {
 const expected = { id: '0197a', key: 'order 1', tenant: 'a' };
 
 contract("the envelope of Nest's outbox", (t) => {
-  it('gives a handler the payload, and its context id, key and headers', async () => {
+  it('is unwrapped into the payload, with its id, key and headers in the context', async () => {
     const subject = fresh('order');
     const seen: unknown[] = [];
     const listener = listenerFor(subject, { startAt: 'first' }, (data, context) => seen.push(factsOf(data, context)));
@@ -31,7 +31,7 @@ contract("the envelope of Nest's outbox", (t) => {
     ]);
   });
 
-  it('does so in a redelivery and in a replay of its dead letter', async () => {
+  it('is unwrapped in a redelivery and in a replay of its dead letter', async () => {
     const [subject, dead] = [fresh('order'), fresh('dead')];
     const seen: unknown[] = [];
     const options = { ...durableQueue(fresh('orders')), ackWaitMs: 1_000, deadLetter: { subject: dead } };
@@ -48,7 +48,7 @@ contract("the envelope of Nest's outbox", (t) => {
     expect(seen).toEqual(Array(3).fill([{ orderId: 1 }, expected]));
   });
 
-  it('has the payload checked by the contract of the handler', async () => {
+  it("has its payload validated against the handler's contract", async () => {
     const subject = fresh('order');
     const events = defineEvents({
       [subject]: z.object({ orderId: z.number() }).transform((order) => ({ ...order, read: true })),

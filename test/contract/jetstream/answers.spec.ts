@@ -1,4 +1,4 @@
-// What JetStream can be told beside "done": later, and still at work.
+// JetStream's other acknowledgements: nak with a delay, and in progress.
 import type { Msg, NatsConnection } from '@nats-io/transport-node';
 import { durableQueue, RetryLaterException } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
@@ -8,11 +8,11 @@ import { fresh } from '../../support/fresh.js';
 import { eventually, latch } from '../../support/wait.js';
 
 contract(
-  'answers beside an ack',
+  'delayed naks and in-progress acks',
   (t) => {
     const pending = (subject: string) => t.broker.facts.pendingCount(subject);
 
-    it('has the server keep an event that RetryLaterException puts off, beyond ack wait, with one delivery in all', async () => {
+    it('RetryLaterException defers an event on the server beyond the ack wait, with a single redelivery', async () => {
       const [subject, seen] = [fresh('orders'), new Recorder()];
       const skipped: unknown[] = [];
       const { server } = await t.app({
@@ -25,15 +25,15 @@ contract(
       });
       server.on('deliverySkipped', (event) => skipped.push(event));
       await (await t.client()).emitAsync(subject, 1);
-      await eventually(() => seen.count === 2, { what: 'the later try' });
+      await eventually(() => seen.count === 2, { what: 'the deferred retry' });
       const [first, second] = seen.deliveries;
       expect(second!.atMs - first!.atMs).toBeGreaterThanOrEqual(2_490);
-      // STAN would have sent it after each second, to be held back here.
+      // STAN would have redelivered it every second, and this process would have held it back.
       expect([second!.redeliveryCount, skipped]).toEqual([1, []]);
       await eventually(async () => expect(await pending(subject)).toBe(0));
     });
 
-    it('gives an event that is put off to another member where its own has gone', async () => {
+    it('a deferred event goes to another member if its own member has left', async () => {
       const subject = fresh('orders');
       const group = { ...durableQueue('orders'), ackWaitMs: 30_000 };
       const leaving = await t.app({
@@ -54,7 +54,7 @@ contract(
       expect(seen.deliveries).toMatchObject([{ data: 1, redeliveryCount: 1 }]);
     });
 
-    it('keeps the event of a slow handler with extendAckWait, and sends it again without', async () => {
+    it('a slow handler keeps its event with extendAckWait, and gets a redelivery without it', async () => {
       for (const extendAckWait of [true, false]) {
         const [subject, started, mayEnd] = [fresh('orders'), latch(), latch()];
         const skipped: string[] = [];
@@ -81,7 +81,7 @@ contract(
       }
     });
 
-    it('lets go of a slow event once its process is gone, and hands it to the next member after ack wait', async () => {
+    it('a slow event goes to the next member one ack wait after its process has died', async () => {
       const [subject, started] = [fresh('orders'), latch()];
       const group = { ...durableQueue('orders'), ackWaitMs: 1_000 };
       const driver = jetstream({ extendAckWait: true });
@@ -103,7 +103,7 @@ contract(
       await eventually(() => expect(seen.data).toEqual([1]), { what: 'the event at the next member' });
     });
 
-    it("gives the client's own message and connection, and bytes that a handler may change", async () => {
+    it('the context exposes the native message and connection, and bytes that the handler may modify', async () => {
       const subject = fresh('orders');
       const native: Msg[] = [];
       const raw: string[] = [];
@@ -124,7 +124,7 @@ contract(
       expect(server.unwrap<NatsConnection>().info?.jetstream).toBe(true);
     });
 
-    it('goes on where something else sends to its inbox', async () => {
+    it("delivery continues after a stray message on the subscription's inbox", async () => {
       const [subject, seen] = [fresh('orders'), [] as unknown[]];
       const driver = t.broker.driver;
       const spy = (await t.client()).unwrap<NatsConnection>();

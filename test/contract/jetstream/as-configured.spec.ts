@@ -1,4 +1,4 @@
-// Streams and consumers that are there already: what differs from the options is told, raised, or refused.
+// Existing streams and consumers that differ from the options are reported, updated or rejected.
 import type { ConsumerConfig, StreamConfig } from '@nats-io/jetstream';
 import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
@@ -13,7 +13,7 @@ import { eventually } from '../../support/wait.js';
 const secondNs = 1e9;
 
 contract(
-  'what is there already',
+  'existing streams and consumers',
   (t) => {
     const operator = async () => {
       const connection = await connect({ servers: t.broker.url });
@@ -35,7 +35,7 @@ contract(
     describe('a stream', () => {
       const stream = { maxAgeMs: 60_000, maxMessages: 10, duplicateWindowMs: 30_000 };
 
-      it('stays as it is, and one warning lists what differs and the command that applies it', async () => {
+      it('is left unchanged, with one warning that lists the differences and the command to apply them', async () => {
         const name = fresh('SHOP');
         const subjects = [fresh('order'), fresh('ticket')] as const;
         const before = await makeStream({ name, subjects: [...subjects], max_age: 30 * secondNs });
@@ -48,7 +48,7 @@ contract(
         expect(await before()).toMatchObject({ max_age: 30 * secondNs, max_msgs: -1 });
       });
 
-      it("gets higher limits and new subjects with existing: 'update'; a lower limit deletes events and is left", async () => {
+      it("gets higher limits and new subjects with existing: 'update', but no lower limit, which would delete events", async () => {
         const [name, root] = [fresh('orders'), fresh('orders')];
         const now = await makeStream({ name, subjects: [`${root}.old`], max_age: 30 * secondNs, max_msgs: -1 });
         const declare = [{ name, subjects: [`${root}.>`], ...stream }];
@@ -61,7 +61,7 @@ contract(
         expect(warnings[0]).not.toContain('maxAgeMs');
       });
 
-      it('gets the subjects that a handler by pattern needs; if it is to stay as it is, the handler is refused', async () => {
+      it('gets the subjects that a wildcard handler needs, or rejects the handler if updates are off', async () => {
         const [name, root] = [fresh('orders'), fresh('orders')];
         const now = await makeStream({ name, subjects: [`${root}.*.created`] });
         const declare = [{ name, subjects: [`${root}.>`] }];
@@ -73,7 +73,7 @@ contract(
         expect(await now()).toMatchObject({ subjects: [`${root}.>`] });
       });
 
-      it('gets its first subject of a new pattern too', async () => {
+      it('also gets the first subject of a new pattern', async () => {
         const [name, root] = [fresh('orders'), fresh('orders')];
         const now = await makeStream({ name, subjects: [`${root}.old`] });
         const declare = [{ name, subjects: [`${root}.>`] }];
@@ -84,7 +84,7 @@ contract(
       });
     });
 
-    it("refuses options that change streams beside streams: 'require'", () => {
+    it("cannot be changed by options that are combined with streams: 'require'", () => {
       expect(() => jetstream({ streams: 'require', existing: 'update' })).toThrow(/"existing".*'keep' with streams/);
     });
 
@@ -114,7 +114,7 @@ contract(
         return { subject, consumers, seen, start, add };
       };
 
-      it('is read as it is, with settings of its own', async () => {
+      it('is used unchanged, with its own settings', async () => {
         const { subject, consumers, seen, start, add } = await setUp();
         const { config } = await add({ max_ack_pending: 500, description: 'made by others' });
         await start();
@@ -123,7 +123,7 @@ contract(
         expect((await consumers.info(subject, 'orders-worker')).config).toEqual(config);
       });
 
-      it('is refused if there is none, with the one to add', async () => {
+      it('is rejected if it is missing, with the consumer to add', async () => {
         const { subject, consumers, seen, start } = await setUp();
         const refused = await start().then(
           () => '',
@@ -138,16 +138,16 @@ contract(
 
       it.each<[string, Partial<ConsumerConfig>, RegExp]>([
         ['drops events', { max_deliver: 5 }, /max_deliver 5, so .* is dropped; set it to -1/],
-        ['acks by itself', { ack_policy: 'all' }, /ack_policy "all", so .*is not redelivered/],
-        ['has other events', { filter_subject: 'another' }, /the filter "another".*set its filter_subject/],
-        ['leaves out the data', { headers_only: true }, /headers_only, so events arrive without their payload/],
-      ])('is refused if it %s', async (_, config, message) => {
+        ['acks automatically', { ack_policy: 'all' }, /ack_policy "all", so .*is not redelivered/],
+        ['filters other subjects', { filter_subject: 'another' }, /the filter "another".*set its filter_subject/],
+        ['omits the payload', { headers_only: true }, /headers_only, so events arrive without their payload/],
+      ])('is rejected if it %s', async (_, config, message) => {
         const { start, add } = await setUp();
         await add(config);
         await expect(start()).rejects.toThrow(message);
       });
 
-      it('is told if it sends events again too early', async () => {
+      it('causes a warning if it redelivers too early', async () => {
         const { start, add } = await setUp();
         await add({ ack_wait: secondNs });
         const { log } = await start();

@@ -1,4 +1,4 @@
-// Requests by Nest's own NATS transport, beside events by this one, on the same server.
+// Nest's NATS transport handles requests and this transport handles events, on the same server.
 import { Controller } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { ClientProxyFactory, EventPattern, MessagePattern, Payload, Transport } from '@nestjs/microservices';
@@ -13,9 +13,9 @@ import { collectingLogger, moduleOf } from '../../support/stan-app.js';
 import { eventually, latch } from '../../support/wait.js';
 
 contract(
-  "requests by Nest's own NATS transport",
+  "requests over Nest's NATS transport",
   (t) => {
-    /** A shop with a handler for requests, one for events, and one that names no transport. */
+    /** A shop with a request handler, an event handler, and a handler that specifies no transport. */
     async function startShop(requests: string, mayReply: Promise<void> = Promise.resolve()) {
       const root = fresh('shop');
       const [placed, paid] = [`${root}.placed`, `${root}.paid`];
@@ -54,19 +54,19 @@ contract(
       return { root, placed, paid, seen, warnings, ask, client: await t.client({ driver }) };
     }
 
-    it('are answered while events are handled', async () => {
+    it('get replies while events are being handled', async () => {
       const { placed, seen, ask, client } = await startShop('-price.get');
       await client.emitAsync(placed, 7);
       expect(await ask(7)).toBe(700);
       await eventually(() => expect(seen).toEqual(['placed 7']));
     });
 
-    it('are answered by a stream that has their subject, which a warning says', async () => {
+    it('get their reply from a stream that captures their subject, with a warning', async () => {
       // The handler and the stream race to reply, so the handler is held back.
       const mayReply = latch();
       const { root, ask, warnings } = await startShop('.price.get', mayReply.promise);
       cleanUpAfterTest(() => mayReply.open());
-      // The stream's `{ stream, seq }` is no answer of Nest's, which takes it for an empty one.
+      // The stream's `{ stream, seq }` is not a Nest response, so Nest treats it as an empty one.
       expect(await ask(7).catch(() => undefined)).not.toBe(700);
       await eventually(() =>
         expect(warnings().join('\n')).toContain(
@@ -75,7 +75,7 @@ contract(
       );
     });
 
-    it('a plain @EventPattern is run by both, which a warning says', async () => {
+    it('a plain @EventPattern runs on both transports, with a warning', async () => {
       const { paid, seen, warnings, client } = await startShop('-price.get');
       await client.emitAsync(paid, 7);
       await eventually(() => expect(seen).toEqual(['paid 7', 'paid 7']));

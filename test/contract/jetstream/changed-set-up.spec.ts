@@ -1,4 +1,5 @@
-// Operators change streams and consumers while services run, or set them back: events go on to be handled, or the log says why not.
+// Operators change or reset streams and consumers under running services. Events must still be handled, or the log must
+// say why not.
 import { durableQueue } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { expect, it } from 'vitest';
@@ -9,15 +10,15 @@ import { natsServerMinor, startRealServer } from '../../support/real-server.js';
 import { startStanApp, startStanClient } from '../../support/stan-app.js';
 import { eventually, quietFor } from '../../support/wait.js';
 
-/** A subscription that looks for its stream does so after some heartbeats without an event. */
+/** A subscription checks its stream after a few heartbeats without an event. */
 const soon = { timeoutMs: 40_000 };
 
 contract(
-  'a changed set-up',
+  'reconfiguration while a service runs',
   (t) => {
     const scene = (config: object = {}) => createOperatorStream(t, config);
 
-    it('reads on in the stream that its subject was moved to, after what is left in the old one', async () => {
+    it('drains the old stream, then reads from the stream that its subject was moved to', async () => {
       const { stream, subject, other, manager, seen, serve, publish } = await scene();
       const { warnings } = await serve();
       await publish(1, 2);
@@ -30,7 +31,7 @@ contract(
       expect(warnings()).toEqual([expect.stringContaining(`its subject belongs to the stream "${name}" now`)]);
     });
 
-    it('handles no event again that a new stream of its subject has copied from the old one', async () => {
+    it('does not handle events again that the new stream of its subject copied from the old one', async () => {
       const { stream, subject, other, manager, seen, serve, publish } = await scene();
       await serve();
       await publish(1, 2, 3);
@@ -43,7 +44,7 @@ contract(
       await eventually(() => expect(seen).toEqual([1, 2, 3, 4]), soon);
     });
 
-    it('handles no event again if its stream is replaced by a copy', async () => {
+    it('does not handle events again if its stream is replaced by a copy', async () => {
       const { stream, subject, manager, seen, serve, publish } = await scene();
       await serve({ ...durableQueue('orders'), ackWaitMs: 1_000 });
       await publish(1, 2, 3);
@@ -51,7 +52,7 @@ contract(
       const name = fresh('COPY');
       await manager.streams.add({ name, sources: [{ name: stream }] });
       await eventually(async () => expect((await manager.streams.info(name)).state.messages).toBe(3), soon);
-      // By two heartbeats of its connection the service knows that they were handled.
+      // After two heartbeats of its connection, the service knows that these events were handled.
       await quietFor(6_500);
       await manager.streams.delete(stream);
       await manager.streams.update(name, { subjects: [subject], sources: [] });
@@ -59,7 +60,7 @@ contract(
       await eventually(() => expect(seen).toEqual([1, 2, 3, 4]), soon);
     });
 
-    it('handles no event again if its subject moves away and comes back', async () => {
+    it('does not handle events again if its subject is moved to another stream and back', async () => {
       const { stream, subject, other, manager, seen, serve, publish } = await scene();
       await serve();
       await publish(1);
@@ -75,7 +76,7 @@ contract(
       await eventually(() => expect(seen).toEqual([1, 2, 3]), soon);
     }, 90_000);
 
-    it('says that no stream takes its subject any more, until one does', async () => {
+    it('reports that no stream captures its subject, until one does', async () => {
       const { stream, subject, other, manager, seen, serve, publish } = await scene();
       const { server, warnings } = await serve();
       await publish(1);
@@ -90,7 +91,7 @@ contract(
     }, 120_000);
 
     it.each(['limits', 'workqueue'])(
-      'gives no handler events of other subjects after an edit of its filter, in a stream with retention "%s"',
+      'delivers no events of other subjects after its consumer\'s filter is edited, with retention "%s"',
       async (retention) => {
         const { stream, other, manager, seen, serve, consumer, client, publish } = await scene({ retention });
         await serve();
@@ -106,7 +107,7 @@ contract(
       },
     );
 
-    it('handles the events that its consumer has passed over with a filter for another subject', async () => {
+    it('handles the events that its consumer skipped while it had the wrong filter', async () => {
       const { stream, other, manager, seen, serve, consumer, client, publish } = await scene();
       await serve();
       await publish(1);
@@ -121,7 +122,7 @@ contract(
       ['ack wait', { ack_wait: 3_600_000_000_000 }],
       ['backoff', { backoff: [1_000_000_000, 3_600_000_000_000], max_deliver: 3 }],
     ])(
-      'has a failed event again after the ack wait of its handler though an operator sets another %s',
+      "redelivers a failed event after the handler's ack wait, although an operator changed the consumer's %s",
       async (_, change) => {
         const { stream, subject, manager, consumer, publish } = await scene();
         const runs: unknown[] = [];
@@ -137,7 +138,7 @@ contract(
       },
     );
 
-    it('handles events with their data though somebody has its consumer send the headers alone', async () => {
+    it('delivers payloads although an operator set the consumer to headers only', async () => {
       const { stream, manager, seen, serve, consumer, publish } = await scene();
       const { warnings } = await serve();
       await manager.consumers.update(stream, (await consumer()).name, { headers_only: true });
@@ -146,7 +147,7 @@ contract(
       expect(warnings()).toEqual([expect.stringContaining('headers_only')]);
     });
 
-    it('reads from a mirror that is called like its subject, if no stream takes that', async () => {
+    it('reads from a mirror named after its subject if no stream captures the subject', async () => {
       const { stream, subject, manager, seen, serve, client, publish } = await scene();
       await publish(1, 2);
       await manager.streams.add({ name: subject, mirror: { name: stream } });
@@ -157,7 +158,7 @@ contract(
       await expect(client.emitAsync(subject, 3)).rejects.toThrow(/is a mirror/);
     });
 
-    it('reads on from a work queue whose consumer was deleted', async () => {
+    it('keeps reading from a work queue after its consumer is deleted', async () => {
       const { stream, manager, seen, serve, consumer, publish } = await scene({ retention: 'workqueue' });
       await serve();
       await publish(1);
@@ -168,7 +169,7 @@ contract(
     });
 
     it.skipIf(natsServerMinor() < 14)(
-      'handles events again if an operator sets its consumer back (nats-server 2.14 and later)',
+      'handles events again if an operator resets its consumer (nats-server 2.14 and later)',
       async () => {
         const { stream, connection, seen, serve, consumer, publish } = await scene();
         await serve();
@@ -179,7 +180,7 @@ contract(
       },
     );
 
-    it('handles events again if an operator makes its consumer anew from the first on', async () => {
+    it('handles events again if an operator recreates its consumer from the first event', async () => {
       const { stream, subject, manager, seen, serve, consumer, publish } = await scene();
       await serve();
       await publish(1, 2);
@@ -191,7 +192,7 @@ contract(
       await eventually(() => expect(seen).toEqual([1, 2, 1, 2]), soon);
     });
 
-    it.skipIf(natsServerMinor() < 11)('gives no handler the marker of a deleted event', async () => {
+    it.skipIf(natsServerMinor() < 11)('does not deliver delete markers to handlers', async () => {
       const flags = { allow_msg_ttl: true, allow_rollup_hdrs: true, subject_delete_marker_ttl: 60_000_000_000 };
       const { stream, subject, manager, seen, serve, consumer, publish } = await scene({
         ...flags,
@@ -207,16 +208,19 @@ contract(
 
     it.each([
       ['with a durable', { durableName: 'screen', startAt: { sequence: 10 } }],
-      ['without one', { startAt: { sequence: 10 } }],
-    ] as const)('starts with the next event if the stream ends before its start, %s', async (_, options) => {
-      const { seen, serve, publish } = await scene();
-      await publish(1, 2);
-      await serve(options);
-      await publish(3);
-      await eventually(() => expect(seen).toEqual([3]));
-    });
+      ['without a durable', { startAt: { sequence: 10 } }],
+    ] as const)(
+      'starts with the next event if the start position is past the end of the stream, %s',
+      async (_, options) => {
+        const { seen, serve, publish } = await scene();
+        await publish(1, 2);
+        await serve(options);
+        await publish(3);
+        await eventually(() => expect(seen).toEqual([3]));
+      },
+    );
 
-    it.skipIf(natsServerMinor() < 11)('says that a handler is paused while its consumer is', async () => {
+    it.skipIf(natsServerMinor() < 11)('reports a handler as paused while its consumer is paused', async () => {
       const { stream, manager, seen, serve, publish, consumer } = await scene();
       const { server } = await serve();
       const { name } = await consumer();
@@ -234,8 +238,8 @@ contract(
 
     it.each([
       ['with a durable', durableQueue('orders')],
-      ['without one', { startAt: 'first' }],
-    ] as const)('handles what is stored after the disk was set back to an older copy, %s', async (_, options) => {
+      ['without a durable', { startAt: 'first' }],
+    ] as const)('handles new events after the disk is restored from an older backup, %s', async (_, options) => {
       const server = await startRealServer({ kind: 'jetstream' });
       const broker = { url: server.url, clusterId: 'none', driver: jetstream() };
       const connection = { reconnect: { maxDelayMs: 500 } };

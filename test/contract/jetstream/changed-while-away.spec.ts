@@ -1,4 +1,4 @@
-// While a service is stopped, or its connection is away, operators move subjects and set consumers and streams back.
+// Operators move subjects and reset consumers and streams while a service is stopped or disconnected.
 import { durableQueue } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { expect, it } from 'vitest';
@@ -10,12 +10,12 @@ import { startStanApp, startStanClient } from '../../support/stan-app.js';
 import { startTcpProxy } from '../../support/tcp-proxy.js';
 import { eventually } from '../../support/wait.js';
 
-/** A subscription that looks for its stream does so after some heartbeats without an event. */
+/** A subscription checks its stream after a few heartbeats without an event. */
 const soon = { timeoutMs: 40_000 };
 const quickly = { reconnect: { maxDelayMs: 500 } };
 
 contract(
-  'a set-up that changes while a service is away',
+  'reconfiguration while a service is offline',
   (t) => {
     const scene = async (config: object = {}) => {
       const network = await startTcpProxy(() => t.broker.port);
@@ -32,7 +32,7 @@ contract(
       return { ...common, network, move, allAcked };
     };
 
-    it('handles what a stopped service has left in the stream of its subject before, then goes on in the new one', async () => {
+    it('handles the backlog in the old stream of its subject, then continues in the new stream', async () => {
       const { stream, manager, seen, serve, publish, move, allAcked } = await scene();
       const first = await serve();
       await publish(1, 2);
@@ -47,7 +47,7 @@ contract(
       await eventually(async () => expect((await manager.consumers.list(stream).next()).length).toBe(0));
     });
 
-    it('begins with the first event of the new stream of its subject if nothing is left in the old one', async () => {
+    it('starts at the first event of the new stream if the old stream has no backlog', async () => {
       const { seen, serve, publish, move, allAcked } = await scene();
       const first = await serve();
       await publish(1, 2);
@@ -63,7 +63,7 @@ contract(
       ['nothing', []],
       ['an event', [2]],
     ])(
-      'reads each stream that had its subject while it was stopped, with %s left in the first',
+      'reads each stream that captured its subject in the meantime, with %s left in the first',
       async (_, left) => {
         const { stream, manager, seen, serve, publish, move, allAcked } = await scene();
         const first = await serve();
@@ -71,7 +71,7 @@ contract(
         await allAcked(1);
         await first.close();
         await publish(...left);
-        // A copy is no stream that had the subject.
+        // A copy does not count as a stream that captured the subject.
         await manager.streams.add({ name: fresh('ARCHIVE'), sources: [{ name: stream }] });
         const between = await move();
         await publish(3);
@@ -88,7 +88,7 @@ contract(
       ['nothing', []],
       ['an event', [2]],
     ])(
-      'reads what went elsewhere while its subject was moved away and back, with %s left from before',
+      'reads the events stored elsewhere while its subject was moved and moved back, with %s left from before',
       async (_, left) => {
         const { stream, subject, other, manager, seen, serve, publish, move, allAcked } = await scene();
         const options = { ...durableQueue('orders'), ackWaitMs: 2_000 };
@@ -116,7 +116,7 @@ contract(
       120_000,
     );
 
-    it('leaves what a consumer of the same name has left of another subject', async () => {
+    it('ignores the backlog of a consumer with the same name on another subject', async () => {
       const driver = jetstream({ consumerName: () => 'orders' });
       const seen: unknown[] = [];
       const client = await t.client();
@@ -137,7 +137,7 @@ contract(
     });
 
     it.each(['by the settings of before', 'by settings of their own'])(
-      'handles events again whose consumer was made anew meanwhile, %s',
+      'handles events again if its consumer was recreated in the meantime, %s',
       async (how) => {
         const { stream, subject, manager, network, seen, serve, consumer, publish, allAcked } = await scene();
         await serve({ ...durableQueue('orders'), startAt: 'first' });
@@ -153,7 +153,7 @@ contract(
       },
     );
 
-    it('begins anew without a durable if its stream was made anew, though it waits for a later event', async () => {
+    it('without a durable, starts over in a recreated stream although it was waiting for a later sequence', async () => {
       const { stream, subject, manager, network, seen, serve, publish } = await scene();
       await publish(1, 2);
       await serve({ startAt: { sequence: 10 } });
@@ -166,7 +166,7 @@ contract(
       await eventually(() => expect(seen).toEqual([3, 4, 5]), soon);
     });
 
-    it('handles events again that an older copy of the disk has as unread', async () => {
+    it('handles events again that are unread in a restored backup', async () => {
       const server = await startRealServer({ kind: 'jetstream' });
       const broker = { url: server.url, clusterId: 'none', driver: jetstream() };
       const client = await startStanClient(broker, quickly);
@@ -189,7 +189,7 @@ contract(
     });
 
     it.each(['runs on', 'is stopped meanwhile', 'starts later'])(
-      'handles what is stored after a stream has lost events that its consumer had sent, if the service %s',
+      'handles new events after the stream lost events that were already delivered, if the service %s',
       async (how) => {
         const server = await startRealServer({ kind: 'jetstream' });
         const broker = { url: server.url, clusterId: 'none', driver: jetstream() };
@@ -203,7 +203,7 @@ contract(
         await eventually(() => expect(seen).toEqual(upTo(7)), soon);
         if (how !== 'runs on') await app.close();
         await server.restart({ state: 'fewer events' });
-        // More than were lost, or no more.
+        // The new events may or may not outnumber the lost ones.
         const [before, behind] = how === 'starts later' ? [[7, 8, 9, 10, 11], []] : [[], [7, 8]];
         await emitAll(client, 'orders', before);
         if (how !== 'runs on') await startStanApp({ broker, server: quickly, controllers });

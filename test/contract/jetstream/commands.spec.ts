@@ -1,4 +1,3 @@
-// The commands on streams as operators make them.
 import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
 import { durableQueue } from 'nestjs-stan';
@@ -8,7 +7,7 @@ import { contract, listenerFor, upTo } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
 import { runCommand } from '../../support/run-command.js';
 
-contract("commands on operators' streams", (t) => {
+contract('the CLI on streams created by an operator', (t) => {
   const run = (...argv: string[]) => runCommand(t.broker, ...argv);
 
   async function streamOf(subjects: string[], config: object = {}) {
@@ -25,7 +24,7 @@ contract("commands on operators' streams", (t) => {
     for (const id of ids) await client.publish(subject, JSON.stringify({ id }));
   }
 
-  it('peek shows as many events as are wanted, whatever lies between them', async () => {
+  it('peek shows the requested number of events, even with other subjects in between', async () => {
     const [ticket, order] = [fresh('ticket'), fresh('order')];
     await streamOf([ticket, order]);
     await publish(ticket, [1, 2, 3]);
@@ -35,7 +34,7 @@ contract("commands on operators' streams", (t) => {
     expect(JSON.parse(out)).toMatchObject([{ data: { id: 2 } }, { data: { id: 3 } }, { data: { id: 4 } }]);
   });
 
-  it('find does not call an event handled that is older than the subscription', async () => {
+  it('find does not report an event as handled if it is older than the subscription', async () => {
     const subject = fresh('ticket');
     await streamOf([subject]);
     await publish(subject, [1]);
@@ -46,11 +45,11 @@ contract("commands on operators' streams", (t) => {
     expect((await run('find', subject, '--id', '1')).out).toContain('audit: never sent');
   });
 
-  it('no command that looks takes an event out of a work queue', async () => {
+  it('read-only commands remove no events from a work queue', async () => {
     const ticket = fresh('ticket');
     const { name, streams } = await streamOf([ticket], { retention: 'workqueue' });
     await publish(ticket, [1, 2, 3]);
-    // A reader of a work queue would take what it reads, and the server lets nobody begin anywhere but at its start.
+    // A consumer of a work queue removes what it reads, and the server only lets it start at the beginning.
     for (const [verb, ...rest] of [['peek'], ['find', '--id', '1'], ['find', '--sequence', '1']] as const)
       expect(await run(verb, ticket, ...rest, '--timeout', '1000')).toMatchObject({ exitCode: 2, out: '' });
     expect((await streams.info(name)).state.messages).toBe(3);

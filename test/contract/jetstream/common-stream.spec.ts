@@ -1,4 +1,3 @@
-// Commands and lag where one stream has many subjects.
 import { durableQueue, StanLag } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { expect, it } from 'vitest';
@@ -9,7 +8,7 @@ import { runCommand } from '../../support/run-command.js';
 contract(
   'one stream for many subjects',
   (t) => {
-    it('has no channel of a name that nobody uses, so a mistyped one is refused', async () => {
+    it('has no channel for an unused subject, so a mistyped name is rejected', async () => {
       const root = fresh('shop');
       const driver = jetstream({ declare: [{ name: root, subjects: [`${root}.>`] }] });
       const [subject, unread] = [`${root}.paid`, `${root}.placed`];

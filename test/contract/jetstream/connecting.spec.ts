@@ -13,7 +13,7 @@ import { startRealServer } from '../../support/real-server.js';
 import { collectingLogger, startStanApp, startStanClient } from '../../support/stan-app.js';
 import { eventually } from '../../support/wait.js';
 
-/** The subjects that docs/jetstream.md lists, without those for streams that the application makes. */
+/** The subjects that docs/jetstream.md lists, except those needed to create streams. */
 function documentedPermissions() {
   const page = readFileSync(join(import.meta.dirname, '..', '..', '..', 'docs', 'jetstream.md'), 'utf8');
   const [, section = ''] = page.split('\n## Permissions\n');
@@ -33,9 +33,9 @@ function configFile(text: string): string {
 }
 
 contract(
-  'connecting to a server of an operator',
+  "connecting to an operator's server",
   (t) => {
-    it('fails at once at a server without JetStream, says so, and asks for no cluster id', async () => {
+    it('fails immediately if JetStream is disabled, without asking for a cluster id', async () => {
       const server = await startRealServer({ kind: 'jetstream', withoutJetStream: true });
       const connecting = t.client({ servers: server.url });
       await expect(connecting).rejects.toMatchObject({ code: 'STAN_CONNECT_FAILED', retryable: false });
@@ -45,7 +45,7 @@ contract(
       await expect(connecting).rejects.not.toThrow(/clusterId/);
     });
 
-    it('works with no more permissions than the docs say, and with an inboxPrefix of its own', async () => {
+    it('works with only the documented permissions and a custom inboxPrefix', async () => {
       const users = `[
         { user: operator, password: secret }
         { user: orders, password: secret, permissions: ${JSON.stringify(documentedPermissions())} }
@@ -82,7 +82,7 @@ contract(
       await expect(client.emitAsync('else', 1)).rejects.toMatchObject({ code: 'STAN_PUBLISH_REFUSED' });
     });
 
-    it('publishes with permission for no more than the names of streams and the subject', async () => {
+    it('publishes with permissions for only the stream names API and the subject', async () => {
       const permissions = { publish: ['$JS.API.STREAM.NAMES', 'shop.>'], subscribe: ['_INBOX.>'] };
       const users = `[{ user: operator, password: secret }
         { user: till, password: secret, permissions: ${JSON.stringify(permissions)} }]`;
@@ -95,7 +95,7 @@ contract(
       for (const id of [1, 2]) expect(await client.emitAsync('shop.orders', id)).toMatchObject({ attempts: 1 });
     });
 
-    it('says of a lost connection what it means here, in words without a session', async () => {
+    it('logs a lost connection in JetStream terms, without mentioning a session', async () => {
       const logger = collectingLogger();
       await t.app({
         configure: (app) => app.useLogger(logger),
@@ -107,7 +107,7 @@ contract(
       expect(logger.lines.map(({ text }) => text.replace('ServerStan', '')).join('\n')).not.toMatch(/STAN|session/);
     });
 
-    it('says that it has given up in words without a session', async () => {
+    it('logs that it has stopped reconnecting, without mentioning a session', async () => {
       const client = await t.client({ reconnect: { giveUpAfterMs: 200 } });
       await t.broker.kill();
       try {

@@ -1,4 +1,4 @@
-// An event that is sent again since its ack was lost is stored once: `Nats-Msg-Id`.
+// `Nats-Msg-Id` deduplicates an event that is resent because its ack was lost.
 import type { NatsConnection } from '@nats-io/transport-node';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { expect, it } from 'vitest';
@@ -15,7 +15,7 @@ contract(
     const storedIds = async (subject: string) =>
       (await (await t.rawClient()).readAll(subject)).map((message) => Number(message.getRawData().toString()));
 
-    it('is stored once where its ack was lost, and its receipt says so with the first sequence', async () => {
+    it('is stored once if its ack was lost, and the receipt reports a duplicate with the original sequence', async () => {
       const subject = fresh('orders');
       const proxy = await startTcpProxy(() => t.broker.port);
       const client = await t.client({ servers: proxy.url, reconnect });
@@ -30,7 +30,7 @@ contract(
       expect(await storedIds(subject)).toEqual([-1, ...upTo(50)]);
     });
 
-    it('is known again by a server that was killed and started in between', async () => {
+    it('is deduplicated even if the server was killed and restarted in between', async () => {
       const subject = fresh('orders');
       const proxy = await startTcpProxy(() => t.broker.port);
       const client = await t.client({ servers: proxy.url, reconnect });
@@ -44,7 +44,7 @@ contract(
       expect(await storedIds(subject)).toEqual([-1, ...upTo(50)]);
     });
 
-    it('is stored twice where the second comes after duplicateWindowMs', async () => {
+    it('is stored twice if the second copy arrives after duplicateWindowMs', async () => {
       const subject = fresh('orders.paid');
       const proxy = await startTcpProxy(() => t.broker.port);
       const driver = jetstream({ stream: { duplicateWindowMs: 500 } });
@@ -60,10 +60,10 @@ contract(
       expect(await storedIds(subject)).toEqual([-1, 0, 0]);
     });
 
-    it('JS-PUB-3 is acked by its stream in the order of the publishes to it', async () => {
+    it('[JS-PUB-3] is acked by its stream in publish order', async () => {
       const subjects = [fresh('orders'), fresh('tickets')];
       const client = await t.client();
-      // The streams are there.
+      // Creates the streams.
       for (const subject of subjects) await client.emitAsync(subject, 0);
       const nats = client.unwrap<NatsConnection>();
       const acked = new Map(subjects.map((subject) => [subject, [] as number[]]));

@@ -103,7 +103,7 @@ contract(
       JSON.parse((await runCommand(t.broker, 'doctor', '--json')).out).filter(({ rule }) => rule.startsWith('delayed'));
 
     describe.skipIf(t.name === 'jetstream' && natsServerDelaySupport() !== 'durable')(needsDurableSources, () => {
-      it('keeps due events while the source is missing; doctor says so, and a subscriber restores it', async () => {
+      it('keeps due events while the source is missing, which doctor reports and a subscriber repairs', async () => {
         const { operator, subject } = await setUp();
         const { seen, audit, log, server } = await subscribe(subject);
         await (await t.client()).emitAsync(subject, 'waits', { delayMs: hourMs });
@@ -227,7 +227,7 @@ contract(
         expect((await operator.info('later')).state.consumer_count).toBe(3);
       });
 
-      it('delivers the largest event that it admits for a stream with max_msg_size, and rejects a larger one', async () => {
+      it("delivers the largest event that fits a stream's max_msg_size, and rejects a larger one", async () => {
         const { operator, subject: root } = await setUp();
         const subject = `${root}.订单.expirée`;
         await operator.add({ name: root, subjects: [`${root}.*.>`], max_msg_size: 2_000 });
@@ -265,7 +265,7 @@ contract(
         });
       });
 
-      it('names a subject whose events no stream takes', async () => {
+      it('reports a subject that no stream captures', async () => {
         const { operator, subject } = await setUp();
         await (await t.client()).emitAsync(subject, 1, { delayMs: hourMs });
         await operator.change(`STREAM.DELETE.${subject}`);

@@ -39,7 +39,7 @@ contract(
       (await operator()).streams.add(config);
 
     describe.skipIf(!deliversDelayed)('on nats-server 2.12.0 to 2.12.7, and from 2.14', () => {
-      it('come when they are due, with their id and headers; the same id replaces, and cancel() takes back', async () => {
+      it('arrive when due with their id and headers, are replaced by the same id, and are removed by cancel()', async () => {
         const [subject, seen] = [fresh('order.expired'), [] as unknown[]];
         await t.app({
           controllers: [
@@ -66,7 +66,7 @@ contract(
         expect(await client.cancel(subject, 'other')).toBe(false);
       });
 
-      it('go out at once if their time is over', async () => {
+      it('are delivered immediately if they are already due', async () => {
         const [subject, seen] = [fresh('order'), new Recorder<number>()];
         await t.app({
           controllers: [listenerFor(subject, durableQueue('orders'), (id, context) => seen.add(id, context))],
@@ -82,7 +82,7 @@ contract(
         ['max_msgs', { max_msgs: 1 }],
         ['retention "interest"', { retention: 'interest' }],
         ['retention "workqueue"', { retention: 'workqueue' }],
-      ])('come into a stream with %s, and not again after a restart of the server', async (_, limits) => {
+      ])('are delivered to a stream with %s, and not repeated after a server restart', async (_, limits) => {
         const [subject, seen] = [fresh('order'), new Recorder<number>()];
         await makeStream({ name: subject, subjects: [subject], ...limits });
         await t.app({
@@ -102,7 +102,7 @@ contract(
         expect(seen.data).toEqual([0, 2, 1, 3, 4]);
       });
 
-      it('wait for longer than their stream keeps what was due', async () => {
+      it('can wait longer than their target stream retains events', async () => {
         const [subject, seen] = [fresh('order'), new Recorder<number>()];
         await t.app({
           controllers: [listenerFor(subject, durableQueue('orders'), (id, context) => seen.add(id, context))],
@@ -120,7 +120,7 @@ contract(
         });
       });
 
-      it('expire after ttlMs from when they went out', async () => {
+      it('expire ttlMs after they were delivered to their stream', async () => {
         const subject = fresh('order');
         const client = await t.client();
         await client.emitAsync(subject, 1, { delayMs: 500, ttlMs: 1_000 });
@@ -130,7 +130,7 @@ contract(
         await eventually(countIs(0));
       });
 
-      it('go into the stream that has their subject among others, and wait beside those of other patterns', async () => {
+      it('are delivered to a stream with several subjects, and wait alongside the events of other patterns', async () => {
         const [root, seen] = [fresh('shop'), [] as string[]];
         const subjects = [`${root}.made.*.at`, `${root}.paid.>`];
         const driver = jetstream({ declare: [{ name: root, subjects }] });
@@ -155,7 +155,7 @@ contract(
         expect(seen).toHaveLength(3);
       });
 
-      it('go out after their stream was deleted and made again', async () => {
+      it('are delivered after their stream was deleted and recreated', async () => {
         const [subject, seen] = [fresh('order'), new Recorder<number>()];
         const { streams } = await operator();
         const client = await t.client();
@@ -171,11 +171,11 @@ contract(
         await eventually(() => expect(seen.data).toEqual([2]));
       });
 
-      it("are refused with streams: 'require' and no source, with what to add; with it they come", async () => {
+      it("with streams: 'require', are rejected with instructions until the source is added", async () => {
         const [subject, seen] = [fresh('order'), new Recorder<number>()];
         const { streams } = await operator();
         await makeStream({ name: subject, subjects: [subject] });
-        // The stream where they wait.
+        // The stream that holds them until they are due.
         await (await t.client()).emitAsync(fresh('any'), 1, { delayMs: 0 });
         const driver = jetstream({ streams: 'require' });
         const client = await t.client({ driver });
@@ -194,7 +194,7 @@ contract(
     });
 
     it.runIf(support === 'plain' && t.name === 'jetstream')(
-      'come with one warning on nats-server 2.12.0 to 2.12.7',
+      'are delivered with one warning on nats-server 2.12.0 to 2.12.7',
       async () => {
         const [client, subject, warnings] = [await t.client(), fresh('order'), [] as string[]];
         client.on('warning', ({ error }) => void warnings.push(error.message));
@@ -203,7 +203,7 @@ contract(
       },
     );
 
-    it.skipIf(!deliversDelayed)('are found while they wait, with the time when they go out', async () => {
+    it.skipIf(!deliversDelayed)('can be found while they wait, with their due time', async () => {
       const [own, shop] = [fresh('order'), fresh('shop')];
       const driver = jetstream({ declare: [{ name: shop, subjects: [`${shop}.>`] }] });
       const client = await t.client({ driver });
@@ -251,7 +251,7 @@ contract(
       },
     );
 
-    it.skipIf(natsServerMinor() < 11)('expire after ttlMs, unless somebody has got them', async () => {
+    it.skipIf(natsServerMinor() < 11)('expire after ttlMs unless they were already delivered', async () => {
       const subject = fresh('order');
       const client = await t.client();
       await client.emitAsync(subject, 1, { ttlMs: 1_000 });
@@ -259,7 +259,7 @@ contract(
       const { streams } = await operator();
       expect((await streams.info(subject)).state.messages).toBe(2);
       await eventually(async () => (await streams.info(subject)).state.messages === 1);
-      // nats-server 2.11 cannot change a stream for it.
+      // nats-server 2.11 cannot enable TTLs on an existing stream.
       const old = fresh('order');
       await client.emitAsync(old, 1);
       const emitted = client.emitAsync(old, 2, { ttlMs: 1_000 });
@@ -267,10 +267,13 @@ contract(
       else await expect(emitted).rejects.toThrow(/ignores ttlMs, and cannot be changed.*upgrade the server to 2\.12/);
     });
 
-    it.skipIf(natsServerMinor() >= 11)('are refused with ttlMs by an older server, which would ignore it', async () => {
-      const emitted = (await t.client()).emitAsync(fresh('order'), 2, { ttlMs: 1_000 });
-      await expect(emitted).rejects.toThrow(/ignores ttlMs; upgrade it to nats-server 2\.11/);
-    });
+    it.skipIf(natsServerMinor() >= 11)(
+      'are rejected with ttlMs on an older server, which would ignore the TTL',
+      async () => {
+        const emitted = (await t.client()).emitAsync(fresh('order'), 2, { ttlMs: 1_000 });
+        await expect(emitted).rejects.toThrow(/ignores ttlMs; upgrade it to nats-server 2\.11/);
+      },
+    );
   },
   { clock: 'real', hasOwnStreams: true },
 );

@@ -10,7 +10,7 @@ import { eventually } from '../../support/wait.js';
 contract(
   'health on JetStream',
   (t) => {
-    it('is up with all subscriptions in place, down while the server is away, up again when it is back', async () => {
+    it('is up when all subscriptions are active, down during a server outage, and up again afterwards', async () => {
       const reconnect = { initialDelayMs: 50, maxDelayMs: 200 };
       const { server } = await t.app({
         server: { reconnect },
@@ -29,7 +29,7 @@ contract(
       await eventually(() => expect(status()).toMatchObject({ status: 'up' }), { timeoutMs: 20_000 });
     });
 
-    it('goes into the answer of Terminus', async () => {
+    it('is included in the Terminus response', async () => {
       const client = await t.client();
       const indicator = new StanHealthIndicator({ client });
       cleanUpAfterTest(() => indicator.close());

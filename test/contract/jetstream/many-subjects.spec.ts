@@ -1,4 +1,3 @@
-// Publishing to many subjects of one stream.
 import type { NatsConnection } from '@nats-io/transport-node';
 import { durableQueue } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
@@ -75,7 +74,7 @@ contract(
         const cancel = () => client.cancel(`${root}.1`, 'x');
         const calls = [cancel(), emit(), cancel(), cancel(), emit(), emit(), cancel(), emit()];
         expect(await Promise.all(calls)).toEqual([false, 'stored', true, false, 'stored', 'stored', true, 'stored']);
-        // Closing waits for it.
+        // close() waits for it.
         const last = cancel();
         await client.close();
         expect(await last).toBe(true);

@@ -1,4 +1,4 @@
-// With `singleActive`, an event that its handler wants later holds up its lane alone, whoever reads.
+// With `singleActive`, a deferred event blocks only its own lane, whichever instance is active.
 import { durableQueue, RetryLaterException } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 import { contract, emitAll, listenerFor, upTo } from '../../support/contract.js';
@@ -6,7 +6,7 @@ import { fresh } from '../../support/fresh.js';
 import { natsServerMinor } from '../../support/real-server.js';
 
 contract(
-  'an event that is put off, of a group with one reader at a time,',
+  'a deferred event with singleActive',
   (t) => {
     const group = async () => {
       const subject = fresh('changed');
@@ -32,21 +32,24 @@ contract(
       return { subject, start, ended };
     };
 
-    it.skipIf(natsServerMinor() < 11)('comes again when it is due, before the next one of its lane', async () => {
+    it.skipIf(natsServerMinor() < 11)('is redelivered when due, before the next event of its lane', async () => {
       const { start, ended } = await group();
       await start(3_000);
       await t.eventually(() => expect(ended).toEqual([1, 3, 5]));
       await t.eventually(() => expect(ended).toEqual([1, 3, 5, 0, 2, 4]));
     });
 
-    it.skipIf(natsServerMinor() < 11)('goes to the next reader at once, which would else begin nothing', async () => {
-      const { start, ended } = await group();
-      const reader = await start(600_000);
-      await t.eventually(() => expect(ended).toEqual([1, 3, 5]));
-      await reader.close();
-      await start(0);
-      await t.eventually(() => expect(ended).toEqual([1, 3, 5, 0, 2, 4]));
-    });
+    it.skipIf(natsServerMinor() < 11)(
+      'goes to the next active instance immediately, which would otherwise be blocked',
+      async () => {
+        const { start, ended } = await group();
+        const reader = await start(600_000);
+        await t.eventually(() => expect(ended).toEqual([1, 3, 5]));
+        await reader.close();
+        await start(0);
+        await t.eventually(() => expect(ended).toEqual([1, 3, 5, 0, 2, 4]));
+      },
+    );
   },
   { needs: ['nack'] },
 );

@@ -1,4 +1,4 @@
-// Servers, streams and permissions as operators set them up: what works there works, and for the rest the user gets the reason.
+// Servers, streams and permissions with operator-defined limits: the transport either works or reports why it cannot.
 import type { AckPolicy, ConsumerInfo } from '@nats-io/jetstream';
 import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
@@ -16,7 +16,7 @@ import { eventually } from '../../support/wait.js';
 
 const minuteNs = 60_000_000_000;
 
-/** The user "shop" may publish and subscribe to these subjects alone. */
+/** The user "shop" may publish and subscribe only to these subjects. */
 const shopMay = (publish: readonly string[], subscribe = ['_INBOX.>']) =>
   `authorization { users: [
     { user: admin, password: admin }
@@ -26,7 +26,7 @@ const natsForShop = (publish: readonly string[]) => startNatsWithConfig(shopMay(
 const connection = { user: 'shop', pass: 'shop' };
 
 contract(
-  "operators' limits",
+  'limits set by an operator',
   (t) => {
     const operator = async () => {
       const connection = await connect({ servers: t.broker.url });
@@ -40,9 +40,9 @@ contract(
     }) => (await operator()).streams.add(config);
 
     it.each([
-      ['how many events one request may ask for', 'max_request_batch: 7'],
-      ['how many events may wait for their ack', 'max_ack_pending: 7'],
-      ['how long a stream knows an event again', 'duplicate_window: "30s"'],
+      ['the batch size of a pull request', 'max_request_batch: 7'],
+      ['the number of pending acks', 'max_ack_pending: 7'],
+      ['the duplicate window', 'duplicate_window: "30s"'],
     ])('handles all events on a server that limits %s', async (_, limit) => {
       const broker = await startNatsWithConfig(`jetstream { limits { ${limit} } }`);
       const seen: unknown[] = [];
@@ -52,7 +52,7 @@ contract(
       await eventually(() => expect(seen).toEqual(upTo(30)));
     });
 
-    it('handles an event that is larger than its consumer lets a request be', async () => {
+    it("handles an event that exceeds its consumer's byte limit for pull requests", async () => {
       const subject = fresh('images');
       const seen: number[] = [];
       const controllers = [
@@ -69,7 +69,7 @@ contract(
       await eventually(() => expect(seen).toEqual([10, 5_000, 20, 50_000, 6_000]));
     });
 
-    it('reads large events from a server that holds little for one connection', async () => {
+    it('reads large events from a server with a small buffer per connection', async () => {
       const broker = {
         ...(await startNatsWithConfig('jetstream {}\n max_pending: 8MB')),
         cliEnv: { NATS_DRIVER: 'jetstream' },
@@ -91,7 +91,7 @@ contract(
       });
     });
 
-    it('reads without a durable from a stream that forgets idle consumers, and warns of what that does to a durable', async () => {
+    it('reads without a durable from a stream that deletes idle consumers, and warns of the risk to a durable', async () => {
       await addStream({ name: 'NEWS', subjects: ['news.>'], consumer_limits: { inactive_threshold: minuteNs } });
       const seen: unknown[] = [];
       const { log } = await t.app({
@@ -119,7 +119,7 @@ contract(
     it.each([
       ['more replicas than servers', jetstream({ stream: { replicas: 3 } }), 'orders', /replicas/],
       ['a stream of that name with other subjects', undefined, 'taken', /"taken" does not have the subject/],
-    ])('refuses at once, with the reason, where there is %s', async (_, driver, subject, reason) => {
+    ])('fails immediately, with the reason, if there is %s', async (_, driver, subject, reason) => {
       if (subject === 'taken') await addStream({ name: 'taken', subjects: ['others.>'] });
       const client = await t.client(driver && { driver });
       await expect(client.emitAsync(subject, 1)).rejects.toThrow(reason);
@@ -131,9 +131,9 @@ contract(
     });
 
     it.each([
-      ['deletes what no consumer waits for', { retention: 'interest' }, /retention "interest"/],
-      ['keeps one event of a subject', { max_msgs_per_subject: 1 }, /keeps 1 event/],
-    ])('refuses to keep dead letters in a stream that %s', async (_, config, reason) => {
+      ['deletes events that no consumer is waiting for', { retention: 'interest' }, /retention "interest"/],
+      ['keeps only one event per subject', { max_msgs_per_subject: 1 }, /keeps 1 event/],
+    ])('refuses to store dead letters in a stream that %s', async (_, config, reason) => {
       const name = fresh('orders');
       await addStream({ name, subjects: [`${name}.>`], ...config });
       const options = { ...durableQueue('orders'), deadLetter: { subject: `${name}.dead` } };
@@ -141,7 +141,7 @@ contract(
       await expect(starting).rejects.toThrow(reason);
     });
 
-    it('says why no event is known to be stored in a stream without acks', async () => {
+    it('explains why publishes are unconfirmed on a stream with acks disabled', async () => {
       await addStream({ name: 'MUTE', subjects: ['mute'], no_ack: true });
       const client = await t.client({ ackTimeoutMs: 200, publishTimeoutMs: 1_500 });
       const warnings: string[] = [];
@@ -153,7 +153,7 @@ contract(
       expect(warnings).toEqual([expect.stringContaining('remove no_ack from the stream')]);
     });
 
-    it('rejects a publish that permissions forbid at once, and stores all others meanwhile', async () => {
+    it('rejects a forbidden publish immediately, and still stores all others', async () => {
       const broker = await natsForShop(['$JS.API.>', 'order.placed']);
       const client = await startStanClient(broker, { connection });
       const forbidden = client.emitAsync('order.paid', 1);
@@ -167,11 +167,11 @@ contract(
     it.each([
       ['acks', ['$JS.API.>', 'orders'], '$JS.ACK.>'],
       [
-        'requests for events',
+        'pull requests',
         ['$JS.API.STREAM.>', '$JS.API.CONSUMER.CREATE.>', '$JS.API.CONSUMER.INFO.>', '$JS.ACK.>', 'orders'],
         '$JS.API.CONSUMER.MSG.NEXT.>',
       ],
-    ])('says once that permissions forbid %s, and is degraded', async (_, allowed, missing) => {
+    ])('logs once that permissions forbid %s, and reports degraded health', async (_, allowed, missing) => {
       const broker = await natsForShop(allowed);
       const { log, server } = await startStanApp({
         broker,
@@ -185,7 +185,7 @@ contract(
     });
 
     it.skipIf(natsServerMinor() < 11)(
-      'stores and handles events again once its inboxes are allowed again (nats-server 2.10 switches JetStream off when it reads its file again)',
+      'recovers once its inboxes are permitted again (not on nats-server 2.10, which disables JetStream on reload)',
       async () => {
         const broker = await startNatsWithConfig(shopMay(['>']));
         const seen: unknown[] = [];
@@ -196,14 +196,16 @@ contract(
         const client = await startStanClient(broker, { connection, ackTimeoutMs: 500, publishTimeoutMs: 2_000 });
         await client.emitAsync('orders', 1);
         broker.reload(shopMay(['>'], ['others']));
-        await eventually(() => expect(client.emitAsync('orders', 2)).rejects.toThrow(), { what: 'the refusal' });
+        await eventually(() => expect(client.emitAsync('orders', 2)).rejects.toThrow(), {
+          what: 'the permission error',
+        });
         broker.reload(shopMay(['>']));
         await eventually(() => client.emitAsync('orders', 3).then(() => true), { timeoutMs: 20_000 });
         await eventually(() => expect(new Set(seen)).toEqual(new Set([1, 2, 3])), { timeoutMs: 30_000 });
       },
     );
 
-    it('puts right what somebody has changed in a consumer, and tells which event was not sent again', async () => {
+    it("reverts an operator's changes to a consumer, and reports the event that was not redelivered", async () => {
       const [stream, name] = [fresh('SHOP'), fresh('shop')];
       await addStream({ name: stream, subjects: [`${name}.*`] });
       const [seen, failing] = [[] as unknown[], `${name}.placed`];
@@ -251,7 +253,7 @@ contract(
       await expect(start()).rejects.toThrow(/ack_policy.*delete the consumer/);
     });
 
-    it('logs in with the user and password, or the token, of the URL, and sends neither to a server without TLS', async () => {
+    it('authenticates with the user and password or the token from the URL, and sends neither to a server without TLS', async () => {
       for (const [login, config] of [
         ['orders:se%3Acret', 'authorization { user: orders, password: "se:cret" }'],
         ['t0ken', 'authorization { token: t0ken }'],

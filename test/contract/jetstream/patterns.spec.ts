@@ -1,4 +1,3 @@
-// Handlers by pattern, and one stream for many subjects.
 import { connect } from '@nats-io/transport-node';
 import { jetstreamManager } from '@nats-io/jetstream';
 import { Controller } from '@nestjs/common';
@@ -17,9 +16,9 @@ import { startServiceApp } from '../../support/service-app.js';
 import { eventually } from '../../support/wait.js';
 
 contract(
-  'handlers by pattern',
+  'wildcard handlers',
   (t) => {
-    /** A stream for all subjects that begin with a new name, and its driver. */
+    /** Creates a stream for all subjects under a unique prefix, and its driver. */
     function shop() {
       const root = fresh('shop');
       return { root, driver: jetstream({ declare: [{ name: root, subjects: [`${root}.>`], maxAgeMs: 3_600_000 }] }) };
@@ -31,7 +30,7 @@ contract(
       return jetstreamManager(connection);
     }
 
-    it('get the events of all subjects that fit, each under its own; overlapping patterns all get theirs', async () => {
+    it('receive every matching event with its own subject, also when patterns overlap', async () => {
       const { root, driver } = shop();
       const seen: string[] = [];
       const see = (handler: string) => (id: number, context: { getSubject(): string }) =>
@@ -56,9 +55,9 @@ contract(
       expect(config).toMatchObject({ subjects: [`${root}.>`], max_age: 3_600_000 * 1e6 });
     });
 
-    it('have dead letters under the subject of the event, which come back to them', async () => {
+    it('dead-letter an event under its own subject, and receive its replay', async () => {
       const { root, driver } = shop();
-      // In the stream of the events, where no reader shows them.
+      // The dead letters are in the events' stream, but no consumer delivers them.
       const dead = `${root}.dead`;
       const [seen, letters] = [[] as string[], [] as string[]];
       let isBroken = true;
@@ -92,7 +91,7 @@ contract(
       await eventually(() => expect(seen).toEqual([`${root}.de.created 7`]));
     });
 
-    it('get their own dead letters back if several of a service overlap, whatever the next build names their classes', async () => {
+    it('receive their own replays when patterns overlap, even if the next build renames their classes', async () => {
       const { root, driver } = shop();
       const dead = fresh('dead');
       const seen: string[] = [];
@@ -120,7 +119,7 @@ contract(
       await eventually(() => expect(seen).toEqual([`${root}.*.created`, `${root}.>`]));
     });
 
-    it('are one series in the metrics, and one row of lag, however many subjects there are', async () => {
+    it('produce one metric series and one lag row, however many subjects match', async () => {
       const { root, driver } = shop();
       let count = 0;
       const pattern = `${root}.*.created`;
@@ -172,7 +171,7 @@ contract(
       expect(JSON.parse(await isPaused())).toEqual([]);
     });
 
-    it('are told apart from others that get the same events, in lag and by forget', async () => {
+    it('are distinguished by lag and forget from other handlers of the same events', async () => {
       const { root, driver } = shop();
       const [service, subject, pattern] = [fresh('orders'), `${root}.de.created`, `${root}.*.created`];
       const app = await t.app({
@@ -199,7 +198,7 @@ contract(
       const client = await t.client({ driver });
       for (const subject of ['de.created', 'de.paid', 'fr.created'])
         await client.emitAsync(`${root}.${subject}`, subject);
-      // Without a reader the stream is listed by its own pattern.
+      // Without a consumer, the stream is listed under its own pattern.
       expect((await runCommand(t.broker, 'channels')).out).toContain(`${root}.> `);
       const { out, err } = await runCommand(t.broker, 'peek', `${root}.*.created`, '--json');
       expect(JSON.parse(out), err).toMatchObject([
@@ -208,7 +207,7 @@ contract(
       ]);
     });
 
-    it('check each event of a contract by the rules of its own subject', async () => {
+    it('validate each event against the contract of its own subject', async () => {
       const { root, driver } = shop();
       const events = defineEvents({
         [`${root}.de.created`]: payload<{ id: number }>(),
@@ -232,7 +231,7 @@ contract(
       expect(undecodable).toEqual([[`${root}.it.created`, expect.stringContaining("of the handler's contract")]]);
     });
 
-    it('hear at a first start that there are old events, without a number that counts other subjects', async () => {
+    it('log at the first start that old events exist, without a count that would include other subjects', async () => {
       const { root, driver } = shop();
       const client = await t.client({ driver });
       for (const subject of ['de.created', 'de.paid', 'fr.created', 'de.paid'])
@@ -243,7 +242,7 @@ contract(
       await eventually(() => log.some(({ level, text }) => level === 'warn' && told.test(text)));
     });
 
-    it('are refused without one stream for all subjects, naming those that there are', async () => {
+    it('are rejected if no single stream covers the pattern, with a list of the existing streams', async () => {
       const { root, driver } = shop();
       const start = () =>
         t.app({
@@ -255,7 +254,7 @@ contract(
       const all = jetstream({ declare: [{ name: fresh('all'), subjects: ['>'] }] });
       const handler = listenerFor(`${root}.>`, durableQueue('orders'), () => undefined);
       await expect(t.app({ server: { driver: all }, controllers: [handler] })).rejects.toThrow(/begin with a name/);
-      // Published without the list, it has a stream of its own.
+      // This subject was published without the list, so it has its own stream.
       await (await t.client()).emitAsync(`${root}.de.created`, 1);
       await expect(start()).rejects.toThrow(new RegExp(`needs one stream.*${root}_2e_de_2e_created`));
       const client = await t.client({ driver });
@@ -264,16 +263,16 @@ contract(
     });
 
     it.each([
-      ['its dead letters', '>', 'dead'],
-      ['its replays', '*.*', 'dead'],
-    ])('are refused if they cover %s: each would come back for ever', async (_, wildcards, name) => {
+      ['their own dead letters', '>', 'dead'],
+      ['their own replays', '*.*', 'dead'],
+    ])('are rejected if they match %s, which would loop forever', async (_, wildcards, name) => {
       const { root, driver } = shop();
       const options = { ...durableQueue('orders'), maxDeliveries: 1, deadLetter: { subject: `${root}.${name}` } };
       const controllers = [listenerFor(`${root}.${wildcards}`, options, () => undefined)];
       await expect(t.app({ server: { driver }, controllers })).rejects.toMatchObject({ code: 'STAN_INVALID_OPTION' });
     });
 
-    it('take no publish to a pattern', async () => {
+    it('do not allow publishing to a pattern', async () => {
       const client = await t.client();
       await expect(client.emitAsync('orders.*', 1)).rejects.toMatchObject({ code: 'STAN_INVALID_SUBJECT' });
     });

@@ -1,4 +1,4 @@
-// Requests as any client may send them: the embedded JetStream answers in the words of a real server.
+// Raw API requests, to which the embedded JetStream must reply exactly as a real server does.
 import type { NatsConnection } from '@nats-io/transport-node';
 import { headers } from '@nats-io/transport-node';
 import { expect, it } from 'vitest';
@@ -32,7 +32,7 @@ contract(
           stream_name: stream,
           config: { name: 'reader', durable_name: 'reader', ack_policy: 'explicit', ...options },
         });
-      /** What comes to an inbox: events by their data, statuses by their text. */
+      /** Collects the messages on an inbox: the data of events and the text of statuses. */
       const pull = (request: object | string) => {
         const got: string[] = [];
         const replies: string[] = [];
@@ -54,7 +54,7 @@ contract(
       return { nats, stream, ask, refusal, read, pull, publish };
     }
 
-    it('are refused with the codes and words of the server', async () => {
+    it("are rejected with the server's error codes and descriptions", async () => {
       const { stream, refusal, ask, read } = await scene();
       const other = fresh('OTHER');
       await read();
@@ -92,7 +92,7 @@ contract(
       expect(await ask('STREAM.NAMES', { subject: `${stream}.placed` })).toMatchObject({ streams: [stream] });
     });
 
-    it('for events get what there is, and a status at their end', async () => {
+    it('for a batch return the available events, followed by a status', async () => {
       const { read, pull, publish } = await scene();
       await read({ max_batch: 5 });
       const early = pull({ no_wait: true, batch: 1 });
@@ -101,7 +101,7 @@ contract(
       const one = pull('');
       await eventually(() => expect(one.got).toEqual(['a']));
       const two = pull({ batch: 5, no_wait: true });
-      // Older releases of nats-server say 408.
+      // Older releases of nats-server reply with 408.
       const end = expect.stringMatching(/^404 No Messages$|^408 Request Timeout$/) as string;
       await eventually(() => expect(two.got).toEqual(['b', 'c', end]));
       const much = pull({ batch: 6, expires: 1e9 });
@@ -116,7 +116,7 @@ contract(
       await eventually(() => expect(small.got).toEqual(['409 Message Size Exceeds MaxBytes']));
     });
 
-    it('by which a reader answers: again at once, later, never, and the next one', async () => {
+    it('can nak, nak with a delay, terminate and ack an event', async () => {
       const { nats, stream, ask, read, pull, publish } = await scene();
       await read({ ack_wait: 60e9 });
       await publish('a', 'b', 'c');
@@ -126,14 +126,14 @@ contract(
       nats.publish(replies[1]!, '-NAK {"delay":300000000}');
       nats.publish(replies[2]!, '+TERM');
       await eventually(() => expect(got).toEqual(['a', 'b', 'c', 'a', 'b']));
-      // The server says that it has an ack, if it is asked to.
+      // The server confirms an ack that has a reply subject.
       await nats.request(replies[3]!, '+ACK');
       await nats.request(replies[4]!, '+ACK');
       const info = await ask<{ num_ack_pending: number; ack_floor: object }>(`CONSUMER.INFO.${stream}.reader`);
       expect(info).toMatchObject({ num_ack_pending: 0, ack_floor: { stream_seq: 3 } });
     });
 
-    it.skipIf(natsServerMinor() < 12)('to store an event are refused with a reason', async () => {
+    it.skipIf(natsServerMinor() < 12)('to store an event are rejected with a reason', async () => {
       const { nats, stream } = await scene({ max_msg_size: 100, discard: 'new', max_msgs: 1 });
       const refusal = async (data: string, given: Readonly<Record<string, string>> = {}) => {
         const all = headers();

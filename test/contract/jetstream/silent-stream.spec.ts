@@ -1,4 +1,4 @@
-// A stream that does not ack, as one without a leader: here one that is configured so.
+// A stream with acks disabled stands in for a stream without a leader.
 import type { NatsConnection } from '@nats-io/transport-node';
 import { expect, it } from 'vitest';
 import { contract, emitAll, upTo } from '../../support/contract.js';
@@ -7,7 +7,7 @@ import { fresh } from '../../support/fresh.js';
 contract(
   'a stream that does not ack',
   (t) => {
-    it('JS-PUB-3 holds up no publish to another stream, although its own fill the window', async () => {
+    it('[JS-PUB-3] does not block publishes to another stream, although its own publishes fill the window', async () => {
       const [silent, other] = [fresh('orders'), fresh('tickets')];
       const options = { maxPublishInFlight: 10, ackTimeoutMs: 200, publishTimeoutMs: 5_000 };
       const client = await t.client(options);
@@ -23,7 +23,7 @@ contract(
         result.status === 'rejected' ? (result.reason as { code: string }).code : 'stored',
       );
       expect(new Set(codes)).toEqual(new Set(['STAN_PUBLISH_TIMEOUT']));
-      // The silent one has taken nothing from those that came later.
+      // The timed-out publishes do not affect later ones.
       await client.emitAsync(other, 200);
     });
   },

@@ -1,4 +1,4 @@
-// What the driver makes at the server, what it leaves alone, and how long it stays.
+// Which streams and consumers the driver creates, which it leaves alone, and how long they live.
 import type { NatsConnection } from '@nats-io/transport-node';
 import { Logger } from '@nestjs/common';
 import { durableQueue, SubscribeFailedError } from 'nestjs-stan';
@@ -17,14 +17,14 @@ interface ConsumerDescription {
   readonly config: { readonly inactive_threshold?: number; readonly metadata?: Readonly<Record<string, string>> };
 }
 
-/** The management requests of an operator. */
+/** Sends management requests as an operator would. */
 async function operatorOf(t: Contract) {
   const nats = (await t.client()).unwrap<NatsConnection>();
   const ask = async <Answer = unknown>(request: string, body: unknown = {}) => {
     const answer = (await nats.request(`$JS.API.${request}`, JSON.stringify(body))).json<
       Answer & { readonly error?: { readonly description: string } }
     >();
-    // nats-server 2.10 complains about a file that it was still writing, and deletes all the same.
+    // nats-server 2.10 reports an error about a file that it was still writing, but completes the deletion.
     if (answer.error !== undefined && !answer.error.description.endsWith('directory not empty'))
       throw new Error(`${request}: ${answer.error.description}`);
     return answer;
@@ -44,7 +44,7 @@ contract(
     describe("with streams: 'require'", () => {
       const driver = jetstream({ streams: 'require' });
 
-      it('refuses an event for which there is no stream, at once and for good, and says what is missing', async () => {
+      it('rejects an event without a stream immediately and permanently, and names what is missing', async () => {
         const client = await t.client({ driver });
         await expect(client.emitAsync(fresh('orders'), 1)).rejects.toMatchObject({
           code: 'STAN_PUBLISH_REFUSED',
@@ -54,7 +54,7 @@ contract(
         });
       });
 
-      it('fails the start of a handler whose subject has no stream', async () => {
+      it('fails to start a handler whose subject has no stream', async () => {
         const listening = t.app({
           server: { driver },
           controllers: [listenerFor(fresh('orders'), {}, () => undefined)],
@@ -65,7 +65,7 @@ contract(
         });
       });
 
-      it("works on the operator's stream as it is: another name, a wildcard, other limits", async () => {
+      it("uses an operator's stream unchanged, with a different name, a wildcard and different limits", async () => {
         const { makeStream, ask } = await operatorOf(t);
         const [prefix, name] = [fresh('shop'), fresh('ALL')];
         const config = { subjects: [`${prefix}.>`], max_msgs: 1_000, storage: 'memory' };
@@ -80,14 +80,14 @@ contract(
         await client.emitAsync(`${prefix}.else`, 'of no interest');
         await emitAll(client, subject, upTo(20));
         await eventually(() => expect(seen.data).toEqual(upTo(20)));
-        // Sequences are the stream's: the first of its events went to another subject.
+        // Sequences belong to the stream, whose first event went to another subject.
         expect(seen.sequences[0]).toBe(2);
         const info = await ask<{ config: object }>(`STREAM.INFO.${name}`);
         expect(info.config).toMatchObject(config);
       });
     });
 
-    it('makes a stream for each subject, as the options say', async () => {
+    it('creates a stream per subject from the options', async () => {
       const subject = fresh('orders.eu');
       const stream = { maxAgeMs: 3_600_000, maxMessages: 500, maxBytes: 1_000_000, duplicateWindowMs: 60_000 };
       const name = fresh('EU');
@@ -99,7 +99,7 @@ contract(
       });
     });
 
-    it('keeps the consumer of a subscription without a durable over a restart of the server, and removes it at its end', async () => {
+    it('keeps the consumer of a non-durable subscription across a server restart, and deletes it on close', async () => {
       const [subject, seen] = [fresh('orders'), new Recorder<number>()];
       const client = await t.client();
       const app = await t.app({
@@ -115,16 +115,16 @@ contract(
       await t.broker.restart({ state: 'kept' });
       await eventually(() => emitAll(client, subject, [3, 4]).then(() => true), { timeoutMs: 20_000 });
       await eventually(() => expect(seen.data).toEqual(upTo(5)), { timeoutMs: 20_000 });
-      // The operator's own connection comes back when it does.
+      // The operator's connection reconnects on its own schedule.
       const after = await eventually(() => consumersOf(stream), { what: 'the consumers' });
       expect(after).toMatchObject([{ name: before!.name }]);
-      // nats-server 2.10 says another fraction of a millisecond.
+      // nats-server 2.10 reports a different fraction of a millisecond.
       expect(Date.parse(after[0]!.created) - Date.parse(before!.created)).toBeLessThanOrEqual(1);
       await app.close();
       expect(await consumersOf(stream)).toEqual([]);
     });
 
-    it('removes the consumer of a group without a durable with its last member, and not before', async () => {
+    it('deletes the consumer of a non-durable group only when its last member leaves', async () => {
       const subject = fresh('orders');
       const start = () => t.app({ controllers: [listenerFor(subject, { queueGroup: 'workers' }, () => undefined)] });
       const [one, other] = [await start(), await start()];
@@ -136,7 +136,7 @@ contract(
       expect(await consumersOf(stream)).toEqual([]);
     });
 
-    it('makes a consumer again that was deleted under it, handles on from where it was, and tells what may be missing', async () => {
+    it('recreates a deleted consumer, resumes from its position, and warns that events may be missing', async () => {
       const [subject, seen] = [fresh('orders'), new Recorder<number>()];
       const client = await t.client();
       const { log } = await t.app({
@@ -159,7 +159,7 @@ contract(
       expect(told).toHaveLength(1);
     });
 
-    it('makes a stream again that was deleted under it, and neither publishing nor reading ends', async () => {
+    it('recreates a deleted stream, and keeps publishing and consuming', async () => {
       const [subject, seen] = [fresh('orders'), new Recorder<number>()];
       const client = await t.client();
       await t.app({
@@ -174,7 +174,7 @@ contract(
       expect(seen.sequences.slice(3)).toEqual([1, 2, 3]);
     });
 
-    it('tells a publisher at once that its channel is still being copied from STAN, and stores its events once it is open', async () => {
+    it('warns a publisher immediately that its channel is being migrated, and stores its events afterwards', async () => {
       const [subject, logger] = [fresh('orders'), collectingLogger()];
       const { ask, makeStream } = await operatorOf(t);
       const name = streamOf(subject);
@@ -219,7 +219,7 @@ contract(
       await eventually(() => expect(seen.data).toEqual(upTo(3)));
     });
 
-    it('leaves the events of a live reader alone where a second process takes the same client id and durable', async () => {
+    it('does not take events from a live subscriber when a second process uses the same client id and durable', async () => {
       const [subject, clientId] = [fresh('orders'), fresh('service')];
       const holds = new Recorder<number>();
       const options = { durableName: 'audit', startAt: 'first', ackMode: 'manual', maxInFlight: 10 } as const;

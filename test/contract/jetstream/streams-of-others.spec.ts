@@ -1,4 +1,4 @@
-// Mirrors, streams of several subjects and consumers of other programs, as the commands and the metrics show them.
+// How the CLI and the metrics show mirrors, multi-subject streams and other programs' consumers.
 import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
 import { expect, it } from 'vitest';
@@ -29,7 +29,7 @@ contract(
       );
     }
 
-    it('are listed under each subject that they read, a mirror under a name of its own', async () => {
+    it('are listed under each subject that they read, and a mirror under its own name', async () => {
       const { connection, streams, read } = await operator();
       const [orders, invoices, shop, backup] = ['orders', 'invoices', 'SHOP', 'BACKUP'].map((name) => fresh(name));
       await streams.add({ name: shop!, subjects: [orders!, invoices!] });
@@ -45,14 +45,14 @@ contract(
       ];
       const own = async () => (await lag()).filter((row) => all.some((one) => row.startsWith(one.split(' ')[0]!)));
       await eventually(async () => expect((await own()).sort()).toEqual([...all].sort()));
-      // Whoever looks at one subject sees all that read it.
+      // A query for one subject returns all consumers that read it.
       expect((await lag('--subject', orders!)).sort()).toEqual(
         [`${orders} audit 2`, `${orders} books 2`, `${orders} mail 2`].sort(),
       );
       expect(await lag('--subject', `${orders}@${backup}`)).toEqual([`${orders}@${backup} report 2`]);
     });
 
-    it('have each series of the metrics once', async () => {
+    it('produce no duplicate metric series', async () => {
       const { connection, streams, read } = await operator();
       const [orders, backup] = [fresh('orders'), fresh('BACKUP')];
       await streams.add({ name: orders, subjects: [orders] });

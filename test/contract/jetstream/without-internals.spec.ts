@@ -1,4 +1,3 @@
-// A version of the NATS client whose internals are not those that the driver knows.
 import { connect } from '@nats-io/transport-node';
 import type { StanContext } from 'nestjs-stan';
 import { durableQueue } from 'nestjs-stan';
@@ -11,10 +10,10 @@ import { contract, listenerFor } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
 
 const parser = { state: 0, parse: () => undefined };
-/** All that the driver looks for. */
+/** All the internals that the driver checks for. */
 const protocol = { parser, sendCommand: () => undefined, info: {}, outMsgs: 0, outBytes: 0, inMsgs: 0, inBytes: 0 };
 
-/** The client, which shows the driver these internals and uses its own. */
+/** A client that exposes these internals to the driver but keeps using its real ones. */
 const connectShowing =
   (internals: unknown): VendorConnect =>
   async (options) =>
@@ -35,14 +34,14 @@ const driverOver = (vendorConnect: VendorConnect) => {
 };
 
 contract(
-  'a version of the NATS client with other internals',
+  'a NATS client version with unknown internals',
   (t) => {
     it.each([
       ['NatsConnectionImpl.protocol must be an object', undefined],
       ['ProtocolHandler.sendCommand must be a function', { ...protocol, sendCommand: undefined }],
       ['ProtocolHandler.inMsgs must be a number', { ...protocol, inMsgs: undefined }],
       ['Parser.state must be a number', { ...protocol, parser: { ...parser, state: undefined } }],
-    ])('carries every event all the same, and each connection says so once: %s', async (says, internals) => {
+    ])('still delivers every event, and warns once per connection: %s', async (says, internals) => {
       const subject = fresh('orders');
       const driver = driverOver(connectShowing(internals));
       const seen: unknown[] = [];

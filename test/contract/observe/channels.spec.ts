@@ -18,7 +18,7 @@ import { fresh } from '../../support/fresh.js';
 const moments = ['start', 'end', 'asyncStart', 'asyncEnd', 'error'] as const;
 
 contract('the diagnostics channels', (t) => {
-  it('tell a publish from its start to the ack, with headers that a subscriber may add to', async () => {
+  it('trace a publish from start to ack, and let subscribers add headers', async () => {
     const subject = fresh('ticket');
     const seen: Record<string, string>[] = [];
     await t.app({
@@ -39,7 +39,7 @@ contract('the diagnostics channels', (t) => {
     expect(told.at(-1)?.about.error).toMatchObject({ code: 'STAN_INVALID_SUBJECT' });
   });
 
-  it('tell each run of a handler, with what is known of its event, and its end before the ack', async () => {
+  it("trace each handler run with its event's attributes, and end it before the ack", async () => {
     const subject = fresh('ticket');
     const { told, events } = await failOnceThenHandle(t, subject);
     expect(told.map(({ moment }) => moment)).toEqual([
@@ -58,7 +58,7 @@ contract('the diagnostics channels', (t) => {
     expect(events[1]).toMatchObject({ subject, sequence, handler: 'Listener.handle', deliveries: 2, isAcked: true });
   });
 
-  it('tell the states and events of every connection, and whose they are', async () => {
+  it('publish the status changes and events of every connection, with its owner', async () => {
     const told: ObservedConnection[] = [];
     listen(stanChannels.connection, (event) => told.push(event as ObservedConnection));
     const client = await t.client();
@@ -69,7 +69,7 @@ contract('the diagnostics channels', (t) => {
 });
 
 contract('listeners of on()', (t) => {
-  it("hear of what went well: 'handled' with its times, 'publishSettled' with its receipt", async () => {
+  it("receive 'handled' with its timings and 'publishSettled' with its receipt", async () => {
     const subject = fresh('ticket');
     const handled: DeliveryEvent[] = [];
     const settled: PublishSettledEvent[] = [];
@@ -95,7 +95,7 @@ contract('listeners of on()', (t) => {
   });
 });
 
-contract('telemetry that misbehaves', (t) => {
+contract('faulty telemetry', (t) => {
   const boom = (): never => {
     throw new Error('boom');
   };
@@ -122,8 +122,8 @@ contract('telemetry that misbehaves', (t) => {
     },
   };
 
-  describe.each(Object.entries(cases))('and %s', (_name, telemetry) => {
-    it('changes nothing: each event goes out once, with its own headers, and is handled once', async () => {
+  describe.each(Object.entries(cases))('that %s', (_name, telemetry) => {
+    it('has no effect: each event is published once with its own headers, and handled once', async () => {
       const subject = fresh('ticket');
       const seen: object[] = [];
       const listener = listenerFor(

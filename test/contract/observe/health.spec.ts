@@ -10,9 +10,9 @@ import { fresh } from '../../support/fresh.js';
 import { latch } from '../../support/wait.js';
 
 contract(
-  'O7 health',
+  'health',
   (t) => {
-    it('follows the lag: up, degraded above the one limit, down above the other, up again', async () => {
+    it('goes from up to degraded to down as the lag passes each threshold, and recovers', async () => {
       const { emit, mayEnd, check, name } = await slowApp(t, { degradedAbove: 3, downAbove: 6 });
       expect(await check()).toMatchObject({ status: 'up', server: 'connected', lag: { [name]: 0 } });
       await emit(4);
@@ -23,7 +23,7 @@ contract(
       await t.eventually(async () => (await check()).status === 'up');
     });
 
-    it('is degraded, and never down, while the monitoring port does not answer', async () => {
+    it('is degraded, but never down, while the monitoring port is unresponsive', async () => {
       const lag = new StanLag({ monitoring: new StanMonitoring({ url: 'http://127.0.0.1:1' }) });
       const { check } = await slowApp(t, { of: lag, downAbove: 0 });
       const result = await check();
@@ -31,7 +31,7 @@ contract(
       expect(result.lagError).toContain('127.0.0.1:1');
     });
 
-    it('is down without a session, whatever the lag, and up with the next one', async () => {
+    it('is down without a session regardless of lag, and up after reconnecting', async () => {
       const { check, indicator } = await slowApp(t, { degradedAbove: 1_000 });
       await t.broker.kill();
       await t.eventually(() => indicator.isHealthy('stan').stan.status === 'down');
@@ -47,7 +47,7 @@ contract(
       expect(Object.values(result.lag ?? {})).toEqual([null]);
     });
 
-    it('goes into the answer of Terminus: 200 for degraded, an error for down', async () => {
+    it('maps to a Terminus response: 200 when degraded, an error when down', async () => {
       const { indicator, emit } = await slowApp(t, { degradedAbove: 0, downAbove: 5 });
       const module = await Test.createTestingModule({ imports: [TerminusModule.forRoot({ logger: false })] }).compile();
       const health = await module.resolve(HealthCheckService);
@@ -62,7 +62,7 @@ contract(
     });
 
     describe('options', () => {
-      it('are checked by name', () => {
+      it('are validated, and the error names the option', () => {
         const of = new StanLag();
         const make = (lag: object) => () => new StanHealthIndicator({}, { lag: lag as HealthLagOptions });
         expect(make({})).toThrow(/lag\.of.*a StanLag/s);
@@ -75,7 +75,7 @@ contract(
   { needs: ['stanMonitoring'] },
 );
 
-/** An app with one handler that holds its events, and an indicator that looks at it. */
+/** An app with one blocking handler, and a health indicator for it. */
 async function slowApp(t: Contract, rules: Partial<HealthLagOptions>) {
   const subject = fresh('ticket');
   const mayEnd = latch();

@@ -13,14 +13,14 @@ const states = 200;
 contract('lag', (t) => {
   const lagHere = () => lagOf(t);
 
-  t.only('stanMonitoring', `O6 equals a reader's own count in ${states} random states`, async () => {
+  t.only('stanMonitoring', `matches a subscriber's own count in ${states} random states`, async () => {
     const seed = Number(process.env['LAG_SEED'] ?? Math.floor(Math.random() * 1e9));
     const random = seededRandom(seed);
     const reader = await readerOf(t, random);
     const lag = lagHere();
     for (let state = 1; state <= states; state += 1) {
       const move = await reader.move();
-      // What the server sends because of a move is still on its way after it.
+      // Deliveries caused by a step may still be in flight after it.
       const said = await t.eventually(
         async () => {
           const found = await lag.of(reader.subject, { queueGroup: 'orders', durableName: 'orders' });
@@ -34,7 +34,7 @@ contract('lag', (t) => {
     process.stdout.write(`${t.name}: ${states} of ${states} states equal, seed ${seed}\n`);
   });
 
-  it('counts a group as a whole, and what a handler holds as not done', async () => {
+  it('is counted per group, and includes events that handlers are still running', async () => {
     const subject = fresh('ticket');
     const listener = listenerFor(
       subject,
@@ -54,7 +54,7 @@ contract('lag', (t) => {
     const counts = { behind: 4, unacked: 6, total: 10, lost: 0, lastSent: 6 };
     expect(lag).toEqual({ subject, ...who, members, isOffline: false, ...counts });
     await Promise.all(apps.map((app) => app.close()));
-    // JetStream shows no difference between a reader that is busy and none, until ack wait is over.
+    // JetStream cannot distinguish a busy subscriber from an absent one until the ack wait expires.
     const offline = await t.eventually(async () => {
       const found = await lagHere().of(subject, who);
       return found?.isOffline === true && found;
@@ -62,7 +62,7 @@ contract('lag', (t) => {
     expect(offline).toMatchObject({ members: 0, total: 10 });
   });
 
-  it('tells durables of several clients apart, plain subscriptions too, and does not know a wrong name', async () => {
+  it('distinguishes the durables of several clients and plain subscriptions, and finds nothing for an unknown name', async () => {
     const subject = fresh('ticket');
     const ids = [fresh('a'), fresh('b')];
     for (const clientId of ids) {
@@ -88,8 +88,8 @@ contract('lag', (t) => {
     expect(all).toHaveLength(4);
   });
 
-  describe('the requests', () => {
-    t.only('stanMonitoring', 'are shared by all who ask about a subject within cacheMs', async () => {
+  describe('monitoring requests', () => {
+    t.only('stanMonitoring', 'are shared by all callers for a subject within cacheMs', async () => {
       const subject = fresh('ticket');
       let asked = 0;
       const monitoring = new StanMonitoring({ url: t.broker.monitoringUrl });
@@ -103,7 +103,7 @@ contract('lag', (t) => {
       expect(asked).toBe(2);
     });
 
-    it('fail with a MonitoringError, and are made again by the next to ask', async () => {
+    it('fail with a MonitoringError, and are retried by the next caller', async () => {
       const lag = new StanLag({ monitoring: new StanMonitoring({ url: 'http://127.0.0.1:1' }) });
       await expect(lag.of('a', { durableName: 'a' })).rejects.toThrow(MonitoringError);
       await expect(lag.of('a', { durableName: 'a' })).rejects.toThrow(MonitoringError);
@@ -112,9 +112,9 @@ contract('lag', (t) => {
 });
 
 contract(
-  'lag where the channel is full',
+  'lag on a full channel',
   (t) => {
-    it('counts only what can still come, and tells what was dropped before it was sent', async () => {
+    it('counts only deliverable events, and reports those dropped before delivery', async () => {
       const subject = fresh('ticket');
       const options = { ...durableQueue('orders') };
       const app = await t.app({ controllers: [listenerFor(subject, options, () => undefined)] });
@@ -133,7 +133,7 @@ contract(
   { maxMessages: 20, hasOwnStreams: true },
 );
 
-/** A `StanLag` for the broker of the suite, that asks each time. */
+/** A `StanLag` for the suite's broker, without caching. */
 function lagOf({ broker }: Contract): StanLag {
   if (broker.driver === undefined)
     return new StanLag({ monitoring: new StanMonitoring({ url: broker.monitoringUrl }), cacheMs: 0 });
@@ -148,7 +148,7 @@ interface Member {
   readonly held: Map<number, Message>;
 }
 
-/** A durable queue group of up to two raw clients that ack when told to, and what it knows of itself. */
+/** A durable queue group of up to two raw clients that ack on demand and track their own lag. */
 async function readerOf(t: Contract, random: () => number) {
   const subject = fresh('ticket');
   const publisher = await t.rawClient();
@@ -191,9 +191,9 @@ async function readerOf(t: Contract, random: () => number) {
     get members() {
       return members.length;
     },
-    /** Its own count of what is still to be handled. */
+    /** The group's own count of unhandled events. */
     count: () => ({ unacked: delivered.size - acked.size, total: published - acked.size }),
-    /** One step to another state; says which. */
+    /** Takes one random step and returns its description. */
     async move(): Promise<string> {
       const dice = random();
       const member = members[Math.floor(random() * members.length)];
@@ -218,7 +218,7 @@ async function readerOf(t: Contract, random: () => number) {
   };
 }
 
-/** Closes a client or a subscription and waits for the event that says it is. */
+/** Closes a client or a subscription, and waits for the given event. */
 function closed(one: Stan | Subscription, event: string): Promise<void> {
   return new Promise((resolve) => {
     one.once(event, () => resolve());

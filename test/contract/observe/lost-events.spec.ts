@@ -7,9 +7,9 @@ import { contract, emitAll, listenerFor, upTo } from '../../support/contract.js'
 import { fresh } from '../../support/fresh.js';
 
 contract(
-  'events that a full channel drops while their service is away',
+  'events that a full channel drops while their service is down',
   (t) => {
-    /** A service that has handled one event and is stopped; then 40 come, of which 20 are kept. */
+    /** A service handles one event and stops. Then 40 events are published, of which the channel keeps 20. */
     async function overflow() {
       const subject = fresh('ticket');
       const seen: number[] = [];
@@ -23,13 +23,13 @@ contract(
       return { subject, seen, listener };
     }
 
-    // JetStream tells it by itself.
+    // JetStream reports the loss without a monitoring port.
     const lagOption = () =>
       t.broker.driver === undefined
         ? { lag: new StanLag({ monitoring: new StanMonitoring({ url: t.broker.monitoringUrl }), cacheMs: 0 }) }
         : {};
 
-    it('are told when it is back: by an event, by one line of the log, and by a counter that begins with 0', async () => {
+    it('are reported at restart by an event, one log line, and a counter that starts at 0', async () => {
       const { subject, seen, listener } = await overflow();
       const lost: unknown[] = [];
       const registry = new Registry();

@@ -23,7 +23,7 @@ import { fresh } from '../../support/fresh.js';
 import { latch } from '../../support/wait.js';
 
 contract('metrics', (t) => {
-  it('count each run by what became of it, and time it', async () => {
+  it('count and time each run by outcome', async () => {
     const subject = fresh('ticket');
     const dead = fresh('dead');
     const { values } = await measuredApp(t, {
@@ -42,7 +42,7 @@ contract('metrics', (t) => {
     expect(await values('stan_delivery_wait_seconds')).toMatchObject({ [`${subject} count`]: 6 });
   });
 
-  t.only('stanMonitoring', 'show what runs, what waits and how far each handler is behind', async () => {
+  t.only('stanMonitoring', 'show running events, waiting events and the lag of each handler', async () => {
     const subject = fresh('ticket');
     const mayEnd = latch();
     const { values } = await measuredApp(t, {
@@ -63,7 +63,7 @@ contract('metrics', (t) => {
     await t.eventually(async () => (await values('stan_handlers_running'))[subject] === 0);
   });
 
-  it('count what a version gate has passed over or parked, and show what is parked', async () => {
+  it('count the events that a version gate skipped or parked, and show how many are parked', async () => {
     const subject = fresh('ticket');
     const store = new MemoryEventStore();
     const key = (event: { id: string }) => event.id;
@@ -91,7 +91,7 @@ contract('metrics', (t) => {
     expect(await registry.metrics()).toContain('stan_session_up{client="server"} 1');
   });
 
-  it('begin with 0 for each subscribed handler and outcome, so that the first dead letter is an increase', async () => {
+  it('start at 0 for each handler and outcome, so that the first dead letter is an increase', async () => {
     const { values, registry } = await measuredApp(t, {
       subject: fresh('ticket'),
       options: durableQueue('orders'),
@@ -102,7 +102,7 @@ contract('metrics', (t) => {
     expect(skipped).toMatchObject({ stale: 0, duplicate: 0, givenUp: 0 });
   });
 
-  it('say nothing about a monitoring port that nothing asks', async () => {
+  it('omit the monitoring port if it is never queried', async () => {
     const { server } = await t.app({
       controllers: [listenerFor(fresh('ticket'), durableQueue('orders'), () => undefined)],
     });
@@ -111,7 +111,7 @@ contract('metrics', (t) => {
     expect(await registry.metrics()).not.toMatch(/^stan_monitoring_up/m);
   });
 
-  it('are added up over the workers of a cluster where each has its own, and else shown as each of them sees it', async () => {
+  it('are summed across cluster workers if they are per worker, and otherwise shown as each worker sees them', async () => {
     const workers = [new Registry(), new Registry()];
     const { server } = await t.app({
       controllers: [listenerFor(fresh('ticket'), { ...durableQueue('orders'), concurrency: 3 }, () => undefined)],
@@ -140,7 +140,7 @@ contract('metrics', (t) => {
     expect(values.length).toBeLessThanOrEqual(202);
   });
 
-  it('tell a lost session, and that there is none', async () => {
+  it('report a lost session and the disconnected state', async () => {
     const registry = new Registry();
     const client = await t.client();
     measure({ client, registry });
@@ -150,13 +150,13 @@ contract('metrics', (t) => {
     await t.eventually(async () => (await read(registry, 'stan_session_up', 'client'))['client'] === 1, {
       timeoutMs: 20_000,
     });
-    // Where there are no sessions, none is lost with the connection.
+    // A broker without sessions loses none when the connection drops.
     const lost = { client: t.broker.features.sessions ? 1 : 0 };
     expect(await read(registry, 'stan_session_lost_total', 'client')).toEqual(lost);
   });
 
-  describe('a monitoring port that does not answer', () => {
-    it('takes the lag away, and no other metric', async () => {
+  describe('an unresponsive monitoring port', () => {
+    it('removes only the lag metrics', async () => {
       const subject = fresh('ticket');
       const lag = new StanLag({ monitoring: new StanMonitoring({ url: 'http://127.0.0.1:1' }) });
       const { registry } = await measuredApp(t, {
@@ -172,7 +172,7 @@ contract('metrics', (t) => {
     });
   });
 
-  it('are gone after close(), which stops the listening too; two on one registry are refused', async () => {
+  it('are unregistered and stop listening on close(), and cannot be registered twice on one registry', async () => {
     const client = await t.client();
     const registry = new Registry();
     const metrics = measure({ client, registry });
@@ -182,7 +182,7 @@ contract('metrics', (t) => {
     new StanMetrics({ client, registry }).close();
   });
 
-  it('come with a module that finds the client by itself', async () => {
+  it('can be set up by a module that discovers the client', async () => {
     const registry = new Registry();
     const { clusterId, driver } = t.broker;
     const connection = { clusterId, driver, servers: t.broker.url };
@@ -251,7 +251,7 @@ function measure(options: ConstructorParameters<typeof StanMetrics>[0]): StanMet
   return metrics;
 }
 
-/** The values of a metric by one of its labels; sums and counts of a histogram under that label and their name. */
+/** A metric's values, keyed by one label. A histogram's sum and count are keyed by that label and their name. */
 async function read(
   registry: Pick<Registry, 'getSingleMetric'>,
   name: string,

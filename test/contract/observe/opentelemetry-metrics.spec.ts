@@ -6,10 +6,10 @@ import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract, listenerFor } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
 
-/** What a collector would read, at the moment when it is asked. */
+/** A reader that collects on demand. */
 interface Point {
   readonly attributes: Record<string, unknown>;
-  /** Of a counter its sum, of a histogram how many values it has taken. */
+  /** The sum of a counter, or the number of values in a histogram. */
   readonly count: number;
   readonly boundaries: readonly number[] | undefined;
 }
@@ -19,8 +19,8 @@ interface Metric {
   readonly points: readonly Point[];
 }
 
-contract('metrics by OpenTelemetry', (t) => {
-  it('are the four of the semantic conventions, with what was published and run, and the errors', async () => {
+contract('OpenTelemetry metrics', (t) => {
+  it('record publishes, runs and errors in the four instruments of the semantic conventions', async () => {
     const metrics = recordMetrics();
     const telemetry = openTelemetry({ meterProvider: metrics.provider });
     const subject = fresh('ticket');
@@ -66,18 +66,18 @@ contract('metrics by OpenTelemetry', (t) => {
       { attributes: run, count: 2 },
       { attributes: { ...run, 'error.type': 'NonRetriableException' }, count: 1 },
     ];
-    // What was refused here has never left the process.
+    // The rejected event never left the process.
     expectPoints(read['messaging.client.sent.messages'], '{message}', published.slice(0, 1));
     expectPoints(read['messaging.client.operation.duration'], 's', published);
     expectPoints(read['messaging.client.consumed.messages'], '{message}', handled);
     expectPoints(read['messaging.process.duration'], 's', handled);
     const [duration] = read['messaging.process.duration']?.points ?? [];
     expect(duration?.boundaries?.slice(0, 3)).toEqual([0.005, 0.01, 0.025]);
-    // Ids would grow without end.
+    // Ids would have unbounded cardinality.
     expect(JSON.stringify(read)).not.toContain(app.clientId);
   });
 
-  it('count a delivery once, however often it is tried here, and a publish without an answer if it was sent', async () => {
+  it('count a delivery once despite in-process retries, and count an unacked publish if it was sent', async () => {
     const metrics = recordMetrics();
     const telemetry = openTelemetry({ meterProvider: metrics.provider });
     const subject = fresh('ticket');
@@ -99,10 +99,10 @@ contract('metrics by OpenTelemetry', (t) => {
     expect(sum(read['messaging.client.sent.messages'])).toBe(2);
   });
 
-  it("call a publisher's further subjects other, from the 201st on", async () => {
+  it('label a publisher\'s subjects as "other" beyond the first 200', async () => {
     const metrics = recordMetrics();
     const client = await t.client({ telemetry: openTelemetry({ meterProvider: metrics.provider }) });
-    // Not one of them can be published: what counts is the name.
+    // None of these can be published; only the subject names matter.
     const emits = Array.from({ length: 210 }, (_, i) => client.emitAsync(`no subject ${i}`, i).catch(() => undefined));
     await Promise.all(emits);
     const points = (await metrics.read())['messaging.client.operation.duration']?.points ?? [];

@@ -13,12 +13,12 @@ import { recordTraces } from '../../support/trace-recorder.js';
 const systemOf = ({ broker }: Contract): string => (broker.features.sessions ? 'nats_streaming' : 'nats_jetstream');
 
 contract('tracing', (t) => {
-  it('O3 is one trace from a request to the last of two services, with exact parents, after a redelivery too', async () => {
+  it('links a request and two services in one trace with the correct parents, also after a redelivery', async () => {
     const traces = recordTraces();
     const shop = await startShop(t);
     await shop.request();
-    // The last event may be handled before its publisher has heard that it is stored: all spans count, in any order.
-    await t.eventually(() => traces.spans().length >= 6, { what: 'six spans that have ended', timeoutMs: 10_000 });
+    // The last event may be handled before its publisher receives the ack, so spans can end in any order.
+    await t.eventually(() => traces.spans().length >= 6, { what: 'six ended spans', timeoutMs: 10_000 });
 
     const [request] = traces.named('POST /tickets');
     const [publish] = traces.named(`publish ${shop.first}`);
@@ -29,7 +29,7 @@ contract('tracing', (t) => {
     expect(traces.spans()).toHaveLength(6);
     expect(runs).toHaveLength(2);
     expect(parentOf(publish)).toBe(idOf(request));
-    // The redelivery stands beside the run that failed.
+    // The redelivery's span is a sibling of the failed run's span.
     expect(runs.map(parentOf)).toEqual([idOf(publish), idOf(publish)]);
     expect(runs.map((run) => run.attributes[`messaging.${systemOf(t)}.delivery_count`])).toEqual([1, 2]);
     expect(runs.map((run) => run.status.code)).toEqual([SpanStatusCode.ERROR, SpanStatusCode.UNSET]);
@@ -38,7 +38,7 @@ contract('tracing', (t) => {
     if (process.env['SHOW_TRACE'] !== undefined) showTrace(traces.spans(), t.name);
   });
 
-  it('says where, what and whose each span is, and never what is in the event', async () => {
+  it('sets server, destination and client attributes on each span, but never the payload', async () => {
     const traces = recordTraces();
     const subject = fresh('ticket');
     const seen: unknown[] = [];
@@ -79,7 +79,7 @@ contract('tracing', (t) => {
     );
   });
 
-  it("begins a trace of its own for a plain publisher's event, and links instead of continuing where it is told to", async () => {
+  it('starts a new trace for an untraced event, and links instead of continuing if configured to', async () => {
     const traces = recordTraces();
     const subject = fresh('ticket');
     const listener = listenerFor(subject, { startAt: 'first' }, () => undefined);
@@ -95,7 +95,7 @@ contract('tracing', (t) => {
     expect(linked?.spanContext().traceId).not.toBe(publish?.spanContext().traceId);
   });
 
-  it('tells of a dead letter on the span of the run, and goes on with its trace in a replay', async () => {
+  it("records a dead letter on the run's span, and continues its trace in a replay", async () => {
     const traces = recordTraces();
     const subject = fresh('ticket');
     const dead = fresh('dead');
@@ -123,7 +123,7 @@ contract('tracing', (t) => {
     expect(parentOf(replayed)).toBe(parentOf(failed));
   });
 
-  it('goes on with a trace that the publisher gives in the headers, as an outbox does, and hands it on unchanged', async () => {
+  it("continues a trace from the publisher's headers, as set by an outbox, and propagates it unchanged", async () => {
     const traces = recordTraces();
     const subject = fresh('ticket');
     const received: (string | undefined)[] = [];
@@ -141,7 +141,7 @@ contract('tracing', (t) => {
     expect(received).toEqual([traceparent]);
   });
 
-  it('O4 writes no header where there is no SDK', async () => {
+  it('writes no header without an SDK', async () => {
     const subject = fresh('ticket');
     const seen: number[] = [];
     const listener = listenerFor(
@@ -156,7 +156,7 @@ contract('tracing', (t) => {
   });
 
   describe('an event that cannot be published', () => {
-    it('has a span that says why', async () => {
+    it('has a span with the error', async () => {
       const traces = recordTraces();
       const client = await t.client({ telemetry: openTelemetry() });
       await expect(client.emitAsync('a b', 1)).rejects.toThrow();
@@ -169,7 +169,7 @@ contract('tracing', (t) => {
   });
 });
 
-/** Two services, the first of which fails once and then publishes for the second; and a request that begins it all. */
+/** Two services and a request that starts the trace. The first service fails once, then publishes to the second. */
 async function startShop(t: Contract) {
   const first = fresh('ticket');
   const second = fresh('order');
@@ -187,7 +187,7 @@ async function startShop(t: Contract) {
   return {
     first,
     second,
-    /** What the instrumentation of an HTTP server does around a handler. */
+    /** Wraps a handler in a span, as HTTP server instrumentation does. */
     async request() {
       const span = trace.getTracer('http').startSpan('POST /tickets', { kind: SpanKind.SERVER });
       await context.with(trace.setSpan(context.active(), span), () => client.emitAsync(first, { ticket: 1 }));

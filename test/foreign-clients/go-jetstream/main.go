@@ -1,5 +1,5 @@
-// The official Go client goes on with a consumer that a migration has made: `main URL STREAM CONSUMER COUNT` takes so many
-// events, acks them, and prints what it saw, one JSON line per fact.
+// Resumes a migrated consumer with the official Go client: `main URL STREAM CONSUMER COUNT` receives COUNT
+// events, acks them, and prints its observations as JSON lines.
 package main
 
 import (
@@ -43,7 +43,7 @@ func main() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	// The consumer is there: it must be looked up, not created.
+	// The consumer already exists: it must be looked up, not created.
 	consumer, err := js.Consumer(ctx, stream, name)
 	if err != nil {
 		log.Fatalf("consumer: %v", err)

@@ -1,6 +1,6 @@
-// The official Go client at work; prints what it saw, one JSON line per fact. `main URL CLUSTER CHANNEL` publishes,
-// subscribes and resumes a durable; `main URL CLUSTER CHANNEL exchange COUNT` reads so many events that somebody else has
-// published, the last one twice, and publishes two of its own.
+// Runs the official Go client and prints its observations as JSON lines. `main URL CLUSTER CHANNEL` publishes,
+// subscribes and resumes a durable; `main URL CLUSTER CHANNEL exchange COUNT` reads COUNT events from another
+// publisher, the last one twice, and publishes two of its own.
 package main
 
 import (
@@ -84,7 +84,7 @@ func exchange(url, cluster, channel string, count int) {
 		case m := <-messages:
 			payloads = append(payloads, string(m.Data))
 			replies = append(replies, m.Reply)
-			// The last one comes again, since its first delivery is not acked.
+			// The last event is redelivered, since its first delivery is not acked.
 			if len(payloads) != count {
 				if err := m.Ack(); err != nil {
 					log.Fatalf("ack: %v", err)

@@ -1,7 +1,7 @@
-"""The official Python client at work; prints what it saw as JSON lines.
+"""Runs the official Python client and prints its observations as JSON lines.
 
 `client.py URL CLUSTER CHANNEL` publishes, subscribes and resumes a durable; `client.py URL CLUSTER CHANNEL exchange COUNT`
-reads so many events that somebody else has published, the last one twice, and publishes two of its own.
+reads COUNT events from another publisher, the last one twice, and publishes two of its own.
 """
 import asyncio
 import functools
@@ -10,7 +10,7 @@ import sys
 
 
 def without_loop(function):
-    """Python 3.10 took away the argument `loop`, which these clients of 2020 still give."""
+    """Python 3.10 removed the `loop` argument, which these 2020 clients still pass."""
 
     @functools.wraps(function)
     def call(*args, loop=None, **kwargs):
@@ -79,7 +79,7 @@ async def exchange(url, cluster, channel, count):
     async def take(message):
         payloads.append(message.data.decode())
         replies.append(message.proto.reply)
-        # The last one comes again, since its first delivery is not acked.
+        # The last event is redelivered, since its first delivery is not acked.
         if len(payloads) != count:
             await stan.ack(message)
         if len(payloads) == count + 1:

@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// ErrDupDurable is what the server answers to a second subscription with the same durable.
+// ErrDupDurable is the server's error for a second subscription with the same durable.
 var ErrDupDurable = errors.New("stan: duplicate durable registration")
 
 // Options are those that the tests set.
@@ -45,8 +45,8 @@ func RunServer(id string) (*StanServer, error) {
 }
 
 // RunServerWithOpts starts the program and returns once it is ready. The second argument, the options of its NATS
-// server, is nil in all tests. A program that does not start is told on stderr, and is no error: the tests panic on
-// one, which would end those that come after, and so fail at their connect instead.
+// server, is nil in all tests. A failed start is logged to stderr but not returned: the tests panic on an error,
+// which would abort all later tests. They fail when they connect instead.
 func RunServerWithOpts(options *Options, _ interface{}) (*StanServer, error) {
 	flags := []string{"-cid", options.ID, "-mc", strconv.Itoa(options.MaxChannels)}
 	if options.NATSServerURL != "" {
