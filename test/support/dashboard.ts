@@ -1,6 +1,6 @@
 import { request } from 'node:http';
 import type { IncomingHttpHeaders } from 'node:http';
-import { runCli } from '../../lib/cli/run-cli.js';
+import { runDashboard } from '../../lib/cli/dashboard.js';
 import type { TestBroker } from './brokers.js';
 import { cleanUpAfterTest } from './cleanup.js';
 import { testIo } from './test-io.js';
@@ -23,7 +23,7 @@ export async function startDashboardCommand(
 ): Promise<RunningDashboard> {
   const { url: NATS_URL, clusterId: NATS_CLUSTER_ID, monitoringUrl: NATS_MONITORING_URL, cliEnv } = broker;
   const io = testIo({ env: { NATS_URL, NATS_CLUSTER_ID, NATS_MONITORING_URL, ...cliEnv, ...env } });
-  const ended = runCli(['dashboard', '--listen', '0', ...flags], io);
+  const ended = runDashboard(['--listen', '0', ...flags], io);
   cleanUpAfterTest(() => {
     io.stop();
     return ended;

@@ -114,6 +114,18 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
     expect(await page.locator('#problem').isVisible()).toBe(false);
   });
 
+  it('lists and replays a dead letter through the routes of the playground', async () => {
+    const page = await openPage();
+    await fault(page, 'orders-1', 'Poison').click();
+    await pressed(fault(page, 'orders-1', 'Poison'));
+    await create(page, 'Theater', 10);
+    const route = `${shop.url}/api/dead-letters`;
+    const readFirst = async () => (await (await page.request.get(route)).json())[0] ?? false;
+    const { service, sequence } = await eventually(readFirst, { timeoutMs: 30_000, intervalMs: 200 });
+    expect((await page.request.post(`${route}/${service}/${sequence}/replay`)).status()).toBe(202);
+    await shows(page.locator('#tickets tbody tr', { hasText: 'Theater' }), /v0 v0/);
+  });
+
   it('parks early events where one of two instances is slow, and shows stale ones where every event comes twice', async () => {
     const page = await openPage(await startShopProcess(['--instances', '2']));
     await create(page, 'Ballet', 50);
