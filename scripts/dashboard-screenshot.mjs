@@ -25,6 +25,8 @@ try {
   await page.goto(url);
   // Trends need a few samples.
   await sleep(22_000);
+  for (const text of ['Open dead letters', 'Open parked events', 'Done in about'])
+    await page.getByText(text).first().waitFor({ timeout: 180_000 });
   if (folder === undefined) await save(page, join(import.meta.dirname, '..', 'docs', 'dashboard.png'));
   else await saveEveryScreen(page, url);
 } finally {
