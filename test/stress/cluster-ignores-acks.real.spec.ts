@@ -7,7 +7,7 @@ import { findRealServer } from '../support/real-server.js';
 import type { Topology } from '../support/topologies.js';
 import { startTopology } from '../support/topologies.js';
 import { eventually, quietFor } from '../support/wait.js';
-import { DriverScene } from '../unit/drivers/stan/driver-scene.js';
+import { DriverHarness } from '../unit/drivers/stan/driver-harness.js';
 
 const attempts = 6;
 /** A new leader redelivers all pending events as part of its promotion, so this many prolong it. */
@@ -19,15 +19,15 @@ describe.skipIf(findRealServer() === undefined)('a real cluster (needs npm run s
     for (let attempt = 1; attempt <= attempts; attempt += 1) {
       const topology = await startTopology('cluster');
       const subject = fresh('orders');
-      const { scene, messages } = await subscribeDuringPromotion(topology, subject);
+      const { harness, messages } = await subscribeDuringPromotion(topology, subject);
       const leader = await topology.leader();
       const facts = createStanMonitor(() => leader.monitoringUrl);
       await eventually(
         async () => expect(await facts.subscriptions(subject)).toMatchObject([{ last_sent: 3, pending_count: 0 }]),
         { timeoutMs: 30_000 },
       );
-      const lost = scene.events.find((event) => event.type === 'sessionLost');
-      await scene.driver.close();
+      const lost = harness.events.find((event) => event.type === 'sessionLost');
+      await harness.driver.close();
       for (const node of topology.nodes) await node.kill();
       if (messages.length === 3) continue;
       expect(lost?.error.message).toContain(`the server ignores the acks for "${subject}"`);
@@ -48,8 +48,8 @@ async function subscribeDuringPromotion(topology: Topology, subject: string) {
   const options = raw.stan.subscriptionOptions().setDeliverAllAvailable().setManualAckMode(true);
   const holder = raw.stan.subscribe(held, options.setAckWait(heldAckWaitMs).setMaxInFlight(heldCount));
   await Promise.all(Array.from({ length: heldCount }, () => raw.publish(held, 'held')));
-  const scene = new DriverScene(follower!.port, { clusterId, connectTimeoutMs: 10_000, pingIntervalMs: 60_000 });
-  await scene.driver.connect();
+  const harness = new DriverHarness(follower!.port, { clusterId, connectTimeoutMs: 10_000, pingIntervalMs: 60_000 });
+  await harness.driver.connect();
   // Deliveries are replicated every second.
   await quietFor(2_000);
 
@@ -61,6 +61,6 @@ async function subscribeDuringPromotion(topology: Topology, subject: string) {
   third!.thaw();
   await redelivered;
   const request = { subject, durableName: 'durable', ackWaitMs: 1_000, maxInFlight: 1, manualAck: false };
-  const { messages } = await scene.subscribe(request);
-  return { scene, messages };
+  const { messages } = await harness.subscribe(request);
+  return { harness, messages };
 }

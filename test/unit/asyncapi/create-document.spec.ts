@@ -153,7 +153,7 @@ describe('a generated AsyncAPI document', () => {
   });
 
   it('derives the queue group from the service name unless one is set', async () => {
-    const queuesOf = async (imported: DynamicModule) => {
+    const listQueues = async (imported: DynamicModule) => {
       class ServiceModule {}
       Module({ imports: [imported], controllers: [Listener] })(ServiceModule);
       const app = await NestFactory.createApplicationContext(ServiceModule, { preview: true, logger: false });
@@ -163,10 +163,10 @@ describe('a generated AsyncAPI document', () => {
       );
     };
     const service = 'mails';
-    expect(await queuesOf(StanModule.forRoot({ service }))).toEqual(['orders', 'mails']);
-    expect(await queuesOf(StanModule.forRootAsync({ service, useFactory: () => ({}) }))).toEqual(['orders', 'mails']);
+    expect(await listQueues(StanModule.forRoot({ service }))).toEqual(['orders', 'mails']);
+    expect(await listQueues(StanModule.forRootAsync({ service, useFactory: () => ({}) }))).toEqual(['orders', 'mails']);
     const subscription = durableQueue('old-name');
-    expect(await queuesOf(StanModule.forRoot({ service, subscription }))).toEqual(['orders', 'old-name']);
+    expect(await listQueues(StanModule.forRoot({ service, subscription }))).toEqual(['orders', 'old-name']);
   });
 
   it('allows null for @IsOptional() properties, and describes nested classes', async () => {
@@ -312,7 +312,7 @@ describe('a generated AsyncAPI document', () => {
   });
 });
 
-const documentOf = (schema: JsonSchema) => ({ schema, document: { components: { messages: {}, schemas: {} } } });
+const wrapInDocument = (schema: JsonSchema) => ({ schema, document: { components: { messages: {}, schemas: {} } } });
 const object = (properties: Record<string, JsonSchema>, required = Object.keys(properties)) => ({
   ...{ type: 'object', properties, required },
 });
@@ -359,8 +359,8 @@ describe('schema compatibility', () => {
     ['a changed nested description', { not: { const: 'a', title: 'b' } }, { not: { const: 'a' } }, true, true],
     ['a changed constant', { const: { title: 'a' } }, { const: { title: 'b' } }, false, false],
   ])('%s', (_what, older, newer, forward, backward) => {
-    expect(checkInclusion(documentOf(older), documentOf(newer)).length === 0).toBe(forward);
-    expect(checkInclusion(documentOf(newer), documentOf(older)).length === 0).toBe(backward);
+    expect(checkInclusion(wrapInDocument(older), wrapInDocument(newer)).length === 0).toBe(forward);
+    expect(checkInclusion(wrapInDocument(newer), wrapInDocument(older)).length === 0).toBe(backward);
   });
 
   it('is never reported when one schema rejects a value that the other accepts', () => {
@@ -383,7 +383,7 @@ describe('schema compatibility', () => {
     );
     fc.assert(
       fc.property(schemas, schemas, fc.array(values, { minLength: 20, maxLength: 20 }), (narrow, wide, samples) => {
-        fc.pre(checkInclusion(documentOf(narrow), documentOf(wide)).length === 0);
+        fc.pre(checkInclusion(wrapInDocument(narrow), wrapInDocument(wide)).length === 0);
         const [isNarrow, isWide] = [ajv.compile(narrow), ajv.compile(wide)];
         for (const sample of samples) if (isNarrow(sample)) expect(isWide(sample)).toBe(true);
       }),

@@ -13,8 +13,8 @@ it('paused opens no session for a control channel without pauses', async () => {
   await new Promise((resolve) => client.on('connect', resolve));
   await new Promise((resolve) => client.subscribe('orders:control').on('ready', resolve));
 
-  const nobody = `nats://127.0.0.1:${String(await freePort())}`;
-  const io = testIo({ env: { NATS_URL: nobody, NATS_MONITORING_URL: broker.monitoringUrl } });
+  const unreachableUrl = `nats://127.0.0.1:${String(await freePort())}`;
+  const io = testIo({ env: { NATS_URL: unreachableUrl, NATS_MONITORING_URL: broker.monitoringUrl } });
   expect(await runCli(['paused', '--json', '--timeout', '300'], io), io.err()).toBe(0);
   expect(JSON.parse(io.out())).toEqual([]);
 });

@@ -17,13 +17,13 @@ const letters1 = read('dead-letters/1.json') as DeadLetter[];
 const large2 = read('dead-letters/2.json') as { parts: object[]; reference: object; deadLetter: DeadLetter };
 const marks1 = read('done-marks/1.json') as { sequence: number; action: string }[];
 const pauses1 = read('pauses/1.json') as { paused: object[] };
-const bytesOf = (value: object) => Buffer.from(JSON.stringify(value));
+const toBytes = (value: object) => Buffer.from(JSON.stringify(value));
 
 describe('dead letters written by an earlier release', () => {
-  it.each(letters1.map((letter) => [`${letter.subject} of ${letter.handler}`, letter] as const))(
+  it.each(letters1.map((deadLetter) => [`${deadLetter.subject} of ${deadLetter.handler}`, deadLetter] as const))(
     'are parsed completely: %s',
-    (_title, letter) => {
-      expect(parseDeadLetter(bytesOf(letter))).toEqual(letter);
+    (_title, deadLetter) => {
+      expect(parseDeadLetter(toBytes(deadLetter))).toEqual(deadLetter);
     },
   );
 
@@ -37,23 +37,23 @@ describe('dead letters written by an earlier release', () => {
   it('are joined if they are stored in parts', () => {
     const assembler = new DeadLetterAssembler();
     const joined = large2.parts.flatMap(
-      (part, index) => assembler.add({ sequence: index + 1, data: bytesOf(part) }) ?? [],
+      (part, index) => assembler.add({ sequence: index + 1, data: toBytes(part) }) ?? [],
     );
     expect(joined.map(({ data }) => parseDeadLetter(data))).toEqual([large2.deadLetter]);
-    expect(parseDeadLetterReference(bytesOf(large2.reference))).toMatchObject({ from: 1, to: large2.parts.length });
+    expect(parseDeadLetterReference(toBytes(large2.reference))).toMatchObject({ from: 1, to: large2.parts.length });
   });
 
   it('are described as expired if only their last part is left', () => {
-    expect(describeUnreadable(bytesOf(large2.parts.at(-1)!))).toMatch(/other parts have expired/);
+    expect(describeUnreadable(toBytes(large2.parts.at(-1)!))).toMatch(/other parts have expired/);
   });
 
   it('show no part while payloads are redacted', () => {
     const view = new EventView({ payload: (data) => data, headers: (headers) => headers }, 1_000);
-    expect(view.payload(bytesOf(large2.parts[0]!))).toMatchObject({ encoding: 'hidden', text: '' });
+    expect(view.payload(toBytes(large2.parts[0]!))).toMatchObject({ encoding: 'hidden', text: '' });
   });
 
   it('are reported and left unchanged if a newer release wrote them', () => {
-    const data = bytesOf({ ...letters1[0], version: 3 });
+    const data = toBytes({ ...letters1[0], version: 3 });
     const entry = toEntry({ sequence: 1, storedAt: new Date(0), data }, undefined);
     expect(entry).toMatchObject({ deadLetter: undefined, bytes: data });
     expect(describeUnreadable(data)).toBe('a dead letter of a newer release (version 3, this one reads 2)');
@@ -64,7 +64,7 @@ describe('dead letters written by an earlier release', () => {
 describe('done markers written by an earlier release', () => {
   it('still mark their dead letters as done', () => {
     const messages = [...letters1.slice(0, 4), ...marks1].map((value, index) => ({
-      ...{ sequence: index + 1, storedAt: new Date(0), data: bytesOf(value) },
+      ...{ sequence: index + 1, storedAt: new Date(0), data: toBytes(value) },
     }));
     const markers = messages.map(({ data }) => readMarker(data)).map((done) => done && [done.sequence, done.action]);
     expect(markers).toEqual([undefined, undefined, undefined, undefined, [3, 'replayed'], [4, 'dropped']]);
@@ -73,14 +73,14 @@ describe('done markers written by an earlier release', () => {
 
 describe('pauses written by an earlier release', () => {
   it('are parsed completely', () => {
-    expect(parsePauses(bytesOf(pauses1))).toEqual(pauses1.paused);
+    expect(parsePauses(toBytes(pauses1))).toEqual(pauses1.paused);
   });
 
   it('are recognized by their version if a newer release wrote them', () => {
     const newer = { ...pauses1, version: 2 };
-    expect(parsePauses(bytesOf(newer))).toBeUndefined();
+    expect(parsePauses(toBytes(newer))).toBeUndefined();
     expect(
-      [pauses1, newer, { version: 2 }, 'text'].map((value) => newerPausesVersion(bytesOf(value as object))),
+      [pauses1, newer, { version: 2 }, 'text'].map((value) => newerPausesVersion(toBytes(value as object))),
     ).toEqual([undefined, 2, undefined, undefined]);
   });
 });

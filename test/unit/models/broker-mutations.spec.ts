@@ -158,13 +158,13 @@ describe.each([
     expect(held['channels']).toBeLessThanOrEqual(20);
     expect(held['total_msgs']).toBeLessThanOrEqual(20 * 100);
     // [STAN-HB-4] The server replies to an empty message on its own subjects, so such a client stays registered.
-    const isAnswered = ({ hb_inbox: inbox }: ListedClient): boolean =>
+    const hasReply = ({ hb_inbox: inbox }: ListedClient): boolean =>
       inbox === good.heartbeatInbox || inbox.startsWith('_STAN.');
     const listed = await fetch(`${broker.monitoringUrl ?? ''}/streaming/clientsz?limit=100000`);
     const { clients } = (await listed.json()) as { readonly clients: readonly ListedClient[] };
     expect(
-      clients.filter((client) => !isAnswered(client)),
-      `seed ${String(seed)}: clients whose inbox nobody answers are gone`,
+      clients.filter((client) => !hasReply(client)),
+      `seed ${String(seed)}: clients with an unresponsive inbox are removed`,
     ).toEqual([]);
   }, 600_000_000);
 });

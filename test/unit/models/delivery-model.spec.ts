@@ -10,19 +10,19 @@ import { modelRuns, modelTimeoutMs } from '../../support/model-runs.js';
 const ackWaitMs = 1_000;
 const maxInFlight = 4;
 /** A delivery that is lost repeatedly looks like an event that the channel has dropped. */
-const mostDrops = 2;
+const maxDrops = 2;
 
 type Step =
   | {
       readonly type: 'publish' | 'deliver' | 'drop' | 'loseSession' | 'restore' | 'loseAcks' | 'takeAcks';
     }
-  | { readonly type: 'succeed' | 'fail' | 'failForGood' | 'later'; readonly pick: number }
+  | { readonly type: 'succeed' | 'fail' | 'failPermanently' | 'later'; readonly pick: number }
   | { readonly type: 'advance'; readonly ms: number }
-  | { readonly type: 'beginAnew'; readonly clockSkewNs: number };
+  | { readonly type: 'resetServer'; readonly clockSkewNs: number };
 
 const always = (type: 'publish' | 'deliver' | 'drop' | 'loseSession' | 'restore' | 'loseAcks' | 'takeAcks') =>
   fc.constant<Step>({ type });
-const onRun = (type: 'succeed' | 'fail' | 'failForGood' | 'later') =>
+const onRun = (type: 'succeed' | 'fail' | 'failPermanently' | 'later') =>
   fc.record({ type: fc.constant(type), pick: fc.nat() });
 const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 6, arbitrary: always('publish') },
@@ -30,7 +30,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 3, arbitrary: always('drop') },
   { weight: 8, arbitrary: onRun('succeed') },
   { weight: 3, arbitrary: onRun('fail') },
-  { weight: 1, arbitrary: onRun('failForGood') },
+  { weight: 1, arbitrary: onRun('failPermanently') },
   { weight: 1, arbitrary: onRun('later') },
   {
     weight: 3,
@@ -43,7 +43,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   {
     weight: 1,
     arbitrary: fc.record({
-      type: fc.constant('beginAnew' as const),
+      type: fc.constant('resetServer' as const),
       clockSkewNs: fc.integer({ min: -10, max: 10 }).map((steps) => steps * 1_000_000),
     }),
   },
@@ -106,7 +106,7 @@ class Play {
       case 'takeAcks':
         this.acksAreLost = false;
         break;
-      case 'beginAnew':
+      case 'resetServer':
         this.session = undefined;
         this.serverChanged = true;
         this.log = [];
@@ -115,7 +115,7 @@ class Play {
         break;
       case 'succeed':
       case 'fail':
-      case 'failForGood':
+      case 'failPermanently':
       case 'later':
         await this.end(next);
         break;
@@ -125,7 +125,7 @@ class Play {
   }
 
   /** Stops injecting faults, after which every event must settle. */
-  async comeToRest(): Promise<void> {
+  async settleAll(): Promise<void> {
     this.acksAreLost = false;
     for (let round = 0; round < 40; round += 1) {
       this.restore();
@@ -178,7 +178,7 @@ class Play {
     const count = session.unacked.get(sequence)?.count ?? -1;
     session.unacked.set(sequence, { sentAtMs: this.harness.clock.nowMs(), count: count + 1 });
     const drops = this.drops.get(id) ?? 0;
-    if (isLost && drops < mostDrops) {
+    if (isLost && drops < maxDrops) {
       this.drops.set(id, drops + 1);
       return;
     }
@@ -222,7 +222,7 @@ class Play {
       this.done.add(run.data as string);
       await run.succeed();
     } else if (type === 'fail') await run.fail(new Error('again'));
-    else if (type === 'failForGood') await run.fail(new FinalFailure('never'));
+    else if (type === 'failPermanently') await run.fail(new FinalFailure('never'));
     else await run.fail(new LaterFailure(1_800));
   }
 
@@ -230,11 +230,11 @@ class Play {
     return (
       this.done.has(id) ||
       this.harness.deadLetters.some(({ payload }) => payload.data === JSON.stringify(id)) ||
-      (this.options.deadLetter === false && this.failedForGood(id))
+      (this.options.deadLetter === false && this.failedPermanently(id))
     );
   }
 
-  private failedForGood(id: string): boolean {
+  private failedPermanently(id: string): boolean {
     const [epoch, sequence] = id.split(':').map(Number);
     return (
       epoch === this.epoch &&
@@ -243,7 +243,7 @@ class Play {
   }
 
   private isGivenUp(sequence: number): boolean {
-    return this.failedForGood(`${String(this.epoch)}:${String(sequence)}`);
+    return this.failedPermanently(`${String(this.epoch)}:${String(sequence)}`);
   }
 
   private expectRules(): void {
@@ -276,7 +276,7 @@ it(
       fc.asyncProperty(options, fc.array(step, { maxLength: 60, size: 'max' }), async (chosen, steps) => {
         const play = new Play(chosen);
         for (const next of steps) await play.take(next);
-        await play.comeToRest();
+        await play.settleAll();
       }),
       modelRuns(150),
     );

@@ -15,10 +15,10 @@ let server: Server | undefined;
 
 /** A loopback HTTP server with scripted responses, and the requests it has received. */
 async function serve(reply: (request: IncomingMessage) => Reply | undefined) {
-  const asked: string[] = [];
+  const requests: string[] = [];
   const headers: (string | undefined)[] = [];
   server = createServer((request, response) => {
-    asked.push(request.url ?? '');
+    requests.push(request.url ?? '');
     headers.push(request.headers.authorization);
     const given = reply(request);
     if (given === undefined) return;
@@ -26,10 +26,10 @@ async function serve(reply: (request: IncomingMessage) => Reply | undefined) {
     response.end(typeof given.body === 'string' ? given.body : JSON.stringify(given.body));
   });
   await new Promise<void>((resolve) => server?.listen(0, '127.0.0.1', resolve));
-  return { url: `127.0.0.1:${(server.address() as AddressInfo).port}`, asked, headers };
+  return { url: `127.0.0.1:${(server.address() as AddressInfo).port}`, requests, headers };
 }
 
-async function failureOf(call: Promise<unknown>): Promise<MonitoringError> {
+async function captureFailure(call: Promise<unknown>): Promise<MonitoringError> {
   const error: unknown = await call.then(
     () => undefined,
     (reason: unknown) => reason,
@@ -48,21 +48,21 @@ afterEach(async () => {
 describe('StanMonitoring', () => {
   it("returns the server's response with its original field names", async () => {
     const serverz = { cluster_id: 'c', version: '0.25.6', clients: 2 };
-    const { url, asked } = await serve(() => ({ body: serverz }));
+    const { url, requests } = await serve(() => ({ body: serverz }));
     expect(await new StanMonitoring({ url: `http://${url}` }).serverz()).toEqual(serverz);
-    expect(asked).toEqual(['/streaming/serverz']);
+    expect(requests).toEqual(['/streaming/serverz']);
   });
 
   it('sends the query parameters for pages, single rows and subscriptions', async () => {
     const page = { total: 0, clients: [], limits: {}, id: 'a', name: 'a' };
-    const { url, asked } = await serve(() => ({ body: page }));
+    const { url, requests } = await serve(() => ({ body: page }));
     const monitoring = new StanMonitoring({ url: `http://${url}/` });
     await monitoring.storez();
     await monitoring.clientsz({ limit: 5, offset: 10 });
     await monitoring.clientz('orders-0', { subscriptions: true });
     await monitoring.channelsz({ subscriptions: true });
     await monitoring.channelz('a&b');
-    expect(asked).toEqual([
+    expect(requests).toEqual([
       '/streaming/storez',
       '/streaming/clientsz?limit=5&offset=10',
       '/streaming/clientsz?client=orders-0&subs=1',
@@ -73,7 +73,7 @@ describe('StanMonitoring', () => {
 
   it('iterates over all pages', async () => {
     const names = Array.from({ length: 2_500 }, (_, index) => ({ id: `c${index}`, name: `c${index}` }));
-    const { url, asked } = await serve((request) => {
+    const { url, requests } = await serve((request) => {
       const offset = Number(new URL(request.url ?? '', 'http://h').searchParams.get('offset'));
       const rows = names.slice(offset, offset + 1_024);
       return { body: { total: names.length, clients: rows, channels: rows } };
@@ -85,7 +85,7 @@ describe('StanMonitoring', () => {
     const channels: string[] = [];
     for await (const { name } of monitoring.channels()) channels.push(name);
     expect(channels).toHaveLength(2_500);
-    expect(asked).toHaveLength(6);
+    expect(requests).toHaveLength(6);
   });
 
   it('returns no channels if the server omits the list', async () => {
@@ -105,13 +105,13 @@ describe('StanMonitoring', () => {
     const monitoring = new StanMonitoring({ url: `http://${url}` });
     expect(await monitoring.clientz('gone')).toBeUndefined();
     expect(await monitoring.channelz('gone')).toBeUndefined();
-    expect(await failureOf(monitoring.channelz('page'))).toMatchObject({ status: 404, reason: 'HTTP 404' });
-    expect(await failureOf(monitoring.serverz())).toMatchObject({ status: 404 });
+    expect(await captureFailure(monitoring.channelz('page'))).toMatchObject({ status: 404, reason: 'HTTP 404' });
+    expect(await captureFailure(monitoring.serverz())).toMatchObject({ status: 404 });
   });
 
   it('sends credentials in a header, and never prints them', async () => {
     const { url, headers } = await serve(() => ({ status: 500, body: 'no' }));
-    const error = await failureOf(new StanMonitoring({ url: `http://app:s%40cret@${url}` }).serverz());
+    const error = await captureFailure(new StanMonitoring({ url: `http://app:s%40cret@${url}` }).serverz());
     expect(headers).toEqual([`Basic ${Buffer.from('app:s@cret').toString('base64')}`]);
     expect(error.reason).toBe('HTTP 500 no');
     expect(`${error.message} ${error.url}`).not.toContain('cret@');
@@ -123,21 +123,23 @@ describe('StanMonitoring', () => {
     ['not an object', '7'],
   ])('rejects a response that is %s', async (_what, body) => {
     const { url } = await serve(() => ({ body }));
-    expect((await failureOf(new StanMonitoring({ url: `http://${url}` }).serverz())).reason).toContain(
+    expect((await captureFailure(new StanMonitoring({ url: `http://${url}` }).serverz())).reason).toContain(
       'without "version"',
     );
   });
 
   it('times out if there is no response', async () => {
     const { url } = await serve(() => undefined);
-    const error = await failureOf(new StanMonitoring({ url: `http://${url}`, timeoutMs: 30 }).serverz());
+    const error = await captureFailure(new StanMonitoring({ url: `http://${url}`, timeoutMs: 30 }).serverz());
     expect(error.reason).toBe('no response within 30 ms');
   });
 
   it('reports the reason if the connection is refused', async () => {
     const { url } = await serve(() => undefined);
     await new Promise((resolve) => server?.close(resolve));
-    expect((await failureOf(new StanMonitoring({ url: `http://${url}` }).serverz())).message).toContain('ECONNREFUSED');
+    expect((await captureFailure(new StanMonitoring({ url: `http://${url}` }).serverz())).message).toContain(
+      'ECONNREFUSED',
+    );
   });
 
   it.each([
@@ -156,8 +158,8 @@ describe('StanMonitoring with the addresses of several servers', () => {
   const row = (name: string) => ({ name, subs_count: 1 });
   /** One port that serves each server under its own path. */
   async function serveAll(servers: Record<string, { serverz: object; channels: string[] }>) {
-    const { url } = await serve(({ url: asked = '' }) => {
-      const { pathname, searchParams } = new URL(asked, 'http://host');
+    const { url } = await serve(({ url: path = '' }) => {
+      const { pathname, searchParams } = new URL(path, 'http://host');
       const { serverz, channels } = servers[pathname.split('/')[1] ?? ''] ?? {};
       if (pathname.endsWith('serverz')) return { body: { cluster_id: 'c', version: '0.25.6', ...serverz } };
       const [offset, limit] = ['offset', 'limit'].map((name) => Number(searchParams.get(name)));
@@ -167,7 +169,7 @@ describe('StanMonitoring with the addresses of several servers', () => {
     const urls = Object.keys(servers).map((name) => `http://${url}/${name}`);
     return new StanMonitoring({ url: urls.join(', '), timeoutMs: 400 });
   }
-  const namesOf = async (monitoring: StanMonitoring) => {
+  const listNames = async (monitoring: StanMonitoring) => {
     const names: string[] = [];
     for await (const { name } of monitoring.channels()) names.push(name);
     return names;
@@ -178,20 +180,20 @@ describe('StanMonitoring with the addresses of several servers', () => {
       a: { serverz: { server_id: 'a', state: 'CLUSTERED', role: 'Follower' }, channels: ['old'] },
       b: { serverz: { server_id: 'b', state: 'CLUSTERED', role: 'Leader' }, channels: ['old', 'new'] },
     });
-    expect(await namesOf(monitoring)).toEqual(['old', 'new']);
+    expect(await listNames(monitoring)).toEqual(['old', 'new']);
     expect(await monitoring.serverz()).toMatchObject({ server_id: 'b' });
   });
 
   it.each([
     [['Follower', 'Candidate'], 'none of them is the leader'],
     [['Leader', 'Leader'], 'several claim to be the leader'],
-  ])('refuses to choose between %j', async (roles, reason) => {
+  ])('rejects an ambiguous choice between %j', async (roles, reason) => {
     const servers = roles.map((role, index) => {
       const id = String(index);
       return [id, { serverz: { server_id: id, state: 'CLUSTERED', role }, channels: [] }] as const;
     });
     const monitoring = await serveAll(Object.fromEntries(servers));
-    expect((await failureOf(monitoring.serverz())).message).toContain(reason);
+    expect((await captureFailure(monitoring.serverz())).message).toContain(reason);
   });
 
   it('merges the channels of partitioned servers', async () => {
@@ -199,7 +201,7 @@ describe('StanMonitoring with the addresses of several servers', () => {
       a: { serverz: { server_id: 'a', state: 'STANDALONE' }, channels: ['a', 'd'] },
       b: { serverz: { server_id: 'b', state: 'STANDALONE' }, channels: ['b', 'c'] },
     });
-    expect(await namesOf(monitoring)).toEqual(['a', 'b', 'c', 'd']);
+    expect(await listNames(monitoring)).toEqual(['a', 'b', 'c', 'd']);
     const page = await monitoring.channelsz({ subscriptions: true, offset: 1, limit: 2 });
     expect(page).toMatchObject({ total: 4, count: 2, offset: 1, channels: [row('b'), row('c')] });
   });
@@ -209,9 +211,9 @@ describe('StanMonitoring with the addresses of several servers', () => {
       a: { serverz: { server_id: 'a', state: 'STANDALONE', cluster_id: 'shop' }, channels: [] },
       b: { serverz: { server_id: 'b', state: 'STANDALONE', cluster_id: 'test' }, channels: [] },
     });
-    expect((await failureOf(mixed.serverz())).message).toContain('belong to the clusters shop and test');
+    expect((await captureFailure(mixed.serverz())).message).toContain('belong to the clusters shop and test');
     const { url } = await serve(() => ({ body: { cluster_id: 'c', server_id: 'a', state: 'STANDALONE' } }));
     const alone = new StanMonitoring({ url: [`http://${url}`, 'http://127.0.0.1:1'] });
-    expect((await failureOf(alone.storez())).message).toContain('127.0.0.1:1');
+    expect((await captureFailure(alone.storez())).message).toContain('127.0.0.1:1');
   });
 });

@@ -257,15 +257,15 @@ describe('status and events', () => {
     const { client, drivers } = makeClient();
     const seen: StanStatus[] = [];
     client.status.subscribe((status) => seen.push(status));
-    const told: string[] = [];
-    client.on('sessionLost', ({ error }) => told.push(error.code));
-    client.on('sessionRestored', ({ attempts }) => told.push(`restored after ${attempts}`));
+    const reported: string[] = [];
+    client.on('sessionLost', ({ error }) => reported.push(error.code));
+    client.on('sessionRestored', ({ attempts }) => reported.push(`restored after ${attempts}`));
     await client.connect();
     drivers[0]!.loseSession();
     drivers[0]!.restoreSession();
     await client.close();
     expect(seen).toEqual(['connecting', 'connected', 'reconnecting', 'connected', 'closed']);
-    expect(told).toEqual(['STAN_SESSION_LOST', 'restored after 1']);
+    expect(reported).toEqual(['STAN_SESSION_LOST', 'restored after 1']);
   });
 
   it("unwrap() returns the session's client, and throws without a session", async () => {

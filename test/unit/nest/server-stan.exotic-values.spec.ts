@@ -15,19 +15,19 @@ const values = Object.entries(exoticValues);
 
 /** Errors that would have ended the process. */
 const fatal: unknown[] = [];
-const note = (error: unknown): unknown => fatal.push(error);
+const record = (error: unknown): unknown => fatal.push(error);
 const silent: LoggerService = { log: () => undefined, warn: () => undefined, error: () => undefined };
 
 beforeEach(() => {
   fatal.length = 0;
   Logger.overrideLogger(silent);
-  process.on('unhandledRejection', note);
-  process.on('uncaughtException', note);
+  process.on('unhandledRejection', record);
+  process.on('uncaughtException', record);
 });
 afterEach(async () => {
   await settled();
-  process.off('unhandledRejection', note);
-  process.off('uncaughtException', note);
+  process.off('unhandledRejection', record);
+  process.off('uncaughtException', record);
   Logger.overrideLogger(['error', 'warn', 'log']);
   expect(fatal).toEqual([]);
 });
@@ -75,10 +75,10 @@ describe.each(values)('%s', (_name, make) => {
     const next = await deliver('2');
     expect(seen).toEqual([1, 2]);
     expect([failed.acks, next.acks]).toEqual([1, 1]);
-    const letters = driver.attempts.filter(({ subject }) => subject === 'letters');
-    const letter: DeadLetter | undefined = parseDeadLetter(letters[0]!.data);
-    expect(letter?.error.message).toEqual(expect.any(String));
-    expect(letters[0]!.data.byteLength).toBeLessThan(100_000);
+    const deadLetters = driver.attempts.filter(({ subject }) => subject === 'letters');
+    const deadLetter: DeadLetter | undefined = parseDeadLetter(deadLetters[0]!.data);
+    expect(deadLetter?.error.message).toEqual(expect.any(String));
+    expect(deadLetters[0]!.data.byteLength).toBeLessThan(100_000);
   });
 
   it('thrown by a listener, a hook, the logger or retryOn does not affect the event', async () => {
@@ -171,8 +171,8 @@ it('a promise from another realm, as in Jest, can reject in a listener and in te
   const errors: string[] = [];
   Logger.overrideLogger({ ...silent, error: (text) => errors.push(String(text)) });
   const telemetry = {
-    publish: <T>(_about: unknown, _headers: unknown, run: () => T) => run(),
-    handle: <T>(_about: unknown, _headers: unknown, run: () => T) => {
+    publish: <T>(_description: unknown, _headers: unknown, run: () => T) => run(),
+    handle: <T>(_description: unknown, _headers: unknown, run: () => T) => {
       run();
       return rejecting() as T;
     },

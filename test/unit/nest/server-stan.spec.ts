@@ -151,15 +151,15 @@ describe('processing hooks', () => {
       nestHandler(() => Promise.reject(new Error('no'))),
       true,
     );
-    const told: unknown[] = [];
+    const reported: unknown[] = [];
     const hook = (_transportId: unknown, _context: unknown, done: () => Promise<unknown>): void => {
-      void done().finally(() => told.push('done'));
+      void done().finally(() => reported.push('done'));
     };
     server.setOnProcessingStartHook(hook);
     await listen(server);
     const message = driver.subscriptionOf('ticket:created').deliver();
     await settled();
-    expect([told, message!.acks]).toEqual([['done'], 0]);
+    expect([reported, message!.acks]).toEqual([['done'], 0]);
   });
 
   it('that reject together with the handler leave the event unacked, with no other effect', async () => {
@@ -204,8 +204,8 @@ describe('the log', () => {
       driver.subscriptionOf('ticket:created').deliver({ sequence: 1, redeliveryCount });
       await settled();
     }
-    const told = lines.filter((line) => line.includes('poison')).map((line) => /delivery (\d+)/.exec(line)?.[1]);
-    expect(told).toEqual(['1', '2', '4', '8']);
+    const reported = lines.filter((line) => line.includes('poison')).map((line) => /delivery (\d+)/.exec(line)?.[1]);
+    expect(reported).toEqual(['1', '2', '4', '8']);
   });
 
   it('reports a deferred event as a warning, not an error', async () => {
@@ -213,8 +213,8 @@ describe('the log', () => {
     const { driver } = await startServer({ 'ticket:created': () => Promise.reject(later) });
     driver.subscriptionOf('ticket:created').deliver();
     await settled();
-    const told = lines.filter((line) => line.includes('its seat is not known yet'));
-    expect(told.map((line) => line.split(' ')[0])).toEqual(['warn']);
+    const reported = lines.filter((line) => line.includes('its seat is not known yet'));
+    expect(reported.map((line) => line.split(' ')[0])).toEqual(['warn']);
   });
 
   it('reports an abandoned event with its cause, at the same growing intervals', async () => {
@@ -226,8 +226,8 @@ describe('the log', () => {
       driver.subscriptionOf('ticket:created').deliver({ sequence: 1, redeliveryCount });
       await settled();
     }
-    const told = lines.filter((line) => line.includes('poison')).map((line) => /delivery (\d+)/.exec(line)?.[1]);
-    expect(told).toEqual(['1', '2', '4', '8']);
+    const reported = lines.filter((line) => line.includes('poison')).map((line) => /delivery (\d+)/.exec(line)?.[1]);
+    expect(reported).toEqual(['1', '2', '4', '8']);
     expect(lines.at(-1)).toBe(
       'warn @EventPattern(\'ticket:created\') (handler 1): event 1 of "ticket:created" is not retried by this process ' +
         'and stays pending on the server (delivery 8): Error: poison',
@@ -370,8 +370,8 @@ describe('a replayed dead letter', () => {
       },
       { subscription },
     );
-    const letter = await failOnce(started);
-    const replay = started.driver.subscriptionOf(replaySubject('orders:dead')).deliver({ data: letter });
+    const deadLetter = await failOnce(started);
+    const replay = started.driver.subscriptionOf(replaySubject('orders:dead')).deliver({ data: deadLetter });
     await settled();
     expect(seen).toEqual([
       [{ id: 7 }, 'ticket:created', 41, '{"id":7}'],
@@ -391,8 +391,8 @@ describe('a replayed dead letter', () => {
       },
       { subscription },
     );
-    const letter = await failOnce(started);
-    started.driver.subscriptionOf(replaySubject('orders:dead')).deliver({ data: letter });
+    const deadLetter = await failOnce(started);
+    started.driver.subscriptionOf(replaySubject('orders:dead')).deliver({ data: deadLetter });
     await settled();
     expect(JSON.parse(started.driver.attempts.at(-1)!.text)).toMatchObject({
       subject: 'ticket:created',
@@ -415,7 +415,7 @@ describe('a replayed dead letter', () => {
   it.each(['{}', 'not json'])('is left to the service that dead-lettered it, readable or not: %s', async (data) => {
     let runs = 0;
     const started = await startServer({ 'ticket:created': () => (runs += 1) }, { subscription });
-    const letter = JSON.stringify({
+    const deadLetter = JSON.stringify({
       version: 1,
       subject: 'ticket:created',
       sequence: 1,
@@ -428,7 +428,7 @@ describe('a replayed dead letter', () => {
       clientId: 'payments-0',
       payload: { encoding: 'utf8', data },
     });
-    const replay = started.driver.subscriptionOf(replaySubject('orders:dead')).deliver({ data: letter });
+    const replay = started.driver.subscriptionOf(replaySubject('orders:dead')).deliver({ data: deadLetter });
     await settled();
     expect([runs, replay!.acks, started.driver.attempts]).toEqual([0, 1, []]);
   });

@@ -15,14 +15,14 @@ async function startEcho(): Promise<number> {
   return (server.address() as AddressInfo).port;
 }
 
-function dial(port: number): { socket: Socket; heard: () => string; isClosed: () => boolean } {
-  let heard = '';
+function dial(port: number): { socket: Socket; received: () => string; isClosed: () => boolean } {
+  let received = '';
   let closed = false;
   const socket = connect(port, '127.0.0.1');
-  socket.setEncoding('utf8').on('data', (chunk: string) => (heard += chunk));
+  socket.setEncoding('utf8').on('data', (chunk: string) => (received += chunk));
   socket.on('error', () => undefined).on('close', () => (closed = true));
   cleanUpAfterTest(() => socket.destroy());
-  return { socket, heard: () => heard, isClosed: () => closed };
+  return { socket, received: () => received, isClosed: () => closed };
 }
 
 describe('the TCP proxy', () => {
@@ -31,7 +31,7 @@ describe('the TCP proxy', () => {
     const proxy = await startTcpProxy(() => echo);
     const client = dial(proxy.port);
     client.socket.write('hello');
-    await eventually(() => client.heard() === 'hello', { what: 'the echo' });
+    await eventually(() => client.received() === 'hello', { what: 'the echo' });
     expect(proxy.openCount).toBe(1);
   });
 
@@ -44,7 +44,7 @@ describe('the TCP proxy', () => {
     await eventually(client.isClosed, { what: 'the cut' });
     const next = dial(proxy.port);
     next.socket.write('again');
-    await eventually(() => next.heard() === 'again');
+    await eventually(() => next.received() === 'again');
   });
 
   it('refuses connections until it is restored', async () => {
@@ -56,7 +56,7 @@ describe('the TCP proxy', () => {
     proxy.restore();
     const client = dial(proxy.port);
     client.socket.write('now');
-    await eventually(() => client.heard() === 'now');
+    await eventually(() => client.received() === 'now');
     expect(proxy.acceptedCount).toBe(2);
   });
 
@@ -68,7 +68,7 @@ describe('the TCP proxy', () => {
     proxy.swallow('toClient');
     client.socket.write('lost');
     await quietFor(50);
-    expect([client.heard(), client.isClosed()]).toEqual(['', false]);
+    expect([client.received(), client.isClosed()]).toEqual(['', false]);
     proxy.restore();
     await eventually(client.isClosed, { what: 'the broken connection to be closed' });
   });
@@ -83,7 +83,7 @@ describe('the TCP proxy', () => {
     await quietFor(10);
     proxy.restore();
     client.socket.write('2');
-    expect(client.heard()).toBe('');
-    await eventually(() => client.heard() === '12', { what: 'both, in order' });
+    expect(client.received()).toBe('');
+    await eventually(() => client.received() === '12', { what: 'both, in order' });
   });
 });

@@ -3,21 +3,21 @@ import { eventually, latch } from '../../support/wait.js';
 
 describe('eventually', () => {
   it("returns the check's result once it passes", async () => {
-    let looks = 0;
+    let checks = 0;
     const found = await eventually(() => {
-      looks += 1;
-      if (looks < 3) throw new Error('not yet');
+      checks += 1;
+      if (checks < 3) throw new Error('not yet');
       return 'found';
     });
     expect(found).toBe('found');
-    expect(looks).toBe(3);
+    expect(checks).toBe(3);
   });
 
   it('treats false as "not yet" and undefined as a pass', async () => {
-    const answers = [false, undefined] as const;
-    let looks = 0;
-    await expect(eventually(() => answers[looks++])).resolves.toBeUndefined();
-    expect(looks).toBe(2);
+    const results = [false, undefined] as const;
+    let checks = 0;
+    await expect(eventually(() => results[checks++])).resolves.toBeUndefined();
+    expect(checks).toBe(2);
   });
 
   it('times out with its description and the last failure', async () => {

@@ -17,7 +17,7 @@ const driver = jetstream({ declare: [{ name: 'orders', subjects: ['orders.>'] }]
 @Injectable()
 class Mails {
   readonly sent: string[] = [];
-  isServerAway = false;
+  isServerDown = false;
 }
 
 @Controller()
@@ -30,7 +30,7 @@ class MailListener {
   @StanEventPattern('orders.*.placed', { maxDeliveries: 2, deadLetter: { subject: 'mail.dead' } })
   async placed(@Payload() { id, total = 1 }: Order, @Ctx() context: StanContext): Promise<void> {
     if (total < 0) throw new Error(`order ${id} has no total`);
-    if (this.mails.isServerAway) throw new RetryLaterException(15 * 60_000);
+    if (this.mails.isServerDown) throw new RetryLaterException(15 * 60_000);
     this.mails.sent.push(`${context.getSubject()} ${id}`);
     await this.events.emitAsync('mail.sent', { id });
   }
@@ -63,12 +63,12 @@ describe('the harness in JetStream mode', () => {
 
   it('redelivers a deferred event when the clock reaches its time, and not before', async () => {
     const harness = await start();
-    harness.get(Mails).isServerAway = true;
+    harness.get(Mails).isServerDown = true;
     await harness.emit('orders.de.placed', { id: 'a' });
     await harness.failed('orders.de.placed');
     await harness.advance('14m');
     expect(harness.facts('redelivered', 'orders.de.placed')).toEqual([]);
-    harness.get(Mails).isServerAway = false;
+    harness.get(Mails).isServerDown = false;
     await harness.advance('1m');
     await harness.acked('orders.de.placed');
     expect(harness.get(Mails).sent).toEqual(['orders.de.placed a']);

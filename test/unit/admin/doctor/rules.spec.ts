@@ -33,12 +33,12 @@ it('lists the worst findings of a rule first', () => {
 });
 
 it('suggests commands that connect to the same server', () => {
-  const facts = { channels: [], unavailable: [], deadLetters: new Map([['-dead', 1]]), pauses: new Map() };
-  const [found] = examine({ ...facts, typedFlags: ['--driver jetstream'] });
+  const state = { channels: [], unavailable: [], deadLetters: new Map([['-dead', 1]]), pauses: new Map() };
+  const [found] = examine({ ...state, typedFlags: ['--driver jetstream'] });
   expect(found?.remedy).toBe('nestjs-stan dead-letters list --subject=-dead --driver jetstream');
 });
 
-it('reports when events dropped by limits would go unnoticed', () => {
+it('reports that losses cannot be detected on a shared stream with limits', () => {
   const noLimits = { maxEvents: 0, maxBytes: 0, maxAgeMs: 0 };
   const reader = { isDurable: true, isOffline: false, total: 0, behind: 0, lost: 0, readers: [] };
   const channel = {
@@ -49,14 +49,14 @@ it('reports when events dropped by limits would go unnoticed', () => {
     lastSequence: 0,
     subscriptions: [reader],
   };
-  const rulesOf = (facts) =>
+  const findRules = (state) =>
     examine({
-      ...{ channels: [{ ...channel, ...facts }] as never, unavailable: [] },
+      ...{ channels: [{ ...channel, ...state }] as never, unavailable: [] },
       ...{ deadLetters: new Map<string, number>(), pauses: new Map() },
     }).map(({ severity, rule }) => `${severity} ${rule}`);
-  expect(rulesOf({ isShared: true, limits: { ...noLimits, maxAgeMs: 1_000 } })).toEqual(['info loss-unknown']);
-  expect(rulesOf({ isShared: true, limits: noLimits })).toEqual(['info no-limits']);
-  expect(rulesOf({ limits: { ...noLimits, maxAgeMs: 1_000 } })).toEqual([]);
+  expect(findRules({ isShared: true, limits: { ...noLimits, maxAgeMs: 1_000 } })).toEqual(['info loss-unknown']);
+  expect(findRules({ isShared: true, limits: noLimits })).toEqual(['info no-limits']);
+  expect(findRules({ limits: { ...noLimits, maxAgeMs: 1_000 } })).toEqual([]);
 });
 
 it('reports unlimited JetStream streams with their growth, except those that must keep everything', () => {
@@ -67,12 +67,12 @@ it('reports unlimited JetStream streams with their growth, except those that mus
     { ...channel, subject: 'tickets', bytesPerDay: 2_500_000 },
     { ...channel, subject: 'limited', limits: { ...noLimits, maxAgeMs: 1 } },
   ];
-  const facts = { channels, unavailable: [], deadLetters: new Map([['orders:dead', 0]]), pauses: new Map() };
-  expect(examine(facts)).toMatchObject([
+  const state = { channels, unavailable: [], deadLetters: new Map([['orders:dead', 0]]), pauses: new Map() };
+  expect(examine(state)).toMatchObject([
     { severity: 'info', rule: 'no-limits', subject: 'tickets', finding: expect.stringContaining('by 2.5 MB a day') },
     { severity: 'info', rule: 'no-limits', subject: 'orders', finding: 'its stream keeps every event' },
   ]);
-  expect(examine({ ...facts, server: healthy })).toEqual([]);
+  expect(examine({ ...state, server: healthy })).toEqual([]);
 });
 
 describe('doctor findings about named services', () => {

@@ -8,7 +8,7 @@ const event = (changed, ...subjects) => ({
   data: encodePauses(subjects.map((subject) => ({ subject, by: 'ann', at }))),
   headerText: changed === undefined ? '' : encodeHeaders('orders:control', new Map([['changed', changed]])),
 });
-const subjectsOf = (events) => undone(events)?.map(({ subject }) => subject);
+const undoneSubjects = (events) => undone(events)?.map(({ subject }) => subject);
 
 describe('finding control channel changes that a later write overwrote', () => {
   it.each([
@@ -36,7 +36,7 @@ describe('finding control channel changes that a later write overwrote', () => {
       undefined,
     ],
   ])('%s', (_what, events, expected) => {
-    expect(subjectsOf(events)).toEqual(expected);
+    expect(undoneSubjects(events)).toEqual(expected);
   });
 
   it('does not report an expired pause as overwritten', () => {

@@ -21,16 +21,16 @@ describe('broker observers', () => {
     end();
     await peer.connect();
 
-    const facts = { channel: 'x', clientId: 'a', subscriptionId: 1, queueGroup: 'd:q', durableName: '' };
+    const fields = { channel: 'x', clientId: 'a', subscriptionId: 1, queueGroup: 'd:q', durableName: '' };
     expect(events).toEqual([
       { type: 'clientConnected', clientId: 'a', replaced: false },
       { type: 'channelCreated', channel: 'x' },
-      { type: 'subscribed', resumed: false, ...facts },
+      { type: 'subscribed', resumed: false, ...fields },
       { type: 'published', channel: 'x', clientId: 'a', sequence: 1, data: Buffer.from('hello'), reply: '' },
-      { type: 'delivered', sequence: 1, redeliveryCount: 0, ...facts },
-      { type: 'delivered', sequence: 1, redeliveryCount: 1, ...facts },
-      { type: 'acked', sequence: 1, ...facts },
-      { type: 'subscriptionClosed', ...facts },
+      { type: 'delivered', sequence: 1, redeliveryCount: 0, ...fields },
+      { type: 'delivered', sequence: 1, redeliveryCount: 1, ...fields },
+      { type: 'acked', sequence: 1, ...fields },
+      { type: 'subscriptionClosed', ...fields },
       { type: 'publishRefused', channel: 'x.*', clientId: 'a', error: 'stan: invalid publish request' },
       { type: 'clientClosed', clientId: 'a', reason: 'request' },
     ]);
@@ -94,6 +94,6 @@ describe("the broker's logger", () => {
 async function connectAs(clientId: string, broker: PeerBroker): Promise<void> {
   const peer = new StanPeer('p', broker);
   const request = encode('ConnectRequest', { clientId, heartbeatInbox: peer.heartbeatInbox });
-  const answer = await peer.request('_STAN.discover.test-cluster', request);
-  expect(decode('ConnectResponse', answer).get('error')).not.toBe('');
+  const reply = await peer.request('_STAN.discover.test-cluster', request);
+  expect(decode('ConnectResponse', reply).get('error')).not.toBe('');
 }

@@ -76,13 +76,13 @@ describe('an injected ack fault', () => {
   it('leaves the publisher without an ack although the message is stored', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
-    const answer = latch<string>();
+    const reply = latch<string>();
     broker.faults.delay('publishAck', '10s', { times: 1 });
-    void peer.publish('x').then((error) => answer.open(error));
+    void peer.publish('x').then((error) => reply.open(error));
     const subscription = await peer.subscribe('x');
-    expect([subscription.sequences, answer.isOpen()]).toEqual([[1], false]);
+    expect([subscription.sequences, reply.isOpen()]).toEqual([[1], false]);
     await broker.advance('10s');
-    expect(await answer.wait()).toBe('');
+    expect(await reply.wait()).toBe('');
   });
 });
 
@@ -97,13 +97,13 @@ describe('an injected request fault', () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
     broker.faults.delay(point, '20s');
-    const answer = latch<unknown>();
-    void act(peer, new StanPeer('other', broker)).then((value) => answer.open(value));
+    const reply = latch<unknown>();
+    void act(peer, new StanPeer('other', broker)).then((value) => reply.open(value));
     await peer.nats.flush();
     await broker.advance('19s');
-    expect(answer.isOpen()).toBe(false);
+    expect(reply.isOpen()).toBe(false);
     await broker.advance('1s');
-    await answer.wait();
+    await reply.wait();
   });
 
   it('rejects a publish with the configured error', async () => {
@@ -137,12 +137,12 @@ describe('broker faults', () => {
     await peer.publish('x');
     broker.faults.freeze();
     const late = NatsPeer.to(broker);
-    const answer = latch<string>();
-    void peer.publish('x').then((error) => answer.open(error));
+    const reply = latch<string>();
+    void peer.publish('x').then((error) => reply.open(error));
     await broker.advance('1m');
-    expect([answer.isOpen(), subscription.sequences, late.lines]).toEqual([false, [1], []]);
+    expect([reply.isOpen(), subscription.sequences, late.lines]).toEqual([false, [1], []]);
     broker.faults.unfreeze();
-    expect(await answer.wait()).toBe('');
+    expect(await reply.wait()).toBe('');
     await late.flush();
     await broker.advance(0);
     expect(subscription.sequences).toEqual([1, 2, 1]);

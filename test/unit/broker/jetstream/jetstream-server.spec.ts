@@ -6,7 +6,7 @@ import { JetStreamServer } from '../../../../lib/broker/jetstream/jetstream-serv
 import { Bus } from '../../../../lib/broker/nats/bus.js';
 
 /** A server without a socket, on a virtual clock. */
-function scene() {
+function createServer() {
   const fail = (thrown: unknown): void => {
     throw thrown;
   };
@@ -14,18 +14,18 @@ function scene() {
   const bus = new Bus();
   const server = new JetStreamServer({ clock, faults: new FaultPlan(), events: new EventFeed(fail) });
   server.start(bus);
-  const answers: string[] = [];
+  const replies: string[] = [];
   bus.subscribe({
     subject: 'inbox',
     queue: undefined,
     owner: undefined,
-    deliver: ({ payload }) => void answers.push(Buffer.from(payload).toString()),
+    deliver: ({ payload }) => void replies.push(Buffer.from(payload).toString()),
   });
   const send = (subject: string, text: string, headers = '') => {
-    answers.length = 0;
+    replies.length = 0;
     const payload = Buffer.from(headers + text);
     bus.publish({ subject, reply: 'inbox', payload, headerBytes: headers.length });
-    return answers;
+    return replies;
   };
   const ask = (request: string, body: object = {}) =>
     JSON.parse(send(`$JS.API.${request}`, JSON.stringify(body))[0] ?? '{}') as {
@@ -33,7 +33,7 @@ function scene() {
       state?: object;
     };
   const advance = (ms: number) => clock.advance(ms, () => Promise.resolve());
-  return { ask, send, answers, advance };
+  return { ask, send, replies, advance };
 }
 
 const orders = { name: 'ORDERS', subjects: ['orders.*'] };
@@ -49,7 +49,7 @@ describe('the embedded JetStream', () => {
     ['counters', 'STREAM.CREATE.COUNT', { name: 'COUNT', allow_msg_counter: true }],
     ['push consumers', 'CONSUMER.CREATE.ORDERS.mail', { config: { name: 'mail', deliver_subject: 'mail' } }],
   ])('rejects %s, and suggests a real server', (_, request, body) => {
-    const { ask } = scene();
+    const { ask } = createServer();
     ask('STREAM.CREATE.ORDERS', orders);
     expect(ask(request, body).error).toMatchObject({
       code: 400,
@@ -60,7 +60,7 @@ describe('the embedded JetStream', () => {
   });
 
   it('rejects repeating and invalid schedules', () => {
-    const { ask, send } = scene();
+    const { ask, send } = createServer();
     ask('STREAM.CREATE.ORDERS', { ...orders, allow_msg_schedules: true });
     const schedule = (pattern: string) =>
       send('orders.later', '', `NATS/1.0\r\nNats-Schedule: ${pattern}\r\nNats-Schedule-Target: orders.due\r\n\r\n`)[0];
@@ -69,7 +69,7 @@ describe('the embedded JetStream', () => {
   });
 
   it("drops the oldest events beyond a stream's limits, and all expired events", async () => {
-    const { ask, send, advance } = scene();
+    const { ask, send, advance } = createServer();
     ask('STREAM.CREATE.ORDERS', { ...orders, max_msgs: 3, max_age: 60e9 });
     for (const id of ['1', '2', '3', '4', '5']) send('orders.placed', id);
     expect(ask('STREAM.INFO.ORDERS').state).toMatchObject({ messages: 3, first_seq: 3, last_seq: 5 });
@@ -80,7 +80,7 @@ describe('the embedded JetStream', () => {
   });
 
   it('forgets message ids after the duplicate window', async () => {
-    const { ask, send, advance } = scene();
+    const { ask, send, advance } = createServer();
     ask('STREAM.CREATE.ORDERS', { ...orders, duplicate_window: 10e9 });
     const publish = () => send('orders.placed', 'x', 'NATS/1.0\r\nNats-Msg-Id: a\r\n\r\n')[0];
     expect([publish(), publish()]).toEqual([
@@ -92,7 +92,7 @@ describe('the embedded JetStream', () => {
   });
 
   it('rejects streams that source from each other in a cycle', () => {
-    const { ask } = scene();
+    const { ask } = createServer();
     ask('STREAM.CREATE.ORDERS', orders);
     ask('STREAM.CREATE.COPY', { name: 'COPY', subjects: ['copy'], sources: [{ name: 'ORDERS' }] });
     const { error } = ask('STREAM.UPDATE.ORDERS', { ...orders, sources: [{ name: 'COPY' }] });

@@ -168,8 +168,8 @@ describe('/streaming/clientsz', () => {
         { id: 'b', hb_inbox: b.heartbeatInbox, subs_count: 1 },
       ],
     });
-    const one = await json(broker, '/streaming/clientsz?client=b&subs=1');
-    expect(one).toMatchObject({ id: 'b', subscriptions: { x: [{ client_id: 'b' }] } });
+    const client = await json(broker, '/streaming/clientsz?client=b&subs=1');
+    expect(client).toMatchObject({ id: 'b', subscriptions: { x: [{ client_id: 'b' }] } });
     expect(await page(broker, '/streaming/clientsz?client=c')).toMatchObject({
       status: 404,
       body: 'Client c not found\n',

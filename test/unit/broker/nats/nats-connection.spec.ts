@@ -192,10 +192,10 @@ describe('an idle connection', () => {
   it('is pinged, and stays open while it replies', async () => {
     const broker = await startBroker();
     const peer = NatsPeer.to(broker);
-    const answered = () => peer.lines.filter((line) => line === 'PING').length;
+    const countPings = () => peer.lines.filter((line) => line === 'PING').length;
     for (let i = 1; i <= 4; i += 1) {
       await broker.advance('2m');
-      expect(answered()).toBe(i);
+      expect(countPings()).toBe(i);
       peer.send('PONG\r\n');
       await peer.flush();
     }

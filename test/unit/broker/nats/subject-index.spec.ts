@@ -19,7 +19,7 @@ function found(index: SubjectIndex<Entry>, subject: string): string[] {
     ...plain,
     ...[...groups.values()].flatMap((group) => [...group]),
   ]);
-  return all.map((one) => one.subject).sort();
+  return all.map((item) => item.subject).sort();
 }
 
 /** A naive reference implementation of subject matching. */
@@ -57,15 +57,15 @@ describe('SubjectIndex', () => {
     fc.assert(
       fc.property(fc.array(pattern, { maxLength: 20 }), subject, (patterns, wanted) => {
         const index = new SubjectIndex<Entry>();
-        const entries = patterns.map((one, i) => entry(one, i % 3 === 0 ? 'queue' : undefined));
-        for (const one of entries) index.insert(one);
+        const entries = patterns.map((item, i) => entry(item, i % 3 === 0 ? 'queue' : undefined));
+        for (const item of entries) index.insert(item);
         const gone = entries.filter((_, i) => i % 2 === 0);
-        for (const one of gone) index.remove(one);
-        const kept = entries.filter((one) => !gone.includes(one));
+        for (const item of gone) index.remove(item);
+        const kept = entries.filter((item) => !gone.includes(item));
         expect(found(index, wanted)).toEqual(
           kept
-            .map((one) => one.subject)
-            .filter((one) => covers(one, wanted))
+            .map((item) => item.subject)
+            .filter((item) => covers(item, wanted))
             .sort(),
         );
       }),
@@ -75,8 +75,8 @@ describe('SubjectIndex', () => {
   it('reflects additions and removals since the previous lookup', () => {
     const index = new SubjectIndex<Entry>();
     const steps = ['a.b', 'a.*', '>', 'x.y'].flatMap((subject) => {
-      const one = entry(subject);
-      return [() => index.insert(one), () => index.remove(one)];
+      const item = entry(subject);
+      return [() => index.insert(item), () => index.remove(item)];
     });
     const seen = steps.map((step) => {
       step();
@@ -87,9 +87,9 @@ describe('SubjectIndex', () => {
 
   it('is empty again when everything has been removed', () => {
     const index = new SubjectIndex<Entry>();
-    const entries = ['a.b', 'a.*', 'a.>', 'a.*.c'].flatMap((one) => [entry(one), entry(one, 'q')]);
-    for (const one of entries) index.insert(one);
-    for (const one of entries) index.remove(one);
+    const entries = ['a.b', 'a.*', 'a.>', 'a.*.c'].flatMap((item) => [entry(item), entry(item, 'q')]);
+    for (const item of entries) index.insert(item);
+    for (const item of entries) index.remove(item);
     // Compares the contents only: the counters are not reset.
     const held = (of: object) =>
       JSON.stringify(of, (_name, value: unknown) => (typeof value === 'number' ? undefined : value));

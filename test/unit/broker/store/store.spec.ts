@@ -62,8 +62,8 @@ describe.each(stores)('$name', ({ make }) => {
   });
 
   it('returns a message before and after the flush, and after a restart', async () => {
-    const place = make();
-    const store = await opened(place);
+    const storage = make();
+    const store = await opened(storage);
     const { messages } = store.createChannel('orders');
     messages.append(1, 5n, Buffer.from('one'));
     expect(read(messages, 1)).toBe('one');
@@ -72,7 +72,7 @@ describe.each(stores)('$name', ({ make }) => {
     expect(messages.timestampOf(1)).toBe(5n);
     await store.close();
 
-    const again = (await place.open().open())?.channels[0]?.store.messages;
+    const again = (await storage.open().open())?.channels[0]?.store.messages;
     expect(again && read(again, 1)).toBe('one');
     expect(again?.timestampOf(1)).toBe(5n);
   });
@@ -90,8 +90,8 @@ describe.each(stores)('$name', ({ make }) => {
   });
 
   it('continues the sequence after all messages are removed and the store is reopened', async () => {
-    const place = make();
-    const store = await opened(place);
+    const storage = make();
+    const store = await opened(storage);
     const { messages } = store.createChannel('orders');
     for (const sequence of [1, 2, 3]) messages.append(sequence, 0n, Buffer.from('x'));
     await store.flush();
@@ -99,19 +99,19 @@ describe.each(stores)('$name', ({ make }) => {
     expect([messages.firstSequence, messages.lastSequence, messages.count, messages.bytes]).toEqual([4, 3, 0, 0]);
     await store.close();
 
-    const again = (await place.open().open())?.channels[0]?.store.messages;
+    const again = (await storage.open().open())?.channels[0]?.store.messages;
     expect([again?.firstSequence, again?.lastSequence, again?.count]).toEqual([4, 3, 0]);
   });
 
   it('returns stored clients unchanged', async () => {
-    const place = make();
-    const store = await opened(place);
+    const storage = make();
+    const store = await opened(storage);
     store.putClient(client('a'));
     store.putClient(client('b'));
     await store.flush();
     store.deleteClient('a');
     await store.close();
-    const clients = (await place.open().open())?.clients.map((one) => ({
+    const clients = (await storage.open().open())?.clients.map((one) => ({
       ...one,
       connectionId: [...one.connectionId],
     }));
@@ -119,8 +119,8 @@ describe.each(stores)('$name', ({ make }) => {
   });
 
   it('starts a channel from scratch when a deleted name is reused', async () => {
-    const place = make();
-    const store = await opened(place);
+    const storage = make();
+    const store = await opened(storage);
     const first = store.createChannel('orders');
     first.messages.append(1, 0n, Buffer.from('old'));
     first.subscriptions.create(subscription(1));
@@ -133,18 +133,18 @@ describe.each(stores)('$name', ({ make }) => {
     second.messages.append(1, 0n, Buffer.from('new'));
     await store.close();
 
-    const [channel] = (await place.open().open())?.channels ?? [];
+    const [channel] = (await storage.open().open())?.channels ?? [];
     expect(channel && read(channel.store.messages, 1)).toBe('new');
     expect(channel?.subscriptions).toEqual([]);
   });
 
   it('is empty after it is cleared', async () => {
-    const place = make();
-    const store = await opened(place);
+    const storage = make();
+    const store = await opened(storage);
     store.createChannel('orders');
     await store.close();
     await store.clear();
-    expect(await place.open().open()).toBeUndefined();
+    expect(await storage.open().open()).toBeUndefined();
   });
 
   it('can be closed twice', async () => {
@@ -167,8 +167,8 @@ describe.each(stores)('$name', ({ make }) => {
   );
 });
 
-async function opened(place: StoreUnderTest): Promise<Store> {
-  const store = place.open();
+async function opened(storage: StoreUnderTest): Promise<Store> {
+  const store = storage.open();
   await store.open();
   store.saveServer({ clusterId: 'test-cluster' });
   return store;
@@ -205,16 +205,16 @@ interface ModelSubscription {
 }
 
 /** Runs a script against a store and a model made of maps, and compares them after each restart. */
-async function matchesModel(place: StoreUnderTest, script: readonly Operation[]): Promise<void> {
+async function matchesModel(storage: StoreUnderTest, script: readonly Operation[]): Promise<void> {
   const texts: string[] = [];
   let removed = 0;
   const subscriptions = new Map<number, ModelSubscription>();
-  let store = await opened(place);
+  let store = await opened(storage);
   let channel = store.createChannel('orders');
 
   const compare = async () => {
     await store.close();
-    store = place.open();
+    store = storage.open();
     const state = await store.open();
     const found = state?.channels[0];
     if (!found) throw new Error('the channel is gone');

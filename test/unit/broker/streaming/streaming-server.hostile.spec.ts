@@ -17,11 +17,11 @@ describe('an inbox that would break the protocol line', () => {
     const victim = NatsPeer.to(broker);
     victim.send('SUB > 7\r\n');
     const peer = await StanPeer.connected('evil', broker);
-    const answer = await peer.request(
+    const reply = await peer.request(
       '_STAN.sub.test-cluster',
       encode('SubscriptionRequest', { clientId: 'evil', subject: 'x', inbox, maxInFlight: 1, ackWaitInSecs: 30 }),
     );
-    expect(decode('SubscriptionResponse', answer).get('error')).toBe('stan: invalid subscription request');
+    expect(decode('SubscriptionResponse', reply).get('error')).toBe('stan: invalid subscription request');
     expect(await peer.publish('x')).toBe('');
     await victim.flush();
     expect(victim.messages.map(({ subject }) => subject)).not.toContain('bank.transfer');
@@ -36,8 +36,8 @@ describe('an inbox that would break the protocol line', () => {
       protocol: 1,
       connId: Buffer.from('c'),
     });
-    const answer = await peer.request('_STAN.discover.test-cluster', request);
-    expect(decode('ConnectResponse', answer).get('error')).toBe('stan: invalid connection request');
+    const reply = await peer.request('_STAN.discover.test-cluster', request);
+    expect(decode('ConnectResponse', reply).get('error')).toBe('stan: invalid connection request');
   });
 });
 
@@ -137,12 +137,12 @@ describe('TLS', () => {
       clock: 'real',
       tls: { ...tlsFixture, ca: [tlsFixture.cert], requestCert: true, rejectUnauthorized: true },
     });
-    expect(await answersPing(broker.port, client)).toBe(served);
+    expect(await repliesToPing(broker.port, client)).toBe(served);
   });
 });
 
 /** Upgrades to TLS after the plain-text INFO, as a NATS client does. */
-async function answersPing(port: number, certificate: object): Promise<boolean> {
+async function repliesToPing(port: number, certificate: object): Promise<boolean> {
   const plain = new Socket();
   plain.on('error', () => undefined);
   plain.connect(port, '127.0.0.1');

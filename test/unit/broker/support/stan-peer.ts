@@ -96,8 +96,8 @@ export class PeerSubscription {
   private async end(subject: string): Promise<string> {
     const { clientId } = this.peer;
     const request = encode('UnsubscribeRequest', { clientId: clientId, subject: this.channel, inbox: this.ackInbox });
-    const answer = await this.peer.request(subject, request);
-    return decode('SubscriptionResponse', answer).get('error') as string;
+    const reply = await this.peer.request(subject, request);
+    return decode('SubscriptionResponse', reply).get('error') as string;
   }
 }
 
@@ -109,9 +109,9 @@ export class StanPeer {
   readonly heartbeatInbox: string;
   readonly connId: string;
   /** Replies to heartbeats while true. */
-  answersHeartbeats = true;
+  repliesToHeartbeats = true;
   heartbeats = 0;
-  private answered = 0;
+  private requestCount = 0;
 
   constructor(
     readonly clientId: string,
@@ -124,7 +124,7 @@ export class StanPeer {
     this.connId = `conn-${id}`;
     this.nats.send(`SUB _INBOX.re.${id}.* 1\r\nSUB ${this.heartbeatInbox} 2\r\n`);
     this.replyPrefix = `_INBOX.re.${id}.`;
-    this.nats.onMessage = (message) => this.answerHeartbeat(message);
+    this.nats.onMessage = (message) => this.replyToHeartbeat(message);
   }
 
   private readonly replyPrefix: string;
@@ -180,13 +180,13 @@ export class StanPeer {
       startSequence: options.startSequence ?? 0,
       startTimeDelta: options.startTimeDelta ?? 0,
     });
-    const answer = decode('SubscriptionResponse', await this.request(`_STAN.sub.${this.clusterId}`, request));
+    const reply = decode('SubscriptionResponse', await this.request(`_STAN.sub.${this.clusterId}`, request));
     const subscription = new PeerSubscription(
       this,
       channel,
       inbox,
-      answer.get('ackInbox') as string,
-      answer.get('error') as string,
+      reply.get('ackInbox') as string,
+      reply.get('error') as string,
     );
     await this.nats.flush();
     return subscription;
@@ -200,26 +200,26 @@ export class StanPeer {
 
   async ping(connId = this.connId): Promise<string> {
     const request = encode('Ping', { connId: Buffer.from(connId) });
-    const answer = await this.request(`_STAN.discover.${this.clusterId}.pings`, request);
-    return decode('PingResponse', answer).get('error') as string;
+    const reply = await this.request(`_STAN.discover.${this.clusterId}.pings`, request);
+    return decode('PingResponse', reply).get('error') as string;
   }
 
   /** Sends raw bytes, and resolves with the first reply. */
   async request(subject: string, bytes: Uint8Array): Promise<Buffer> {
-    const reply = `${this.replyPrefix}${++this.answered}`;
+    const reply = `${this.replyPrefix}${++this.requestCount}`;
     this.nats.publish(subject, bytes, reply);
-    const answer = await eventually(() => this.nats.messages.find((message) => message.subject === reply) ?? false, {
-      what: `an answer to ${subject}`,
+    const response = await eventually(() => this.nats.messages.find((message) => message.subject === reply) ?? false, {
+      what: `a reply to ${subject}`,
       intervalMs: 1,
       timeoutMs: 5_000,
     });
-    return answer.payload;
+    return response.payload;
   }
 
-  private answerHeartbeat(message: Delivered): void {
+  private replyToHeartbeat(message: Delivered): void {
     if (message.subject !== this.heartbeatInbox || message.reply === undefined) return;
     this.heartbeats += 1;
-    if (this.answersHeartbeats) this.nats.publish(message.reply, '');
+    if (this.repliesToHeartbeats) this.nats.publish(message.reply, '');
   }
 }
 

@@ -5,7 +5,7 @@ import { formatTable } from '../../../../lib/cli/shared/output.js';
 
 describe('printed event content', () => {
   const hostile = '\u001b[2J\u0007evil\r\u009b31m';
-  const letter = {
+  const deadLetter = {
     version: 1,
     subject: 'ticket:created',
     sequence: 1,
@@ -22,7 +22,7 @@ describe('printed event content', () => {
     sequence: 1,
     storedAt: new Date(0),
     bytes: Buffer.alloc(0),
-    deadLetter: letter,
+    deadLetter: deadLetter,
     done: undefined,
   };
   const unreadable: StoredDeadLetter = { ...readable, deadLetter: undefined, bytes: Buffer.from(hostile) };

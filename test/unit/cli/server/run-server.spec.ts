@@ -39,8 +39,8 @@ async function start(line: string) {
 describe('nestjs-stan server', () => {
   it('serves the monitoring endpoints until it is stopped, then exits with 0', async () => {
     const server = await start('-p 0 -m 0 -cid ticketing');
-    const answer = (await (await fetch(`${server.url}/serverz`)).json()) as { cluster_id: string };
-    expect(answer.cluster_id).toBe('ticketing');
+    const response = (await (await fetch(`${server.url}/serverz`)).json()) as { cluster_id: string };
+    expect(response.cluster_id).toBe('ticketing');
     expect(await server.stop()).toBe(0);
     expect(server.io.stdout.text).toContain('Stopping (SIGTERM)');
     await expect(fetch(server.url)).rejects.toThrow();
@@ -59,8 +59,8 @@ describe('nestjs-stan server', () => {
     const directory = mkdtempSync(join(tmpdir(), 'nestjs-stan-cli-'));
     cleanUpAfterTest(() => rmSync(directory, { recursive: true, force: true }));
     const server = await start(`-p 0 -m 0 -st FILE --dir ${directory}`);
-    const answer = (await (await fetch(`${server.url}/storez`)).json()) as { type: string };
-    expect(answer.type).toBe('FILE');
+    const response = (await (await fetch(`${server.url}/storez`)).json()) as { type: string };
+    expect(response.type).toBe('FILE');
     await server.stop();
   });
 

@@ -9,32 +9,32 @@ describe('a command in watch mode', () => {
   it('exits with the code of its last poll', async () => {
     const io = testIo();
     const codes = [0, 1, 0, 1];
-    const look = () => {
+    const poll = () => {
       const code = codes.shift() ?? 2;
       if (codes.length === 0) io.stop();
       return Promise.resolve(code);
     };
-    expect(await watch(io, 1, look)).toBe(1);
+    expect(await watch(io, 1, poll)).toBe(1);
     expect(codes).toEqual([]);
   });
 
   it('survives a temporary outage, but fails if the server was never reachable', async () => {
     const io = testIo();
     const gone = () => Promise.reject(new CommandError('no server\nthere'));
-    const looks = [() => Promise.resolve(0), gone, () => Promise.resolve(0), () => (io.stop(), gone())];
-    expect(await watch(io, 1, () => looks.shift()?.() ?? gone())).toBe(2);
-    expect(looks).toEqual([]);
+    const polls = [() => Promise.resolve(0), gone, () => Promise.resolve(0), () => (io.stop(), gone())];
+    expect(await watch(io, 1, () => polls.shift()?.() ?? gone())).toBe(2);
+    expect(polls).toEqual([]);
     expect(io.err()).toBe('error: no server\\nthere\n'.repeat(2));
     await expect(watch(testIo(), 1, gone)).rejects.toThrow('no server');
   });
 
   it('exits when its output is closed, as with `| head`', async () => {
     const io = testIo();
-    const look = () => {
+    const poll = () => {
       io.stdout.emit('error', new Error('write EPIPE'));
       return Promise.resolve(0);
     };
-    expect(await watch(io, 60_000, look)).toBe(0);
+    expect(await watch(io, 60_000, poll)).toBe(0);
   });
 });
 

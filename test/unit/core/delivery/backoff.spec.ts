@@ -80,17 +80,17 @@ describe('isLastAttempt()', () => {
   /** Fails every run for up to three deliveries, and returns `isLastAttempt()` for each run. */
   async function failAll(options: StanSubscriptionOptions, runMs = 0) {
     const { handler, deliver } = createHandler(options);
-    const told: boolean[] = [];
+    const lastAttemptFlags: boolean[] = [];
     for (let redeliveryCount = 0; redeliveryCount < 3 && handler.deadLetters.length === 0; redeliveryCount += 1) {
       await deliver(redeliveryCount);
-      while (told.length < handler.runs.length) {
+      while (lastAttemptFlags.length < handler.runs.length) {
         await handler.clock.advance(runMs);
-        told.push(handler.lastRun().delivery.isLastAttempt());
+        lastAttemptFlags.push(handler.lastRun().delivery.isLastAttempt());
         await handler.lastRun().fail(new Error('planned failure'));
         await handler.clock.advance(500);
       }
     }
-    return { told, isDeadLetter: handler.deadLetters.length === 1 };
+    return { lastAttemptFlags, isDeadLetter: handler.deadLetters.length === 1 };
   }
 
   it.each<[StanSubscriptionOptions, number]>([
@@ -99,16 +99,16 @@ describe('isLastAttempt()', () => {
     [{ backoffMs, retry: { attempts: 2 } }, 6],
     [{ maxDeliveries: 1, retry: { attempts: 3 } }, 3],
   ])('with %j, is true only in the run before the dead letter', async (options, runCount) => {
-    const told = Array.from({ length: runCount }, (_, index) => index === runCount - 1);
-    expect(await failAll(options)).toEqual({ told, isDeadLetter: true });
+    const lastAttemptFlags = Array.from({ length: runCount }, (_, index) => index === runCount - 1);
+    expect(await failAll(options)).toEqual({ lastAttemptFlags, isDeadLetter: true });
   });
 
   it('is true when the ack wait leaves no time for the remaining retries', async () => {
     const options = { maxDeliveries: 1, retry: { attempts: 5 }, ackWaitMs: 10_000 };
-    expect(await failAll(options, 6_000)).toEqual({ told: [false, true], isDeadLetter: true });
+    expect(await failAll(options, 6_000)).toEqual({ lastAttemptFlags: [false, true], isDeadLetter: true });
   });
 
   it.each([[{ maxDeliveries: 1, sparesOutages: true }], [{}]])('is false with %j', async (options) => {
-    expect((await failAll(options)).told).not.toContain(true);
+    expect((await failAll(options)).lastAttemptFlags).not.toContain(true);
   });
 });

@@ -11,7 +11,7 @@ import {
 import { describeError } from '../../../../lib/core/errors/describe.js';
 import type { DeadLetter } from '../../../../lib/core/delivery/dead-letter.js';
 
-const letter: DeadLetter = {
+const deadLetter: DeadLetter = {
   version: 1,
   subject: 'ticket:created',
   sequence: 17,
@@ -64,26 +64,26 @@ describe('the original event in a dead letter', () => {
   ])('keeps its payload: %s', (_what, bytes, payload) => {
     expect(encodePayload(bytes)).toEqual(payload);
     expect(decodePayload(payload)).toEqual(bytes);
-    expect(parseDeadLetter(encodeDeadLetter({ ...letter, payload }))?.payload).toEqual(payload);
+    expect(parseDeadLetter(encodeDeadLetter({ ...deadLetter, payload }))?.payload).toEqual(payload);
   });
 
   it('keeps its headers, and omits the field if there are none', () => {
     expect(toHeadersField('stan-headers/1?id=1&tenant=a')).toEqual({ headers: { id: '1', tenant: 'a' } });
     expect(Object.keys(toHeadersField(''))).toEqual([]);
     const headers = { id: '1', tenant: 'a' };
-    expect(parseDeadLetter(encodeDeadLetter({ ...letter, headers }))?.headers).toEqual(headers);
-    expect(parseDeadLetter(encodeDeadLetter({ ...letter, headers: {} }))?.headers).toEqual({});
+    expect(parseDeadLetter(encodeDeadLetter({ ...deadLetter, headers }))?.headers).toEqual(headers);
+    expect(parseDeadLetter(encodeDeadLetter({ ...deadLetter, headers: {} }))?.headers).toEqual({});
   });
 });
 
 describe('parsing a dead letter', () => {
   it('returns what was written', () => {
-    expect(parseDeadLetter(encodeDeadLetter(letter))).toEqual(letter);
+    expect(parseDeadLetter(encodeDeadLetter(deadLetter))).toEqual(deadLetter);
   });
 
   it('accepts a missing stack, as when a non-Error was thrown', () => {
     const error = { name: 'string', message: 'no price' };
-    expect(parseDeadLetter(encodeDeadLetter({ ...letter, error }))).toEqual({ ...letter, error });
+    expect(parseDeadLetter(encodeDeadLetter({ ...deadLetter, error }))).toEqual({ ...deadLetter, error });
   });
 
   it.each([
@@ -106,8 +106,8 @@ describe('parsing a dead letter', () => {
     ['an unknown payload encoding', { payload: { encoding: 'hex', data: '00' } }],
     ['another version', { version: 2 }],
     ['a non-numeric sequence', { sequence: '17' }],
-  ])('finds no dead letter in a message with %s', (_, facts) => {
-    expect(parseDeadLetter(Buffer.from(JSON.stringify({ ...letter, ...facts })))).toBeUndefined();
+  ])('finds no dead letter in a message with %s', (_, fields) => {
+    expect(parseDeadLetter(Buffer.from(JSON.stringify({ ...deadLetter, ...fields })))).toBeUndefined();
   });
 
   it.each(['', 'null', '[]', '7', '{', '"text"'])('finds no dead letter in %j', (text) => {

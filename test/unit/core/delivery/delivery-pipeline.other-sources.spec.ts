@@ -6,18 +6,18 @@ import { PipelineHarness, makeMessage } from '../../../support/pipeline-harness.
 
 /** Submits an event from a source other than the server, and records the calls to that source. */
 async function take(harness: PipelineHarness, sequence: number, kind: 'parked' | 'replayed', ackWaitLeftMs = Infinity) {
-  const told: string[] = [];
+  const reported: string[] = [];
   const origin: Origin = {
     ackWaitLeftMs: () => ackWaitLeftMs - harness.clock.nowMs(),
-    left: (isSettled) => void told.push(isSettled ? 'settled' : 'left'),
+    left: (isSettled) => void reported.push(isSettled ? 'settled' : 'left'),
     ...(kind === 'parked' && {
-      postpone: async (_error, deliveries, laterMs) => void told.push(`postponed ${deliveries} ${laterMs}`),
-      remove: async () => void told.push('removed'),
+      postpone: async (_error, deliveries, laterMs) => void reported.push(`postponed ${deliveries} ${laterMs}`),
+      remove: async () => void reported.push('removed'),
     }),
   };
   harness.pipeline.take(makeMessage(sequence), origin);
   await settled();
-  return told;
+  return reported;
 }
 
 const dead: StanSubscriptionOptions = { deadLetter: { subject: 'dead' } };
@@ -26,25 +26,25 @@ describe('an event from a source other than the server', () => {
   it('waits during a pause, and runs after it', async () => {
     const harness = new PipelineHarness();
     harness.pipeline.pause();
-    const told = await take(harness, 1, 'parked');
-    expect([harness.runs.length, harness.pipeline.waitingCount(), told]).toEqual([0, 1, []]);
+    const reported = await take(harness, 1, 'parked');
+    expect([harness.runs.length, harness.pipeline.waitingCount(), reported]).toEqual([0, 1, []]);
     harness.pipeline.resume();
     await settled();
     await harness.lastRun().succeed();
-    expect([harness.pipeline.waitingCount(), told]).toEqual([0, ['settled']]);
+    expect([harness.pipeline.waitingCount(), reported]).toEqual([0, ['settled']]);
   });
 
   it('waits through a pause that begins after it was queued, also in a lane', async () => {
     for (const lane of [undefined, () => 'one']) {
       const harness = new PipelineHarness({ concurrency: 1, ...(lane && { lane }) });
-      const told = [await take(harness, 1, 'parked'), await take(harness, 2, 'parked')];
+      const reported = [await take(harness, 1, 'parked'), await take(harness, 2, 'parked')];
       harness.pipeline.pause();
       await harness.lastRun().succeed();
-      expect([harness.runs.length, told]).toEqual([1, [['settled'], []]]);
+      expect([harness.runs.length, reported]).toEqual([1, [['settled'], []]]);
       harness.pipeline.resume();
       await settled();
       await harness.lastRun().succeed();
-      expect([harness.runs.length, told[1]]).toEqual([2, ['settled']]);
+      expect([harness.runs.length, reported[1]]).toEqual([2, ['settled']]);
     }
   });
 
@@ -62,36 +62,36 @@ describe('an event from a source other than the server', () => {
   it('does not run after a pause during which another process may have taken it', async () => {
     const harness = new PipelineHarness();
     harness.pipeline.pause();
-    const told = await take(harness, 1, 'replayed', 1_000);
+    const reported = await take(harness, 1, 'replayed', 1_000);
     await harness.clock.advance(1_000);
     harness.pipeline.resume();
     await settled();
-    expect([harness.runs.length, told]).toEqual([0, ['left']]);
+    expect([harness.runs.length, reported]).toEqual([0, ['left']]);
   });
 
   it('holds no `maxInFlight` slot after a failure, and is not reported as slow', async () => {
     const harness = new PipelineHarness({ maxInFlight: 1, ackWaitMs: 1_000 });
-    const told = await take(harness, 1, 'parked');
+    const reported = await take(harness, 1, 'parked');
     await harness.clock.advance(5_000);
     await harness.lastRun().fail(new Error('not now'));
-    expect(told).toEqual(['postponed 1 undefined', 'left']);
+    expect(reported).toEqual(['postponed 1 undefined', 'left']);
     expect([harness.pipeline.hasFailedInFlight(1), harness.eventsOf('ackWaitNear')]).toEqual([false, []]);
     expect(harness.eventsOf('handlerError')).toMatchObject([{ next: 'parked' }]);
   });
 
   it('is dead-lettered again after one failed delivery if it is a replay, but only after its retries', async () => {
     const harness = new PipelineHarness({ ...dead, retry: { attempts: 2, delayMs: 100, jitter: 0 } });
-    const told = await take(harness, 1, 'replayed');
+    const reported = await take(harness, 1, 'replayed');
     await harness.lastRun().fail(new Error('not now'));
-    expect([harness.deadLetters.length, told]).toEqual([0, []]);
+    expect([harness.deadLetters.length, reported]).toEqual([0, []]);
     await harness.clock.advance(100);
     await harness.lastRun().fail(new Error('never'));
-    expect([harness.deadLetters.length, told]).toEqual([1, ['settled']]);
+    expect([harness.deadLetters.length, reported]).toEqual([1, ['settled']]);
   });
 
   it('is removed from its source only after its dead letter is stored', async () => {
     const harness = new PipelineHarness({ ...dead, maxDeliveries: 1 });
-    harness.deadLetterFailure = new Error('the server is away');
+    harness.deadLetterFailure = new Error('the server is down');
     const kept = await take(harness, 1, 'parked');
     await harness.lastRun().fail(new Error('never'));
     expect(kept).toEqual(['postponed 1 undefined', 'left']);

@@ -118,8 +118,8 @@ describe('the wait time and duration of an event', () => {
       await harness.arrive(1);
       await harness.clock.advance(70);
       await harness.lastRun().fail(new Error('no'));
-      const [told] = harness.eventsOf('handlerError');
-      expect([told?.waitedMs, told?.tookMs]).toEqual(hasListeners ? [0, 70] : [undefined, undefined]);
+      const [reported] = harness.eventsOf('handlerError');
+      expect([reported?.waitedMs, reported?.tookMs]).toEqual(hasListeners ? [0, 70] : [undefined, undefined]);
       await harness.arrive(1, { redeliveryCount: 1 });
       await harness.lastRun().succeed();
       expect(harness.eventsOf('handled')).toHaveLength(hasListeners ? 1 : 0);
@@ -340,8 +340,8 @@ describe('an event whose handler fails', () => {
   });
 
   it('is left for redelivery if retryOn returns false or throws', async () => {
-    const answers = [() => false, () => JSON.parse('{') as boolean];
-    for (const retryOn of answers) {
+    const predicates = [() => false, () => JSON.parse('{') as boolean];
+    for (const retryOn of predicates) {
       const harness = new PipelineHarness({ retry: { retryOn } });
       await harness.arrive(1);
       await harness.lastRun().fail(new Error('not worth it'));
@@ -366,10 +366,10 @@ describe('maxDeliveries', () => {
 
   it('is not used up while the event store is down and no handler runs', async () => {
     const harness = new PipelineHarness(options);
-    const away = new EventStoreError('count an event', { cause: new Error('ECONNREFUSED') });
+    const outage = new EventStoreError('count an event', { cause: new Error('ECONNREFUSED') });
     for (const redeliveryCount of [0, 1, 2, 3]) {
       await harness.arrive(1, { redeliveryCount });
-      await harness.lastRun().fail(away);
+      await harness.lastRun().fail(outage);
     }
     expect(harness.deadLetters).toEqual([]);
     expect(harness.eventsOf('handlerError').map(({ deliveries }) => deliveries)).toEqual([1, 2, 3, 4]);
@@ -396,8 +396,8 @@ describe('maxDeliveries', () => {
     const second = await harness.arrive(1, { data: '{"price":1}', redeliveryCount: 1 });
     await harness.lastRun().fail(new TypeError('still no'));
     expect(second.acks).toBe(1);
-    const [letter] = harness.deadLetters;
-    expect(letter).toMatchObject({
+    const [deadLetter] = harness.deadLetters;
+    expect(deadLetter).toMatchObject({
       version: 1,
       subject: 'ticket:created',
       sequence: 1,
@@ -407,8 +407,8 @@ describe('maxDeliveries', () => {
       service: 'orders',
       clientId: 'orders-0',
     });
-    expect(letter!.timestamp).toBe('2023-11-14T22:13:20.001Z');
-    expect(decodePayload(letter!.payload).toString()).toBe('{"price":1}');
+    expect(deadLetter!.timestamp).toBe('2023-11-14T22:13:20.001Z');
+    expect(decodePayload(deadLetter!.payload).toString()).toBe('{"price":1}');
     expect(harness.eventsOf('deadLettered')).toMatchObject([{ deadLetterSubject: 'orders:dead', deliveries: 2 }]);
   });
 
@@ -532,8 +532,8 @@ describe('onUndecodable', () => {
     const harness = new PipelineHarness({ onUndecodable: 'leave', deadLetter });
     await harness.arrive(1, { data: '{broken' });
     const again = await harness.arrive(1, { data: '{broken', redeliveryCount: 1 });
-    const [told] = harness.eventsOf('undecodable');
-    expect(harness.eventsOf('deliverySkipped')).toMatchObject([{ reason: 'givenUp', error: told?.error }]);
+    const [reported] = harness.eventsOf('undecodable');
+    expect(harness.eventsOf('deliverySkipped')).toMatchObject([{ reason: 'givenUp', error: reported?.error }]);
     expect(harness.eventsOf('undecodable')).toHaveLength(1);
     expect([again.acks, harness.deadLetters.length]).toEqual([0, 0]);
   });
@@ -571,9 +571,9 @@ describe('onUndecodable', () => {
         throw thrown;
       };
       await harness.arrive(1);
-      const [told] = harness.eventsOf('undecodable');
-      if (thrown === other) expect(told?.error).toMatchObject({ code: 'STAN_UNDECODABLE_PAYLOAD', cause: other });
-      else expect(told?.error).toBe(thrown);
+      const [reported] = harness.eventsOf('undecodable');
+      if (thrown === other) expect(reported?.error).toMatchObject({ code: 'STAN_UNDECODABLE_PAYLOAD', cause: other });
+      else expect(reported?.error).toBe(thrown);
     }
   });
 });

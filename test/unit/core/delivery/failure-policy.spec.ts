@@ -12,7 +12,7 @@ import { nextTurn } from '../../../support/wait.js';
 const classifier = { isFinal: () => false, retryLaterMs: () => undefined };
 
 /** The delays before each retry, until the policy allows no more. */
-function waitsOf(retry: RetryOptions, { random = 0, ackWaitLeftMs = 60_000 } = {}): number[] {
+function retryDelays(retry: RetryOptions, { random = 0, ackWaitLeftMs = 60_000 } = {}): number[] {
   const policy = new FailurePolicy(resolveSubscriptionOptions({ retry }, undefined), classifier, () => random);
   const waits: number[] = [];
   for (let tries = 1; ; tries += 1) {
@@ -31,20 +31,20 @@ function waitsOf(retry: RetryOptions, { random = 0, ackWaitLeftMs = 60_000 } = {
 
 describe('in-process retry delays', () => {
   it('grow by factor, up to maxDelayMs', () => {
-    expect(waitsOf({ attempts: 6, delayMs: 100, factor: 3, maxDelayMs: 1_000, jitter: 0 })).toEqual([
+    expect(retryDelays({ attempts: 6, delayMs: 100, factor: 3, maxDelayMs: 1_000, jitter: 0 })).toEqual([
       100, 300, 900, 1_000, 1_000,
     ]);
   });
 
   it('are reduced by a random fraction up to jitter, even at the maximum', () => {
     const retry = { attempts: 4, delayMs: 100, factor: 10, maxDelayMs: 1_000, jitter: 0.5 };
-    expect(waitsOf(retry, { random: 1 })).toEqual([50, 500, 500]);
-    expect(waitsOf(retry, { random: 0.5 })).toEqual([75, 750, 750]);
+    expect(retryDelays(retry, { random: 1 })).toEqual([50, 500, 500]);
+    expect(retryDelays(retry, { random: 0.5 })).toEqual([75, 750, 750]);
   });
 
   it('end before the server redelivers the event', () => {
     expect(
-      waitsOf({ attempts: 9, delayMs: 100, factor: 10, maxDelayMs: 10_000, jitter: 0 }, { ackWaitLeftMs: 1_000 }),
+      retryDelays({ attempts: 9, delayMs: 100, factor: 10, maxDelayMs: 10_000, jitter: 0 }, { ackWaitLeftMs: 1_000 }),
     ).toEqual([100]);
   });
 });
@@ -59,13 +59,13 @@ describe('after a failure, the policy', () => {
   };
   const after = (
     options: StanSubscriptionOptions,
-    facts: Partial<FailedDelivery> = {},
+    state: Partial<FailedDelivery> = {},
     laterMs: () => number | undefined = () => undefined,
   ) => {
     const asked = { isFinal: () => false, retryLaterMs: laterMs };
     return new FailurePolicy(resolveSubscriptionOptions(options, undefined), asked, () => 0).decide({
       ...failed,
-      ...facts,
+      ...state,
     });
   };
 

@@ -192,7 +192,7 @@ describe('a failing event', () => {
     expect(given.started()).toEqual([1, 2]);
 
     const kept = new Lanes({ deadLetter: { subject: 'dead' } });
-    kept.deadLetterFailure = new Error('the server is away');
+    kept.deadLetterFailure = new Error('the server is down');
     for (const sequence of [1, 2]) await kept.send(sequence, 'a');
     await kept.run(1).fail(new FinalFailure());
     expect(kept.started()).toEqual([1]);
@@ -520,9 +520,9 @@ describe('the lane key', () => {
   });
 
   it('is computed once per event, and each run gets its own copy of the data', async () => {
-    let asked = 0;
+    let calls = 0;
     const harness = new Lanes({
-      lane: ({ id }: { id: string }) => ((asked += 1), id),
+      lane: ({ id }: { id: string }) => ((calls += 1), id),
       retry: { attempts: 2, delayMs: 1, jitter: 0 },
     });
     await harness.send(1, 'a');
@@ -535,7 +535,7 @@ describe('the lane key', () => {
     await harness.clock.advance(ackWaitMs);
     await harness.again(1, 'a');
     expect(harness.started()).toEqual([1, 1, 1]);
-    expect(asked).toBe(1);
+    expect(calls).toBe(1);
   });
 });
 

@@ -98,7 +98,7 @@ describe('an outage', () => {
   it('logs ten lines, then one per ack wait', () => {
     const { detector, clock } = setUp();
     const lines = (failures: number) =>
-      Array.from({ length: failures }, () => detector.isRepeated()).filter((one) => !one);
+      Array.from({ length: failures }, () => detector.isRepeated()).filter((isRepeated) => !isRepeated);
     expect(lines(100)).toHaveLength(11);
     clock.nowMs += 1_000;
     expect(lines(100)).toHaveLength(1);

@@ -81,7 +81,7 @@ it.each<[string, () => unknown, boolean[]]>([
   ['undefined', () => undefined, [true, false]],
   ['a rejected promise', () => Promise.reject(new Error('late')), [true, false]],
   ['an exception', () => JSON.parse(''), [true, false]],
-])('asks isOutage first, and falls back to the table unless it gets a boolean: %s', (_answer, isOutage, expected) => {
+])('asks isOutage first, and falls back to the table unless it gets a boolean: %s', (_result, isOutage, expected) => {
   const errors = [errorWith({ code: 'ECONNREFUSED' }), errorWith({ code: '23505' })];
   expect(errors.map((error) => isOutageError(error, isOutage))).toEqual(expected);
 });

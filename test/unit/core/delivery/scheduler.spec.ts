@@ -5,11 +5,11 @@ import { Delivery } from '../../../../lib/core/delivery/delivery.js';
 import { settled } from '../../../support/fake-clock.js';
 import { makeMessage, PipelineHarness } from '../../../support/pipeline-harness.js';
 
-const deliveryOf = (sequence: number): Delivery => new Delivery(makeMessage(sequence), 0, () => undefined);
+const createDelivery = (sequence: number): Delivery => new Delivery(makeMessage(sequence), 0, () => undefined);
 
-function queueOf(...sequences: number[]): DeliveryQueue {
+function createQueue(...sequences: number[]): DeliveryQueue {
   const queue = new DeliveryQueue();
-  for (const sequence of sequences) queue.push(deliveryOf(sequence));
+  for (const sequence of sequences) queue.push(createDelivery(sequence));
   return queue;
 }
 
@@ -21,23 +21,23 @@ function takeAll(queue: DeliveryQueue): number[] {
 
 describe('the queue of deliveries waiting for a slot', () => {
   it('is first in, first out, also with interleaved adds and removals', () => {
-    const queue = queueOf(1, 2, 3);
+    const queue = createQueue(1, 2, 3);
     expect(queue.take()?.message.sequence).toBe(1);
-    queue.push(deliveryOf(4));
+    queue.push(createDelivery(4));
     expect(takeAll(queue)).toEqual([2, 3, 4]);
-    queue.push(deliveryOf(5));
-    queue.push(deliveryOf(6));
+    queue.push(createDelivery(5));
+    queue.push(createDelivery(6));
     expect(takeAll(queue)).toEqual([5, 6]);
   });
 
   it('reports its size', () => {
-    const queue = queueOf();
+    const queue = createQueue();
     const counts = () => [queue.count(), queue.isEmpty()];
     expect(counts()).toEqual([0, true]);
     expect(queue.take()).toBeUndefined();
     expect(counts()).toEqual([0, true]);
-    queue.push(deliveryOf(1));
-    queue.push(deliveryOf(2));
+    queue.push(createDelivery(1));
+    queue.push(createDelivery(2));
     expect(counts()).toEqual([2, false]);
     queue.take();
     expect(counts()).toEqual([1, false]);
@@ -46,15 +46,15 @@ describe('the queue of deliveries waiting for a slot', () => {
   });
 
   it('is emptied by clear, and can be reused', () => {
-    const queue = queueOf(1, 2, 3);
+    const queue = createQueue(1, 2, 3);
     queue.clear();
     expect(queue.count()).toBe(0);
-    queue.push(deliveryOf(4));
+    queue.push(createDelivery(4));
     expect(takeAll(queue)).toEqual([4]);
   });
 
   it('accepts a delivery again after it was taken or cleared', () => {
-    const [one, two] = [deliveryOf(1), deliveryOf(2)];
+    const [one, two] = [createDelivery(1), createDelivery(2)];
     const queue = new DeliveryQueue();
     queue.push(one);
     queue.push(two);

@@ -61,30 +61,30 @@ describe('the entity and version of an event', () => {
 });
 
 describe('the id of an event', () => {
-  const idOf = (id: InboxOptions['id'], headers?: ReadonlyMap<string, string>, data: unknown = {}) =>
+  const getId = (id: InboxOptions['id'], headers?: ReadonlyMap<string, string>, data: unknown = {}) =>
     getMessageId({ id }, data, { message, headers, ack: () => undefined, isSettled: () => false });
 
   it('can come from its headers', () => {
-    expect(idOf('header', new Map([['id', 'e1']]))).toBe('e1');
+    expect(getId('header', new Map([['id', 'e1']]))).toBe('e1');
   });
 
   it('is reported with subject and sequence when it is missing from the headers', () => {
-    expect(() => idOf('header')).toThrow(
+    expect(() => getId('header')).toThrow(
       expect.objectContaining({ code: 'STAN_MISSING_EVENT_ID', subject: 'ticket:updated', sequence: 7 }),
     );
   });
 
   it('can come from its delivery: subject, sequence and timestamp in nanoseconds', () => {
-    expect(idOf('delivery')).toBe('ticket:updated/7@1700000000000000000');
+    expect(getId('delivery')).toBe('ticket:updated/7@1700000000000000000');
   });
 
   it('can come from a function of its payload', () => {
-    expect(idOf((data: { id: string }) => data.id, undefined, { id: 'p1' })).toBe('p1');
+    expect(getId((data: { id: string }) => data.id, undefined, { id: 'p1' })).toBe('p1');
   });
 
   for (const id of notKeys) {
     it(`cannot be ${JSON.stringify([id]).slice(0, 12)}`, () => {
-      expect(() => idOf(() => id as string)).toThrow(expect.objectContaining({ code: 'STAN_UNUSABLE_KEY' }));
+      expect(() => getId(() => id as string)).toThrow(expect.objectContaining({ code: 'STAN_UNUSABLE_KEY' }));
     });
   }
 });

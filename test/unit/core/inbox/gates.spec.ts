@@ -20,14 +20,14 @@ class FinalFailure extends Error {}
 
 /** A store that can simulate an outage. */
 class Store extends MemoryEventStore {
-  away: Error | undefined;
+  isDown: Error | undefined;
   pruned = 0;
 
   override transaction: MemoryEventStore['transaction'] = (work) =>
-    this.away ? Promise.reject(this.away) : super.transaction(work);
+    this.isDown ? Promise.reject(this.isDown) : super.transaction(work);
 
   override dueParked: MemoryEventStore['dueParked'] = (...args) =>
-    this.away ? Promise.reject(this.away) : super.dueParked(...args);
+    this.isDown ? Promise.reject(this.isDown) : super.dueParked(...args);
 
   override prune(handledBefore: number): Promise<number> {
     this.pruned += 1;
@@ -42,7 +42,7 @@ class Orders {
   readonly requests = new DeadLetterRequests();
   readonly ran: string[] = [];
   readonly events: Record<string, unknown>[] = [];
-  readonly letters: unknown[] = [];
+  readonly deadLetters: unknown[] = [];
   readonly acked: string[] = [];
   readonly sweepFailures: unknown[] = [];
   /** Its events wait forever. */
@@ -80,8 +80,8 @@ class Orders {
       ...{ store: this.store, clientId: 'orders-1', clock: this.clock, problems: this.problems },
       classifier: { isFinal: (error: unknown) => error instanceof FinalFailure, retryLaterMs: () => undefined },
       emit: (event: object) => void this.events.push({ ...event }),
-      storeDeadLetter: (subject: string, letter: object) => {
-        this.letters.push([subject, letter]);
+      storeDeadLetter: (subject: string, deadLetter: object) => {
+        this.deadLetters.push([subject, deadLetter]);
         return Promise.resolve();
       },
     };
@@ -101,7 +101,7 @@ class Orders {
   handle(key: string, version: number): Promise<'skipped' | undefined> {
     const data = [key, version] as const;
     const delivery: HandlerDelivery = {
-      message: this.messageOf(data, 0),
+      message: this.createMessage(data, 0),
       ack: () => void this.acked.push(data.join('.')),
       isSettled: () => false,
     };
@@ -110,10 +110,10 @@ class Orders {
 
   /** Delivers an event through the whole pipeline, as the server does. */
   deliver(key: string, version: number, redeliveryCount: number): void {
-    this.pipeline.accept({ ...this.messageOf([key, version], redeliveryCount), ack: () => true });
+    this.pipeline.accept({ ...this.createMessage([key, version], redeliveryCount), ack: () => true });
   }
 
-  private messageOf(event: Event, redeliveryCount: number): HandlerDelivery['message'] {
+  private createMessage(event: Event, redeliveryCount: number): HandlerDelivery['message'] {
     return {
       ...{ subject: 'ticket:updated', sequence: event[1] + 1, timestampNs: 1, headerText: '' },
       ...{ data: Buffer.from(JSON.stringify(event)), redelivered: redeliveryCount > 0, redeliveryCount },
@@ -122,13 +122,13 @@ class Orders {
   }
 
   /** Handles an event, then runs the parked events that follow it. */
-  async handleAndGoOn(key: string, version: number): Promise<void> {
+  async handleAndRunParked(key: string, version: number): Promise<void> {
     await this.handle(key, version);
     await this.untilAtRest();
   }
 
   async untilAtRest(): Promise<void> {
-    for (let looks = 0; looks < 10; looks += 1) await settled();
+    for (let polls = 0; polls < 10; polls += 1) await settled();
     await this.pipeline.whenIdle();
   }
 
@@ -205,7 +205,7 @@ describe('the version gate', () => {
     orders.failures.set('a.0', new Error('the database does not answer'));
     for (const redeliveryCount of [0, 1, 2, 3]) orders.deliver('a', 0, redeliveryCount);
     await orders.untilAtRest();
-    expect(orders.letters).toEqual([]);
+    expect(orders.deadLetters).toEqual([]);
     expect(orders.events).toContainEqual(
       expect.objectContaining({ type: 'handlerError', next: 'redelivery', deliveries: 1 }),
     );
@@ -219,7 +219,7 @@ describe('the version gate', () => {
     await orders.clock.advance(1);
     await expect(early).resolves.toBe('skipped');
     expect(await orders.parked()).toEqual([1]);
-    await orders.handleAndGoOn('a', 0);
+    await orders.handleAndRunParked('a', 0);
     expect(orders.ran).toEqual(['a.0', 'a.1']);
     expect(orders.types()).toEqual(['parked', 'unparked']);
     expect(await orders.parked()).toEqual([]);
@@ -271,12 +271,12 @@ describe('a store outage', () => {
   it('is reported until an event is applied, or until no event has failed for two ack waits', async () => {
     const orders = new Orders({ ackWaitMs: 1_000 });
     const fail = async () => {
-      orders.store.away = new Error('connect ECONNREFUSED');
+      orders.store.isDown = new Error('connect ECONNREFUSED');
       await expect(orders.handle('a', 0)).rejects.toThrow('connect ECONNREFUSED');
       expect(orders.problems.list()[0]).toMatch(
         /until the event store works: .*connect ECONNREFUSED; check the database$/,
       );
-      orders.store.away = undefined;
+      orders.store.isDown = undefined;
     };
     expect(orders.problems.list()[0]).toBeUndefined();
     await fail();
@@ -362,49 +362,49 @@ it('a slow gap query is not reported as a problem', async () => {
 
 describe('the next poll for due events', () => {
   /** Counts the polls. The callback gives the duration of each poll from its number. */
-  function watchLooks(orders: Orders, timeOf: (look: number) => number) {
+  function recordPolls(orders: Orders, getDurationMs: (poll: number) => number) {
     const { dueParked } = orders.store;
-    const looks: number[] = [];
+    const polls: number[] = [];
     orders.store.dueParked = async (...args) => {
-      looks.push(orders.clock.nowMs());
-      const tookMs = timeOf(looks.length);
+      polls.push(orders.clock.nowMs());
+      const tookMs = getDurationMs(polls.length);
       if (tookMs > 0) await new Promise<void>((resolve) => orders.clock.after(tookMs, resolve));
       return dueParked.apply(orders.store, args);
     };
     orders.counting.start();
-    return looks;
+    return polls;
   }
 
   it('starts immediately after a poll that was blocked by a database outage', async () => {
     const orders = new Orders();
-    const looks = watchLooks(orders, (look) => (look === 3 ? 60_000 : 0));
+    const polls = recordPolls(orders, (poll) => (poll === 3 ? 60_000 : 0));
     await orders.clock.advance(61_000);
-    expect(looks.length).toBeGreaterThan(5);
+    expect(polls.length).toBeGreaterThan(5);
     await orders.counting.stop();
   });
 
   it('starts ten seconds later if every poll is slow', async () => {
     const orders = new Orders();
-    const looks = watchLooks(orders, () => 1_000);
+    const polls = recordPolls(orders, () => 1_000);
     await orders.clock.advance(60_000);
-    expect(looks.length).toBeGreaterThan(4);
-    expect(looks.length).toBeLessThan(9);
+    expect(polls.length).toBeGreaterThan(4);
+    expect(polls.length).toBeLessThan(9);
     await orders.counting.stop();
   });
 });
 
 it('the store is not probed for writability while events are being applied', async () => {
   const orders = new Orders();
-  let looks = 0;
-  orders.store.assertWritable = () => Promise.resolve(void (looks += 1));
+  let polls = 0;
+  orders.store.assertWritable = () => Promise.resolve(void (polls += 1));
   await orders.handle('a', 0);
   orders.counting.start();
   await orders.clock.advance(4_000);
   await orders.handle('a', 1);
   await orders.clock.advance(4_000);
-  expect(looks).toBe(0);
+  expect(polls).toBe(0);
   await orders.clock.advance(2_000);
-  expect(looks).toBe(1);
+  expect(polls).toBe(1);
 });
 
 describe('a parked event', () => {
@@ -412,7 +412,7 @@ describe('a parked event', () => {
     const orders = new Orders({ retry: { delayMs: 60_000, maxDelayMs: 60_000, jitter: 0 } });
     for (const version of [1, 2]) await orders.handle('a', version);
     orders.failures.set('a.1', new Error('sold out'));
-    await orders.handleAndGoOn('a', 0);
+    await orders.handleAndRunParked('a', 0);
     expect(orders.ran).toEqual(['a.0']);
     const [first, second] = await orders.store.listParked('orders', { limit: 2 });
     expect([first?.attempts, first?.lastError, second?.attempts]).toEqual([1, 'Error: sold out', 0]);
@@ -425,8 +425,8 @@ describe('a parked event', () => {
     const orders = new Orders({ deadLetter: { subject: 'dead' }, maxDeliveries: 5 });
     for (const version of [1, 2]) await orders.handle('a', version);
     orders.failures.set('a.1', new FinalFailure('gone'));
-    await orders.handleAndGoOn('a', 0);
-    expect(orders.letters).toEqual([['dead', expect.anything()]]);
+    await orders.handleAndRunParked('a', 0);
+    expect(orders.deadLetters).toEqual([['dead', expect.anything()]]);
     expect(await orders.parked()).toEqual([2]);
     expect(orders.types()).toEqual(['parked', 'parked', 'handlerError', 'deadLettered']);
   });
@@ -438,12 +438,12 @@ describe('a parked event', () => {
     orders.failures.set('a.1', new Error('sold out'));
     orders.counting.start();
     await orders.handle('a', 1);
-    await orders.handleAndGoOn('a', 0);
+    await orders.handleAndRunParked('a', 0);
     for (let sweeps = 0; sweeps < 4; sweeps += 1) {
       await orders.clock.advance(100);
       await quietFor(20);
     }
-    expect(orders.letters).toEqual([['ticket:dead', expect.objectContaining({ deliveries: 3 })]]);
+    expect(orders.deadLetters).toEqual([['ticket:dead', expect.objectContaining({ deliveries: 3 })]]);
     expect(orders.sweepFailures).toEqual([expect.objectContaining({ cause: refusal })]);
   });
 
@@ -460,16 +460,16 @@ describe('a parked event', () => {
         }
         return result;
       });
-    await orders.handleAndGoOn('a', 0);
+    await orders.handleAndRunParked('a', 0);
     await quietFor(20);
-    expect(orders.letters).toHaveLength(1);
+    expect(orders.deadLetters).toHaveLength(1);
   });
 
   it('stores its error message in a form that is safe to store and print', async () => {
     const orders = new Orders();
     orders.failures.set('a.1', new Error('unexpected text: "a\u0000b"'));
     await orders.handle('a', 1);
-    await orders.handleAndGoOn('a', 0);
+    await orders.handleAndRunParked('a', 0);
     await quietFor(20);
     const [parked] = await orders.store.listParked('orders', { limit: 1 });
     expect(parked?.lastError).toBe('Error: unexpected text: "a\\u0000b"');
@@ -492,7 +492,7 @@ describe('a parked event', () => {
     const before = new Orders({}, store, 'Tickets.changed');
     await before.handle('a', 1);
     const after = new Orders({}, store, 'Tickets.updated');
-    await after.handleAndGoOn('a', 0);
+    await after.handleAndRunParked('a', 0);
     expect(after.ran).toEqual(['a.0', 'a.1']);
   });
 });
@@ -555,11 +555,11 @@ describe('the sweeper', () => {
 
   it('reports a store outage once, and resumes after it', async () => {
     const orders = new Orders();
-    orders.store.away = new Error('the database is away');
+    orders.store.isDown = new Error('the database is away');
     orders.counting.start();
     for (let sweeps = 0; sweeps < 3; sweeps += 1) await orders.clock.advance(100);
-    expect(orders.sweepFailures).toEqual([orders.store.away]);
-    orders.store.away = undefined;
+    expect(orders.sweepFailures).toEqual([orders.store.isDown]);
+    orders.store.isDown = undefined;
     await orders.clock.advance(100);
     expect(orders.store.pruned).toBe(1);
   });

@@ -19,8 +19,10 @@ describe("a handler that may outlast the database's transaction time limit", () 
   });
 
   it('is not reported if the database does not respond, or has no limit', async () => {
-    const away = Object.assign(new MemoryEventStore(), { transactionLimit: () => Promise.reject(new Error('away')) });
-    expect(await checkTransactionLimit(away, handlers)).toBeUndefined();
+    const unavailable = Object.assign(new MemoryEventStore(), {
+      transactionLimit: () => Promise.reject(new Error('away')),
+    });
+    expect(await checkTransactionLimit(unavailable, handlers)).toBeUndefined();
     expect(await checkTransactionLimit(store, handlers)).toBeUndefined();
   });
 });

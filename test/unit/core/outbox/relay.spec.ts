@@ -26,7 +26,7 @@ class RelayClock extends FakeClock {
   }
 }
 
-function createWorld() {
+function createFixture() {
   const clock = new RelayClock();
   const table = new MemoryEventStore().openOutbox('orders', () => undefined);
   /** Publishes without an outcome, and the ids of all publishes so far. */
@@ -71,7 +71,7 @@ function createWorld() {
 
 describe('the outbox relay', () => {
   it('has one event per key in flight, deletes what is acked, and releases the lease when it is done', async () => {
-    const { clock, sent, startRelay, add, settle, getLease, stats } = createWorld();
+    const { clock, sent, startRelay, add, settle, getLease, stats } = createFixture();
     for (const id of ['a1', 'a2', 'b1']) await add(id, { key: id[0] });
     startRelay();
     await clock.advance(100);
@@ -82,7 +82,7 @@ describe('the outbox relay', () => {
   });
 
   it('runs one round per sweep while idle, and one at once after a commit', async () => {
-    const { clock, sent, counts, startRelay, add } = createWorld();
+    const { clock, sent, counts, startRelay, add } = createFixture();
     const relay = startRelay();
     await clock.advance(10_500);
     expect(counts.rounds).toBe(11);
@@ -93,7 +93,7 @@ describe('the outbox relay', () => {
   });
 
   it('collects the commits of 25 ms in one round under sustained load', async () => {
-    const { clock, sent, inFlight, counts, startRelay, add } = createWorld();
+    const { clock, sent, inFlight, counts, startRelay, add } = createFixture();
     const relay = startRelay();
     for (let ms = 0; ms < 500; ms += 1) {
       await add(String(ms));
@@ -106,7 +106,7 @@ describe('the outbox relay', () => {
   });
 
   it('polls an open transaction at most 25 ms apart, and gives up after a minute', async () => {
-    const { clock, sent, counts, startRelay, add, settle } = createWorld();
+    const { clock, sent, counts, startRelay, add, settle } = createFixture();
     const relay = startRelay();
     await clock.advance(0);
     relay.watch('never ends');
@@ -126,7 +126,7 @@ describe('the outbox relay', () => {
       [1e6, 500],
       [20, 10],
     ]) {
-      const { clock, sent, startRelay, add } = createWorld();
+      const { clock, sent, startRelay, add } = createFixture();
       for (let n = 0; n < 600; n += 1) await add(String(n));
       startRelay(undefined, maxBytes);
       await clock.advance(200);
@@ -140,7 +140,7 @@ describe('the outbox relay', () => {
     ['20 interleaved busy keys', 3_000, (n) => `busy${n % 20}`, 2],
     ['10 busy keys in a row', 6_000, (n) => `busy${Math.floor(n / 600)}`, 2],
   ])('publishes the event of another key while %s has a backlog, in order', async (_, count, getKey, bytes) => {
-    const { clock, sent, inFlight, startRelay, add } = createWorld();
+    const { clock, sent, inFlight, startRelay, add } = createFixture();
     const payload = Buffer.alloc(bytes);
     for (let n = 0; n < count; n += 1) await add(String(n), { key: getKey(n), payload });
     await add('other', { key: 'other' });
@@ -155,7 +155,7 @@ describe('the outbox relay', () => {
   });
 
   it('does not let the retries of refused events crowd out an event that was never tried', async () => {
-    const { clock, sent, inFlight, startRelay, add } = createWorld();
+    const { clock, sent, inFlight, startRelay, add } = createFixture();
     for (let n = 0; n < 3_000; n += 1) await add(String(n));
     await add('other');
     startRelay();
@@ -167,7 +167,7 @@ describe('the outbox relay', () => {
   });
 
   it('gives up on a round after 10 s of silence, aborts its signal, and runs no more of its statements', async () => {
-    const { clock, table, sent, startRelay, add, getLease } = createWorld();
+    const { clock, table, sent, startRelay, add, getLease } = createFixture();
     await add('a');
     const response = latch();
     const inspect = (owner) => response.promise.then(() => table['inspect'](owner));
@@ -187,7 +187,7 @@ describe('the outbox relay', () => {
   });
 
   it('does not count the wait for a connection against its lease', async () => {
-    const { clock, table, sent, startRelay, add, settle } = createWorld();
+    const { clock, table, sent, startRelay, add, settle } = createFixture();
     for (const id of ['a1', 'a2']) await add(id, { key: 'a' });
     startRelay((work) => new Promise<void>((resume) => clock.after(5_000, resume)).then(() => table.round(work)));
     await clock.advance(5_000);
@@ -196,7 +196,7 @@ describe('the outbox relay', () => {
   });
 
   it('continues with other subjects after one has had no ack for 2 s, but not with its keys', async () => {
-    const { clock, sent, startRelay, add } = createWorld();
+    const { clock, sent, startRelay, add } = createFixture();
     for (let n = 0; n < 600; n += 1) await add(`slow${n}`, { subject: 'slow', key: `k${n}` });
     await add('behind', { key: 'k599' });
     await add('independent', { key: 'other' });
@@ -210,7 +210,7 @@ describe('the outbox relay', () => {
   it.each([timeout, new StanClosedError('publish'), new PublishBufferFullError(10, 11)])(
     'retries after $code without counting a refusal',
     async (error) => {
-      const { clock, sent, startRelay, add, settle, stats } = createWorld();
+      const { clock, sent, startRelay, add, settle, stats } = createFixture();
       for (const id of ['a1', 'a2']) await add(id, { key: 'a' });
       startRelay();
       await clock.advance(0);
@@ -225,7 +225,7 @@ describe('the outbox relay', () => {
   it.each([tooLarge, new PublishBufferFullError(0, 1)])(
     'retries after $code with a backoff of up to a minute, while only that key waits',
     async (error) => {
-      const { clock, sent, inFlight, startRelay, add, settle } = createWorld();
+      const { clock, sent, inFlight, startRelay, add, settle } = createFixture();
       for (const id of ['a1', 'a2']) await add(id, { key: 'a' });
       startRelay();
       await clock.advance(0);
@@ -244,7 +244,7 @@ describe('the outbox relay', () => {
   );
 
   it('discards the later events that a running round returns for a key which has just failed', async () => {
-    const { clock, table, sent, startRelay, add, settle } = createWorld();
+    const { clock, table, sent, startRelay, add, settle } = createFixture();
     let gate = Promise.resolve();
     await add('a1', { key: 'a' });
     startRelay((work) => table.round(work).then((result) => gate.then(() => result)));
@@ -260,7 +260,7 @@ describe('the outbox relay', () => {
   });
 
   it('keeps its acks while the database is down, and stops publishing once its lease may have expired', async () => {
-    const { clock, table, sent, startRelay, add, settle, stats } = createWorld();
+    const { clock, table, sent, startRelay, add, settle, stats } = createFixture();
     let isDown = false;
     for (const id of ['a1', 'a2', 'a3']) await add(id, { key: 'a' });
     const relay = startRelay((work) => (isDown ? Promise.reject(new Error('ECONNREFUSED')) : table.round(work)));
@@ -276,7 +276,7 @@ describe('the outbox relay', () => {
   });
 
   it('takes no lease and publishes nothing while the broker is down, and reconnects a client that has given up', async () => {
-    const { clock, sent, counts, startRelay, add, getLease } = createWorld();
+    const { clock, sent, counts, startRelay, add, getLease } = createFixture();
     const relay = startRelay();
     for (const status of ['reconnecting', 'closed', 'disconnected'] as const) {
       expect(counts.connects).toBe(0);
@@ -293,7 +293,7 @@ describe('the outbox relay', () => {
   });
 
   it('leaves the events to the holder of the lease, and takes over when that is released', async () => {
-    const { clock, table, sent, startRelay, add } = createWorld();
+    const { clock, table, sent, startRelay, add } = createFixture();
     await table.round((round) => round.acquireLease('other', 600_000));
     await add('a');
     startRelay();
@@ -305,7 +305,7 @@ describe('the outbox relay', () => {
   });
 
   it('keeps its lease while every write takes 1.5 s', async () => {
-    const { clock, table, inFlight, startRelay, add } = createWorld();
+    const { clock, table, inFlight, startRelay, add } = createFixture();
     let untilMs = clock.nowMs() + 3_000;
     let minLeftMs = Infinity;
     const slow = Object.assign(Object.create(table), {
@@ -324,7 +324,7 @@ describe('the outbox relay', () => {
   });
 
   it('sweeps again at once while the batch of due events is full', async () => {
-    const { clock, sent, inFlight, startRelay, add } = createWorld();
+    const { clock, sent, inFlight, startRelay, add } = createFixture();
     for (let n = 0; n < 1_200; n += 1) await add(String(n), { dueAtMs: 0 });
     startRelay();
     for (let step = 0; step < 4; step += 1) {
@@ -335,7 +335,7 @@ describe('the outbox relay', () => {
   });
 
   it('runs every round in the async context of its start', async () => {
-    const { clock, table, startRelay } = createWorld();
+    const { clock, table, startRelay } = createFixture();
     const storage = new AsyncLocalStorage();
     const seen: unknown[] = [];
     const relay = storage.run('start', () => startRelay((work) => (seen.push(storage.getStore()), table.round(work))));
@@ -346,7 +346,7 @@ describe('the outbox relay', () => {
   });
 
   it('on stop publishes what was committed after its last read, even before the first connection is up', async () => {
-    const { clock, sent, startRelay, add, settle, stats } = createWorld();
+    const { clock, sent, startRelay, add, settle, stats } = createFixture();
     const relay = startRelay();
     relay.setStatus('connecting');
     const stopped = relay.stop();
@@ -361,7 +361,7 @@ describe('the outbox relay', () => {
   });
 
   it('on stop waits for acks for 2 s, then releases the lease and publishes nothing more', async () => {
-    const { clock, sent, startRelay, add, settle, getLease } = createWorld();
+    const { clock, sent, startRelay, add, settle, getLease } = createFixture();
     for (const id of ['a1', 'a2']) await add(id, { key: 'a' });
     let isStopped = false;
     void startRelay()
@@ -380,7 +380,7 @@ describe('the outbox relay', () => {
       n: fc.nat(11),
     });
     const property = fc.asyncProperty(fc.array(step, { minLength: 40, maxLength: 80 }), async (steps) => {
-      const { clock, table, inFlight, startRelay, add, stats } = createWorld();
+      const { clock, table, inFlight, startRelay, add, stats } = createFixture();
       const [added, stored] = [[] as string[], new Set<string>()];
       let failures = 0;
       const round = async (work) => {
@@ -412,7 +412,7 @@ describe('the outbox relay', () => {
           publish.done();
         }
       }
-      const byKey = (ids: Iterable<string>) => [...ids].sort((one, other) => one[0]!.localeCompare(other[0]!));
+      const byKey = (ids: Iterable<string>) => [...ids].sort((left, right) => left[0]!.localeCompare(right[0]!));
       expect(byKey(stored)).toEqual(byKey(added));
     });
     await fc.assert(property, { numRuns: 40 });

@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 import { decodeJson, decodeJsonMessage } from '../../../../lib/core/payload/codec.js';
 
 /** The return value of a call, or the error it throws. */
-function outcomeOf(read: () => unknown): unknown {
+function captureOutcome(read: () => unknown): unknown {
   try {
     return { value: read() };
   } catch (error) {
@@ -12,16 +12,16 @@ function outcomeOf(read: () => unknown): unknown {
   }
 }
 
-const outcomesOf = (data: Buffer): unknown[] => [
-  outcomeOf(() => decodeJsonMessage({ data, text: data.toString('utf8') })),
-  outcomeOf(() => decodeJson(data)),
+const captureOutcomes = (data: Buffer): unknown[] => [
+  captureOutcome(() => decodeJsonMessage({ data, text: data.toString('utf8') })),
+  captureOutcome(() => decodeJson(data)),
 ];
 
 it("decodes a message's cached text the same as its bytes, for random data", () => {
   const json = fc.jsonValue().map((value) => Buffer.from(JSON.stringify(value)));
   const bytes = fc.uint8Array({ maxLength: 40 }).map((array) => Buffer.from(array));
   const check = fc.property(fc.oneof(json, bytes), (data) => {
-    const [byText, byBytes] = outcomesOf(data);
+    const [byText, byBytes] = captureOutcomes(data);
     expect(byText).toEqual(byBytes);
   });
   fc.assert(check, { numRuns: 1_000, seed: 42 });
@@ -33,6 +33,6 @@ it.each([
   ['invalid UTF-8 inside quotes', Buffer.from([0x22, 0xff, 0x22])],
   ['a byte-order mark', Buffer.from('\ufeff1')],
 ])('decodes %s the same from text and from bytes', (_, data) => {
-  const [byText, byBytes] = outcomesOf(data);
+  const [byText, byBytes] = captureOutcomes(data);
   expect(byText).toEqual(byBytes);
 });

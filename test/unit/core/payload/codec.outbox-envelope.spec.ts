@@ -87,14 +87,14 @@ describe('the metadata of a packet', () => {
   });
 
   it('overrides the transport headers by name', () => {
-    const beside = encodeHeaders(
+    const transportHeaders = encodeHeaders(
       subject,
       new Map([
         ['id', 'outer'],
         ['tenant', 'a'],
       ]),
     );
-    expect(mergeHeaders(beside, new Map([['id', 'inner']]))).toEqual(
+    expect(mergeHeaders(transportHeaders, new Map([['id', 'inner']]))).toEqual(
       new Map([
         ['id', 'inner'],
         ['tenant', 'a'],

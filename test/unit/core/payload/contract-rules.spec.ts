@@ -36,7 +36,7 @@ const libraries: Readonly<Record<string, PayloadSchema>> = {
   'class-validator': TicketDto,
 };
 
-const issuesOf = (refused: Promise<unknown>) =>
+const getIssues = (refused: Promise<unknown>) =>
   refused.then(
     () => undefined,
     (error: unknown) => (error as { issues: { path: string }[] }).issues.map(({ path }) => path),
@@ -56,7 +56,7 @@ describe('a contract', () => {
         const outcomes = await Promise.all(
           Object.entries(libraries).map(async ([name, schema]) => {
             const contract = defineEvents({ ticket: schema });
-            return [name, (await issuesOf(contract.check('ticket', data))) === undefined] as const;
+            return [name, (await getIssues(contract.check('ticket', data))) === undefined] as const;
           }),
         );
         expect(new Set(outcomes.map(([, isValid]) => isValid))).toHaveProperty('size', 1);
@@ -67,7 +67,7 @@ describe('a contract', () => {
 
   it.each(Object.entries(libraries))('reports the path of the invalid value: %s', async (_name, schema) => {
     const contract = defineEvents({ ticket: schema });
-    const paths = await issuesOf(contract.check('ticket', { id: '1', price: 'free', seat: { row: 4 } }));
+    const paths = await getIssues(contract.check('ticket', { id: '1', price: 'free', seat: { row: 4 } }));
     expect(paths).toEqual(expect.arrayContaining(['price', 'seat.row']));
   });
 
@@ -90,20 +90,20 @@ describe('a contract', () => {
       @Validate(NeverValid)
       readonly id!: string;
     }
-    expect(await issuesOf(defineEvents({ x: Checked }).check('x', { id: '1' }))).toEqual(['id']);
+    expect(await getIssues(defineEvents({ x: Checked }).check('x', { id: '1' }))).toEqual(['id']);
   });
 
   it('awaits a schema result that is a promise from another realm, as in Jest', async () => {
     const validate = () =>
       runInNewContext("Promise.resolve({ issues: [{ message: 'sold out', path: ['id'] }] })") as never;
     const schema = { '~standard': { version: 1, vendor: 'own', validate } } as const;
-    expect(await issuesOf(defineEvents({ x: schema }).check('x', {}))).toEqual(['id']);
+    expect(await getIssues(defineEvents({ x: schema }).check('x', {}))).toEqual(['id']);
   });
 
   it("sends the caller's data unchanged, and adds the version only from version 2", () => {
-    const one = defineEvents({ x: z.object({ at: z.string().transform((text) => new Date(text)) }) });
+    const contract = defineEvents({ x: z.object({ at: z.string().transform((text) => new Date(text)) }) });
     const given = { at: '2026-01-01', more: 1 };
-    expect(one.toWire('x', given)).toBe(given);
+    expect(contract.toWire('x', given)).toBe(given);
 
     const two = defineEvents({ x: firstVersion(payload<object>()).next(payload<object>(), (old) => old) });
     const data = Object.freeze({ id: 1 });
@@ -113,13 +113,13 @@ describe('a contract', () => {
 
   it('rejects data that contains the version field, and non-object data for a versioned event', async () => {
     const two = defineEvents({ x: firstVersion(payload<object>()).next(payload<object>(), (old) => old) });
-    expect(await issuesOf(two.check('x', { schemaVersion: 1 }))).toEqual(['schemaVersion']);
-    expect(await issuesOf(two.check('x', [] as never))).toEqual(['']);
-    expect(await issuesOf(defineEvents({ x: payload<object>() }).check('x', { schemaVersion: 9 }))).toEqual([
+    expect(await getIssues(two.check('x', { schemaVersion: 1 }))).toEqual(['schemaVersion']);
+    expect(await getIssues(two.check('x', [] as never))).toEqual(['']);
+    expect(await getIssues(defineEvents({ x: payload<object>() }).check('x', { schemaVersion: 9 }))).toEqual([
       'schemaVersion',
     ]);
     const named = defineEvents({ x: payload<object>() }, { versionField: 'v' });
-    expect(await issuesOf(named.check('x', { schemaVersion: 9 }))).toBeUndefined();
+    expect(await getIssues(named.check('x', { schemaVersion: 9 }))).toBeUndefined();
   });
 
   describe('with versions', () => {
@@ -141,11 +141,11 @@ describe('a contract', () => {
     });
 
     it.each([0, '2', 1.5, null, -1, {}])('rejects the version %j', async (schemaVersion) => {
-      expect(await issuesOf(contract.read('x', { name: 'opera', schemaVersion }))).toEqual(['schemaVersion']);
+      expect(await getIssues(contract.read('x', { name: 'opera', schemaVersion }))).toEqual(['schemaVersion']);
     });
 
     it.each([[[1, 2]], ['text'], [null], [4]])('rejects the non-object %j', async (data) => {
-      expect(await issuesOf(contract.read('x', data))).toEqual(['']);
+      expect(await getIssues(contract.read('x', data))).toEqual(['']);
     });
 
     it('leaves a newer version to a process that supports it', async () => {
@@ -165,7 +165,7 @@ describe('a contract', () => {
         ...{ code: 'STAN_INVALID_PAYLOAD', cause: thrown, version: 2 },
       });
       const wrong = defineEvents({ x: firstVersion(v1).next(v2, () => ({ title: 5 }) as never) });
-      expect(await issuesOf(wrong.read('x', { name: 'opera' }))).toEqual(['title']);
+      expect(await getIssues(wrong.read('x', { name: 'opera' }))).toEqual(['title']);
     });
   });
 
@@ -245,6 +245,6 @@ describe('a contract', () => {
       @IsInt()
       readonly count!: number;
     }
-    expect(await issuesOf(defineEvents({ x: Counted }).check('x', { count: 1.5 }))).toEqual(['count']);
+    expect(await getIssues(defineEvents({ x: Counted }).check('x', { count: 1.5 }))).toEqual(['count']);
   });
 });

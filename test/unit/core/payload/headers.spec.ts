@@ -5,18 +5,18 @@ import { InvalidHeadersError } from '../../../../lib/core/errors/publish.js';
 import { decodeHeaders, encodeHeaders, toHeaders } from '../../../../lib/core/payload/headers.js';
 
 const subject = 'ticket:created';
-const headersOf = (options: object) => toHeaders(subject, options);
+const buildHeaders = (options: object) => toHeaders(subject, options);
 
 describe('the encoded form of headers', () => {
   it('is a versioned prefix followed by query-style pairs', () => {
-    const headers = headersOf({ id: '01J', key: 'order 7', headers: { tenant: 'köln & co' } });
+    const headers = buildHeaders({ id: '01J', key: 'order 7', headers: { tenant: 'köln & co' } });
     expect(encodeHeaders(subject, headers)).toBe('stan-headers/1?id=01J&key=order+7&tenant=k%C3%B6ln+%26+co');
   });
 
   it('is empty when there are no headers', () => {
     for (const options of [{}, { headers: {} }, { headers: new Map() }, { id: undefined, headers: { a: undefined } }])
-      expect(encodeHeaders(subject, headersOf(options))).toBe('');
-    expect(headersOf({ headers: {} })).toBeUndefined();
+      expect(encodeHeaders(subject, buildHeaders(options))).toBe('');
+    expect(buildHeaders({ headers: {} })).toBeUndefined();
     expect(encodeHeaders(subject, new Map())).toBe('');
   });
 
@@ -25,7 +25,7 @@ describe('the encoded form of headers', () => {
     const headers = fc.dictionary(name, fc.string({ unit: 'binary', maxLength: 20 }), { maxKeys: 8 });
     fc.assert(
       fc.property(headers, (given) => {
-        const text = encodeHeaders(subject, headersOf({ headers: given }));
+        const text = encodeHeaders(subject, buildHeaders({ headers: given }));
         expect(text).toMatch(/^[\u0020-\u007e]*$/);
         expect(Object.fromEntries(decodeHeaders(text))).toEqual({ ...given });
       }),
@@ -33,7 +33,7 @@ describe('the encoded form of headers', () => {
   });
 
   it('may have 4096 bytes, and is rejected above that', () => {
-    const ofLength = (length: number) => encodeHeaders(subject, headersOf({ id: 'x'.repeat(length - 18) }));
+    const ofLength = (length: number) => encodeHeaders(subject, buildHeaders({ id: 'x'.repeat(length - 18) }));
     expect(ofLength(4_096)).toHaveLength(4_096);
     expect(decodeHeaders(ofLength(4_096)).get('id')).toHaveLength(4_078);
     expect(() => ofLength(4_097)).toThrow(InvalidHeadersError);
@@ -57,31 +57,31 @@ describe('the encoded form of headers', () => {
 
 describe('headers passed by a publisher', () => {
   it('can be an object or a Map', () => {
-    expect([...(headersOf({ headers: new Map([['a', '1']]) }) ?? [])]).toEqual([['a', '1']]);
+    expect([...(buildHeaders({ headers: new Map([['a', '1']]) }) ?? [])]).toEqual([['a', '1']]);
     for (const headers of [7, 'a=1', null]) {
-      expect(() => headersOf({ headers })).toThrow(InvalidHeadersError);
-      expect(() => headersOf({ headers })).toThrow(/expected an object or a map, got/);
+      expect(() => buildHeaders({ headers })).toThrow(InvalidHeadersError);
+      expect(() => buildHeaders({ headers })).toThrow(/expected an object or a map, got/);
     }
   });
 
   it.each(['', 'Tenant', 'a b', '__proto__', '-a', 'ü', 'a'.repeat(65)])('are rejected with the name %j', (name) => {
-    expect(() => headersOf({ headers: { [name]: '1' } })).toThrow(/expected a name of lower case letters/);
-    expect(() => headersOf({ headers: new Map([[name, '1']]) })).toThrow(InvalidHeadersError);
+    expect(() => buildHeaders({ headers: { [name]: '1' } })).toThrow(/expected a name of lower case letters/);
+    expect(() => buildHeaders({ headers: new Map([[name, '1']]) })).toThrow(InvalidHeadersError);
   });
 
   it('are rejected with a non-string name', () => {
-    expect(() => headersOf({ headers: new Map([[7, '1']]) })).toThrow(/expected a name of lower case letters/);
+    expect(() => buildHeaders({ headers: new Map([[7, '1']]) })).toThrow(/expected a name of lower case letters/);
   });
 
   it.each([7, null, {}, Buffer.from('x'), Symbol('x')])('are rejected with the value %s', (value) => {
-    expect(() => headersOf({ headers: { a: value } })).toThrow(/expected a string as the value of "a"/);
+    expect(() => buildHeaders({ headers: { a: value } })).toThrow(/expected a string as the value of "a"/);
   });
 
   it('take id and key from separate options', () => {
-    expect(() => headersOf({ headers: { id: '1' } })).toThrow(/use the option of that name/);
-    expect(() => headersOf({ headers: { key: '1' } })).toThrow(InvalidHeadersError);
-    for (const id of ['', 7, null]) expect(() => headersOf({ id })).toThrow(/expected a string as "id", not empty/);
-    expect(() => headersOf({ id: 'a\ud800' })).toThrow(/expected well-formed Unicode as "id"/);
-    expect(() => headersOf({ key: '' })).toThrow(/expected a string as "key"/);
+    expect(() => buildHeaders({ headers: { id: '1' } })).toThrow(/use the option of that name/);
+    expect(() => buildHeaders({ headers: { key: '1' } })).toThrow(InvalidHeadersError);
+    for (const id of ['', 7, null]) expect(() => buildHeaders({ id })).toThrow(/expected a string as "id", not empty/);
+    expect(() => buildHeaders({ id: 'a\ud800' })).toThrow(/expected well-formed Unicode as "id"/);
+    expect(() => buildHeaders({ key: '' })).toThrow(/expected a string as "key"/);
   });
 });

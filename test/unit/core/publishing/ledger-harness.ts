@@ -13,7 +13,7 @@ export interface Published {
   error: StanError | undefined;
   receipt: PublishReceipt | undefined;
   /** How often its outcome was reported. */
-  timesTold: number;
+  timesReported: number;
 }
 
 /** A ledger over the fake driver, with a fake clock. */
@@ -22,7 +22,7 @@ export class LedgerHarness {
   readonly driver: FakeDriver;
   readonly ledger: PublishLedger;
   /** In the order in which the outcomes were reported. */
-  readonly told: Published[] = [];
+  readonly reported: Published[] = [];
 
   constructor(options: Partial<ResolvedPublishOptions> = {}, driver: FakeDriverOptions = {}) {
     this.driver = new FakeDriver(driver);
@@ -44,11 +44,11 @@ export class LedgerHarness {
 
   /** Publishes the name as the payload, unless other data is given. */
   publish(name: string, { subject = 'ticket:created', data }: { subject?: string; data?: Uint8Array } = {}): Published {
-    const published: Published = { name, error: undefined, receipt: undefined, timesTold: 0 };
+    const published: Published = { name, error: undefined, receipt: undefined, timesReported: 0 };
     this.ledger.publish(subject, data ?? Buffer.from(name), {
       settle: (error, receipt) => {
-        Object.assign(published, { error, receipt, timesTold: published.timesTold + 1 });
-        this.told.push(published);
+        Object.assign(published, { error, receipt, timesReported: published.timesReported + 1 });
+        this.reported.push(published);
       },
     });
     return published;

@@ -5,7 +5,7 @@ import { FakeClock } from '../../../support/fake-clock.js';
 
 describe('an event whose serializer never settles', () => {
   it('fails at its deadline, and later events proceed', async () => {
-    const { clock, encodings, outcomes, add } = desk();
+    const { clock, encodings, outcomes, add } = createHarness();
     add('stuck', new Promise(() => undefined), 100);
     add('ready', Promise.resolve(Buffer.from('{}')), 200);
 
@@ -18,7 +18,7 @@ describe('an event whose serializer never settles', () => {
   });
 
   it('leaves no timer behind once it was aborted', () => {
-    const { clock, encodings, outcomes, add } = desk();
+    const { clock, encodings, outcomes, add } = createHarness();
     add('stuck', new Promise(() => undefined), 100);
 
     encodings.abort();
@@ -28,7 +28,7 @@ describe('an event whose serializer never settles', () => {
   });
 
   it('fails at its own deadline, independently of other events', async () => {
-    const { clock, outcomes, add } = desk();
+    const { clock, outcomes, add } = createHarness();
     add('first', new Promise(() => undefined), 100);
     add('second', new Promise(() => undefined), 150);
 
@@ -41,17 +41,17 @@ describe('an event whose serializer never settles', () => {
   });
 });
 
-function desk() {
+function createHarness() {
   const clock = new FakeClock();
   const encodings = new PendingEncodings(clock);
   const outcomes: string[] = [];
   const add = (name: string, bytes: Promise<Buffer>, timeoutMs: number): void => {
-    const note = (outcome: string) => () => void outcomes.push(`${name} ${outcome}`);
+    const record = (outcome: string) => () => void outcomes.push(`${name} ${outcome}`);
     encodings.add(bytes, clock.nowMs() + timeoutMs, {
-      encoded: note('encoded'),
-      failed: note('failed'),
-      aborted: note('aborted'),
-      expired: note('expired'),
+      encoded: record('encoded'),
+      failed: record('failed'),
+      aborted: record('aborted'),
+      expired: record('expired'),
     });
   };
   return { clock, encodings, outcomes, add };

@@ -79,7 +79,7 @@ describe('an attempt that fails', () => {
     const harness = await LedgerHarness.connected({ publishTimeoutMs: 1_000 });
     const published = harness.publish('a');
     harness.attemptAt('a').fail('unknown', refusal);
-    expect(published.timesTold).toBe(0);
+    expect(published.timesReported).toBe(0);
     harness.clock.advanceSync(1_000);
     expect(published.error).toMatchObject({ code: 'STAN_PUBLISH_TIMEOUT', mayBeStored: true, cause: refusal });
   });
@@ -117,7 +117,7 @@ describe('a reply that arrives after the publish has settled', () => {
     harness.clock.advanceSync(1_000);
     harness.attemptAt('a').refuse(refusal);
     harness.attemptAt('b').ack();
-    expect([first?.timesTold, second?.timesTold]).toEqual([1, 1]);
+    expect([first?.timesReported, second?.timesReported]).toEqual([1, 1]);
     expect(harness.ledger).toMatchObject({ pendingCount: 0, pendingBytes: 0, inFlightCount: 0 });
   });
 });
@@ -181,7 +181,7 @@ describe('the payload size limit', () => {
     const published = harness.publish('just as large', { data });
     await harness.driver.connect();
     expect(harness.driver.attempts).toHaveLength(1);
-    expect(published.timesTold).toBe(0);
+    expect(published.timesReported).toBe(0);
   });
 
   it('is not enforced if the driver does not know it', async () => {
@@ -205,7 +205,7 @@ describe('the payload size limit', () => {
     expect(harness.driver.calls.publish).toBe(2);
     harness.clock.advanceSync(1_250);
     expect(harness.sent.at(-1)).toBe('small');
-    expect(small.timesTold).toBe(0);
+    expect(small.timesReported).toBe(0);
   });
 });
 
@@ -227,7 +227,7 @@ describe("a publisher's callback", () => {
 
   it('can publish with an expired deadline, and gets the outcome asynchronously', async () => {
     const harness = await LedgerHarness.connected({ publishTimeoutMs: 1_000 });
-    const toldAtMs: number[] = [];
+    const reportedAtMs: number[] = [];
     const deadline = harness.clock.nowMs() + 1_000;
     const publish = (): void =>
       harness.ledger.publish(
@@ -235,8 +235,8 @@ describe("a publisher's callback", () => {
         Buffer.from('a'),
         {
           settle: () => {
-            toldAtMs.push(harness.clock.nowMs() - deadline);
-            if (toldAtMs.length < 3) publish();
+            reportedAtMs.push(harness.clock.nowMs() - deadline);
+            if (reportedAtMs.length < 3) publish();
           },
         },
         '',
@@ -244,22 +244,22 @@ describe("a publisher's callback", () => {
       );
     publish();
     harness.clock.advanceSync(1_010);
-    expect(toldAtMs).toEqual([0, 1, 2]);
+    expect(reportedAtMs).toEqual([0, 1, 2]);
   });
 
   it('can publish on a closed client, and gets the rejection asynchronously', async () => {
     const harness = await LedgerHarness.connected();
-    const told: (string | undefined)[] = [];
+    const reported: (string | undefined)[] = [];
     harness.ledger.publish('ticket:created', Buffer.from('a'), {
       settle: (error) => {
-        told.push(error?.code);
-        harness.ledger.publish('ticket:created', Buffer.from('b'), { settle: (again) => told.push(again?.code) });
+        reported.push(error?.code);
+        harness.ledger.publish('ticket:created', Buffer.from('b'), { settle: (again) => reported.push(again?.code) });
       },
     });
     harness.ledger.close();
-    expect(told).toEqual(['STAN_CLOSED']);
+    expect(reported).toEqual(['STAN_CLOSED']);
     await nextTurn();
-    expect(told).toEqual(['STAN_CLOSED', 'STAN_CLOSED']);
+    expect(reported).toEqual(['STAN_CLOSED', 'STAN_CLOSED']);
   });
 });
 

@@ -60,19 +60,19 @@ class Play {
     const { driver } = harness;
     const publish = driver.publish.bind(driver);
     driver.publish = (subject, data, done, headerText) => {
-      this.oldestAtSend[driver.attempts.length] = this.oldestOf(subject);
+      this.oldestAtSend[driver.attempts.length] = this.findOldest(subject);
       publish(subject, data, done, headerText);
     };
   }
 
-  subjectOf(index: number): string {
+  getSubject(index: number): string {
     return `subject-${index % this.subjectCount}`;
   }
 
-  private oldestOf(subject: string): string {
-    const told = new Set(this.harness.told.map(({ name }) => name));
+  private findOldest(subject: string): string {
+    const reported = new Set(this.harness.reported.map(({ name }) => name));
     for (let index = 0; ; index += 1) {
-      if (this.subjectOf(index) === subject && !told.has(`event-${index}`)) return `event-${index}`;
+      if (this.getSubject(index) === subject && !reported.has(`event-${index}`)) return `event-${index}`;
     }
   }
 
@@ -86,7 +86,7 @@ class Play {
     switch (step.type) {
       case 'publish':
         for (let left = step.count; left > 0; left -= 1) {
-          this.harness.publish(`event-${this.published}`, { subject: this.subjectOf(this.published) });
+          this.harness.publish(`event-${this.published}`, { subject: this.getSubject(this.published) });
           this.published += 1;
         }
         break;
@@ -101,7 +101,7 @@ class Play {
       case 'forget':
       case 'unsent':
       case 'notLeader':
-        this.answer(step.type, step.pick);
+        this.reply(step.type, step.pick);
         break;
       case 'loseSilently':
         for (const attempt of driver.openAttempts) this.lost.add(attempt);
@@ -117,7 +117,7 @@ class Play {
     }
   }
 
-  private answer(type: AttemptStep, pick: number): void {
+  private reply(type: AttemptStep, pick: number): void {
     const open = this.harness.driver.openAttempts.filter((attempt) => !this.lost.has(attempt));
     const attempt = open[pick % open.length];
     if (attempt === undefined) return;
@@ -130,7 +130,7 @@ class Play {
   }
 
   private expectWindow(): void {
-    const settled = new Set(this.harness.told.map(({ name }) => name));
+    const settled = new Set(this.harness.reported.map(({ name }) => name));
     const unacked = new Set(this.harness.sent.filter((name) => !settled.has(name)));
     // A stalled subject may exceed the window when it recovers.
     if (this.subjectCount === 1) expect(unacked.size).toBeLessThanOrEqual(windowSize);
@@ -174,16 +174,16 @@ it.each([
         // Let the remaining publishes time out, so that all are settled.
         harness.clock.advanceSync(1_000);
         await nextTurn();
-        expect(harness.told).toHaveLength(play.published);
-        expect(harness.told.every(({ timesTold }) => timesTold === 1)).toBe(true);
+        expect(harness.reported).toHaveLength(play.published);
+        expect(harness.reported.every(({ timesReported }) => timesReported === 1)).toBe(true);
         expect(harness.ledger).toMatchObject({ pendingCount: 0, pendingBytes: 0, inFlightCount: 0 });
-        for (const { name, receipt, error } of harness.told) {
+        for (const { name, receipt, error } of harness.reported) {
           expect(receipt === undefined).toBe(error !== undefined);
           if (receipt !== undefined) expect(play.acked.has(name)).toBe(true);
           // A "not stored" error must be accurate: no attempt was acked, not even later.
           if (error !== undefined && play.acked.has(name)) expect(error).toMatchObject({ mayBeStored: true });
         }
-        for (let index = 0; index < subjectCount; index += 1) expectOrder(play, play.subjectOf(index));
+        for (let index = 0; index < subjectCount; index += 1) expectOrder(play, play.getSubject(index));
       }),
       modelRuns(500),
     );

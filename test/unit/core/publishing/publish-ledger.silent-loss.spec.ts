@@ -38,7 +38,7 @@ describe('when acks stop while the connection stays up, the ledger', () => {
     for (const attempt of harness.driver.openAttempts) attempt.ack();
     harness.publish('d');
     expect(harness.sent).toEqual(['a', 'b', 'c', 'a', 'd']);
-    expect(harness.told.map(({ receipt }) => receipt?.attempts)).toEqual([2, 1, 1]);
+    expect(harness.reported.map(({ receipt }) => receipt?.attempts)).toEqual([2, 1, 1]);
   });
 
   it('accepts an ack of the earlier attempt', async () => {
@@ -91,7 +91,7 @@ describe('when acks stop while the connection stays up, the ledger', () => {
       harness.clock.advanceSync(900);
     }
     expect(harness.sent).toEqual([...names, 'e0']);
-    expect(harness.told).toHaveLength(names.length);
+    expect(harness.reported).toHaveLength(names.length);
   });
 
   it('does not probe a server that acks slowly but steadily', async () => {
@@ -154,7 +154,7 @@ describe('when acks stop while the connection stays up, the ledger', () => {
     harness.driver.answerAgain();
     for (const attempt of harness.driver.openAttempts.slice(0, 2)) attempt.ack();
     expect(harness.sent).toEqual(['a', 'b', 'a']);
-    expect(harness.told.map(({ receipt }) => receipt?.attempts)).toEqual([2, 1]);
+    expect(harness.reported.map(({ receipt }) => receipt?.attempts)).toEqual([2, 1]);
   });
 
   it('immediately sends publishes queued meanwhile if nothing was in flight', async () => {
@@ -182,7 +182,7 @@ describe('a rejection caused by a failover', () => {
     const harness = await connected();
     const published = harness.publish('a');
     harness.attemptAt('a').refuse(notLeader);
-    expect(published.timesTold).toBe(0);
+    expect(published.timesReported).toBe(0);
     harness.clock.advanceSync(250);
     harness.attemptAt('a').ack();
     expect(published.receipt?.attempts).toBe(2);

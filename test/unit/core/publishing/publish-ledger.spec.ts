@@ -16,9 +16,9 @@ describe('a publish', () => {
     const harness = await LedgerHarness.connected();
     const published = harness.publish('a');
     await nextTurn();
-    expect(published.timesTold).toBe(0);
+    expect(published.timesReported).toBe(0);
     harness.attemptAt('a').ack();
-    expect(published).toMatchObject({ error: undefined, timesTold: 1 });
+    expect(published).toMatchObject({ error: undefined, timesReported: 1 });
     expect(published.receipt).toEqual({
       guid: harness.driver.attempts[0]!.guid,
       subject: 'ticket:created',
@@ -50,7 +50,7 @@ describe('a publish', () => {
     async (subject) => {
       const harness = await LedgerHarness.connected();
       const published = harness.publish('a', { subject });
-      expect(published.timesTold).toBe(0);
+      expect(published.timesReported).toBe(0);
       await nextTurn();
       expect(published.error).toBeInstanceOf(InvalidSubjectError);
       expect(harness.sent).toEqual([]);
@@ -82,7 +82,7 @@ describe('the size of a payload', () => {
     await harness.driver.connect();
     expect(large.error).toBeInstanceOf(PayloadTooLargeError);
     expect(harness.sent).toEqual(['small']);
-    expect(small.timesTold).toBe(0);
+    expect(small.timesReported).toBe(0);
   });
 
   it('is checked again when a later session has a smaller limit', async () => {
@@ -116,7 +116,7 @@ describe('the in-flight window', () => {
     harness.attemptAt('a').refuse();
     expect(harness.sent).toEqual(['a', 'b']);
     harness.clock.advanceSync(1_000);
-    expect(harness.told.map(({ error }) => error?.code)).toEqual([
+    expect(harness.reported.map(({ error }) => error?.code)).toEqual([
       'STAN_PUBLISH_REFUSED',
       'STAN_PUBLISH_TIMEOUT',
       'STAN_PUBLISH_TIMEOUT',
@@ -128,7 +128,9 @@ describe('the in-flight window', () => {
     for (let index = 0; index < 10_000; index += 1) harness.publish(String(index));
     await harness.ledger.drain();
     expect(harness.driver.attempts).toHaveLength(10_000);
-    expect(harness.told.every(({ receipt, timesTold }) => receipt?.attempts === 1 && timesTold === 1)).toBe(true);
+    expect(harness.reported.every(({ receipt, timesReported }) => receipt?.attempts === 1 && timesReported === 1)).toBe(
+      true,
+    );
     expect(harness.sent.every((text, index) => text === String(index))).toBe(true);
   });
 });
@@ -146,7 +148,7 @@ describe('the publish buffer', () => {
     harness.driver.openAttempts[0]!.ack();
     const fifth = harness.publish('e', { data });
     await nextTurn();
-    expect(fifth.timesTold).toBe(0);
+    expect(fifth.timesReported).toBe(0);
     expect(harness.ledger.pendingCount).toBe(3);
   });
 
@@ -166,7 +168,7 @@ describe('when the session is lost, the ledger', () => {
     harness.attemptAt('b').ack();
     harness.driver.loseSession();
     harness.publish('e');
-    expect(a!.timesTold).toBe(0);
+    expect(a!.timesReported).toBe(0);
     harness.driver.restoreSession();
     expect(harness.sent).toEqual(['a', 'b', 'c', 'd', 'a', 'c', 'd']);
     harness.attemptAt('a').ack();
@@ -179,7 +181,7 @@ describe('when the session is lost, the ledger', () => {
     const harness = await LedgerHarness.connected();
     const published = harness.publish('a');
     harness.attemptAt('a').refuse(new SessionLostError('orders-0', 'the server no longer knows this client'));
-    expect(published.timesTold).toBe(0);
+    expect(published.timesReported).toBe(0);
     expect(harness.sent).toEqual(['a']);
     harness.driver.loseSession();
     harness.driver.restoreSession();
@@ -227,7 +229,7 @@ describe('when the transport is lost but the session survives, the ledger', () =
     first!.ack();
     expect(published.receipt).toEqual({ guid: first!.guid, subject: 'ticket:created', attempts: 2 });
     harness.attemptAt('a').ack();
-    expect(published.timesTold).toBe(1);
+    expect(published.timesReported).toBe(1);
   });
 
   it('keeps waiting when the earlier attempt is rejected, since the later one may be stored', async () => {
@@ -237,7 +239,7 @@ describe('when the transport is lost but the session survives, the ledger', () =
     harness.driver.loseTransport();
     harness.driver.restoreTransport();
     first!.refuse(new PublishRefusedError('ticket:created', 'disk full'));
-    expect(published.timesTold).toBe(0);
+    expect(published.timesReported).toBe(0);
     harness.attemptAt('a').ack();
     expect(published.receipt?.attempts).toBe(2);
   });
@@ -249,7 +251,7 @@ describe('when the transport is lost but the session survives, the ledger', () =
     harness.driver.loseTransport();
     harness.driver.restoreTransport();
     first!.fail('unknown', new SessionLostError('orders-0', 'gone'));
-    expect(published.timesTold).toBe(0);
+    expect(published.timesReported).toBe(0);
     harness.attemptAt('a').refuse(new PublishRefusedError('ticket:created', 'disk full'));
     expect(published.error).toMatchObject({ code: 'STAN_PUBLISH_REFUSED', reason: 'disk full', mayBeStored: true });
   });
@@ -260,7 +262,7 @@ describe('after publishTimeoutMs, a publish', () => {
     const harness = new LedgerHarness({ publishTimeoutMs: 1_000 });
     const published = harness.publish('a');
     harness.clock.advanceSync(999);
-    expect(published.timesTold).toBe(0);
+    expect(published.timesReported).toBe(0);
     harness.clock.advanceSync(1);
     expect(published.error).toBeInstanceOf(PublishTimeoutError);
     expect(published.error).toMatchObject({ attempts: 0, mayBeStored: false, timeoutMs: 1_000 });
@@ -272,7 +274,7 @@ describe('after publishTimeoutMs, a publish', () => {
     harness.clock.advanceSync(1_000);
     expect(published.error).toMatchObject({ attempts: 1, mayBeStored: true });
     harness.driver.attempts[0]!.ack();
-    expect(published).toMatchObject({ receipt: undefined, timesTold: 1 });
+    expect(published).toMatchObject({ receipt: undefined, timesReported: 1 });
   });
 
   it('fails as not stored when every attempt was rejected', async () => {
@@ -288,9 +290,9 @@ describe('after publishTimeoutMs, a publish', () => {
     const harness = await LedgerHarness.connected({ publishTimeoutMs: 1_000 });
     const [first, second] = [harness.publish('a'), (harness.clock.advanceSync(600), harness.publish('b'))];
     harness.clock.advanceSync(400);
-    expect([first.timesTold, second.timesTold]).toEqual([1, 0]);
+    expect([first.timesReported, second.timesReported]).toEqual([1, 0]);
     harness.clock.advanceSync(600);
-    expect(second.timesTold).toBe(1);
+    expect(second.timesReported).toBe(1);
   });
 
   it('shares one deadline timer and one ack timer with all others, which keep the process alive only while needed', async () => {
@@ -313,9 +315,9 @@ describe('when the driver has given up, the ledger', () => {
     harness.publishAll('a', 'b');
     const cause = new SessionLostError('orders-0', 'replaced');
     harness.driver.giveUp(cause);
-    expect(harness.told.map(({ name }) => name)).toEqual(['a', 'b']);
-    expect(harness.told[0]!.error).toMatchObject({ code: 'STAN_NOT_CONNECTED', mayBeStored: true, cause });
-    expect(harness.told[1]!.error).toMatchObject({ code: 'STAN_NOT_CONNECTED', mayBeStored: false, cause });
+    expect(harness.reported.map(({ name }) => name)).toEqual(['a', 'b']);
+    expect(harness.reported[0]!.error).toMatchObject({ code: 'STAN_NOT_CONNECTED', mayBeStored: true, cause });
+    expect(harness.reported[1]!.error).toMatchObject({ code: 'STAN_NOT_CONNECTED', mayBeStored: false, cause });
     const later = harness.publish('c');
     await nextTurn();
     expect(later.error).toBeInstanceOf(NotConnectedError);
@@ -328,7 +330,7 @@ describe('close', () => {
     harness.publishAll('a', 'b');
     harness.ledger.close();
     harness.ledger.close();
-    expect(harness.told.map(({ error }) => error)).toEqual([
+    expect(harness.reported.map(({ error }) => error)).toEqual([
       expect.objectContaining({ code: 'STAN_CLOSED', mayBeStored: true }),
       expect.objectContaining({ code: 'STAN_CLOSED', mayBeStored: false }),
     ]);

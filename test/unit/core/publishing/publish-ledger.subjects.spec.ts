@@ -86,7 +86,7 @@ describe('a subject that gets no acks', () => {
       harness.clock.advanceSync(250);
     }
     expect(lost.error?.code).toBe('STAN_PUBLISH_TIMEOUT');
-    expect(harness.told.filter(({ error }) => error === undefined)).toHaveLength(20);
+    expect(harness.reported.filter(({ error }) => error === undefined)).toHaveLength(20);
     expect(harness.ledger.pendingCount).toBe(0);
     expect(harness.ledger.inFlightCount).toBe(0);
     expect(harness.ledger.pendingBytes).toBe(0);
@@ -125,7 +125,7 @@ describe('publishes to several subjects', () => {
     const names = Array.from({ length: 1_500 }, (_, index) => `e${index}`);
     for (const name of names) harness.publish(name, { subject: name });
     while (harness.driver.openAttempts.length > 0) harness.driver.openAttempts[0]!.ack();
-    expect(harness.told).toHaveLength(names.length);
+    expect(harness.reported).toHaveLength(names.length);
     await harness.ledger.drain();
     harness.clock.advanceSync(60_000);
     expect(harness.clock.pendingCount()).toBe(0);
@@ -136,7 +136,7 @@ describe('publishes to several subjects', () => {
     harness.publish('a', { subject: 'a' });
     harness.publish('b', { subject: 'b' });
     harness.ledger.close();
-    expect(harness.told.map(({ name, error }) => [name, error?.code])).toEqual([
+    expect(harness.reported.map(({ name, error }) => [name, error?.code])).toEqual([
       ['a', 'STAN_CLOSED'],
       ['b', 'STAN_CLOSED'],
     ]);

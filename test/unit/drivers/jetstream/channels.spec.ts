@@ -9,8 +9,8 @@ import { ScriptedNats } from '../../../support/scripted-nats.js';
 import { testIo } from '../../../support/test-io.js';
 
 const state = { messages: 3, bytes: 300, first_seq: 1, last_seq: 3, consumer_count: 1 };
-const streamOf = (name: string) => ({ config: { name, subjects: [name] }, state });
-const consumerOf = (name: string, filter: string) => ({
+const streamInfo = (name: string) => ({ config: { name, subjects: [name] }, state });
+const consumerInfo = (name: string, filter: string) => ({
   ...{ name, config: { filter_subject: filter, ack_wait: 30e9, max_ack_pending: 10 } },
   ...{ delivered: { stream_seq: 1 }, num_pending: 2, num_ack_pending: 0, num_waiting: 0 },
 });
@@ -36,26 +36,26 @@ function startCluster({
     const { offset = 0 } = (data === '' ? {} : JSON.parse(data)) as { offset?: number };
     const name = names[offset]!;
     if (subject === '$JS.API.STREAM.LIST') {
-      const missing = missingStreams.filter((one) => one === name);
-      const answer = JSON.stringify({ streams: [streamOf(name)], missing, total: 2, limit: 1, offset });
-      setTimeout(() => void nats.then((server) => server.send(reply, { data: answer })), listMs);
+      const missing = missingStreams.filter((candidate) => candidate === name);
+      const page = JSON.stringify({ streams: [streamInfo(name)], missing, total: 2, limit: 1, offset });
+      setTimeout(() => void nats.then((server) => server.send(reply, { data: page })), listMs);
       return undefined;
     }
     if (subject === '$JS.API.STREAM.NAMES') return { streams: ['orders'], total: 1 };
-    if (subject === '$JS.API.STREAM.INFO.orders') return streamOf('orders');
+    if (subject === '$JS.API.STREAM.INFO.orders') return streamInfo('orders');
     const [, stream] = /^\$JS\.API\.CONSUMER\.LIST\.(\w+)$/.exec(subject) ?? [];
     if (stream === undefined) return undefined;
-    const missing = missingConsumers.filter((one) => one.startsWith(`${stream}-`));
+    const missing = missingConsumers.filter((candidate) => candidate.startsWith(`${stream}-`));
     const consumers = missing.includes(`${stream}-mail`)
       ? []
-      : [{ ...consumerOf(`${stream}-mail`, stream), ...consumer }];
+      : [{ ...consumerInfo(`${stream}-mail`, stream), ...consumer }];
     return { consumers, missing, total: 1, limit: 256, offset: 0 };
   });
 }
 
 let nats: Promise<ScriptedNats>;
 
-async function lagOf(cluster: Cluster) {
+async function readLag(cluster: Cluster) {
   const { url } = await (nats = startCluster(cluster));
   const lag = new StanLag({ driver: jetstream(), servers: url, connectTimeoutMs: 100 });
   cleanUpAfterTest(() => lag.close());
@@ -98,14 +98,14 @@ it.each([
 
 describe('listing all channels', () => {
   it('reads all pages, and allows a page more time than other requests', async () => {
-    expect(await lagOf({ listMs: 300 })).toEqual(['orders-mail', 'payments-mail']);
+    expect(await readLag({ listMs: 300 })).toEqual(['orders-mail', 'payments-mail']);
   });
 
   it.each([
     ['stream', { missingStreams: ['orders'] }, 'the stream "orders"'],
     ['consumer', { missingConsumers: ['orders-mail'] }, 'the consumer "orders-mail" of the stream "orders"'],
   ])('does not report a %s as empty when its servers are down', async (_, cluster, what) => {
-    await expect(lagOf(cluster)).rejects.toThrow(what);
+    await expect(readLag(cluster)).rejects.toThrow(what);
     const lag = await run(runLag, cluster, '--above', '5');
     expect(lag).toMatchObject({ code: 2, out: expect.stringContaining('payments-mail') as string });
     expect(lag.err).toContain(what);

@@ -32,7 +32,7 @@ const withStream =
     return undefined;
   };
 
-async function clientOf(nats: ScriptedNats, options: object = {}): Promise<ClientStan> {
+async function createClient(nats: ScriptedNats, options: object = {}): Promise<ClientStan> {
   const client = new ClientStan({
     ...{ clientId: 'tickets', servers: nats.url, driver: jetstream(), connectTimeoutMs: 300, drainTimeoutMs: 100 },
     ...options,
@@ -43,7 +43,7 @@ async function clientOf(nats: ScriptedNats, options: object = {}): Promise<Clien
 }
 
 const isPublish = ({ subject }: ScriptedPublish) => subject === 'orders';
-const idOf = ({ headers }: ScriptedPublish) => /Nats-Msg-Id: (\S+)/.exec(headers)?.[1];
+const getMessageId = ({ headers }: ScriptedPublish) => /Nats-Msg-Id: (\S+)/.exec(headers)?.[1];
 
 describe('publishing', () => {
   it('looks up the stream once, and sends each event with a unique id', async () => {
@@ -51,7 +51,7 @@ describe('publishing', () => {
     const nats = await ScriptedNats.start(
       withStream((publish) => (isPublish(publish) ? { stream: 'orders', seq: (sequence += 1) } : undefined)),
     );
-    const client = await clientOf(nats);
+    const client = await createClient(nats);
     await Promise.all([1, 2, 3].map((id) => client.emitAsync('orders', id)));
     expect(nats.subjects()).toEqual([
       ...['$JS.API.STREAM.NAMES', '$JS.API.STREAM.INFO.orders'],
@@ -59,7 +59,7 @@ describe('publishing', () => {
     ]);
     const sent = nats.publishes.filter(isPublish);
     expect(sent.map(({ data }) => data)).toEqual(['1', '2', '3']);
-    expect(new Set(sent.map(idOf)).size).toBe(3);
+    expect(new Set(sent.map(getMessageId)).size).toBe(3);
   });
 
   it('creates the stream once a forming cluster has enough servers', async () => {
@@ -71,7 +71,7 @@ describe('publishing', () => {
       if (subject.startsWith('$JS.API.STREAM.CREATE.')) return (creates += 1) === 1 ? forming : { config, created: '' };
       return subject === 'orders' ? { stream: 'orders', seq: 1 } : undefined;
     });
-    const client = await clientOf(nats);
+    const client = await createClient(nats);
     await client.emitAsync('orders', 1);
     expect(creates).toBe(2);
   });
@@ -85,9 +85,9 @@ describe('publishing', () => {
         return count === 1 ? undefined : { stream: 'orders', seq: 7, duplicate: true };
       }),
     );
-    const client = await clientOf(nats, { ackTimeoutMs: 200 });
+    const client = await createClient(nats, { ackTimeoutMs: 200 });
     expect(await client.emitAsync('orders', 1)).toMatchObject({ attempts: 2, duplicate: true });
-    expect(new Set(nats.publishes.filter(isPublish).map(idOf)).size).toBe(1);
+    expect(new Set(nats.publishes.filter(isPublish).map(getMessageId)).size).toBe(1);
   });
 
   it('looks up the stream again and recreates it when a publish gets no responders', async () => {
@@ -108,7 +108,7 @@ describe('publishing', () => {
         return { config, created: '' };
       }),
     );
-    const client = await clientOf(nats, { ackTimeoutMs: 200 });
+    const client = await createClient(nats, { ackTimeoutMs: 200 });
     expect(await client.emitAsync('orders', 1)).toMatchObject({ attempts: 2 });
     expect(nats.subjects()).toContain('$JS.API.STREAM.CREATE.orders');
   });
@@ -126,29 +126,29 @@ describe('publishing', () => {
         return { config, created: '' };
       }),
     );
-    const client = await clientOf(nats, { ackTimeoutMs: 200 });
+    const client = await createClient(nats, { ackTimeoutMs: 200 });
     expect(await client.emitAsync('orders', 1)).toMatchObject({ subject: 'orders' });
     expect(nats.subjects()).toContain('$JS.API.STREAM.CREATE.orders');
   });
 
   it.each(['{"response":"ok"}', '"ok"', 'null', 'ok', ''])(
     "waits for the stream's ack when another subscriber replies with %j",
-    async (answer) => {
+    async (reply) => {
       const nats = await ScriptedNats.start(
         withStream((publish) => {
           if (!isPublish(publish)) return undefined;
-          nats.send(publish.reply, { data: answer });
+          nats.send(publish.reply, { data: reply });
           return { stream: 'orders', seq: 1 };
         }),
       );
-      expect(await (await clientOf(nats)).emitAsync('orders', 1)).toMatchObject({ attempts: 1 });
+      expect(await (await createClient(nats)).emitAsync('orders', 1)).toMatchObject({ attempts: 1 });
     },
   );
 
   it("immediately rejects an event when the stream is full, with the server's error", async () => {
     const error = { code: 503, err_code: 10_077, description: 'maximum messages exceeded' };
     const nats = await ScriptedNats.start(withStream((publish) => (isPublish(publish) ? { error } : undefined)));
-    await expect((await clientOf(nats)).emitAsync('orders', 1)).rejects.toMatchObject({
+    await expect((await createClient(nats)).emitAsync('orders', 1)).rejects.toMatchObject({
       ...{ code: 'STAN_PUBLISH_REFUSED', retryable: false, mayBeStored: false },
       message: expect.stringContaining('maximum messages exceeded') as string,
     });
@@ -165,7 +165,7 @@ describe('publishing', () => {
           : { stream: 'orders', seq: 7, duplicate: true };
       }),
     );
-    const client = await clientOf(nats, { ackTimeoutMs: 200 });
+    const client = await createClient(nats, { ackTimeoutMs: 200 });
     expect(await client.emitAsync('orders', 1)).toMatchObject({ attempts: 3 });
   });
 
@@ -178,8 +178,8 @@ describe('publishing', () => {
         return publish.reply.includes('.acks.') ? { stream, seq: 1 } : undefined;
       }),
     );
-    const client = await clientOf(nats);
-    const lastId = () => idOf(nats.publishes.at(-1)!);
+    const client = await createClient(nats);
+    const lastId = () => getMessageId(nats.publishes.at(-1)!);
     for (const [id, sent] of [
       ['order-1', 'order-1'],
       ['a:b/c', 'a:b/c'],
@@ -194,18 +194,18 @@ describe('publishing', () => {
   });
 
   it('waits for the ack of the chosen domain, even if another domain has a stream for the subject', async () => {
-    let isAway = false;
+    let isDown = false;
     const nats = await ScriptedNats.start(({ subject, reply }) => {
       if (subject === '$JS.office.API.STREAM.NAMES') return { streams: ['orders'] };
       if (subject === '$JS.office.API.STREAM.INFO.orders') return { config };
       if (subject === '$JS.office.API.INFO') return { domain: 'office' };
       nats.send(reply, { data: '{"stream":"SHELVES", "domain":"shop", "seq":1}' });
       nats.send(reply, { data: '{"stream":"orders", "domain":"shop", "seq":1}' });
-      return isAway ? undefined : { stream: 'orders', domain: 'office', seq: 7 };
+      return isDown ? undefined : { stream: 'orders', domain: 'office', seq: 7 };
     });
-    const client = await clientOf(nats, { driver: jetstream({ domain: 'office' }), publishTimeoutMs: 1_000 });
+    const client = await createClient(nats, { driver: jetstream({ domain: 'office' }), publishTimeoutMs: 1_000 });
     for (const id of [1, 2, 3]) expect(await client.emitAsync('orders', id)).toMatchObject({ attempts: 1 });
-    isAway = true;
+    isDown = true;
     await expect(client.emitAsync('orders', 4)).rejects.toMatchObject({ code: 'STAN_PUBLISH_TIMEOUT' });
     // It repeats the lookup once, not for each event.
     expect(nats.subjects().filter((subject) => subject === '$JS.office.API.INFO')).toHaveLength(1);
@@ -220,7 +220,7 @@ describe('publishing', () => {
       nats.send(reply, { data: JSON.stringify({ stream: 'orders', seq: 0, error: refusal }) });
       return isStored ? { stream: 'orders', domain: 'office', seq: 7 } : undefined;
     });
-    const client = await clientOf(nats, { driver: jetstream({ domain: 'office' }) });
+    const client = await createClient(nats, { driver: jetstream({ domain: 'office' }) });
     expect(await client.emitAsync('orders', 1)).toMatchObject({ attempts: 1 });
     isStored = false;
     await expect(client.emitAsync('orders', 2)).rejects.toMatchObject({ code: 'STAN_PUBLISH_REFUSED' });
@@ -233,7 +233,7 @@ describe('publishing', () => {
         if (subject === '$JS.OFFICE.API.STREAM.INFO.orders') return { config };
         return subject === '$JS.OFFICE.API.INFO' ? domain : { stream: 'orders', ...domain, seq: 7 };
       });
-      const client = await clientOf(nats, { driver: jetstream({ domain: 'OFFICE' }) });
+      const client = await createClient(nats, { driver: jetstream({ domain: 'OFFICE' }) });
       for (const id of [1, 2]) expect(await client.emitAsync('orders', id)).toMatchObject({ attempts: 1 });
     }
   });
@@ -245,7 +245,7 @@ describe('publishing', () => {
       if (subject.startsWith('$JS.API.STREAM.INFO.')) return { config: { name: stream, subjects: ['orders'] } };
       return subject === '$JS.API.INFO' ? {} : { stream, seq: 7 };
     });
-    const client = await clientOf(nats);
+    const client = await createClient(nats);
     await client.emitAsync('orders', 1);
     stream = 'SHOP';
     const receipts = await Promise.all([2, 3, 4].map((id) => client.emitAsync('orders', id)));
@@ -260,7 +260,7 @@ describe('publishing', () => {
       if (subject === '$JS.API.STREAM.INFO.orders') return { config: configs.orders };
       return subject === '$JS.API.STREAM.INFO.SHOP' ? { config: configs.SHOP } : { stream: 'SHOP', seq: 1 };
     });
-    expect(await (await clientOf(nats)).emitAsync('orders', 1)).toMatchObject({ attempts: 1 });
+    expect(await (await createClient(nats)).emitAsync('orders', 1)).toMatchObject({ attempts: 1 });
   });
 
   it('warns once that stream options have no effect on an existing stream', async () => {
@@ -270,7 +270,7 @@ describe('publishing', () => {
       return subject === '$JS.API.STREAM.INFO.orders' ? { config: existing } : { stream: 'orders', seq: 1 };
     });
     const stream = { maxAgeMs: 60_000, maxMessages: 10, replicas: undefined };
-    const client = await clientOf(nats, { driver: jetstream({ stream }) });
+    const client = await createClient(nats, { driver: jetstream({ stream }) });
     const warnings: unknown[] = [];
     client.on('warning', ({ error }) => warnings.push(error));
     for (const subject of ['orders', 'orders.paid']) await client.emitAsync(subject, 1);
@@ -281,21 +281,21 @@ describe('publishing', () => {
 
   it('reports an event as never sent if no stream was found in time', async () => {
     const nats = await ScriptedNats.start(() => undefined);
-    const client = await clientOf(nats, { publishTimeoutMs: 1_000 });
+    const client = await createClient(nats, { publishTimeoutMs: 1_000 });
     await expect(client.emitAsync('orders', 1)).rejects.toMatchObject({ code: 'STAN_PUBLISH_TIMEOUT' });
     expect(nats.publishes.filter(isPublish)).toEqual([]);
   });
 });
 
 describe('subscribing', () => {
-  const appOf = (nats: ScriptedNats, handle: (data: never) => unknown, options: object = {}) =>
+  const startSubscriber = (nats: ScriptedNats, handle: (data: never) => unknown, options: object = {}) =>
     startStanApp({
       broker: { url: nats.url, clusterId: 'none', driver: jetstream() },
       server: { connectTimeoutMs: 300, drainTimeoutMs: 100, reconnect: { initialDelayMs: 20, maxDelayMs: 50 } },
       controllers: [listenerFor('orders', { ...durableQueue('orders'), ...options }, handle)],
     });
 
-  const pullOf = (nats: ScriptedNats) =>
+  const findLastPull = (nats: ScriptedNats) =>
     nats.publishes.findLast(({ subject }) => subject.startsWith('$JS.API.CONSUMER.MSG.NEXT.'));
 
   it('adopts the consumer created by its own request whose reply was lost', async () => {
@@ -317,35 +317,37 @@ describe('subscribing', () => {
         return 'lost';
       }),
     );
-    await appOf(nats, () => undefined);
+    await startSubscriber(nats, () => undefined);
     expect(nats.subjects().filter((subject) => subject.startsWith('$JS.API.CONSUMER.CREATE.'))).toHaveLength(1);
-    await eventually(() => pullOf(nats) !== undefined);
+    await eventually(() => findLastPull(nats) !== undefined);
   });
 
   it('pulls maxInFlight events, acks handled ones, and never pulls more than it has room for', async () => {
     const nats = await ScriptedNats.start(withStream());
     const handled: number[] = [];
-    await appOf(nats, (id: number) => (id === 2 ? new Promise(() => undefined) : handled.push(id)), { maxInFlight: 2 });
-    const { reply, data } = await eventually(() => pullOf(nats) ?? false);
+    await startSubscriber(nats, (id: number) => (id === 2 ? new Promise(() => undefined) : handled.push(id)), {
+      maxInFlight: 2,
+    });
+    const { reply, data } = await eventually(() => findLastPull(nats) ?? false);
     expect(JSON.parse(data)).toMatchObject({ batch: 2 });
-    const ackOf = (sequence: number) => `$JS.ACK.orders.c.1.${sequence}.${sequence}.1700000000000000000.0`;
-    nats.send(reply, { shownAs: 'orders', reply: ackOf(1), data: '1' });
-    nats.send(reply, { shownAs: 'orders', reply: ackOf(2), data: '2' });
-    await eventually(() => nats.publishes.some(({ subject }) => subject === ackOf(1)), { what: 'the ack' });
+    const ackSubject = (sequence: number) => `$JS.ACK.orders.c.1.${sequence}.${sequence}.1700000000000000000.0`;
+    nats.send(reply, { shownAs: 'orders', reply: ackSubject(1), data: '1' });
+    nats.send(reply, { shownAs: 'orders', reply: ackSubject(2), data: '2' });
+    await eventually(() => nats.publishes.some(({ subject }) => subject === ackSubject(1)), { what: 'the ack' });
     expect(handled).toEqual([1]);
     const next = await eventually(() => {
-      const pull = pullOf(nats);
+      const pull = findLastPull(nats);
       return pull !== undefined && /"batch":1,/.test(pull.data) && pull;
     });
     expect(next.subject).toMatch(/\.orders\.orders_7c_orders_7c_orders$/);
-    expect(nats.publishes.filter(({ subject }) => subject === ackOf(2))).toEqual([]);
+    expect(nats.publishes.filter(({ subject }) => subject === ackSubject(2))).toEqual([]);
   });
 
   it('ignores malformed messages on an advisory subject', async () => {
     const nats = await ScriptedNats.start(withStream());
     const handled: number[] = [];
-    await appOf(nats, (id: number) => handled.push(id));
-    const { reply } = await eventually(() => pullOf(nats) ?? false);
+    await startSubscriber(nats, (id: number) => handled.push(id));
+    const { reply } = await eventually(() => findLastPull(nats) ?? false);
     for (const data of ['hello', 'null', '']) nats.send('$JS.EVENT.ADVISORY.CONSUMER.PAUSE.orders.c', { data });
     nats.send(reply, { shownAs: 'orders', reply: '$JS.ACK.orders.c.1.1.1.1700000000000000000.0', data: '1' });
     await eventually(() => expect(handled).toEqual([1]));
@@ -354,7 +356,11 @@ describe('subscribing', () => {
   it('rejects singleActive on a server without pinned consumers', async () => {
     // The server ignores the settings and omits them from its reply, as nats-server 2.10 does.
     const nats = await ScriptedNats.start(withStream());
-    const starting = appOf(nats, () => undefined, { ...durableQueue('orders'), singleActive: true, concurrency: 1 });
+    const starting = startSubscriber(nats, () => undefined, {
+      ...durableQueue('orders'),
+      singleActive: true,
+      concurrency: 1,
+    });
     await expect(starting).rejects.toThrow(/nats-server 2.11 or later/);
   });
 
@@ -366,7 +372,7 @@ describe('subscribing', () => {
           : undefined,
       ),
     );
-    await expect(appOf(nats, () => undefined)).rejects.toMatchObject({
+    await expect(startSubscriber(nats, () => undefined)).rejects.toMatchObject({
       code: 'STAN_SUBSCRIBE_FAILED',
       message: expect.stringContaining('not a valid subset') as string,
     });
@@ -376,7 +382,7 @@ describe('subscribing', () => {
 describe('connecting', () => {
   it('immediately rejects a server that is too old, and names the required version', async () => {
     const nats = await ScriptedNats.start(() => undefined, { version: '2.9.24' });
-    await expect(clientOf(nats)).rejects.toMatchObject({
+    await expect(createClient(nats)).rejects.toMatchObject({
       ...{ code: 'STAN_CONNECT_FAILED', retryable: false },
       message: expect.stringMatching(/nats-server 2\.9\.24 is too old.*2\.10 or newer/) as string,
     });

@@ -41,7 +41,7 @@ describe('the reply subject of a delivery', () => {
   /** Parses it at an offset in a buffer, as it arrives from the socket. */
   const readFrom = (subject: AckSubject, reply: string): boolean =>
     subject.read(Buffer.from(`.1.${reply}.2.`), 3, 3 + reply.length);
-  const facts = { deliveries: 3, sequence: 17, timestampNs: 1_700_000_000_000_000_000 };
+  const metadata = { deliveries: 3, sequence: 17, timestampNs: 1_700_000_000_000_000_000 };
 
   it.each([
     ['short', '$JS.ACK.stream.consumer.3.17.20.1700000000000000000.5'],
@@ -50,7 +50,7 @@ describe('the reply subject of a delivery', () => {
   ])('is parsed in the form %s', (_form, reply) => {
     const subject = new AckSubject();
     expect(readFrom(subject, reply)).toBe(true);
-    expect(subject).toMatchObject(facts);
+    expect(subject).toMatchObject(metadata);
   });
 
   it.each(['', '_INBOX.a.b', '$JS.ACK.stream.consumer.3', '$JS.ACK.s.c.x.y.z.w.v'])(
@@ -68,10 +68,10 @@ describe('the maximum payload of an event', () => {
   });
 
   it("truncates long stream names to the server's limit, and keeps them distinct", () => {
-    const [one, other] = ['a', 'b'].map((end) => toStreamName('order_placed.'.repeat(20) + end));
-    expect([one!.length, other!.length]).toEqual([255, 255]);
-    expect(one).toMatch(/^order_5f_placed_2e_order[\w-]+$/);
-    expect(one).not.toBe(other);
+    const [first, second] = ['a', 'b'].map((end) => toStreamName('order_placed.'.repeat(20) + end));
+    expect([first!.length, second!.length]).toEqual([255, 255]);
+    expect(first).toMatch(/^order_5f_placed_2e_order[\w-]+$/);
+    expect(first).not.toBe(second);
     expect(toStreamName('x'.repeat(255))).toBe('x'.repeat(255));
   });
 });

@@ -20,13 +20,13 @@ describe('every -ERR of a NATS server', () => {
   it('is in the table in full, with advice', () => {
     const known = nats.errors.map((text: string) => findKnownError(natsErrors, `'${asSent(text)}'`));
     expect(nats.errors.filter((_: string, index: number) => known[index] === undefined)).toEqual([]);
-    for (const answer of natsErrors) expect(answer.advice, answer.text).not.toBe('');
+    for (const serverError of natsErrors) expect(serverError.advice, serverError.text).not.toBe('');
   });
 });
 
 describe('the JetStream error table', () => {
   it('classifies exactly the error codes that the server has', () => {
-    const codes = [...apiErrors.keys(), ...codesOfOtherRequests].sort((one, other) => one - other);
+    const codes = [...apiErrors.keys(), ...codesOfOtherRequests].sort((left, right) => left - right);
     expect(codes).toEqual(nats.apiErrors);
   });
 
@@ -72,7 +72,7 @@ describe('every STAN server error', () => {
     const texts: string[] = [...stan.texts, ...stan.raftTexts];
     const unknown = texts.filter((text) => findKnownError(stanErrors, asSent(text)) === undefined);
     expect(unknown.sort()).toEqual(neverSent.sort());
-    for (const answer of stanErrors) expect(findKnownError(stanErrors, answer.text)).toBe(answer);
+    for (const serverError of stanErrors) expect(findKnownError(stanErrors, serverError.text)).toBe(serverError);
   });
 
   it('is classified for a publish by its effect on the event', () => {

@@ -50,7 +50,7 @@ function makeVendorClient(options: { yieldTime?: number } = {}): Fed {
   let byVendor = 0;
   let passes = 0;
   const nats = Object.create(prototype) as VendorClient;
-  const note = (who: string) => (text: string) => {
+  const record = (who: string) => (text: string) => {
     byVendor += 1;
     log.push(`${who} ${text}`);
   };
@@ -61,7 +61,7 @@ function makeVendorClient(options: { yieldTime?: number } = {}): Fed {
     closed: false,
     encoding: 'binary',
     stream: { resume: () => (passes += 1), pause: () => undefined },
-    subs: { [ours]: { callback: note('ours') }, [theirs]: { callback: note('theirs') } },
+    subs: { [ours]: { callback: record('ours') }, [theirs]: { callback: record('theirs') } },
     sendCommand: (command: Buffer | string) => log.push(`sent ${command.toString().trim()}`),
   });
   const feed = (chunk: Buffer): void => {
@@ -88,19 +88,19 @@ function makeClient(options: { yieldTime?: number } = {}): FedWithOurs {
 const message = (sid: number, payload: string, reply = ''): string =>
   `MSG _INBOX.abc ${String(sid)} ${reply}${String(payload.length)}\r\n${payload}\r\n`;
 
-const bytesOf = (text: string): Buffer => Buffer.from(text, 'latin1');
+const toBytes = (text: string): Buffer => Buffer.from(text, 'latin1');
 
 describe('inbound data', () => {
   it("reaches its subscription's receiver without being parsed by the client", () => {
     const { log, byVendor, feed } = makeClient();
-    feed(bytesOf(message(ours, 'one') + message(ours, '') + message(ours, 'MSG x 7 3\r\n')));
+    feed(toBytes(message(ours, 'one') + message(ours, '') + message(ours, 'MSG x 7 3\r\n')));
     expect(log).toEqual(['ours one', 'ours ', 'ours MSG x 7 3\r\n']);
     expect(byVendor()).toBe(0);
   });
 
   it('is reported once per socket read, even if the read splits a message', () => {
     const { log, feed, reads } = makeClient();
-    const bytes = bytesOf(message(ours, 'one') + message(ours, 'two') + message(ours, 'three'));
+    const bytes = toBytes(message(ours, 'one') + message(ours, 'two') + message(ours, 'three'));
     const cut = bytes.length - 5;
     feed(bytes.subarray(0, cut));
     expect([log.length, reads()]).toEqual([2, 1]);
@@ -121,7 +121,7 @@ describe('inbound data', () => {
     fc.assert(
       fc.property(fc.array(item, { maxLength: 12 }), fc.array(fc.integer({ min: 1, max: 30 })), (items, cuts) => {
         const { log, feed, nats } = makeClient();
-        const wire = bytesOf(items.map((one) => one.wire).join(''));
+        const wire = toBytes(items.map((one) => one.wire).join(''));
         let at = 0;
         for (const cut of [...cuts, wire.length]) {
           if (at < wire.length) feed(wire.subarray(at, at + cut));
@@ -136,15 +136,15 @@ describe('inbound data', () => {
 
   it('returns to the fast path after a command for the client', () => {
     const { log, byVendor, feed } = makeClient();
-    feed(bytesOf(message(ours, 'one') + message(theirs, 'answer', 'reply ') + 'PING\r\n' + message(ours, 'two')));
+    feed(toBytes(message(ours, 'one') + message(theirs, 'answer', 'reply ') + 'PING\r\n' + message(ours, 'two')));
     expect(log).toEqual(['ours one', 'theirs answer', 'sent PONG', 'ours two']);
     expect(byVendor()).toBe(1);
   });
 
   it('goes to the client if the receiver declines it, and later messages go to the receiver again', () => {
     const { log, byVendor, feed } = makeClient();
-    feed(bytesOf(message(ours, 'one') + message(ours, leftToClient) + message(ours, 'two')));
-    feed(bytesOf(message(ours, 'three')));
+    feed(toBytes(message(ours, 'one') + message(ours, leftToClient) + message(ours, 'two')));
+    feed(toBytes(message(ours, 'three')));
     expect(log).toEqual(['ours one', `ours ${leftToClient}`, 'ours two', 'ours three']);
     expect(byVendor()).toBe(1);
   });
@@ -152,7 +152,7 @@ describe('inbound data', () => {
   it('is left to the client if most of a large message has not arrived yet', () => {
     const { log, byVendor, feed } = makeClient();
     const large = 'x'.repeat(500_000);
-    const wire = bytesOf(message(ours, large) + message(ours, 'small'));
+    const wire = toBytes(message(ours, large) + message(ours, 'small'));
     for (let at = 0; at < wire.length; at += 60_000) feed(wire.subarray(at, at + 60_000));
     expect(log.map((line) => line.length)).toEqual([large.length + 5, 10]);
     expect(byVendor()).toBe(2);
@@ -161,7 +161,7 @@ describe('inbound data', () => {
   it('stalls behind an unknown protocol line, as it does with the client alone', () => {
     const { log, feed, nats } = makeClient();
     const unknown = 'PONK\r\n' + message(ours, 'behind');
-    feed(bytesOf(message(ours, 'before') + unknown));
+    feed(toBytes(message(ours, 'before') + unknown));
     expect(log).toEqual(['ours before']);
     expect(nats.inbound?.toString('latin1')).toBe(unknown);
   });
@@ -173,7 +173,7 @@ describe('inbound data', () => {
       Object.assign(nats, { inbound: null, stream: null });
       return true;
     });
-    feed(bytesOf(message(ours, 'last') + message(ours, 'never')));
+    feed(toBytes(message(ours, 'last') + message(ours, 'never')));
     expect(log).toEqual(['last']);
     expect(nats.inbound).toBeNull();
   });
@@ -182,7 +182,7 @@ describe('inbound data', () => {
     const closed = makeClient();
     closed.inbound.remove(ours);
     const yielding = makeClient({ yieldTime: 10 });
-    for (const { feed } of [closed, yielding]) feed(bytesOf(message(ours, 'x') + message(theirs, 'y')));
+    for (const { feed } of [closed, yielding]) feed(toBytes(message(ours, 'x') + message(theirs, 'y')));
     expect([closed.log, yielding.log]).toEqual([
       ['ours x', 'theirs y'],
       ['ours x', 'theirs y'],
@@ -203,7 +203,7 @@ describe('inbound data', () => {
 describe('a fast-path message split in two chunks', () => {
   it.each([0, 1, 9, 10, 19, 90, 99, 100])('of %i bytes is reassembled and read once, wherever it is split', (size) => {
     const payload = 'm'.repeat(size);
-    const wire = bytesOf(message(ours, payload) + message(ours, 'next'));
+    const wire = toBytes(message(ours, payload) + message(ours, 'next'));
     for (let cut = 1; cut < wire.length; cut += 1) {
       const { log, byVendor, feed, nats } = makeClient();
       feed(wire.subarray(0, cut));
@@ -216,7 +216,7 @@ describe('a fast-path message split in two chunks', () => {
 
   it('is awaited while at most 65 536 bytes are missing, and handed to the client otherwise', () => {
     const payload = 'x'.repeat(100_000);
-    const wire = bytesOf(message(ours, payload));
+    const wire = toBytes(message(ours, payload));
     const readBy = (missing: number): number => {
       const { log, byVendor, feed } = makeClient();
       feed(wire.subarray(0, wire.length - missing));
@@ -231,7 +231,7 @@ describe('a fast-path message split in two chunks', () => {
 describe('other inbound traffic', () => {
   it('goes to the client chunk by chunk', () => {
     const { log, feed, nats } = makeClient();
-    const wire = bytesOf(message(theirs, 'their answer'));
+    const wire = toBytes(message(theirs, 'their answer'));
     feed(wire.subarray(0, -6));
     expect(nats.inbound).toBeNull();
     feed(wire.subarray(-6));
@@ -241,7 +241,7 @@ describe('other inbound traffic', () => {
   it('stays one payload even if it contains bytes that look like a fast-path message', () => {
     const inner = message(ours, 'inner');
     const { log, feed } = makeClient();
-    const wire = bytesOf(message(theirs, inner) + message(ours, 'after'));
+    const wire = toBytes(message(theirs, inner) + message(ours, 'after'));
     const cut = wire.indexOf('MSG', 1);
     feed(wire.subarray(0, cut));
     feed(wire.subarray(cut));
@@ -292,7 +292,7 @@ describe('other inbound traffic', () => {
   ];
 
   it.each(lines)('is parsed exactly as the client alone parses it: %j', (line) => {
-    const wire = bytesOf(message(ours, 'before') + line + message(theirs, 'behind') + message(ours, 'last') + '\r\n');
+    const wire = toBytes(message(ours, 'before') + line + message(theirs, 'behind') + message(ours, 'last') + '\r\n');
     for (let cut = 1; cut <= wire.length; cut += 1) {
       const [alone, together] = [makeVendorClient(), makeClient()];
       for (const { feed } of [alone, together]) {

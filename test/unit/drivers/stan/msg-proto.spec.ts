@@ -21,7 +21,7 @@ interface VendorMessages {
 }
 const vendor = createRequire(import.meta.url)('node-nats-streaming/lib/pb') as VendorMessages;
 
-const facts = fc.record({
+const messageFields = fc.record({
   sequence: fc.integer({ min: 1, max: Number.MAX_SAFE_INTEGER }),
   data: fc.uint8Array({ maxLength: 300 }),
   reply: fc.string({ maxLength: 300 }),
@@ -30,9 +30,9 @@ const facts = fc.record({
   redeliveryCount: fc.integer({ min: 0, max: 2 ** 32 - 1 }),
   crc32: fc.integer({ min: 0, max: 2 ** 32 - 1 }),
 });
-type Facts = typeof facts extends fc.Arbitrary<infer Values> ? Values : never;
+type MessageFields = typeof messageFields extends fc.Arbitrary<infer Values> ? Values : never;
 
-function encode({ sequence, data, reply, timestampNs, redelivered, redeliveryCount, crc32 }: Facts): Buffer {
+function encode({ sequence, data, reply, timestampNs, redelivered, redeliveryCount, crc32 }: MessageFields): Buffer {
   const message = new vendor.pb.MsgProto();
   message.setSequence(sequence);
   message.setSubject('ticket:créé');
@@ -52,7 +52,7 @@ const varint = (value: bigint): number[] =>
 describe('decoding a MsgProto', () => {
   it('matches the generated protobuf classes, at any offset in a buffer', () => {
     fc.assert(
-      fc.property(facts, fc.nat(40), (values, padding) => {
+      fc.property(messageFields, fc.nat(40), (values, padding) => {
         const bytes = encode(values);
         const around = Buffer.concat([Buffer.alloc(padding, 0xff), bytes, Buffer.alloc(padding, 0xff)]);
         const message = new MsgProto(around, padding, padding + bytes.length);

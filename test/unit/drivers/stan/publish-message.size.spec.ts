@@ -6,10 +6,10 @@ describe('the maximum payload of one event', () => {
     'is exact to the byte for a server limit of %i',
     (limitBytes) => {
       for (const headerBytes of [0, 1, 130]) {
-        const most = new DataLimit('orders-0').get(limitBytes, 'ticket:créé', headerBytes);
-        if (most < 0) continue;
-        expect(pubMsgBytes('orders-0', 'ticket:créé', most, headerBytes)).toBeLessThanOrEqual(limitBytes);
-        expect(pubMsgBytes('orders-0', 'ticket:créé', most + 1, headerBytes)).toBeGreaterThan(limitBytes);
+        const maxBytes = new DataLimit('orders-0').get(limitBytes, 'ticket:créé', headerBytes);
+        if (maxBytes < 0) continue;
+        expect(pubMsgBytes('orders-0', 'ticket:créé', maxBytes, headerBytes)).toBeLessThanOrEqual(limitBytes);
+        expect(pubMsgBytes('orders-0', 'ticket:créé', maxBytes + 1, headerBytes)).toBeGreaterThan(limitBytes);
       }
     },
   );

@@ -32,16 +32,16 @@ export class ScriptedNats extends EventEmitter {
   readonly currentServer = { url: new URL('nats://127.0.0.1:4222') };
   readonly written: string[] = [];
   /** Ping requests that are waiting for a reply. */
-  readonly requests: { readonly timeoutMs: number; readonly answer: (reply: unknown) => void }[] = [];
+  readonly requests: { readonly timeoutMs: number; readonly reply: (reply: unknown) => void }[] = [];
   closeCount = 0;
 
-  requestOne(...[, , , timeoutMs, answer]: [string, Buffer, object, number, (reply: unknown) => void]): void {
-    this.requests.push({ timeoutMs, answer });
+  requestOne(...[, , , timeoutMs, reply]: [string, Buffer, object, number, (reply: unknown) => void]): void {
+    this.requests.push({ timeoutMs, reply });
   }
 
   /** Replies to the oldest request. */
-  answer(reply: unknown): void {
-    this.requests.shift()?.answer(reply);
+  reply(reply: unknown): void {
+    this.requests.shift()?.reply(reply);
   }
 
   /** Delivers a message to the subscription with this sid. */
@@ -144,16 +144,16 @@ export class ScriptedClient extends EventEmitter {
   }
 }
 
-interface Told {
+interface Report {
   readonly what: string;
   readonly error?: Error;
 }
 
 /** A session over a scripted client, with a fake clock. */
-export class SessionScene {
+export class SessionHarness {
   readonly client = new ScriptedClient();
   readonly clock: FakeClock;
-  readonly told: Told[] = [];
+  readonly reported: Report[] = [];
   readonly session: StanSession;
   readonly options: ResolvedConnectionOptions;
   private readonly aborting = new AbortController();
@@ -182,32 +182,32 @@ export class SessionScene {
       },
       stanOptionNames,
     );
-    const note = (what: string) => (error?: unknown) => {
-      this.told.push(error instanceof Error ? { what, error } : { what });
+    const record = (what: string) => (error?: unknown) => {
+      this.reported.push(error instanceof Error ? { what, error } : { what });
     };
     this.session = new StanSession(
       this.options,
       {
-        onTransportLost: note('transportLost'),
-        onTransportRestored: note('transportRestored'),
-        onSilent: note('silent'),
-        onResponsive: (silentMs) => note(`answered after ${String(silentMs)}`)(),
-        onLost: (error, forgotten) => note(forgotten ? 'forgotten' : 'lost')(error),
-        onWarning: note('warning'),
-        onRefused: note('refused'),
-        onForbidden: (subject, action) => note(`must not ${action} to ${subject}`)(),
+        onTransportLost: record('transportLost'),
+        onTransportRestored: record('transportRestored'),
+        onSilent: record('silent'),
+        onResponsive: (silentMs) => record(`answered after ${String(silentMs)}`)(),
+        onLost: (error, forgotten) => record(forgotten ? 'forgotten' : 'lost')(error),
+        onWarning: record('warning'),
+        onRefused: record('refused'),
+        onForbidden: (subject, action) => record(`must not ${action} to ${subject}`)(),
       },
       { possibleRestartCount, clock, vendorConnect: vendorConnect ?? (() => this.client) },
     );
   }
 
   /** A session that has been opened. */
-  static async opened(setup: ConstructorParameters<typeof SessionScene>[0] = {}): Promise<SessionScene> {
-    const scene = new SessionScene(setup);
-    const opening = scene.open();
-    scene.client.emit('connect');
+  static async opened(setup: ConstructorParameters<typeof SessionHarness>[0] = {}): Promise<SessionHarness> {
+    const harness = new SessionHarness(setup);
+    const opening = harness.open();
+    harness.client.emit('connect');
     await opening;
-    return scene;
+    return harness;
   }
 
   get nats(): ScriptedNats {
@@ -216,8 +216,8 @@ export class SessionScene {
     return nc;
   }
 
-  get whatWasTold(): string[] {
-    return this.told.map(({ what }) => what);
+  get reportedTypes(): string[] {
+    return this.reported.map(({ what }) => what);
   }
 
   open(attempt = 1): Promise<void> {
@@ -234,7 +234,7 @@ export class SessionScene {
   }
 
   publish(): { outcome: 'open' | 'stored' | PublishAttemptError['outcome']; cause: Error | undefined } {
-    const attempt: ReturnType<SessionScene['publish']> = { outcome: 'open', cause: undefined };
+    const attempt: ReturnType<SessionHarness['publish']> = { outcome: 'open', cause: undefined };
     this.session.publish(
       'orders',
       Buffer.from('{}'),

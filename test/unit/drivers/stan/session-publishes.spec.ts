@@ -13,18 +13,21 @@ const cause = new SessionLostError('orders', 'test');
 const guidField = [0x12, 22];
 
 /** The publishes of a session, and their reported outcomes in order. */
-class Scene {
+class Harness {
   readonly client = new ScriptedClient();
-  readonly told: { readonly name: string; readonly error: PublishAttemptError | undefined; readonly guid: string }[] =
-    [];
+  readonly reported: {
+    readonly name: string;
+    readonly error: PublishAttemptError | undefined;
+    readonly guid: string;
+  }[] = [];
   readonly forgotten: Error[] = [];
-  readonly askedOfClient: string[] = [];
+  readonly passedToClient: string[] = [];
   readonly publishes: SessionPublishes;
   private readonly sent: Buffer[] = [];
   private room = Buffer.alloc(0);
 
   constructor() {
-    const { client, sent, askedOfClient } = this;
+    const { client, sent, passedToClient } = this;
     const commands = {
       bytes: this.room,
       reserve(length: number) {
@@ -37,7 +40,7 @@ class Scene {
     };
     const removeAck = function (this: unknown, guid: string): undefined {
       expect(this).toBe(client);
-      askedOfClient.push(guid);
+      passedToClient.push(guid);
     };
     Object.assign(client, { removeAck });
     this.publishes = new SessionPublishes({
@@ -49,13 +52,13 @@ class Scene {
   }
 
   /** Publishes; returns the guid that was sent. */
-  send(name: string, onTold?: () => void): string {
+  send(name: string, onReported?: () => void): string {
     this.publishes.send(
       name,
       Buffer.from('{}'),
       (error, guid) => {
-        this.told.push({ name, error, guid });
-        onTold?.();
+        this.reported.push({ name, error, guid });
+        onReported?.();
       },
       '',
     );
@@ -65,7 +68,7 @@ class Scene {
   }
 
   get names(): string[] {
-    return this.told.map(({ name }) => name);
+    return this.reported.map(({ name }) => name);
   }
 
   /** Delivers the bytes of an ack at an offset in a buffer. */
@@ -87,18 +90,18 @@ const field = [0x0a, 22];
 
 describe('the ack of a publish', () => {
   it('is read from the socket, and settles only the publish with its guid', () => {
-    const scene = new Scene();
-    const [, second] = [scene.send('a'), scene.send('b'), scene.send('c')];
-    expect(scene.receive(field, second)).toBe(true);
-    expect(scene.told).toEqual([{ name: 'b', error: undefined, guid: second }]);
+    const harness = new Harness();
+    const [, second] = [harness.send('a'), harness.send('b'), harness.send('c')];
+    expect(harness.receive(field, second)).toBe(true);
+    expect(harness.reported).toEqual([{ name: 'b', error: undefined, guid: second }]);
   });
 
   it('is ignored if it is a duplicate or late', () => {
-    const scene = new Scene();
-    const guid = scene.send('a');
-    expect([scene.receive(field, guid), scene.receive(field, guid)]).toEqual([true, true]);
-    scene.publishes.failAll(cause);
-    expect(scene.names).toEqual(['a']);
+    const harness = new Harness();
+    const guid = harness.send('a');
+    expect([harness.receive(field, guid), harness.receive(field, guid)]).toEqual([true, true]);
+    harness.publishes.failAll(cause);
+    expect(harness.names).toEqual(['a']);
   });
 
   it.each([
@@ -109,84 +112,86 @@ describe('the ack of a publish', () => {
     ['the guid of another session', (guid: string) => [field, `zz${guid.slice(2)}`]],
     ['nothing', () => []],
   ])('is left to the client if it has %s', (_, bytes) => {
-    const scene = new Scene();
-    expect(scene.receive(...bytes(scene.send('a')))).toBe(false);
-    expect(scene.told).toEqual([]);
+    const harness = new Harness();
+    expect(harness.receive(...bytes(harness.send('a')))).toBe(false);
+    expect(harness.reported).toEqual([]);
   });
 
   it('is also accepted when the client has parsed it', () => {
-    const scene = new Scene();
-    const guids = ['a', 'b', 'c'].map((name) => scene.send(name));
+    const harness = new Harness();
+    const guids = ['a', 'b', 'c'].map((name) => harness.send(name));
     const errors = [undefined, null, ''];
-    guids.forEach((guid, index) => expect(scene.parsedByClient(guid, errors[index])).toBe(true));
-    expect(scene.told).toEqual(['a', 'b', 'c'].map((name, index) => ({ name, error: undefined, guid: guids[index] })));
-    expect(scene.askedOfClient).toEqual([]);
+    guids.forEach((guid, index) => expect(harness.parsedByClient(guid, errors[index])).toBe(true));
+    expect(harness.reported).toEqual(
+      ['a', 'b', 'c'].map((name, index) => ({ name, error: undefined, guid: guids[index] })),
+    );
+    expect(harness.passedToClient).toEqual([]);
   });
 
   it("is left to the client if the publish was the client's own, or is no longer pending", () => {
-    const scene = new Scene();
-    const guid = scene.send('a');
-    scene.receive(field, guid);
-    for (const other of ['another guid', guid]) expect(scene.parsedByClient(other, undefined)).toBe(false);
-    expect(scene.askedOfClient).toEqual(['another guid', guid]);
-    expect(scene.names).toEqual(['a']);
+    const harness = new Harness();
+    const guid = harness.send('a');
+    harness.receive(field, guid);
+    for (const other of ['another guid', guid]) expect(harness.parsedByClient(other, undefined)).toBe(false);
+    expect(harness.passedToClient).toEqual(['another guid', guid]);
+    expect(harness.names).toEqual(['a']);
   });
 
   it('with an error reports the error and the subject', () => {
-    const scene = new Scene();
-    const guid = scene.send('orders');
-    scene.parsedByClient(guid, new Error('disk full'));
-    const [told] = scene.told;
-    expect(told).toMatchObject({ guid, error: { outcome: 'refused', cause: { reason: 'disk full' } } });
-    expect(told?.error?.cause).toBeInstanceOf(PublishRefusedError);
-    expect(told?.error?.cause.message).toContain('orders');
-    expect(scene.forgotten).toEqual([]);
+    const harness = new Harness();
+    const guid = harness.send('orders');
+    harness.parsedByClient(guid, new Error('disk full'));
+    const [reported] = harness.reported;
+    expect(reported).toMatchObject({ guid, error: { outcome: 'refused', cause: { reason: 'disk full' } } });
+    expect(reported?.error?.cause).toBeInstanceOf(PublishRefusedError);
+    expect(reported?.error?.cause.message).toContain('orders');
+    expect(harness.forgotten).toEqual([]);
   });
 
   it('for an unknown client reports the event as possibly stored, and notifies the session', () => {
-    const scene = new Scene();
-    const guid = scene.send('a');
-    scene.parsedByClient(guid, 'stan: invalid publish request');
-    const [told] = scene.told;
-    expect(told).toMatchObject({ guid, error: { outcome: 'unknown' } });
-    expect(told?.error?.cause.message).toContain('the server no longer knows this client');
-    expect(scene.forgotten).toEqual([told?.error?.cause]);
+    const harness = new Harness();
+    const guid = harness.send('a');
+    harness.parsedByClient(guid, 'stan: invalid publish request');
+    const [reported] = harness.reported;
+    expect(reported).toMatchObject({ guid, error: { outcome: 'unknown' } });
+    expect(reported?.error?.cause.message).toContain('the server no longer knows this client');
+    expect(harness.forgotten).toEqual([reported?.error?.cause]);
   });
 });
 
 describe('publishes that can no longer get an ack', () => {
   it('are reported in order, as possibly stored, each once', () => {
-    const scene = new Scene();
-    const guids = ['a', 'b', 'c'].map((name) => scene.send(name));
-    scene.receive(field, guids[1] ?? '');
-    scene.told.length = 0;
-    scene.publishes.failAll(cause);
-    scene.publishes.failAll(cause);
-    expect(scene.told).toEqual([
+    const harness = new Harness();
+    const guids = ['a', 'b', 'c'].map((name) => harness.send(name));
+    harness.receive(field, guids[1] ?? '');
+    harness.reported.length = 0;
+    harness.publishes.failAll(cause);
+    harness.publishes.failAll(cause);
+    expect(harness.reported).toEqual([
       { name: 'a', error: { outcome: 'unknown', cause }, guid: guids[0] },
       { name: 'c', error: { outcome: 'unknown', cause }, guid: guids[2] },
     ]);
   });
 
   it('exclude those added by a callback', () => {
-    const scene = new Scene();
-    scene.send('a', () => scene.send('added'));
-    scene.send('b');
-    scene.publishes.failAll(cause);
-    expect(scene.names).toEqual(['a', 'b']);
-    scene.publishes.failAll(cause);
-    expect(scene.names).toEqual(['a', 'b', 'added']);
+    const harness = new Harness();
+    harness.send('a', () => harness.send('added'));
+    harness.send('b');
+    harness.publishes.failAll(cause);
+    expect(harness.names).toEqual(['a', 'b']);
+    harness.publishes.failAll(cause);
+    expect(harness.names).toEqual(['a', 'b', 'added']);
   });
 
   it('are those pending since before the connection that has just ended', () => {
-    const scene = new Scene();
-    scene.send('first connection');
-    scene.publishes.failUnacked(cause);
-    expect(scene.names).toEqual([]);
-    scene.send('second connection');
-    scene.publishes.failUnacked(cause);
-    expect(scene.names).toEqual(['first connection']);
-    scene.publishes.failUnacked(cause);
-    expect(scene.names).toEqual(['first connection', 'second connection']);
+    const harness = new Harness();
+    harness.send('first connection');
+    harness.publishes.failUnacked(cause);
+    expect(harness.names).toEqual([]);
+    harness.send('second connection');
+    harness.publishes.failUnacked(cause);
+    expect(harness.names).toEqual(['first connection']);
+    harness.publishes.failUnacked(cause);
+    expect(harness.names).toEqual(['first connection', 'second connection']);
   });
 });

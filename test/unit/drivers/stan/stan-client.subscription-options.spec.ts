@@ -24,7 +24,7 @@ const request: DriverSubscriptionRequest = {
   manualAck: false,
   resumeAt: () => 'first',
 };
-const optionsOf = (startAt: StartAt, more: Partial<DriverSubscriptionRequest> = {}): SubscriptionOptions =>
+const buildOptions = (startAt: StartAt, more: Partial<DriverSubscriptionRequest> = {}): SubscriptionOptions =>
   toSubscriptionOptions(vendorSubscriptionOptions(), { ...request, ...more }, startAt);
 
 describe("the vendor's subscription options", () => {
@@ -34,27 +34,27 @@ describe("the vendor's subscription options", () => {
     ['first', { startPosition: StartPosition.FIRST }],
     [{ sequence: 41 }, { startPosition: StartPosition.SEQUENCE_START, startSequence: 41 }],
   ])('start at %j', (startAt, expected) => {
-    expect(optionsOf(startAt)).toMatchObject(expected);
+    expect(buildOptions(startAt)).toMatchObject(expected);
   });
 
   it('start at a time, or at a time delta in whole milliseconds', () => {
     const time = new Date(Date.now() - 60_000);
-    const sinceTimeNs = Number(optionsOf({ time }).startTime);
+    const sinceTimeNs = Number(buildOptions({ time }).startTime);
     expect(sinceTimeNs).toBeGreaterThanOrEqual(60_000e6);
     expect(sinceTimeNs).toBeLessThan(90_000e6);
-    expect(optionsOf({ agoMs: 1_234.4 })).toMatchObject({
+    expect(buildOptions({ agoMs: 1_234.4 })).toMatchObject({
       startPosition: StartPosition.TIME_DELTA_START,
       startTime: 1_234_000_000,
     });
   });
 
   it('include ack wait and max in flight, and always use manual acks because the driver acks', () => {
-    expect(optionsOf('new')).toMatchObject({ maxInFlight: 33, ackWait: 12_000, manualAcks: true });
-    expect(optionsOf('new', { manualAck: true })).toMatchObject({ manualAcks: true });
+    expect(buildOptions('new')).toMatchObject({ maxInFlight: 33, ackWait: 12_000, manualAcks: true });
+    expect(buildOptions('new', { manualAck: true })).toMatchObject({ manualAcks: true });
   });
 
   it('have a durable name only if one is set', () => {
-    expect(optionsOf('new').durableName ?? '').toBe('');
-    expect(optionsOf('new', { durableName: 'orders' })).toMatchObject({ durableName: 'orders' });
+    expect(buildOptions('new').durableName ?? '').toBe('');
+    expect(buildOptions('new', { durableName: 'orders' })).toMatchObject({ durableName: 'orders' });
   });
 });

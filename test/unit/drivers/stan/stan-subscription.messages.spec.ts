@@ -17,7 +17,7 @@ const vendor = createRequire(import.meta.url)('node-nats-streaming/lib/pb') as {
   readonly pb: { readonly MsgProto: new () => VendorMsgProto };
 };
 
-function messageOf(sendAck: (sequence: number) => boolean): StanDriverMessage {
+function createMessage(sendAck: (sequence: number) => boolean): StanDriverMessage {
   const proto = new vendor.pb.MsgProto();
   proto.setSequence(7);
   proto.setReply('stan-headers/1?id=1');
@@ -30,7 +30,7 @@ function messageOf(sendAck: (sequence: number) => boolean): StanDriverMessage {
 
 describe('a delivered STAN message', () => {
   it("has subject, headers and data, and unwraps to the vendor's message", () => {
-    const message = messageOf(() => true);
+    const message = createMessage(() => true);
     expect(message).toMatchObject({ subject: 'ticket:created', sequence: 7, headerText: 'stan-headers/1?id=1' });
     expect(message.data.toString()).toBe('{"id":1}');
     expect(message.data).toBe(message.data);
@@ -39,10 +39,10 @@ describe('a delivered STAN message', () => {
 
   it('returns whether its ack could be sent, and never throws', () => {
     const acked: number[] = [];
-    expect(messageOf((sequence) => acked.push(sequence) > 0).ack()).toBe(true);
+    expect(createMessage((sequence) => acked.push(sequence) > 0).ack()).toBe(true);
     expect(acked).toEqual([7]);
-    expect(messageOf(() => false).ack()).toBe(false);
-    const failing = messageOf(() => {
+    expect(createMessage(() => false).ack()).toBe(false);
+    const failing = createMessage(() => {
       throw new Error('the connection has gone');
     });
     expect(failing.ack()).toBe(false);

@@ -7,7 +7,7 @@ import type { StreamWriter, Written } from '../../../../lib/migrate/copy/stream-
 const wrongSequence = new JetStreamApiError('wrong last sequence: 4', 400, 10_071);
 
 /** Writes two events of a channel, which get these replies (`undefined` for no reply). */
-async function endOf(answers: readonly (JetStreamApiError | undefined)[]): Promise<unknown> {
+async function writeEvents(replies: readonly (JetStreamApiError | undefined)[]): Promise<unknown> {
   const written: Written[] = [];
   const writer = { write: (_subject, _headers, _data, done) => void written.push(done) } as StreamWriter;
   const driver = { on: () => () => undefined, subscribe: () => Promise.resolve({ close: () => Promise.resolve() }) };
@@ -20,13 +20,13 @@ async function endOf(answers: readonly (JetStreamApiError | undefined)[]): Promi
     onStored: () => undefined,
   });
   for (const sequence of [5, 6]) run.write('orders', '', { sequence } as DriverMessage);
-  answers.forEach((answer, index) => answer && written[index]?.(answer));
+  replies.forEach((reply, index) => reply && written[index]?.(reply));
   return run.read();
 }
 
 it("a write rejected because an earlier event is missing fails the copy with the earlier event's error", async () => {
-  expect(await endOf([wrongSequence, wrongSequence])).toEqual({ type: 'doubt', error: wrongSequence });
-  expect(await endOf([undefined, wrongSequence])).toMatchObject({
+  expect(await writeEvents([wrongSequence, wrongSequence])).toEqual({ type: 'doubt', error: wrongSequence });
+  expect(await writeEvents([undefined, wrongSequence])).toMatchObject({
     error: { message: expect.stringContaining('JetStream did not acknowledge a write') },
   });
 });

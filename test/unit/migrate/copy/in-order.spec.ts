@@ -6,14 +6,14 @@ import { eventually } from '../../../support/wait.js';
 
 it('events that arrive while a gap is being filled are buffered, and forwarded in order', async () => {
   const [passed, gaps, acked] = [[] as number[], [] as Gap[], [] as number[]];
-  const messageOf = (sequence: number) =>
+  const createMessage = (sequence: number) =>
     ({ sequence, ack: () => acked.push(sequence) > 0 }) as unknown as DriverMessage;
   const inOrder = new InOrder(
     1,
     ({ sequence }) => void passed.push(sequence),
     async (gap) => gaps.push(gap) > 0,
   );
-  for (const sequence of [1, 4, 5, 8, 4, 9]) inOrder.take(messageOf(sequence));
+  for (const sequence of [1, 4, 5, 8, 4, 9]) inOrder.take(createMessage(sequence));
   await eventually(() => expect(passed).toEqual([1, 4, 5, 8, 9]));
   expect(gaps).toEqual([
     { from: 2, to: 4 },

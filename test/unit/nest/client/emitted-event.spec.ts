@@ -19,10 +19,10 @@ describe('an emitted event', () => {
 
   it('reports nothing when at least one subscriber has an error callback', () => {
     const { event, unhandled } = make();
-    const heard: unknown[] = [];
-    event.subscribe({ error: (error: unknown) => heard.push(error) });
+    const received: unknown[] = [];
+    event.subscribe({ error: (error: unknown) => received.push(error) });
     event.settle(new Error('lost'), undefined);
-    expect([heard.length, unhandled.length]).toEqual([1, 0]);
+    expect([received.length, unhandled.length]).toEqual([1, 0]);
   });
 
   it('gives receipt and completion to every kind of subscriber, the callback form included', () => {

@@ -7,14 +7,14 @@ import { FakeDriver } from '../../../support/fake-driver.js';
 import { eventually } from '../../../support/wait.js';
 
 /** The calls to a third-party logger: the level, and an object with message and fields. */
-const told: [level: string, line: unknown][] = [];
+const logged: [level: string, line: unknown][] = [];
 
 beforeEach(() => {
-  told.length = 0;
+  logged.length = 0;
   const keep =
     (level: string) =>
     (line: unknown): void =>
-      void told.push([level, line]);
+      void logged.push([level, line]);
   Logger.overrideLogger({ log: keep('log'), warn: keep('warn'), error: keep('error'), debug: keep('debug') });
 });
 afterEach(() => Logger.overrideLogger(new ConsoleLogger()));
@@ -52,17 +52,17 @@ it.each<[DriverEvent, string, Record<string, unknown>]>([
   [{ type: 'warning', error }, 'warn', lost],
   [{ type: 'sessionRestored', downMs: 9, attempts: 3, serverChanged: true }, 'log', { downMs: 9, attempt: 3 }],
   [{ type: 'gaveUp', error }, 'error', lost],
-])("logs $type with the connection's owner and its details as fields", (event, level, facts) => {
+])("logs $type with the connection's owner and its details as fields", (event, level, fields) => {
   const { driver } = startClient();
   driver.emit(event);
-  expect(told).toHaveLength(1);
-  const [[toldLevel, line]] = told as [[string, Record<string, unknown>]];
-  expect(toldLevel).toBe(level);
+  expect(logged).toHaveLength(1);
+  const [[loggedLevel, line]] = logged as [[string, Record<string, unknown>]];
+  expect(loggedLevel).toBe(level);
   expect({ ...line }).toEqual({
     message: expect.any(String) as string,
     clientId: 'tickets-0',
     event: event.type,
-    ...facts,
+    ...fields,
   });
 });
 
@@ -71,22 +71,22 @@ it('logs each new reason for failed attempts, and the 1st, 2nd, 4th and 8th repe
   const failed = { type: 'subscribeAttemptFailed', subject: 'orders', retryInMs: 50, error } as const;
   for (let attempt = 1; attempt <= 10; attempt += 1) driver.emit({ ...failed, attempt, isRepeated: attempt > 1 });
   driver.emit({ ...failed, attempt: 11, isRepeated: false });
-  expect(told.map(([, line]) => (line as { attempt: number }).attempt)).toEqual([1, 2, 4, 8, 11]);
+  expect(logged.map(([, line]) => (line as { attempt: number }).attempt)).toEqual([1, 2, 4, 8, 11]);
 });
 
 it('does not log status changes, but logs a restored transport', () => {
   const { driver } = startClient();
   driver.emit({ type: 'status', status: 'connected' });
-  expect(told).toEqual([]);
+  expect(logged).toEqual([]);
   driver.emit({ type: 'transportRestored' });
-  expect(told).toMatchObject([['log', { message: 'connected to the server again' }]]);
+  expect(logged).toMatchObject([['log', { message: 'connected to the server again' }]]);
 });
 
 it('logs a failed emit without a subscriber with its subject and error as fields', async () => {
   const { client } = startClient();
   client.emit('not a subject', 1);
-  await eventually(() => told.length === 1);
-  const [[level, line]] = told as [[string, Record<string, unknown>]];
+  await eventually(() => logged.length === 1);
+  const [[level, line]] = logged as [[string, Record<string, unknown>]];
   expect(level).toBe('error');
   expect({ ...line }).toEqual({
     message: expect.stringContaining('an event for "not a subject" is not known to be stored') as string,

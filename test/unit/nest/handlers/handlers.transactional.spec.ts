@@ -47,8 +47,8 @@ describe('exactly-once handlers', () => {
     ['ticket.de.changed', 'ticket.*.changed', false],
     ['ticket.*.changed', 'ticket.*.created', true],
     ['ticket.*', 'ticket.de.changed', true],
-  ])('can use the patterns "%s" and "%s" for one version stream: %s', (one, other, isLegal) => {
-    const two = [one, other].map((subject) => handler(subject, { version }, { subject }));
+  ])('can use the patterns "%s" and "%s" for one version stream: %s', (first, second, isLegal) => {
+    const two = [first, second].map((subject) => handler(subject, { version }, { subject }));
     const check = () => selectTransactionalHandlers(two);
     if (isLegal) expect(check()).toEqual(two);
     else expect(check).toThrow(expect.objectContaining({ code: 'STAN_HANDLER_CONFLICT' }));
@@ -109,7 +109,7 @@ describe('the event store of a server', () => {
 
   for (const [what, store] of [
     ['nothing', undefined],
-    ['a function that gives nothing', () => undefined as never],
+    ['a function that returns nothing', () => undefined as never],
     ['something else', { transaction: () => undefined } as never],
   ] as const) {
     it(`is reported as missing, with the handler and its option, if there is ${what}`, () => {

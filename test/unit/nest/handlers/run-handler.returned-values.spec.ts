@@ -151,14 +151,14 @@ describe('the async context', () => {
     const client = new ClientStan({ clusterId: 'test-cluster', clientId: 'pub' }, () => driver);
     await storage.run('connecting', () => client.connect());
     const seen: string[] = [];
-    const tell = (what: string) => (): unknown => seen.push(`${what} ${String(storage.getStore())}`);
+    const record = (what: string) => (): unknown => seen.push(`${what} ${String(storage.getStore())}`);
     storage.run('bob', () => {
-      client.emit('orders', 1).subscribe({ next: tell('next'), complete: tell('complete') });
+      client.emit('orders', 1).subscribe({ next: record('next'), complete: record('complete') });
       client
         .emit('orders', 2)
-        .pipe(map(tell('map')))
+        .pipe(map(record('map')))
         .subscribe();
-      client.emit('illegal subject', 3).subscribe({ error: tell('error') });
+      client.emit('illegal subject', 3).subscribe({ error: record('error') });
     });
     storage.run('server', () => driver.openAttempts.forEach((attempt) => attempt.ack()));
     await eventually(() => seen.length === 4);

@@ -62,10 +62,10 @@ describe("a structured log line with Nest's own logger", () => {
 
 describe('a structured log line with another logger', () => {
   it('is a plain string, since the logger may call string methods', () => {
-    const told: unknown[][] = [];
-    const keep = (...args: unknown[]): void => void told.push(args);
+    const calls: unknown[][] = [];
+    const keep = (...args: unknown[]): void => void calls.push(args);
     logTo({ log: keep, warn: keep, error: keep }, line);
-    expect(told).toEqual([['event 7 failed [trace abc]', line.stack, 'ServerStan']]);
+    expect(calls).toEqual([['event 7 failed [trace abc]', line.stack, 'ServerStan']]);
   });
 
   const pino = { [Symbol.for('pino.serializers')]: {} };
@@ -77,10 +77,10 @@ describe('a structured log line with another logger', () => {
     ['nest-winston', { logger: winston }, undefined],
     ['any logger with the option logFields', {}, true],
   ])('is one object with message and fields, which stringifies to its text: %s', (_name, kind, wanted) => {
-    const told: unknown[][] = [];
-    const keep = (...args: unknown[]): void => void told.push(args);
+    const calls: unknown[][] = [];
+    const keep = (...args: unknown[]): void => void calls.push(args);
     logTo({ ...kind, log: keep, warn: keep, error: keep }, line, wanted);
-    const [[object, stack]] = told as [[Error, string]];
+    const [[object, stack]] = calls as [[Error, string]];
     expect(stack).toBe(line.stack);
     expect(JSON.parse(JSON.stringify(object))).toEqual({ message: 'event 7 failed [trace abc]', ...fields });
     expect(object.toString()).toBe('event 7 failed [trace abc]');
@@ -91,20 +91,20 @@ describe('a structured log line with another logger', () => {
     const nestjsPino = { contextName: 'context', logger: { logger: pino } };
     const text = 'event 7 failed [trace abc]';
 
-    function toldTo(kind: object, given: Line): unknown[] {
-      const told: unknown[][] = [];
-      const keep = (...args: unknown[]): void => void told.push(args);
+    function captureCalls(kind: object, given: Line): unknown[] {
+      const calls: unknown[][] = [];
+      const keep = (...args: unknown[]): void => void calls.push(args);
       logTo({ ...kind, log: keep, warn: keep, error: keep }, given);
-      return told.flat();
+      return calls.flat();
     }
 
     it('is passed as fields, then text, which pino prints as `msg`', () => {
       const warning = { ...line, level: 'warn', stack: undefined } as const;
-      expect(toldTo(nestjsPino, warning)).toEqual([fields, text, 'ServerStan']);
+      expect(captureCalls(nestjsPino, warning)).toEqual([fields, text, 'ServerStan']);
     });
 
     it('has its error as `err`', () => {
-      const [object, ...rest] = toldTo(nestjsPino, { ...line, errorMessage: 'x' });
+      const [object, ...rest] = captureCalls(nestjsPino, { ...line, errorMessage: 'x' });
       expect(rest).toEqual([text, 'ServerStan']);
       const { err, ...others } = object as { err: Error };
       expect(others).toEqual(fields);
@@ -113,26 +113,26 @@ describe('a structured log line with another logger', () => {
     });
 
     it('has no context if the logger has none, and the text is not mistaken for one', () => {
-      const told: unknown[][] = [];
-      const keep = (...args: unknown[]): void => void told.push(args);
+      const calls: unknown[][] = [];
+      const keep = (...args: unknown[]): void => void calls.push(args);
       const target = { ...nestjsPino, log: keep, warn: keep, error: keep };
       logLine(new SafeLogger(undefined, target), { ...line, level: 'warn', stack: undefined });
-      expect(told).toEqual([[fields, text, undefined]]);
+      expect(calls).toEqual([[fields, text, undefined]]);
     });
 
     it.each([
       ['has fields as `params` if the NativeLogger supports them', true, [text, fields, line.stack, 'ServerStan']],
       ['is plain text if the NativeLogger does not support fields', false, [text, line.stack, 'ServerStan']],
     ])('%s', (_title, structuredParams, expected) => {
-      expect(toldTo({ ...nestjsPino, structuredParams }, line)).toMatchObject(expected);
+      expect(captureCalls({ ...nestjsPino, structuredParams }, line)).toMatchObject(expected);
     });
   });
 
   it.each(['takes objects', 'is of Nest'])('escapes line breaks once when it %s', (kind) => {
-    const told: unknown[] = [];
-    const keep = (message: unknown): void => void told.push(String(message));
+    const calls: unknown[] = [];
+    const keep = (message: unknown): void => void calls.push(String(message));
     const nests = Object.assign(new ConsoleLogger(), { error: keep });
     logTo(kind === 'is of Nest' ? nests : { log: keep, warn: keep, error: keep }, { ...line, text: 'a\nb\\n' });
-    expect(told).toEqual(['a\\nb\\n [trace abc]']);
+    expect(calls).toEqual(['a\\nb\\n [trace abc]']);
   });
 });

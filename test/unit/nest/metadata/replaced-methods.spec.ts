@@ -55,7 +55,7 @@ async function start(controller: Type, imports: Type[] = []) {
 }
 
 /** Delivers one event to each subject, and returns what ran. */
-async function runsOf(controller: Type, subjects: readonly string[] = ['a']) {
+async function collectRuns(controller: Type, subjects: readonly string[] = ['a']) {
   const { app, driver } = await start(controller);
   for (const subject of subjects) driver.subscriptionOf(subject).deliver({ data: '1' });
   await settled();
@@ -73,7 +73,7 @@ describe('a handler whose method another decorator has replaced', () => {
         runs.push('a');
       }
     }
-    expect(await runsOf(Orders)).toEqual(['measured', 'a']);
+    expect(await collectRuns(Orders)).toEqual(['measured', 'a']);
     expect(warnings).toEqual([]);
   });
 
@@ -85,7 +85,7 @@ describe('a handler whose method another decorator has replaced', () => {
         runs.push('a');
       }
     }
-    expect(await runsOf(Orders)).toEqual(['measured', 'a']);
+    expect(await collectRuns(Orders)).toEqual(['measured', 'a']);
   });
 
   it('keeps the patterns below and above the other decorator', async () => {
@@ -96,7 +96,7 @@ describe('a handler whose method another decorator has replaced', () => {
       @StanEventPattern('b')
       handle(): void {}
     }
-    expect(await runsOf(Orders, ['a', 'b'])).toEqual(['measured', 'measured']);
+    expect(await collectRuns(Orders, ['a', 'b'])).toEqual(['measured', 'measured']);
   });
 
   it('is subscribed when a class decorator replaces all methods', async () => {
@@ -116,7 +116,7 @@ describe('a handler whose method another decorator has replaced', () => {
         runs.push('a');
       }
     }
-    expect(await runsOf(Orders)).toEqual(['measured', 'a']);
+    expect(await collectRuns(Orders)).toEqual(['measured', 'a']);
   });
 
   it('keeps its guards, from below and from above', async () => {
@@ -129,7 +129,7 @@ describe('a handler whose method another decorator has replaced', () => {
       @UseGuards(guard('below'))
       handle(): void {}
     }
-    expect(await runsOf(Orders)).toEqual(['below', 'above', 'measured']);
+    expect(await collectRuns(Orders)).toEqual(['below', 'above', 'measured']);
   });
 
   it('is subscribed in a request-scoped controller, and in one that inherits it', async () => {
@@ -142,7 +142,7 @@ describe('a handler whose method another decorator has replaced', () => {
     }
     @Controller({ scope: Scope.REQUEST })
     class Orders extends Base {}
-    expect(await runsOf(Orders)).toEqual(['measured', 'Orders']);
+    expect(await collectRuns(Orders)).toEqual(['measured', 'Orders']);
   });
 
   it('is in the AsyncAPI document', async () => {

@@ -75,14 +75,14 @@ async function start(
 type App = Awaited<ReturnType<typeof NestFactory.createMicroservice>>;
 
 /** Delivers one event, waits for everything it triggers, and returns the outcome. */
-async function outcomeOf(controller: Type, makeServer: Server): Promise<unknown> {
+async function deliverEvent(controller: Type, makeServer: Server): Promise<unknown> {
   const { app, strategy, subscription } = await start(controller, makeServer);
-  const told: unknown[] = [];
-  strategy.on('handlerError', ({ error }) => told.push(['failed', error instanceof Error ? error.message : error]));
-  strategy.on('handled', ({ isAcked }) => told.push(['handled', isAcked]));
+  const reported: unknown[] = [];
+  strategy.on('handlerError', ({ error }) => reported.push(['failed', error instanceof Error ? error.message : error]));
+  strategy.on('handled', ({ isAcked }) => reported.push(['handled', isAcked]));
   const message = subscription.deliver({ data: '{"id":7,"name":"Ann"}' });
   for (let turn = 0; turn < 5; turn += 1) await settled();
-  const result = { told, acks: message?.acks };
+  const result = { reported, acks: message?.acks };
   await app.close();
   return result;
 }
@@ -225,7 +225,7 @@ const controllers: Readonly<Record<string, Type>> = {
   'returns a stream': listener(() => of(1, 2)),
   'returns a stream that never ends': listener(() => concat(of(1), NEVER)),
   'returns a stream that fails': listener(() => throwError(() => new Error('in the stream'))),
-  'returns a stream whose failure a filter takes': listener(
+  'returns a stream whose failure a filter catches': listener(
     () => throwError(() => new RangeError('far')),
     [UseFilters(RangeErrorsPass)],
   ),
@@ -241,10 +241,13 @@ const controllers: Readonly<Record<string, Type>> = {
   }),
   'throws an error': listener(() => fail(new Error('no'))),
   'throws undefined': listener(() => fail(undefined)),
-  'throws what a filter takes': listener(() => fail(new RangeError('far')), [UseFilters(RangeErrorsPass)]),
-  'rejects with what a filter takes': listener(async () => fail(new RangeError('far')), [UseFilters(RangeErrorsPass)]),
+  'throws what a filter catches': listener(() => fail(new RangeError('far')), [UseFilters(RangeErrorsPass)]),
+  'rejects with what a filter catches': listener(
+    async () => fail(new RangeError('far')),
+    [UseFilters(RangeErrorsPass)],
+  ),
   'throws what a filter changes': listener(() => fail(new TypeError('odd')), [UseFilters(TypeErrorsChange)]),
-  'throws what no filter takes': listener(() => fail(new Error('no')), [UseFilters(TypeErrorsChange)]),
+  'throws what no filter catches': listener(() => fail(new Error('no')), [UseFilters(TypeErrorsChange)]),
   'enters an AsyncLocalStorage and throws': listener(() => {
     storage.enterWith('entered');
     fail(new Error('no'));
@@ -256,11 +259,11 @@ const controllers: Readonly<Record<string, Type>> = {
   'has a guard': listener(() => undefined, [UseGuards(Refusing)]),
   'has an interceptor': listener(() => undefined, [UseInterceptors(Noting)]),
   'has a pipe': listener(() => undefined, [UsePipes(AddsOne)]),
-  'has a pipe of its class': WithClassPipe,
+  'has a class-level pipe': WithClassPipe,
   'has decorated parameters': WithParameters,
   'has a parameter with a pipe': WithPipedParameter,
-  'has a parameter with a decorator of its own': WithCustomParameter,
-  'has a controller for each request': PerRequest,
+  'has a parameter with a custom decorator': WithCustomParameter,
+  'has a request-scoped controller': PerRequest,
 };
 
 describe('a handler that', () => {
@@ -270,10 +273,10 @@ describe('a handler that', () => {
 
   for (const [what, controller] of Object.entries(controllers)) {
     it(`${what} has the same outcome as in Nest's own chain`, async () => {
-      const outcome = await outcomeOf(controller, ServerStan);
+      const outcome = await deliverEvent(controller, ServerStan);
       const saw = [...seen];
       seen.length = 0;
-      expect({ outcome, saw }).toEqual({ outcome: await outcomeOf(controller, WrappingServer), saw: seen });
+      expect({ outcome, saw }).toEqual({ outcome: await deliverEvent(controller, WrappingServer), saw: seen });
     });
   }
 

@@ -7,7 +7,7 @@ import { describe, expect, it } from 'vitest';
 import { IncompatibleDependencyError } from '../../../../lib/core/errors/options.js';
 import { patchBaseExceptionFilter, patchExceptionFilters } from '../../../../lib/nest/patches/exception-filters.js';
 
-const hostOf = (context: unknown) => ({ getArgByIndex: () => context }) as unknown as ArgumentsHost;
+const createHost = (context: unknown) => ({ getArgByIndex: () => context }) as unknown as ArgumentsHost;
 
 describe("Nest's last exception filter", () => {
   it('is rejected if it has no catch(), with the Nest version and what to do', () => {
@@ -29,7 +29,7 @@ describe("Nest's last exception filter", () => {
     patchBaseExceptionFilter(prototype);
     const filter = Object.create(prototype) as { catch: BaseRpcExceptionFilter['catch'] };
     const thrown = new Error('sold out');
-    filter.catch(thrown, hostOf({ socket: 1 }));
+    filter.catch(thrown, createHost({ socket: 1 }));
     expect(calls).toEqual([[filter, thrown]]);
   });
 
@@ -44,29 +44,29 @@ describe("Nest's last exception filter", () => {
 
 describe("an error thrown by an app's exception filter", () => {
   /** Nest's exception handler, with a filter that behaves like this. */
-  const answerOf = (filter: (...failure: unknown[]) => unknown) => {
-    const context = { create: (..._about: unknown[]) => ({ handle: filter }) };
+  const runFilter = (filter: (...failure: unknown[]) => unknown) => {
+    const context = { create: (..._description: unknown[]) => ({ handle: filter }) };
     patchExceptionFilters(context);
     return context.create('instance', 'callback').handle('exception', 'host');
   };
   const final = new Error('unknown ticket');
 
   it('is returned as an observable that errors, which Nest passes through', async () => {
-    const answer = answerOf(() => {
+    const result = runFilter(() => {
       throw final;
     });
-    await expect(firstValueFrom(answer as Observable<never>)).rejects.toBe(final);
+    await expect(firstValueFrom(result as Observable<never>)).rejects.toBe(final);
   });
 
   it('is returned the same way if the filter is async', async () => {
-    const answer = (await answerOf(() => Promise.reject(final))) as Observable<never>;
-    await expect(firstValueFrom(answer)).rejects.toBe(final);
+    const result = (await runFilter(() => Promise.reject(final))) as Observable<never>;
+    await expect(firstValueFrom(result)).rejects.toBe(final);
   });
 
   it('does not affect a filter that returns a result, which is kept', () => {
-    const answer = of('answered');
-    expect(answerOf((exception, host) => (exception === 'exception' && host === 'host' ? answer : undefined))).toBe(
-      answer,
+    const result = of('answered');
+    expect(runFilter((exception, host) => (exception === 'exception' && host === 'host' ? result : undefined))).toBe(
+      result,
     );
   });
 });

@@ -34,7 +34,7 @@ interface Parts {
 }
 
 /** The subscriptions that an app of these parts makes, as subject and options. */
-async function subscriptionsOf({ controllers = [], providers = [], imports = [], server = {} }: Parts) {
+async function listSubscriptions({ controllers = [], providers = [], imports = [], server = {} }: Parts) {
   @Module({ controllers, providers, imports })
   class AppModule {}
   const driver = new FakeDriver({ acksAtOnce: true });
@@ -57,7 +57,7 @@ describe('a method with several decorators', () => {
       @StanEventPattern('b', { ackWaitMs: 2_000, maxInFlight: 5 })
       handle(): void {}
     }
-    const made = await subscriptionsOf({ controllers: [Listener] });
+    const made = await listSubscriptions({ controllers: [Listener] });
     expect(pairs(made)).toEqual([
       ['a', 1_000],
       ['b', 2_000],
@@ -72,7 +72,7 @@ describe('a method with several decorators', () => {
       @PlainEventPattern('b', { ackWaitMs: 2_000 })
       handle(): void {}
     }
-    expect(pairs(await subscriptionsOf({ controllers: [Listener] }))).toEqual([
+    expect(pairs(await listSubscriptions({ controllers: [Listener] }))).toEqual([
       ['a', 1_000],
       ['b', 2_000],
     ]);
@@ -86,7 +86,7 @@ describe('a method with several decorators', () => {
       @PlainEventPattern('b', { ackWaitMs: 2_000 })
       handle(): void {}
     }
-    const made = await subscriptionsOf({ controllers: [Listener] });
+    const made = await listSubscriptions({ controllers: [Listener] });
     expect(pairs(made)).toEqual([
       ['a', 1_000],
       ['b', 2_000],
@@ -103,7 +103,7 @@ describe('a method with several decorators', () => {
       @StanEventPattern('c')
       handle(): void {}
     }
-    expect(pairs(await subscriptionsOf({ controllers: [Listener] }))).toEqual([
+    expect(pairs(await listSubscriptions({ controllers: [Listener] }))).toEqual([
       ['a', 1_000],
       ['b', 1_000],
       ['c', 30_000],
@@ -117,7 +117,7 @@ describe('a method with several decorators', () => {
       @StanEventPattern('a', { queueGroup: 'two' })
       handle(): void {}
     }
-    const made = await subscriptionsOf({ controllers: [Listener] });
+    const made = await listSubscriptions({ controllers: [Listener] });
     expect(made.map(({ queueGroup }) => queueGroup).sort()).toEqual(['one', 'two']);
   });
 
@@ -188,7 +188,7 @@ describe('controllers that inherit a handler', () => {
     class Orders extends Base {}
     @Controller()
     class Payments extends Base {}
-    const made = await subscriptionsOf({ controllers: [Orders, Payments] });
+    const made = await listSubscriptions({ controllers: [Orders, Payments] });
     expect(made.map(({ subject }) => subject).sort()).toEqual(['a', 'a', 'b', 'b']);
     expect(warnings).toEqual([
       expect.stringMatching(/^Orders\.handle: maxDeliveries 2 without deadLetter/),
@@ -201,7 +201,7 @@ describe('controllers that inherit a handler', () => {
     class Orders extends Base {
       override handle(): void {}
     }
-    expect(await subscriptionsOf({ controllers: [Orders] })).toEqual([]);
+    expect(await listSubscriptions({ controllers: [Orders] })).toEqual([]);
     expect(warnings[0]).toBe(
       'Orders.handle is not subscribed: it overrides a method that handles "b" and "a" and has no decorator itself; ' +
         'repeat the decorator',
@@ -219,7 +219,7 @@ describe('a handler that Nest silently ignores', () => {
       @decorator
       handle(): void {}
     }
-    await subscriptionsOf({ providers: [Stock] });
+    await listSubscriptions({ providers: [Stock] });
     expect(warnings).toEqual([
       'Stock.handle is not subscribed: it is marked to handle "a", but its class is a provider; ' +
         'Nest takes handlers from controllers only',
@@ -232,7 +232,7 @@ describe('a handler that Nest silently ignores', () => {
       @StanEventPattern('a')
       handle(): void {}
     }
-    await subscriptionsOf({ providers: [Stock], controllers: [Stock] });
+    await listSubscriptions({ providers: [Stock], controllers: [Stock] });
     expect(warnings).toEqual([]);
     expect(logs).toContain('listening as "orders-0" with 1 handler');
   });
@@ -243,7 +243,7 @@ describe('a handler that Nest silently ignores', () => {
       @PlainEventPattern('a', Transport.NATS)
       handle(): void {}
     }
-    expect(await subscriptionsOf({ controllers: [Stock] })).toEqual([]);
+    expect(await listSubscriptions({ controllers: [Stock] })).toEqual([]);
     expect(warnings[0]).toBe(
       'Stock.handle is not subscribed: it is for Transport.NATS only; if this server replaces that transport, ' +
         'call setTransportId(Transport.NATS) on it',
@@ -257,7 +257,7 @@ describe('a handler that Nest silently ignores', () => {
       @StanEventPattern('a')
       handle(): void {}
     }
-    await subscriptionsOf({ controllers: [Stock] });
+    await listSubscriptions({ controllers: [Stock] });
     expect(warnings[0]).toMatch(/^Stock\.handle is not subscribed: the @EventPattern above its @StanEventPattern/);
   });
 });
@@ -273,7 +273,7 @@ describe('a pattern that is not a subject', () => {
       @PlainEventPattern(pattern)
       handle(): void {}
     }
-    const start = subscriptionsOf({ controllers: [Tickets] });
+    const start = listSubscriptions({ controllers: [Tickets] });
     await expect(start).rejects.toMatchObject({ code: 'STAN_INVALID_SUBJECT' });
     await expect(start).rejects.toThrow('a pattern of Tickets.handle has to be the subject itself, a string such as');
   });
@@ -303,7 +303,7 @@ describe('a replayed dead letter', () => {
     }
   }
 
-  const letterFor = (handler: string, subject: string) =>
+  const deadLetterFor = (handler: string, subject: string) =>
     JSON.stringify({
       ...{ version: 1, subject, sequence: 41, deliveries: 1, handler, service: 'orders-0', clientId: 'orders-0' },
       ...{ timestamp: '2026-01-01T00:00:00.000Z', failedAt: '2026-01-01T00:00:00.000Z' },
@@ -326,7 +326,7 @@ describe('a replayed dead letter', () => {
       logger,
     });
     await app.listen();
-    driver.subscriptionOf(replaySubject('dead')).deliver({ data: letterFor(handler, subject) });
+    driver.subscriptionOf(replaySubject('dead')).deliver({ data: deadLetterFor(handler, subject) });
     await settled();
     const failure = driver.attempts.at(-1)?.text;
     await app.close();

@@ -62,7 +62,11 @@ describe.each([
       subscription.deliver();
       await settled();
     };
-    const { app, driver, warnings } = await start((one) => batch.push(one), { [name]: hook }, { ackMode: 'manual' });
+    const { app, driver, warnings } = await start(
+      (context) => batch.push(context),
+      { [name]: hook },
+      { ackMode: 'manual' },
+    );
     const subscription = driver.subscriptionOf('placed');
     subscription.deliver();
     await settled();
@@ -114,7 +118,7 @@ describe.each([
 
   it('warns about acks that come after the session has closed', async () => {
     const batch: StanContext[] = [];
-    const { app, driver, warnings } = await start((one) => batch.push(one), {}, { ackMode: 'manual' });
+    const { app, driver, warnings } = await start((context) => batch.push(context), {}, { ackMode: 'manual' });
     for (let count = 0; count < 3; count += 1) driver.subscriptionOf('placed').deliver();
     await settled();
     await app.close();

@@ -10,11 +10,11 @@ import { FakeDriver } from '../../../support/fake-driver.js';
 const subject = 'ticket:created';
 const control = 'orders:control';
 const lines: string[] = [];
-const note = (line: unknown) => void lines.push(String(line));
+const record = (line: unknown) => void lines.push(String(line));
 
 beforeEach(() => {
   lines.length = 0;
-  Logger.overrideLogger({ log: () => undefined, warn: note, error: note });
+  Logger.overrideLogger({ log: () => undefined, warn: record, error: record });
 });
 afterEach(() => Logger.overrideLogger(['error', 'warn', 'log']));
 
@@ -63,7 +63,7 @@ async function started(handler: () => Promise<void> = () => Promise.resolve()) {
   const listening = server.listen((error) => expect(error).toBeUndefined());
   await settled();
   const pause = async (...subjects: readonly string[]) => {
-    const paused = subjects.map((one) => ({ subject: one, by: 'ann', at: new Date().toISOString() }));
+    const paused = subjects.map((name) => ({ subject: name, by: 'ann', at: new Date().toISOString() }));
     driver.subscriptionOf(control).deliver({ data: encodePauses(paused).toString() });
     await settled();
   };

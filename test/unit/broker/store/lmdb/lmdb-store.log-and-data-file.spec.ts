@@ -41,7 +41,7 @@ describe('the write-ahead log of a store that was not closed', () => {
     const copy = await copyOfOpen(2);
     const { size } = statSync(join(copy, 'broker.mdb-wal0'));
     for (const left of [size - 1, size - 60, size - 120, size - 160]) {
-      const cut = copyOf(copy);
+      const cut = copyDirectory(copy);
       truncateSync(join(cut, 'broker.mdb-wal0'), left);
       expect(await lastSequenceIn(cut), `${left} of ${size} bytes`).toBe(1);
     }
@@ -74,7 +74,7 @@ describe('the write-ahead log of a store that was closed', () => {
     const state = await again.open();
     state?.channels[0]?.store.messages.append(6, 6n, Buffer.from('six'));
     await again.flush();
-    expect(await lastSequenceIn(copyOf(directory))).toBe(6);
+    expect(await lastSequenceIn(copyDirectory(directory))).toBe(6);
   });
 });
 
@@ -84,7 +84,7 @@ describe('the LMDB store', () => {
     for (let times = 0; times < 2; times += 1) {
       const store = new LmdbStore({ directory });
       expect(await store.open()).toBeUndefined();
-      expect(await lastSequenceIn(copyOf(directory))).toBeUndefined();
+      expect(await lastSequenceIn(copyDirectory(directory))).toBeUndefined();
       await store.close();
     }
   });
@@ -115,10 +115,10 @@ async function openStore(messages: number): Promise<{ directory: string; store: 
 
 /** The files that a killed process leaves behind. */
 async function copyOfOpen(messages: number): Promise<string> {
-  return copyOf((await openStore(messages)).directory);
+  return copyDirectory((await openStore(messages)).directory);
 }
 
-function copyOf(directory: string): string {
+function copyDirectory(directory: string): string {
   const copy = freshDirectory();
   cpSync(directory, copy, { recursive: true, filter: (source) => !source.includes('lock') });
   return copy;

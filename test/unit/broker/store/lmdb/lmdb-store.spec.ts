@@ -299,8 +299,8 @@ async function opened(directory: string): Promise<LmdbStore> {
 
 /** A cleanly closed store with a hundred messages, and a subscription that has not acked the first. */
 async function filled(): Promise<{ directory: string; file: string }> {
-  const place = freshDirectory();
-  const store = await opened(place.directory);
+  const parent = freshDirectory();
+  const store = await opened(parent.directory);
   const { messages, subscriptions } = store.createChannel('orders');
   for (let sequence = 1; sequence <= 100; sequence += 1) {
     messages.append(sequence, BigInt(sequence), Buffer.from(`message number ${sequence} `.padEnd(200, '.')));
@@ -321,7 +321,7 @@ async function filled(): Promise<{ directory: string; file: string }> {
   });
   subscriptions.addPending(1, 1);
   await store.close();
-  return place;
+  return parent;
 }
 
 async function expectRefusal(directory: string, finding: RegExp): Promise<void> {

@@ -28,10 +28,10 @@ describe('a store written by an earlier release', () => {
   it.each(['1/closed', '2/killed'] as const)('accepts new events: %s', async (name) => {
     const { directory } = unpackStore(name);
     const store = new LmdbStore({ directory });
-    const orders = channelOf(await store.open(), 'order:placed');
+    const orders = findChannel(await store.open(), 'order:placed');
     orders?.append(22, 2n ** 62n, Buffer.from('new'));
     await store.close();
-    const after = channelOf(await store.open(), 'order:placed');
+    const after = findChannel(await store.open(), 'order:placed');
     expect(after?.count).toBe(22);
     await store.close();
   });
@@ -48,7 +48,7 @@ describe('a layout 1 store', () => {
       expect.stringMatching(/54 events of 3 channels copied in \d+\.\d s.*broker\.mdb-layout1.*delete it/),
     ]);
     expect(readFileSync(`${file}-layout1`).equals(before)).toBe(true);
-    expect(filesOf(directory)).toEqual(['broker.mdb', 'broker.mdb-layout1', 'broker.mdb-wal0', 'broker.mdb-wal1']);
+    expect(listFiles(directory)).toEqual(['broker.mdb', 'broker.mdb-layout1', 'broker.mdb-wal0', 'broker.mdb-wal1']);
 
     lines.length = 0;
     await stateIn(directory, (line) => lines.push(line));
@@ -93,12 +93,12 @@ describe('a layout 1 store', () => {
   ])('with %s is rejected and left unchanged', async (_what, finding, isChanged, change) => {
     const { directory, file } = unpackStore('1/closed');
     await edit(file, async (rows) => {
-      const key = [...rows.getKeys({})].filter((one) => isChanged(one.toString('latin1')))[5]!;
+      const key = [...rows.getKeys({})].filter((candidate) => isChanged(candidate.toString('latin1')))[5]!;
       await (change === undefined ? rows.remove(key) : rows.put(key, change()));
     });
     const before = readFileSync(file);
     await expect(stateIn(directory)).rejects.toMatchObject({ code: 'STAN_BROKER_STORE_CORRUPT', finding });
-    expect(filesOf(directory)).toEqual(['broker.mdb']);
+    expect(listFiles(directory)).toEqual(['broker.mdb']);
     expect(readFileSync(file).equals(before)).toBe(true);
   });
 
@@ -113,7 +113,7 @@ describe('a layout 1 store', () => {
       holderPid: process.ppid,
     });
     expect(readFileSync(join(directory, 'broker.lock'), 'utf8')).toBe(lock);
-    expect(filesOf(directory)).toEqual(['broker.lock', 'broker.mdb']);
+    expect(listFiles(directory)).toEqual(['broker.lock', 'broker.mdb']);
     expect(readFileSync(file).length).toBeGreaterThan(0);
   });
 
@@ -156,12 +156,12 @@ async function stateIn(directory: string, report?: (line: string) => void): Prom
   }
 }
 
-function channelOf(state: Awaited<ReturnType<LmdbStore['open']>>, name: string) {
+function findChannel(state: Awaited<ReturnType<LmdbStore['open']>>, name: string) {
   return state?.channels.find(({ store }) => store.name === name)?.store.messages;
 }
 
 /** Excludes LMDB's own lock file, which is never removed. */
-function filesOf(directory: string): string[] {
+function listFiles(directory: string): string[] {
   return readdirSync(directory).filter((file) => file !== 'broker.mdb-lock').sort(); // prettier-ignore
 }
 

@@ -46,15 +46,15 @@ describe('connecting', () => {
   ])('is rejected with %s', async (_, fields, error) => {
     const broker = await startBroker();
     const peer = new StanPeer('peer', broker);
-    const answer = await peer.request('_STAN.discover.test-cluster', encode('ConnectRequest', fields));
-    expect(decode('ConnectResponse', answer).get('error')).toBe(error);
+    const reply = await peer.request('_STAN.discover.test-cluster', encode('ConnectRequest', fields));
+    expect(decode('ConnectResponse', reply).get('error')).toBe(error);
   });
 
   it('is rejected with a malformed request', async () => {
     const broker = await startBroker();
     const peer = new StanPeer('peer', broker);
-    const answer = await peer.request('_STAN.discover.test-cluster', Buffer.from([0x0a, 0xff]));
-    expect(decode('ConnectResponse', answer).get('error')).toBe('stan: invalid connection request');
+    const reply = await peer.request('_STAN.discover.test-cluster', Buffer.from([0x0a, 0xff]));
+    expect(decode('ConnectResponse', reply).get('error')).toBe('stan: invalid connection request');
   });
 
   it('is rejected while another client with the same id is responding', async () => {
@@ -77,14 +77,14 @@ describe('connecting', () => {
   it('replaces a client with the same id that does not respond within half a second', async () => {
     const broker = await startBroker();
     const first = await StanPeer.connected('same', broker);
-    first.answersHeartbeats = false;
-    const answer = new StanPeer('same', broker).connect();
+    first.repliesToHeartbeats = false;
+    const reply = new StanPeer('same', broker).connect();
     await broker.advance('499ms');
     expect(await new StanPeer('same', broker).connect().then((refused) => refused.get('error'))).toBe(
       'stan: clientID already registered',
     );
     await broker.advance('1ms');
-    expect((await answer).get('error')).toBe('');
+    expect((await reply).get('error')).toBe('');
     expect(await first.publish('a')).toBe('stan: invalid publish request');
   });
 
@@ -122,8 +122,8 @@ describe('closing', () => {
   it('is rejected with a malformed request', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
-    const answer = await peer.request('_STAN.close.test-cluster', Buffer.from([0xff]));
-    expect(decode('CloseResponse', answer).get('error')).toBe('stan: invalid close request');
+    const reply = await peer.request('_STAN.close.test-cluster', Buffer.from([0xff]));
+    expect(decode('CloseResponse', reply).get('error')).toBe('stan: invalid close request');
   });
 });
 
@@ -145,7 +145,7 @@ describe('heartbeats', () => {
   it('close a client that exceeds the limit of consecutive misses', async () => {
     const broker = await startBroker(heartbeat);
     const peer = await StanPeer.connected('a', broker);
-    peer.answersHeartbeats = false;
+    peer.repliesToHeartbeats = false;
     await broker.advance('29s');
     expect(await peer.publish('a')).toBe('');
     await broker.advance('1s');
@@ -164,11 +164,11 @@ describe('heartbeats', () => {
   it('reset the miss count after a reply', async () => {
     const broker = await startBroker(heartbeat);
     const peer = await StanPeer.connected('a', broker);
-    peer.answersHeartbeats = false;
+    peer.repliesToHeartbeats = false;
     await broker.advance('20s');
-    peer.answersHeartbeats = true;
+    peer.repliesToHeartbeats = true;
     await broker.advance('5s');
-    peer.answersHeartbeats = false;
+    peer.repliesToHeartbeats = false;
     await broker.advance('20s');
     expect(await peer.ping()).toBe('');
   });
@@ -176,9 +176,9 @@ describe('heartbeats', () => {
   it('are sent immediately when a client with missed heartbeats pings', async () => {
     const broker = await startBroker(heartbeat);
     const peer = await StanPeer.connected('a', broker);
-    peer.answersHeartbeats = false;
+    peer.repliesToHeartbeats = false;
     await broker.advance('10s');
-    peer.answersHeartbeats = true;
+    peer.repliesToHeartbeats = true;
     const before = peer.heartbeats;
     await peer.ping();
     await broker.advance('1ms');

@@ -55,8 +55,8 @@ describe('a subscription', () => {
   it('is rejected for a malformed request', async () => {
     const broker = await startBroker();
     const peer = await StanPeer.connected('a', broker);
-    const answer = await peer.request('_STAN.sub.test-cluster', Buffer.from([0xff]));
-    expect(decode('SubscriptionResponse', answer).get('error')).toBe('stan: invalid subscription request');
+    const reply = await peer.request('_STAN.sub.test-cluster', Buffer.from([0xff]));
+    expect(decode('SubscriptionResponse', reply).get('error')).toBe('stan: invalid subscription request');
   });
 
   it("is rejected at the channel's subscription limit, which counts offline durables", async () => {
@@ -177,11 +177,11 @@ describe('redelivery', () => {
     const broker = await startBroker({ heartbeatIntervalMs: 1_000, heartbeatTimeoutMs: 500, maxFailedHeartbeats: 100 });
     const peer = await StanPeer.connected('a', broker);
     const subscription = await peer.subscribe('x', { ackWaitSecs: 5 });
-    peer.answersHeartbeats = false;
+    peer.repliesToHeartbeats = false;
     await peer.publish('x');
     await broker.advance('11s');
     expect(subscription.sequences).toEqual([1]);
-    peer.answersHeartbeats = true;
+    peer.repliesToHeartbeats = true;
     await broker.advance('6s');
     expect(subscription.sequences.length).toBeGreaterThan(1);
   });

@@ -4,13 +4,13 @@ import { JetStreamInboundMessages } from '../../../../../lib/drivers/jetstream/c
 import type { ClientParser, ClientProtocol } from '../../../../../lib/drivers/jetstream/connection/vendor-internals.js';
 
 /** Who received what, in order: `own` for our parser, `client` for the client's. */
-interface Heard {
+interface Received {
   readonly own: string[];
   readonly client: string[];
 }
 
 /** A fake client whose parser records its input, and is between commands whenever that ends with a line break. */
-function start(heard: Heard): { protocol: ClientProtocol; messages: JetStreamInboundMessages } {
+function start(received: Received): { protocol: ClientProtocol; messages: JetStreamInboundMessages } {
   let given = '';
   const parser: ClientParser = {
     get state() {
@@ -18,7 +18,7 @@ function start(heard: Heard): { protocol: ClientProtocol; messages: JetStreamInb
     },
     parse: (bytes) => {
       given += Buffer.from(bytes).toString('latin1');
-      heard.client.push(Buffer.from(bytes).toString('latin1'));
+      received.client.push(Buffer.from(bytes).toString('latin1'));
     },
   };
   const protocol: ClientProtocol = {
@@ -31,7 +31,7 @@ function start(heard: Heard): { protocol: ClientProtocol; messages: JetStreamInb
     const part = (from: number, to: number): string => bytes.toString('latin1', from, to);
     // A message without a reply subject is not ours.
     if (replyFrom === replyTo) return false;
-    heard.own.push(`${part(replyFrom, replyTo)}|${part(headersFrom, dataFrom)}|${part(dataFrom, dataTo)}`);
+    received.own.push(`${part(replyFrom, replyTo)}|${part(headersFrom, dataFrom)}|${part(dataFrom, dataTo)}`);
     return true;
   });
   return { protocol, messages };
@@ -56,37 +56,37 @@ describe('inbound stream messages', () => {
   it.each([1, 2, 3, 5, 7, 16, 31, 64, 1_000])(
     'are separated from other traffic when read %i bytes at a time',
     (size) => {
-      const heard: Heard = { own: [], client: [] };
-      const { protocol } = start(heard);
+      const received: Received = { own: [], client: [] };
+      const { protocol } = start(received);
       const stream = Buffer.from(commands.join(''));
       for (let at = 0; at < stream.length; at += size) protocol.parser.parse(stream.subarray(at, at + size));
-      expect(heard.own).toEqual(own);
-      expect(heard.client.join('')).toBe(client);
+      expect(received.own).toEqual(own);
+      expect(received.client.join('')).toBe(client);
     },
   );
 
   it.each([1, 1_000, 70_000, 140_000])(
     'are left to the client if they are large, and the fast path resumes after them (%i)',
     (cut) => {
-      const heard: Heard = { own: [], client: [] };
-      const { protocol } = start(heard);
+      const received: Received = { own: [], client: [] };
+      const { protocol } = start(received);
       const great = `MSG in.box 7 $JS.ACK.g ${String(big.length)}\r\n${big}\r\n`;
       const stream = Buffer.from(great + (commands[0] ?? ''));
       protocol.parser.parse(stream.subarray(0, cut));
       protocol.parser.parse(stream.subarray(cut));
       const isLeft = cut > 100 && great.length - cut > 65_536;
-      expect(heard.client.join('')).toBe(isLeft ? great : '');
-      expect(heard.own).toEqual([...(isLeft ? [] : [`$JS.ACK.g||${big}`]), '$JS.ACK.a||hello']);
+      expect(received.client.join('')).toBe(isLeft ? great : '');
+      expect(received.own).toEqual([...(isLeft ? [] : [`$JS.ACK.g||${big}`]), '$JS.ACK.a||hello']);
     },
   );
 
   it('are all left to the client after the first malformed one', () => {
-    const heard: Heard = { own: [], client: [] };
-    const { protocol } = start(heard);
+    const received: Received = { own: [], client: [] };
+    const { protocol } = start(received);
     for (const bytes of ['MSG in.box seven 5\r\nhello\r\n', commands[0] ?? ''])
       protocol.parser.parse(Buffer.from(bytes));
-    expect(heard.own).toEqual([]);
-    expect(heard.client.join('')).toBe(`MSG in.box seven 5\r\nhello\r\n${commands[0] ?? ''}`);
+    expect(received.own).toEqual([]);
+    expect(received.client.join('')).toBe(`MSG in.box seven 5\r\nhello\r\n${commands[0] ?? ''}`);
   });
 
   it("are counted in the client's statistics", () => {
@@ -96,10 +96,10 @@ describe('inbound stream messages', () => {
   });
 
   it('are left to the client once their subscription has ended', () => {
-    const heard: Heard = { own: [], client: [] };
-    const { protocol, messages } = start(heard);
+    const received: Received = { own: [], client: [] };
+    const { protocol, messages } = start(received);
     messages.remove(7);
     protocol.parser.parse(Buffer.from(commands[0] ?? ''));
-    expect(heard).toEqual({ own: [], client: [commands[0]] });
+    expect(received).toEqual({ own: [], client: [commands[0]] });
   });
 });

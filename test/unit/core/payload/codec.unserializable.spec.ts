@@ -5,7 +5,7 @@ import { SerializationFailedError } from '../../../../lib/core/errors/publish.js
 import { assertEmittable } from '../../../../lib/core/payload/json-limits.js';
 import { encodeJson, createEncoder } from '../../../../lib/core/payload/codec.js';
 
-const textOf = (bytes: unknown): string => (bytes as Buffer).toString();
+const toText = (bytes: unknown): string => (bytes as Buffer).toString();
 
 const pending: [string, () => unknown, RegExp][] = [
   ['a promise', () => Promise.resolve(1), /it is a promise; await it first/],
@@ -88,7 +88,7 @@ describe('data that JSON would turn into {}', () => {
     const encoder = createEncoder(undefined, (text) => warnings.push(text));
     const event = { id: 1, tags: new Set(['a']), seats: new Map() };
     for (const subject of ['orders', 'orders', 'tickets'])
-      expect(textOf(encoder.encode(subject, event))).toBe('{"id":1,"tags":{},"seats":{}}');
+      expect(toText(encoder.encode(subject, event))).toBe('{"id":1,"tags":{},"seats":{}}');
     expect(warnings).toHaveLength(4);
     expect(warnings[0]).toBe(
       '"tags" in events for "orders" is stored without its contents: JSON cannot represent a Map or a Set; emit an array ' +
@@ -99,7 +99,7 @@ describe('data that JSON would turn into {}', () => {
   it('also triggers the warning when a serializer returns it', () => {
     const warnings: string[] = [];
     const encoder = createEncoder({ serialize: ({ data }) => data }, (text) => warnings.push(text));
-    expect(textOf(encoder.encode('orders', { tags: new Set() }))).toBe('{"tags":{}}');
+    expect(toText(encoder.encode('orders', { tags: new Set() }))).toBe('{"tags":{}}');
     expect(warnings).toHaveLength(1);
   });
 

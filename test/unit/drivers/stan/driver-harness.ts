@@ -22,19 +22,21 @@ export interface Attempt {
   outcome: 'open' | 'stored' | PublishAttemptError['outcome'];
   guid: string;
   error: PublishAttemptError | undefined;
-  timesTold: number;
+  timesReported: number;
 }
 
-type SceneOptions = Partial<Omit<StanConnectionOptions, 'reconnect'>> & { readonly reconnect?: ReconnectOptions };
+type DriverHarnessOptions = Partial<Omit<StanConnectionOptions, 'reconnect'>> & {
+  readonly reconnect?: ReconnectOptions;
+};
 
 /** A driver that records its events, for tests below the delivery and publishing layers. */
-export class DriverScene {
+export class DriverHarness {
   readonly events: DriverEvent[] = [];
   readonly driver: StanDriver;
   /** In the order in which the outcomes arrived. */
-  readonly told: Attempt[] = [];
+  readonly reported: Attempt[] = [];
 
-  constructor(port: number, options: SceneOptions = {}, setup: StanDriverSetup = {}) {
+  constructor(port: number, options: DriverHarnessOptions = {}, setup: StanDriverSetup = {}) {
     const { reconnect, ...others } = options;
     this.driver = new StanDriver(
       resolveConnectionOptions(
@@ -83,16 +85,16 @@ export class DriverScene {
   }
 
   publish(name: string, subject = 'ticket:created'): Attempt {
-    const attempt: Attempt = { name, outcome: 'open', guid: '', error: undefined, timesTold: 0 };
+    const attempt: Attempt = { name, outcome: 'open', guid: '', error: undefined, timesReported: 0 };
     this.driver.publish(
       subject,
       Buffer.from(name),
       (error, guid) => {
-        attempt.timesTold += 1;
+        attempt.timesReported += 1;
         attempt.outcome = error?.outcome ?? 'stored';
         attempt.error = error;
         attempt.guid = guid;
-        this.told.push(attempt);
+        this.reported.push(attempt);
       },
       '',
     );
@@ -115,7 +117,7 @@ export interface Subscribed {
 
 const plain: DriverSubscriptionRequest = { ...plainRequest, subject: 'ticket:created' };
 
-export const textsOf = ({ messages }: Subscribed): string[] => messages.map(({ data }) => data.toString());
+export const payloadTexts = ({ messages }: Subscribed): string[] => messages.map(({ data }) => data.toString());
 
 /** A dedicated broker, closed after the test. */
 export async function startBroker(options: Parameters<typeof StanBroker.start>[0] = {}): Promise<StanBroker> {
@@ -125,12 +127,12 @@ export async function startBroker(options: Parameters<typeof StanBroker.start>[0
 }
 
 /** A broker and a driver that is connected to it. */
-export async function connectedScene(
-  options: SceneOptions = {},
+export async function connectDriver(
+  options: DriverHarnessOptions = {},
   setup: StanDriverSetup = {},
-): Promise<{ readonly broker: StanBroker; readonly scene: DriverScene }> {
+): Promise<{ readonly broker: StanBroker; readonly harness: DriverHarness }> {
   const broker = await startBroker();
-  const scene = new DriverScene(broker.port, options, setup);
-  await scene.driver.connect();
-  return { broker, scene };
+  const harness = new DriverHarness(broker.port, options, setup);
+  await harness.driver.connect();
+  return { broker, harness };
 }

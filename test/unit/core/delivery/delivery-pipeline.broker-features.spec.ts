@@ -5,12 +5,12 @@ import { LaterFailure, makeMessage, PipelineHarness } from '../../../support/pip
 describe('on a broker that supports delayed naks, the pipeline', () => {
   it('naks with the retry delay, and handles the redelivery immediately', async () => {
     const { pipeline, runs } = new PipelineHarness({ ackWaitMs: 1_000 });
-    const asked: number[] = [];
-    const first = Object.assign(makeMessage(1), { retryAfter: (ms: number) => asked.push(ms) > 0 });
+    const nakDelays: number[] = [];
+    const first = Object.assign(makeMessage(1), { retryAfter: (ms: number) => nakDelays.push(ms) > 0 });
     pipeline.accept(first);
     await settled();
     await runs[0]!.fail(new LaterFailure(5_000));
-    expect(asked).toEqual([5_000]);
+    expect(nakDelays).toEqual([5_000]);
     pipeline.accept(makeMessage(1, { redeliveryCount: 1 }));
     await settled();
     expect(runs).toHaveLength(2);
@@ -18,9 +18,9 @@ describe('on a broker that supports delayed naks, the pipeline', () => {
 
   it('does not nak with maxInFlight: 1, and does not count early redeliveries as failures', async () => {
     const harness = new PipelineHarness({ ackWaitMs: 1_000, maxInFlight: 1, queueGroup: 'orders' });
-    const asked: number[] = [];
+    const nakDelays: number[] = [];
     const deliver = async (redeliveryCount: number) => {
-      const retryAfter = (ms: number) => asked.push(ms) > 0;
+      const retryAfter = (ms: number) => nakDelays.push(ms) > 0;
       harness.pipeline.accept(Object.assign(makeMessage(1, { redeliveryCount }), { retryAfter }));
       await settled();
     };
@@ -31,7 +31,7 @@ describe('on a broker that supports delayed naks, the pipeline', () => {
       await deliver(count);
     }
     await harness.lastRun().fail(new Error('failed'));
-    expect(asked).toEqual([]);
+    expect(nakDelays).toEqual([]);
     expect(harness.eventsOf('handlerError').map(({ deliveries }) => deliveries)).toEqual([1, 2]);
   });
 
@@ -54,26 +54,28 @@ describe('on a broker that supports delayed naks, the pipeline', () => {
 describe('on a broker that supports in-progress acks, the pipeline', () => {
   it('sends three per ack wait while the handler runs, and none afterwards', async () => {
     const { clock, pipeline, runs } = new PipelineHarness({ ackWaitMs: 3_000 });
-    let told = 0;
-    pipeline.accept(Object.assign(makeMessage(1), { extend: () => Promise.resolve((told += 1) > 0) }));
+    let reported = 0;
+    pipeline.accept(Object.assign(makeMessage(1), { extend: () => Promise.resolve((reported += 1) > 0) }));
     await settled();
     await clock.advance(3_000);
-    expect(told).toBe(3);
+    expect(reported).toBe(3);
     await runs[0]!.succeed();
     await clock.advance(10_000);
-    expect(told).toBe(3);
+    expect(reported).toBe(3);
     expect(clock.pendingCount()).toBe(0);
   });
 
   it('also sends them for events that wait in a lane', async () => {
     const { clock, pipeline } = new PipelineHarness({ ackWaitMs: 3_000, lane: () => 'one' });
-    const told: number[] = [];
+    const reported: number[] = [];
     for (const sequence of [1, 2]) {
-      pipeline.accept(Object.assign(makeMessage(sequence), { extend: () => Promise.resolve(told.push(sequence) > 0) }));
+      pipeline.accept(
+        Object.assign(makeMessage(sequence), { extend: () => Promise.resolve(reported.push(sequence) > 0) }),
+      );
     }
     await settled();
     await clock.advance(1_000);
-    expect(told).toEqual([1, 2]);
+    expect(reported).toEqual([1, 2]);
   });
 
   it('allows an in-process retry within the extended ack wait', async () => {
@@ -92,19 +94,19 @@ describe('when in-progress acks do not reach the broker, the pipeline', () => {
    * Two events of one lane, half a second apart; the first is running. The flag controls whether in-progress acks
    * arrive.
    */
-  async function cutOff(hears: () => boolean, more: object = {}) {
+  async function cutOff(isReachable: () => boolean, more: object = {}) {
     const harness = new PipelineHarness({ ackWaitMs: 3_000, lane: () => 'one' });
-    const toldAtMs: number[] = [];
+    const reportedAtMs: number[] = [];
     const fromMs = harness.clock.nowMs();
     const extend = () => {
-      toldAtMs.push(harness.clock.nowMs() - fromMs);
-      return Promise.resolve(hears());
+      reportedAtMs.push(harness.clock.nowMs() - fromMs);
+      return Promise.resolve(isReachable());
     };
     harness.pipeline.accept(Object.assign(makeMessage(1), { extend, ...more }));
     await harness.clock.advance(500);
     harness.pipeline.accept(Object.assign(makeMessage(2), { extend, ...more }));
     await settled();
-    return { clock: harness.clock, runs: harness.runs, harness, toldAtMs };
+    return { clock: harness.clock, runs: harness.runs, harness, reportedAtMs };
   }
   const takesTurns = { release: () => true };
 
@@ -118,18 +120,18 @@ describe('when in-progress acks do not reach the broker, the pipeline', () => {
   });
 
   it('sends no in-progress ack after the ack wait, when another member may have the event', async () => {
-    const { clock, toldAtMs } = await cutOff(() => false);
+    const { clock, reportedAtMs } = await cutOff(() => false);
     await clock.advance(9_000);
-    expect(toldAtMs).toEqual([1_000, 1_000, 2_000, 2_000, 3_000]);
+    expect(reportedAtMs).toEqual([1_000, 1_000, 2_000, 2_000, 3_000]);
   });
 
   it('starts no handler until the broker is reachable again, since another member may take over', async () => {
-    let isHeard = false;
-    const { clock, runs } = await cutOff(() => isHeard, takesTurns);
+    let isDelivered = false;
+    const { clock, runs } = await cutOff(() => isDelivered, takesTurns);
     await clock.advance(2_100);
     await runs[0]!.succeed();
     expect(runs).toHaveLength(1);
-    isHeard = true;
+    isDelivered = true;
     await clock.advance(400);
     expect(runs).toHaveLength(2);
   });
@@ -144,31 +146,31 @@ describe('when in-progress acks do not reach the broker, the pipeline', () => {
 });
 
 describe('on a broker with a single active consumer, a handover', () => {
-  const laneOf = (id: unknown): string => String(Number(id) % 2);
+  const getLane = (id: unknown): string => String(Number(id) % 2);
 
-  function harnessOf(...ids: number[]) {
-    const harness = new PipelineHarness({ ackWaitMs: 3_000, concurrency: 2, lane: laneOf });
-    const givenBack: number[] = [];
+  function createHarness(...ids: number[]) {
+    const harness = new PipelineHarness({ ackWaitMs: 3_000, concurrency: 2, lane: getLane });
+    const released: number[] = [];
     const accept = (id: number): void =>
       harness.pipeline.accept(
-        Object.assign(makeMessage(id, { data: String(id) }), { release: () => givenBack.push(id) > 0 }),
+        Object.assign(makeMessage(id, { data: String(id) }), { release: () => released.push(id) > 0 }),
       );
     ids.forEach(accept);
-    return { ...harness, pipeline: harness.pipeline, runs: harness.runs, givenBack, accept };
+    return { ...harness, pipeline: harness.pipeline, runs: harness.runs, released, accept };
   }
 
   it('releases waiting events in order, and lets running handlers finish', async () => {
-    const { pipeline, runs, givenBack } = harnessOf(1, 2, 3, 4, 5);
+    const { pipeline, runs, released } = createHarness(1, 2, 3, 4, 5);
     await settled();
     pipeline.releaseWaiting();
-    expect(givenBack).toEqual([3, 4, 5]);
+    expect(released).toEqual([3, 4, 5]);
     expect(pipeline.waitingCount()).toBe(0);
     for (const run of runs) await run.succeed();
     expect(runs.map(({ data }) => data)).toEqual([1, 2]);
   });
 
   it('keeps the lane of a running handler in case its events return', async () => {
-    const { pipeline, runs, accept } = harnessOf(1, 3);
+    const { pipeline, runs, accept } = createHarness(1, 3);
     await settled();
     pipeline.releaseWaiting();
     accept(3);
@@ -179,11 +181,11 @@ describe('on a broker with a single active consumer, a handover', () => {
   });
 
   it('keeps the lane of a failed event, which may be redelivered here', async () => {
-    const { pipeline, runs, givenBack, accept } = harnessOf(1, 3);
+    const { pipeline, runs, released, accept } = createHarness(1, 3);
     await settled();
     await runs[0]!.fail(new Error('not yet'));
     pipeline.releaseWaiting();
-    expect(givenBack).toEqual([1, 3]);
+    expect(released).toEqual([1, 3]);
     accept(3);
     await settled();
     expect(runs).toHaveLength(1);

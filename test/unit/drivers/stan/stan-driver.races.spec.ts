@@ -5,13 +5,13 @@ import { SessionLostError, StanClosedError } from '../../../../lib/core/errors/c
 import { StanDriver } from '../../../../lib/drivers/stan/stan-driver.js';
 import { nextTurn } from '../../../support/wait.js';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
-import { plainRequest, ScriptedClient, SessionScene } from './scripted-client.js';
+import { plainRequest, ScriptedClient, SessionHarness } from './scripted-client.js';
 
 /** A driver over scripted clients, one for each attempt. */
 function scriptedDriver() {
   const clients: ScriptedClient[] = [];
   const events: DriverEvent[] = [];
-  const { options, clock } = new SessionScene();
+  const { options, clock } = new SessionHarness();
   const vendorConnect = (): ScriptedClient => {
     const client = new ScriptedClient();
     clients.push(client);
@@ -36,8 +36,8 @@ const request: DriverSubscriptionRequest = { ...plainRequest, resumeAt: () => 'n
 
 /** A driver whose first session is up, with one confirmed subscription. */
 async function subscribedDriver() {
-  const scene = scriptedDriver();
-  const { driver, clients, connecting, clock, events } = scene;
+  const harness = scriptedDriver();
+  const { driver, clients, connecting, clock, events } = harness;
   clients[0]!.emit('connect');
   await connecting;
   const subscribing = driver.subscribe(request, () => undefined);
@@ -88,7 +88,7 @@ describe('a session that has just been opened', () => {
 
 describe('a closed driver', () => {
   it('opens no session, and reports none', async () => {
-    const { options, clock } = new SessionScene();
+    const { options, clock } = new SessionHarness();
     const clients: ScriptedClient[] = [];
     const driver = new StanDriver(options, {
       clock,

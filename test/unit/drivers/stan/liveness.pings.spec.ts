@@ -5,18 +5,18 @@ const intervalMs = 5_000;
 
 /** A connection whose pings the test replies to, or leaves to time out. */
 class Pings {
-  readonly told: string[] = [];
+  readonly reported: string[] = [];
   sentCount = 0;
-  answer: string | Buffer | undefined = '';
+  reply: string | Buffer | undefined = '';
   readonly watch = new PingMonitor(
     {
       nats: {
         closed: false,
         requestOne: (_subject, _body, _options, timeoutMs, done) => {
           this.sentCount += 1;
-          const { answer } = this;
-          if (answer === undefined) setTimeout(() => done(new Error('timeout')), timeoutMs);
-          else queueMicrotask(() => done(answer));
+          const { reply } = this;
+          if (reply === undefined) setTimeout(() => done(new Error('timeout')), timeoutMs);
+          else queueMicrotask(() => done(reply));
         },
       },
       subject: 'pings',
@@ -24,9 +24,9 @@ class Pings {
     },
     intervalMs,
     {
-      onSilent: () => this.told.push('silent'),
-      onResponsive: (silentMs) => this.told.push(`answered after ${String(silentMs)}`),
-      onUnknownClient: () => this.told.push('forgotten'),
+      onSilent: () => this.reported.push('silent'),
+      onResponsive: (silentMs) => this.reported.push(`answered after ${String(silentMs)}`),
+      onUnknownClient: () => this.reported.push('forgotten'),
     },
   );
 }
@@ -40,97 +40,97 @@ describe('the session ping monitor', () => {
     pings.watch.start();
     await vi.advanceTimersByTimeAsync(3 * intervalMs);
     expect(pings.sentCount).toBe(3);
-    expect(pings.told).toEqual([]);
+    expect(pings.reported).toEqual([]);
   });
 
   it('reports an unresponsive server once, within two intervals', async () => {
     const pings = new Pings();
-    pings.answer = undefined;
+    pings.reply = undefined;
     pings.watch.start();
     await vi.advanceTimersByTimeAsync(2 * intervalMs);
-    expect(pings.told).toEqual(['silent']);
+    expect(pings.reported).toEqual(['silent']);
     await vi.advanceTimersByTimeAsync(10 * intervalMs);
-    expect(pings.told).toEqual(['silent']);
+    expect(pings.reported).toEqual(['silent']);
   });
 
   it('pings an unresponsive server every second, and reports its recovery', async () => {
     const pings = new Pings();
-    pings.answer = undefined;
+    pings.reply = undefined;
     pings.watch.start();
     await vi.advanceTimersByTimeAsync(intervalMs + 10_500);
-    pings.answer = '';
+    pings.reply = '';
     await vi.advanceTimersByTimeAsync(1_000);
-    expect(pings.told).toEqual(['silent', 'answered after 11000']);
+    expect(pings.reported).toEqual(['silent', 'answered after 11000']);
   });
 
   it('reports a recovery even after a single miss, since messages may have been lost', async () => {
     const pings = new Pings();
-    pings.answer = undefined;
+    pings.reply = undefined;
     pings.watch.start();
     await vi.advanceTimersByTimeAsync(intervalMs + 500);
-    pings.answer = '';
+    pings.reply = '';
     await vi.advanceTimersByTimeAsync(600);
-    expect(pings.told).toEqual(['answered after 1000']);
+    expect(pings.reported).toEqual(['answered after 1000']);
   });
 
   it('pings immediately on request, but never twice concurrently', async () => {
     const pings = new Pings();
-    pings.answer = undefined;
+    pings.reply = undefined;
     pings.watch.start();
     pings.watch.ping();
     pings.watch.ping();
     expect(pings.sentCount).toBe(1);
     await vi.advanceTimersByTimeAsync(2_000);
-    expect(pings.told).toEqual(['silent']);
+    expect(pings.reported).toEqual(['silent']);
   });
 
   it('reports that the server has forgotten the client', async () => {
     const pings = new Pings();
-    pings.answer = 'client has been replaced or is no longer registered';
+    pings.reply = 'client has been replaced or is no longer registered';
     pings.watch.start();
     await vi.advanceTimersByTimeAsync(intervalMs);
-    expect(pings.told[0]).toBe('forgotten');
+    expect(pings.reported[0]).toBe('forgotten');
   });
 
   it('accepts only an empty reply as proof that the client is known', async () => {
     const pings = new Pings();
-    pings.answer = Buffer.alloc(0);
+    pings.reply = Buffer.alloc(0);
     pings.watch.start();
     await vi.advanceTimersByTimeAsync(intervalMs);
-    expect(pings.told).toEqual(['forgotten']);
+    expect(pings.reported).toEqual(['forgotten']);
   });
 
   it.each(['', 'client has been replaced or is no longer registered'])(
     'ignores the reply %j from an earlier round',
-    async (answer) => {
+    async (reply) => {
       const pings = new Pings();
-      pings.answer = answer;
+      pings.reply = reply;
       pings.watch.start();
       pings.watch.ping();
       pings.watch.stop();
       await vi.advanceTimersByTimeAsync(1);
-      expect(pings.told).toEqual([]);
-      pings.answer = undefined;
+      expect(pings.reported).toEqual([]);
+      pings.reply = undefined;
       pings.watch.start();
       pings.watch.ping();
       pings.watch.start();
       pings.watch.ping();
       // Two consecutive misses mean unresponsive; the miss from the previous round does not count.
       await vi.advanceTimersByTimeAsync(1_000);
-      expect([pings.told, pings.sentCount]).toEqual([[], 4]);
+      expect([pings.reported, pings.sentCount]).toEqual([[], 4]);
       pings.watch.stop();
     },
   );
 
   it('neither pings nor reports once it is stopped', async () => {
     const pings = new Pings();
-    pings.answer = undefined;
+    pings.reply = undefined;
     pings.watch.start();
     pings.watch.ping();
     pings.watch.stop();
     await vi.advanceTimersByTimeAsync(10 * intervalMs);
     pings.watch.ping();
-    expect(pings.told).toEqual([]);
+    expect(pings.reported).toEqual([]);
     expect(pings.sentCount).toBe(1);
     expect(vi.getTimerCount()).toBe(0);
   });

@@ -24,7 +24,7 @@ describe('a done marker', () => {
     ['another version', { ...marker, version: 2 }],
     ['another action', { ...marker, action: 'eaten' }],
     ['an invalid sequence', { ...marker, sequence: '2' }],
-    ['nobody', { ...marker, by: undefined }],
+    ['no author', { ...marker, by: undefined }],
   ])('is not read from %s', (_what, value) => {
     expect(parseDoneMarker(Buffer.from(typeof value === 'string' ? value : JSON.stringify(value)))).toBeUndefined();
   });

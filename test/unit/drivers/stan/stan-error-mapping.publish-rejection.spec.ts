@@ -14,9 +14,9 @@ describe('a publish rejection', () => {
     ['rejecting channel "A" because channel "a" alreay exists', isFinal, 'use the spelling of the existing channel'],
     ['write msgs.1.dat: no space left on device', isFinal, "check the server's log"],
     ['the node is not the leader of anything', isFinal, "check the server's log"],
-  ])('"%s" explains the effect on the event, and what to do', (text, meaning, advice) => {
+  ])('"%s" explains the effect on the event, and what to do', (text, kind, advice) => {
     const refusal = toPublishError('orders', text);
-    expect(refusal).toMatchObject(meaning);
+    expect(refusal).toMatchObject(kind);
     expect(refusal.cause.message).toContain(`"orders": ${text}; `);
     expect(refusal.cause.message).toContain(advice);
   });
