@@ -249,7 +249,20 @@ describeWithMongo('MongoEventStore', () => {
     const server = await MongoServer.start({ args: ['--setParameter', 'enableTestCommands=1'] });
     cleanUpAfterTest(() => server.close());
     const client = await connect({}, server.url);
-    const store = await storeOn(fromMongo(client, 'orders'));
+    // The fail point expires every limit, whereas a slow server exceeds only the short one.
+    const dropLongLimit = (argument) =>
+      argument?.maxTimeMS >= 1_000 ? { ...argument, maxTimeMS: undefined } : argument;
+    const database = client.db('orders');
+    const getCollection = database.collection.bind(database);
+    database.collection = (name, options) => {
+      const collection = getCollection(name, options);
+      for (const method of ['find', 'findOne', 'aggregate', 'updateOne', 'updateMany']) {
+        const call = collection[method].bind(collection);
+        collection[method] = (...args) => call(...args.map(dropLongLimit));
+      }
+      return collection as never;
+    };
+    const store = await storeOn({ ...fromMongo(client), connect: async () => ({ client, database }) });
     await client.db('admin').command({ configureFailPoint: 'maxTimeAlwaysTimeOut', mode: 'alwaysOn' });
     const sweeps = outboxContract(() => store).filter(({ title }) => title.includes('sweep'));
     expect(sweeps).toHaveLength(3);
