@@ -219,7 +219,7 @@ export default defineConfig({
         isolate: false,
         include: embeddedJetStreamShort,
         // These two wait for minutes in real time, and nats-server runs them.
-        exclude: [realServer, storesAlone, 'test/contract/jetstream/changed-{set-up,while-away}.spec.ts'],
+        exclude: [realServer, storesAlone, 'test/contract/jetstream/reconfigured-{online,offline}.spec.ts'],
         env: { TEST_BROKERS: 'embedded-jetstream' },
       }),
       suite('faults-jetstream', {

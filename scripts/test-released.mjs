@@ -8,7 +8,7 @@ import { parseArgs } from 'node:util';
 
 const contract = [
   ...['acknowledging', 'client-in-nest', 'contracts', 'dead-letters', 'delivery', 'headers', 'nest', 'observe'],
-  ...['options', 'redelivery', 'retrying', 'server-urls', 'users-code'],
+  ...['options', 'redelivery', 'retrying', 'server-urls', 'user-code'],
 ];
 const testFiles = ['test/released', ...contract.map((name) => `test/contract/${name}`)];
 

@@ -337,8 +337,10 @@ contract('acknowledging', (t) => {
     await t.eventually(() => bad.count >= 3, { what: 'two redeliveries to the failing handler' });
     expect(good.count).toBe(1);
     const subscriptions = await t.broker.facts.subscriptions(subject);
-    const pendingOf = new Map(subscriptions.map((one) => [one.queue_name, one.pending_count]));
-    expect([pendingOf.get('good'), pendingOf.get('bad')]).toEqual([0, 1]);
+    const pendingByQueue = new Map(
+      subscriptions.map((subscription) => [subscription.queue_name, subscription.pending_count]),
+    );
+    expect([pendingByQueue.get('good'), pendingByQueue.get('bad')]).toEqual([0, 1]);
   });
 
   it('keeps handling events after 1 000 handler errors, with no unhandled rejection', async () => {

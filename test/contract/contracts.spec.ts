@@ -15,7 +15,7 @@ const v1 = z.object({ id: z.string() });
 type AnyContract = EventContract<Record<string, never>, Record<string, never>>;
 
 /** A handler for `subject`, decorated by a contract. */
-function handlerOf(
+function createHandler(
   events: unknown,
   subject: string,
   options: StanSubscriptionOptions,
@@ -91,7 +91,7 @@ contract('typed events', (t) => {
       retry: { attempts: 5 },
       maxDeliveries: 5,
     } as const;
-    const listener = handlerOf(defineEvents({ [subject]: order }), subject, options, () => calls.push('handler'), [
+    const listener = createHandler(defineEvents({ [subject]: order }), subject, options, () => calls.push('handler'), [
       ...[UseGuards(guard), UsePipes(pipe)],
     ]);
     const letters: unknown[] = [];
@@ -116,7 +116,7 @@ contract('typed events', (t) => {
   it.each(['leave', 'ack'] as const)("follows onUndecodable: '%s' for an invalid event", async (onUndecodable) => {
     const subject = fresh('orders');
     const runs: unknown[] = [];
-    const listener = handlerOf(
+    const listener = createHandler(
       defineEvents({ [subject]: order }),
       subject,
       { startAt: 'first', onUndecodable },
@@ -125,13 +125,13 @@ contract('typed events', (t) => {
       },
     );
     const { server } = await t.app({ controllers: [listener] });
-    const told: unknown[] = [];
-    server.on('undecodable', ({ error }) => void told.push(error.code));
+    const reported: unknown[] = [];
+    server.on('undecodable', ({ error }) => void reported.push(error.code));
     const client = await t.client();
     await client.emitAsync(subject, { id: 1 });
     await client.emitAsync(subject, { id: '2', price: 3, more: true });
     await eventually(() => expect(runs).toEqual([{ id: '2', price: 3 }]));
-    expect(told).toEqual(['STAN_INVALID_PAYLOAD']);
+    expect(reported).toEqual(['STAN_INVALID_PAYLOAD']);
     await eventually(async () =>
       expect(await t.broker.facts.pendingCount(subject)).toBe(onUndecodable === 'ack' ? 0 : 1),
     );
@@ -142,7 +142,7 @@ contract('typed events', (t) => {
     const events = defineEvents({ [subject]: firstVersion(v1).next(order, (old) => ({ ...old, price: 0 })) });
     const seen = new Recorder();
     await t.app({
-      controllers: [handlerOf(events, subject, { startAt: 'first' }, (data, context) => seen.add(data, context))],
+      controllers: [createHandler(events, subject, { startAt: 'first' }, (data, context) => seen.add(data, context))],
     });
     await (await t.client()).emitAsync(subject, { id: 'old' });
     await (await t.client({ contract: events })).emitAsync(subject, { id: 'new', price: 4 });
@@ -161,12 +161,12 @@ contract('typed events', (t) => {
     const [oldRuns, newRuns] = [[] as unknown[], [] as unknown[]];
     const older = defineEvents({ [subject]: v1 });
     const newer = defineEvents({ [subject]: firstVersion(v1).next(order, (old) => ({ ...old, price: 0 })) });
-    const first = await t.app({ controllers: [handlerOf(older, subject, group, (data) => oldRuns.push(data))] });
+    const first = await t.app({ controllers: [createHandler(older, subject, group, (data) => oldRuns.push(data))] });
     const failures: unknown[] = [];
     first.server.on('handlerError', ({ error }) => void failures.push(error));
     await (await t.client({ contract: newer })).emitAsync(subject, { id: '1', price: 7 });
     await eventually(() => failures.length > 0, { what: 'the newer version at the older process' });
-    await t.app({ controllers: [handlerOf(newer, subject, group, (data) => newRuns.push(data))] });
+    await t.app({ controllers: [createHandler(newer, subject, group, (data) => newRuns.push(data))] });
     await t.eventually(() => newRuns.length === 1, { what: 'the event at the newer process' });
     expect([newRuns, oldRuns]).toEqual([[{ id: '1', price: 7 }], []]);
     expect(failures[0]).toMatchObject({ code: 'STAN_NEWER_EVENT_VERSION', received: 2, newest: 1 });
@@ -183,7 +183,7 @@ contract('typed events', (t) => {
       deadLetter: { subject: dead },
     } as const;
     const { server } = await t.app({
-      controllers: [handlerOf(defineEvents({ [subject]: v1 }), subject, options, () => expect.unreachable())],
+      controllers: [createHandler(defineEvents({ [subject]: v1 }), subject, options, () => expect.unreachable())],
     });
     const failures: unknown[] = [];
     server.on('handlerError', ({ deliveries }) => void failures.push(deliveries));
@@ -197,8 +197,8 @@ contract('typed events', (t) => {
     const [strict, loose] = [[] as unknown[], [] as unknown[]];
     await t.app({
       controllers: [
-        handlerOf(defineEvents({ [subject]: order }), subject, { startAt: 'first' }, (data) => strict.push(data)),
-        handlerOf(defineEvents({ [subject]: v1 }), subject, { startAt: 'first' }, (data) => loose.push(data)),
+        createHandler(defineEvents({ [subject]: order }), subject, { startAt: 'first' }, (data) => strict.push(data)),
+        createHandler(defineEvents({ [subject]: v1 }), subject, { startAt: 'first' }, (data) => loose.push(data)),
       ],
     });
     await (await t.client()).emitAsync(subject, { id: '1' });
@@ -212,14 +212,16 @@ contract('typed events', (t) => {
     const runs: unknown[] = [];
     const events = defineEvents({ [subject]: order });
     const { server } = await t.app({
-      controllers: [handlerOf(events, subject, { startAt: 'first', ackMode: 'onDelivery' }, (data) => runs.push(data))],
+      controllers: [
+        createHandler(events, subject, { startAt: 'first', ackMode: 'onDelivery' }, (data) => runs.push(data)),
+      ],
     });
-    const told: unknown[] = [];
-    server.on('undecodable', ({ error }) => void told.push(error.code));
+    const reported: unknown[] = [];
+    server.on('undecodable', ({ error }) => void reported.push(error.code));
     const client = await t.client();
     await client.emitAsync(subject, { id: 1 });
     await client.emitAsync(subject, { id: '2', price: 3 });
-    await eventually(() => expect([runs, told]).toEqual([[{ id: '2', price: 3 }], ['STAN_INVALID_PAYLOAD']]));
+    await eventually(() => expect([runs, reported]).toEqual([[{ id: '2', price: 3 }], ['STAN_INVALID_PAYLOAD']]));
   });
 
   it('publishes the same bytes with a version 1 contract as without a contract', async () => {
@@ -245,7 +247,7 @@ contract('typed events', (t) => {
     const [subject, dead, group] = [fresh('orders'), fresh('dead-letters'), fresh('group')];
     const options = { ...durableQueue(group), deadLetter: { subject: dead } };
     const first = await t.app({
-      controllers: [handlerOf(defineEvents({ [subject]: order }), subject, options, () => expect.unreachable())],
+      controllers: [createHandler(defineEvents({ [subject]: order }), subject, options, () => expect.unreachable())],
     });
     const client = await t.client();
     await client.emitAsync(subject, { id: '1' });
@@ -261,7 +263,7 @@ contract('typed events', (t) => {
 
     const runs: unknown[] = [];
     const wider = defineEvents({ [subject]: v1 });
-    await t.app({ controllers: [handlerOf(wider, subject, options, (data) => runs.push(data))] });
+    await t.app({ controllers: [createHandler(wider, subject, options, (data) => runs.push(data))] });
     await client.emitAsync(replaySubject(dead), JSON.parse(letters[0]?.toString() ?? ''));
     await eventually(() => expect(runs).toEqual([{ id: '1' }]), { what: 'the replayed event' });
   });

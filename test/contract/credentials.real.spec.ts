@@ -12,7 +12,7 @@ import type { ServerKind } from '../support/real-server.js';
 import { startStanClient } from '../support/stan-app.js';
 import { eventually } from '../support/wait.js';
 
-function folderWith(files: Readonly<Record<string, string>>): string {
+function createFolder(files: Readonly<Record<string, string>>): string {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-credentials-'));
   cleanUpAfterTest(() => rmSync(folder, { recursive: true, force: true }));
   for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text);
@@ -21,14 +21,14 @@ function folderWith(files: Readonly<Record<string, string>>): string {
 
 async function startWithOperator(kind: ServerKind) {
   const { config, creds } = makeOperatorMode();
-  const folder = folderWith({ 'server.creds': creds, 'shop.creds': creds });
+  const folder = createFolder({ 'server.creds': creds, 'shop.creds': creds });
   const streaming = kind === 'stan' ? `streaming { credentials: "${join(folder, 'server.creds')}" }` : '';
   writeFileSync(join(folder, 'nats.conf'), `${config}\n${streaming}`);
   const server = await startRealServer({ kind, args: ['-c', join(folder, 'nats.conf')] });
   return { server, creds, file: join(folder, 'shop.creds') };
 }
 
-const driverOf = (kind: ServerKind) => (kind === 'stan' ? {} : { driver: jetstream() });
+const driverOptions = (kind: ServerKind) => (kind === 'stan' ? {} : { driver: jetstream() });
 
 describe.each(['stan', 'jetstream'] as const)('credentials for a real server: %s', (kind) => {
   const unavailable = !findRealServer(kind);
@@ -45,7 +45,7 @@ describe.each(['stan', 'jetstream'] as const)('credentials for a real server: %s
     };
     for (const [title, text] of Object.entries(kinds)) {
       writeFileSync(file, text);
-      const client = await startStanClient(server, { ...driverOf(kind), connection: { userCreds: file } });
+      const client = await startStanClient(server, { ...driverOptions(kind), connection: { userCreds: file } });
       await expect(client.emitAsync('order.placed', title), title).resolves.not.toThrow();
       await client.close();
     }
@@ -65,7 +65,7 @@ describe.each(['stan', 'jetstream'] as const)('credentials for a real server: %s
     };
     for (const [reason, spoil] of Object.entries(refusals)) {
       spoil();
-      const started = startStanClient(server, { ...driverOf(kind), connection: { userCreds: file } });
+      const started = startStanClient(server, { ...driverOptions(kind), connection: { userCreds: file } });
       await expect(started).rejects.toMatchObject({
         code: 'STAN_CONNECT_FAILED',
         message: expect.stringContaining(`the credentials file "${file}" ${reason}`),
@@ -75,7 +75,7 @@ describe.each(['stan', 'jetstream'] as const)('credentials for a real server: %s
 
   it.skipIf(unavailable)('may be temporarily missing while the server restarts', async () => {
     const { server, file } = await startWithOperator(kind);
-    const client = await startStanClient(server, { ...driverOf(kind), connection: { userCreds: file } });
+    const client = await startStanClient(server, { ...driverOptions(kind), connection: { userCreds: file } });
     await client.emitAsync('order.placed', 1);
     renameSync(file, `${file}.old`);
     await server.restart();
@@ -85,7 +85,7 @@ describe.each(['stan', 'jetstream'] as const)('credentials for a real server: %s
   it.skipIf(unavailable)('can be signed by a user function, even if it fails during a reconnect', async () => {
     const user = nkeys.createUser();
     const stan = '{ user: stan, password: stan }';
-    const folder = folderWith({
+    const folder = createFolder({
       'nats.conf': `authorization { users: [{ nkey: ${user.getPublicKey()} }, ${stan}] }
         ${kind === 'stan' ? 'streaming { username: stan, password: stan }' : ''}`,
     });
@@ -97,7 +97,7 @@ describe.each(['stan', 'jetstream'] as const)('credentials for a real server: %s
       throw new Error('the vault is sealed');
     };
     const connection = { nkey: user.getPublicKey(), nonceSigner };
-    const client = await startStanClient(server, { ...driverOf(kind), connection });
+    const client = await startStanClient(server, { ...driverOptions(kind), connection });
     await client.emitAsync('order.placed', 1);
     calls.isFailing = true;
     await server.restart();

@@ -27,7 +27,7 @@ contract('delivery', (t) => {
     await eventually(() => expect(seen).toHaveLength(100), { what: '100 events' });
     expect(seen.map(({ data }) => data)).toEqual(values);
     expect(seen.map(({ raw }) => raw)).toEqual(values.map((value) => JSON.stringify(value)));
-    expect(new Set(seen.map((one) => one.subject))).toEqual(new Set([subject]));
+    expect(new Set(seen.map((delivery) => delivery.subject))).toEqual(new Set([subject]));
     expect(seen.map(({ sequence }) => sequence)).toEqual(upTo(100).map((index) => index + 1));
     expect(seen.some(({ redelivered }) => redelivered)).toBe(false);
     for (const { time } of seen) expect(time).toBeInstanceOf(Date);
@@ -56,7 +56,7 @@ contract('delivery', (t) => {
     await t.app({ controllers: [listener] });
     await (await t.client()).emitAsync(subject, 'ü');
     const theirs = await (await t.rawClient()).readAll(subject);
-    const facts = (message: Message | undefined) => ({
+    const summarize = (message: Message | undefined) => ({
       subject: message?.getSubject(),
       sequence: message?.getSequence(),
       raw: message?.getRawData().toString('hex'),
@@ -66,7 +66,7 @@ contract('delivery', (t) => {
       crc32: message?.getCrc32(),
     });
     await eventually(() => expect([native, theirs].map((list) => list.length)).toEqual([1, 1]));
-    expect(facts(native[0])).toEqual(facts(theirs[0]));
+    expect(summarize(native[0])).toEqual(summarize(theirs[0]));
     expect(raw).toEqual(['xxxx', '"ü"']);
   });
 

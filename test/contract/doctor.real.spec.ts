@@ -28,7 +28,7 @@ describeBrokers(
     });
 
     it('doctor reports the channel count when it nears the limit', async () => {
-      const { server, publish } = await scene('-mc', '5');
+      const { server, publish } = await setUp('-mc', '5');
       for (const name of ['a', 'b', 'c']) await publish(name, 1);
       expect(await findingsOn(server)).toEqual([]);
       await publish('d', 1);
@@ -36,7 +36,7 @@ describeBrokers(
     });
 
     it('doctor reports events that limits have dropped, or will soon drop, before a durable received them', async () => {
-      const { server, publish, subscribe, read } = await scene('-mm', '100');
+      const { server, publish, subscribe, read } = await setUp('-mm', '100');
       await subscribe('behind', { durable: 'orders' });
       await subscribe('read', { durable: 'orders' });
       await publish('behind', 79);
@@ -55,7 +55,7 @@ describeBrokers(
     });
 
     it('doctor reports an offline durable with a backlog, and the new name of the service that left it', async () => {
-      const { server, publish, subscribe } = await scene();
+      const { server, publish, subscribe } = await setUp();
       await subscribe('gone', { durable: 'mail' });
       await subscribe('renamed', { durable: 'orders' });
       expect(await findingsOn(server)).toEqual([]);
@@ -66,7 +66,7 @@ describeBrokers(
     });
 
     it('doctor reports a group without a durable name, members with different limits, and a stalled member', async () => {
-      const { server, publish, subscribe } = await scene();
+      const { server, publish, subscribe } = await setUp();
       await subscribe('plain', { group: 'orders', stays: true });
       await subscribe('differ', { group: 'orders', durable: 'orders', stays: true, maxInFlight: 5 });
       await subscribe('differ', { group: 'orders', durable: 'orders', stays: true, maxInFlight: 6 });
@@ -80,7 +80,7 @@ describeBrokers(
     });
 
     it('doctor reports open dead letters', async () => {
-      const { server, publish, subscribe } = await scene();
+      const { server, publish, subscribe } = await setUp();
       await subscribe('orders:dead.replay', { durable: 'orders', stays: true });
       await publish('orders:dead', 1, letter);
       await publish('orders:dead', 1, done);
@@ -131,8 +131,17 @@ describeBrokers(
 
 async function doctor({ url, clusterId, monitoringUrl }, args) {
   const io = testIo();
-  const place = ['--servers', url, '--cluster', clusterId, '--monitoring', monitoringUrl, '--timeout', '5000'];
-  const exitCode = await runDoctor([...place, ...args], io);
+  const connectionFlags = [
+    '--servers',
+    url,
+    '--cluster',
+    clusterId,
+    '--monitoring',
+    monitoringUrl,
+    '--timeout',
+    '5000',
+  ];
+  const exitCode = await runDoctor([...connectionFlags, ...args], io);
   return { exitCode, out: io.out(), err: io.err() };
 }
 
@@ -143,7 +152,7 @@ async function findingsOn(server, ...args) {
 }
 
 /** A server with a raw client that publishes and subscribes. */
-async function scene(...args) {
+async function setUp(...args) {
   const server = await startRealServer({ args });
   const publisher = await connectRawClient(server);
 

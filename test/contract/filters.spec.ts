@@ -13,25 +13,25 @@ import { fresh } from '../support/fresh.js';
 const cause = new Error('the seat is taken');
 
 /** A catch-all filter that delegates to the given function. */
-function filterThat(answer: (exception: unknown, host: ArgumentsHost) => unknown): ExceptionFilter {
+function filterThat(respond: (exception: unknown, host: ArgumentsHost) => unknown): ExceptionFilter {
   @Catch()
   class Filter implements ExceptionFilter {
     catch(exception: unknown, host: ArgumentsHost): unknown {
-      return answer(exception, host);
+      return respond(exception, host);
     }
   }
   return new Filter();
 }
 
 /** A typical filter written for HTTP. */
-function answerHttp(exception: unknown, host: ArgumentsHost): void {
+function respondOverHttp(exception: unknown, host: ArgumentsHost): void {
   const response = host.switchToHttp().getResponse<{ status(code: number): { json(body: unknown): void } }>();
   const status = exception instanceof HttpException ? exception.getStatus() : 500;
   response.status(status).json({ status });
 }
 
 /** Newer releases of Nest 12 treat `null` as a filter's response; older releases do not. */
-function isAnswerForNest(value: unknown): Promise<boolean> {
+function isResponseForNest(value: unknown): Promise<boolean> {
   const handler = new RpcExceptionsHandler();
   handler.setCustomFilters([{ func: () => value as never, exceptionMetatypes: [] }]);
   const handled = handler.handle(new RpcException('refused'), new ExecutionContextHost([]));
@@ -67,7 +67,7 @@ contract('an exception filter', (t) => {
 
   it('that returns null synchronously handles the error only if the installed Nest treats null as a response', async () => {
     const { errors, pending } = await handleWith(filterThat(() => null));
-    const isAnswer = await isAnswerForNest(null);
+    const isAnswer = await isResponseForNest(null);
     expect(errors).toEqual(isAnswer ? [] : [cause]);
     await t.eventually(async () => (await pending()) === (isAnswer ? 0 : 1));
   });
@@ -79,8 +79,8 @@ contract('an exception filter', (t) => {
     ['a promise of undefined', () => Promise.resolve()],
     ['a promise of null', () => Promise.resolve(null)],
     ['a promise of an empty observable', () => Promise.resolve(EMPTY)],
-  ])('that returns %s gets the event acked', async (_what, answer) => {
-    const { errors, pending } = await handleWith(filterThat(answer));
+  ])('that returns %s gets the event acked', async (_what, respond) => {
+    const { errors, pending } = await handleWith(filterThat(respond));
     expect(errors).toEqual([]);
     await t.eventually(async () => (await pending()) === 0);
   });
@@ -89,14 +89,14 @@ contract('an exception filter', (t) => {
     ['an observable that errors', (exception) => throwError(() => exception)],
     ['a promise of an observable that errors', (exception) => Promise.resolve(throwError(() => exception))],
     ['a promise that rejects', (exception) => firstValueFrom(throwError(() => exception))],
-  ])('that returns %s leaves the event unacked, with its cause', async (_what, answer) => {
-    const { errors, pending } = await handleWith(filterThat(answer));
+  ])('that returns %s leaves the event unacked, with its cause', async (_what, respond) => {
+    const { errors, pending } = await handleWith(filterThat(respond));
     expect(errors).toEqual([cause]);
     expect(await pending()).toBe(1);
   });
 
   it('written for HTTP throws its own error, which is reported', async () => {
-    const { errors, pending } = await handleWith(filterThat(answerHttp));
+    const { errors, pending } = await handleWith(filterThat(respondOverHttp));
     expect(String(errors[0])).toContain('status is not a function');
     expect(await pending()).toBe(1);
   });
@@ -105,7 +105,7 @@ contract('an exception filter', (t) => {
     const { errors, pending } = await handleWith(
       filterThat((exception, host) => {
         if (host.getType() === 'rpc') return throwError(() => exception);
-        answerHttp(exception, host);
+        respondOverHttp(exception, host);
         return undefined;
       }),
     );

@@ -13,7 +13,7 @@ interface Versioned {
 const lane = ({ id }: Versioned) => id;
 
 /** Interleaves the events of all keys, as they would be in a channel. */
-function inTurns(keys: number, versions: number): Versioned[] {
+function interleaveEvents(keys: number, versions: number): Versioned[] {
   return upTo(versions).flatMap((version) => upTo(keys).map((key) => ({ id: `k${key}`, version })));
 }
 
@@ -66,12 +66,12 @@ contract('lanes', (t) => {
       await settled();
       order.fail(event);
       // One event in ten fails: half of those succeed on a retry, and the other half only on a redelivery.
-      const place = event.version * 100 + Number(event.id.slice(1));
-      if (place % 10 === 3 && attempt <= (place % 20 === 3 ? 1 : 2)) throw new Error('planned failure');
+      const position = event.version * 100 + Number(event.id.slice(1));
+      if (position % 10 === 3 && attempt <= (position % 20 === 3 ? 1 : 2)) throw new Error('planned failure');
       order.succeed(event);
     });
     const { server } = await t.app({ controllers: [listener] });
-    await emitAll(await t.client(), subject, inTurns(100, 8));
+    await emitAll(await t.client(), subject, interleaveEvents(100, 8));
     await t.eventually(() => order.total() === 800, { what: '800 events', timeoutMs: 40_000 });
     expect(order.violations).toEqual([]);
     expect(order.mostAtOnce).toBeGreaterThan(8);
@@ -93,7 +93,7 @@ contract('lanes', (t) => {
     const { server } = await t.app({ controllers: [listener] });
     const expired: number[] = [];
     server.on('deliverySkipped', ({ reason, sequence }) => reason === 'expired' && expired.push(sequence));
-    await emitAll(await t.client(), subject, inTurns(3, 6));
+    await emitAll(await t.client(), subject, interleaveEvents(3, 6));
     await t.eventually(() => order.count('k1') === 6 && order.count('k2') === 6, { what: 'other keys' });
     expect(order.count('k0')).toBe(1);
     expect(server.load()).toMatchObject([{ lanes: 1, waiting: 4 }]);
@@ -145,7 +145,7 @@ contract('lanes', (t) => {
     );
     const { server } = await t.app({ controllers: [listener] });
     const client = await t.client();
-    await emitAll(client, subject, inTurns(2, 5));
+    await emitAll(client, subject, interleaveEvents(2, 5));
     await isRunning.wait();
     await t.broker.restart();
     await client.emitAsync(subject, { id: 'k0', version: 5 });

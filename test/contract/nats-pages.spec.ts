@@ -35,15 +35,15 @@ contract(
     describe('the endpoint', () => {
       it.each(Object.entries(fields))('%s has the fields of the real server', async (path, expected) => {
         await t.rawClient();
-        const answer = await get(path);
-        expect([answer.status, answer.headers.get('content-type')]).toEqual([200, 'application/json']);
-        expect(Object.keys((await answer.json()) as object)).toEqual(expected);
+        const response = await get(path);
+        expect([response.status, response.headers.get('content-type')]).toEqual([200, 'application/json']);
+        expect(Object.keys((await response.json()) as object)).toEqual(expected);
       });
 
       it('/ links to the others', async () => {
-        const answer = await get('/');
-        expect(answer.headers.get('content-type')).toContain('text/html');
-        const page = await answer.text();
+        const response = await get('/');
+        expect(response.headers.get('content-type')).toContain('text/html');
+        const page = await response.text();
         for (const path of ['varz', 'connz', 'subsz', 'routez', 'accountz', 'healthz'])
           expect(page).toContain(`./${path}`);
       });
@@ -95,8 +95,8 @@ contract(
         ['/connz?state=half', 'Error decoding state for half'],
         ['/accountz?acc=nobody', 'Account nobody does not exist'],
       ])('%s returns 400 with the reason', async (path, reason) => {
-        const answer = await get(path);
-        expect([answer.status, await answer.text()]).toEqual([400, reason]);
+        const response = await get(path);
+        expect([response.status, await response.text()]).toEqual([400, reason]);
       });
     });
   },

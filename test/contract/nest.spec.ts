@@ -181,16 +181,16 @@ contract('Nest integration', (t) => {
         }),
       ],
     });
-    const told: unknown[] = [];
+    const reported: unknown[] = [];
     server.on('handlerError', ({ subject: about, sequence, error, next }) =>
-      told.push({ about, sequence, message: (error as Error).message, next }),
+      reported.push({ about, sequence, message: (error as Error).message, next }),
     );
     await (await t.client()).emitAsync(subject, 1);
     await eventually(() => expect(log.filter(({ text }) => text.includes('planned failure 4711'))).not.toEqual([]));
     await (await t.client()).emitAsync(fresh('other'), 1);
     expect(log.filter(({ text }) => text.includes('planned failure 4711'))).toHaveLength(1);
     const [sequence] = await t.broker.facts.sequences(subject);
-    expect(told).toEqual([{ about: subject, sequence, message: 'planned failure 4711', next: 'redelivery' }]);
+    expect(reported).toEqual([{ about: subject, sequence, message: 'planned failure 4711', next: 'redelivery' }]);
   });
 
   it('reports the status of server and client, and exposes the native client through unwrap()', async () => {
@@ -232,7 +232,7 @@ contract('Nest integration', (t) => {
     await t.app({ controllers: [Listener], providers: [PerEvent] });
     await emitAll(await t.client(), subject, [1, 2, 3]);
     await eventually(() => expect(seen).toHaveLength(3));
-    expect(new Set(seen.map((one) => (one as number[])[1])).size).toBe(3);
+    expect(new Set(seen.map((entry) => (entry as number[])[1])).size).toBe(3);
   });
 
   describe('publishing from a module', () => {

@@ -8,7 +8,7 @@ contract(
   'sparesOutages',
   (t) => {
     it('dead-letters no event during an outage, regardless of maxDeliveries, and reports it in health', async () => {
-      const { subject, deadLetters, start } = scene();
+      const { subject, deadLetters, start } = setUp();
       let isAway = true;
       const handled: number[] = [];
       const { server } = await start((id) => {
@@ -25,13 +25,13 @@ contract(
       );
       isAway = false;
       await t.eventually(() => handled.length === 40, { timeoutMs: 15_000 });
-      expect(handled.toSorted((one, other) => one - other)).toEqual(upTo(40));
+      expect(handled.toSorted((a, b) => a - b)).toEqual(upTo(40));
       expect(deadLetters).toEqual([]);
       await t.eventually(async () => (await health.check()).stan.status === 'up');
     });
 
     it('handles good events queued behind more than maxInFlight bad ones, and dead-letters the bad ones', async () => {
-      const { subject, deadLetters, start } = scene();
+      const { subject, deadLetters, start } = setUp();
       const handled: number[] = [];
       await start((id) => {
         if (id < 30) throw new Error('a bad event');
@@ -48,11 +48,11 @@ contract(
         },
         { timeoutMs: 20_000 },
       );
-      expect(deadLetters.toSorted((one, other) => one - other)).toEqual(upTo(30));
+      expect(deadLetters.toSorted((a, b) => a - b)).toEqual(upTo(30));
     });
 
     it('does not dead-letter a lone event whose error isOutage recognizes', async () => {
-      const { subject, deadLetters, start } = scene({ maxDeliveries: 1, isOutage: ({ code }) => code === 'ERP_DOWN' });
+      const { subject, deadLetters, start } = setUp({ maxDeliveries: 1, isOutage: ({ code }) => code === 'ERP_DOWN' });
       let runs = 0;
       await start(() => {
         if ((runs += 1) === 1) throw Object.assign(new Error('failed'), { code: 'ERP_DOWN' });
@@ -63,7 +63,7 @@ contract(
     });
 
     /** A handler with 8 slots and a one-second ack wait, and the events that it has dead-lettered. */
-    function scene(overrides: StanSubscriptionOptions = {}) {
+    function setUp(overrides: StanSubscriptionOptions = {}) {
       const subject = fresh('tickets');
       const dead = fresh('dead');
       const deadLetters: number[] = [];

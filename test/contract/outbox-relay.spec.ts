@@ -62,7 +62,7 @@ contract('emit() called by an outbox relay', (t) => {
     await t.eventually(() => new Set(stored.map(({ row }) => `${row.key}.${row.number}`)).size === rows.length, {
       timeoutMs: 30_000,
     });
-    const inOrder = stored.toSorted((one, other) => one.sequence - other.sequence).map(({ row }) => row);
+    const inOrder = stored.toSorted((a, b) => a.sequence - b.sequence).map(({ row }) => row);
     for (const key of keys) {
       const numbers = inOrder.filter((row) => row.key === key).map(({ number }) => number);
       // Duplicates may arrive late, but no row arrives early.

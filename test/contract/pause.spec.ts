@@ -8,7 +8,7 @@ import { eventually, quietFor } from '../support/wait.js';
 
 contract('pause and resume', (t) => {
   it('lets running handlers finish, handles nothing while paused, and resumes from the same position', async () => {
-    const { subject, service, control, client } = await scene();
+    const { subject, service, control, client } = await setUp();
     const seen = new Recorder();
     let finish = () => {};
     const first = new Promise((resolve) => (finish = resolve));
@@ -24,18 +24,18 @@ contract('pause and resume', (t) => {
     await emitAll(client, subject, [1, 2, 3]);
     await quietFor(200);
     expect(seen.data).toEqual([0]);
-    expect(await healthOf(app)).toMatchObject({
+    expect(await checkHealth(app)).toMatchObject({
       status: 'degraded',
       problems: [expect.stringContaining(`"${subject}" is paused by ann`)],
     });
     await app.server.resume({ subject });
     await eventually(() => seen.count === 4);
     expect(seen.data).toEqual([0, 1, 2, 3]);
-    expect(await healthOf(app)).toMatchObject({ status: 'up' });
+    expect(await checkHealth(app)).toMatchObject({ status: 'up' });
   });
 
   it('from the CLI reaches all instances, including those started later, and survives a restart', async () => {
-    const { subject, service, control, client } = await scene();
+    const { subject, service, control, client } = await setUp();
     const seen = new Recorder();
     const [one, other] = [
       await start({ subject, service, control }, seen),
@@ -57,7 +57,7 @@ contract('pause and resume', (t) => {
   });
 
   it('resumes automatically when a timed pause expires', async () => {
-    const { subject, service, control, client } = await scene();
+    const { subject, service, control, client } = await setUp();
     const seen = new Recorder();
     const app = await start({ subject, service, control }, seen);
     await app.server.pause({ subject, forMs: 400 });
@@ -68,7 +68,7 @@ contract('pause and resume', (t) => {
   });
 
   it('keeps the position of a subscription without a durable', async () => {
-    const { subject, client } = await scene();
+    const { subject, client } = await setUp();
     const seen = new Recorder();
     const app = await t.app({ controllers: [listenerFor(subject, {}, (data, context) => seen.add(data, context))] });
     await emitAll(client, subject, [0]);
@@ -81,7 +81,7 @@ contract('pause and resume', (t) => {
   });
 
   it('without a control channel, pauses the consumer if the server can, or else names the option to enable', async () => {
-    const { subject, service, client } = await scene();
+    const { subject, service, client } = await setUp();
     const seen = new Recorder();
     const app = await start({ subject, service, control: undefined }, seen);
     const paused = await command('pause', subject, '--service', service, '--for', '1h');
@@ -95,10 +95,12 @@ contract('pause and resume', (t) => {
     }
     expect(paused).toMatchObject({ exitCode: 0 });
     await emitAll(client, subject, [1]);
-    await eventually(async () => expect(await healthOf(app)).toMatchObject({ status: 'degraded' }));
+    await eventually(async () => expect(await checkHealth(app)).toMatchObject({ status: 'degraded' }));
     expect(seen.count).toBe(0);
     expect((await command('paused')).out).toContain(service);
-    const findings = JSON.parse((await command('doctor', '--json')).out).filter((one) => one.service === service);
+    const findings = JSON.parse((await command('doctor', '--json')).out).filter(
+      (finding) => finding.service === service,
+    );
     expect(findings).toMatchObject([{ severity: 'info', rule: 'paused' }]);
     // The server needs a deadline, so an indefinite pause lasts a hundred years.
     expect(await command('pause', subject, '--service', service)).toMatchObject({ exitCode: 0 });
@@ -108,11 +110,11 @@ contract('pause and resume', (t) => {
     await emitAll(client, `${service}:control`, [{ version: 1, paused: [] }]);
     expect(await command('resume', subject, '--service', service)).toMatchObject({ exitCode: 0 });
     await eventually(() => seen.count === 1);
-    await eventually(async () => expect(await healthOf(app)).toMatchObject({ status: 'up' }));
+    await eventually(async () => expect(await checkHealth(app)).toMatchObject({ status: 'up' }));
   });
 
   it('from the CLI lists the members that do not follow the control channel', async () => {
-    const { subject, service, control } = await scene();
+    const { subject, service, control } = await setUp();
     const follower = await start({ subject, service, control }, new Recorder());
     const earlier = await start({ subject, service, control: undefined }, new Recorder());
     const { exitCode, err } = await command('pause', subject, '--service', service);
@@ -124,7 +126,7 @@ contract('pause and resume', (t) => {
   });
 
   it('rejects a service that does not subscribe to the subject', async () => {
-    const { subject, client } = await scene();
+    const { subject, client } = await setUp();
     await emitAll(client, subject, [1]);
     expect(await command('pause', subject, '--service', 'nobody')).toMatchObject({
       ...{ exitCode: 2, err: expect.stringContaining('"nobody"') },
@@ -132,7 +134,7 @@ contract('pause and resume', (t) => {
   });
 
   it('rejects an unknown subject, and reports a subject without subscribers', async () => {
-    const { subject, service, control, client } = await scene();
+    const { subject, service, control, client } = await setUp();
     await start({ subject, service, control }, new Recorder());
     const pause = (name) => command('pause', name, '--service', service);
     const typo = fresh('tpyo');
@@ -144,7 +146,7 @@ contract('pause and resume', (t) => {
   });
 
   it('ignores a resume when not paused, and rejects a subject that the service has neither paused nor subscribed to', async () => {
-    const { subject, service, control } = await scene();
+    const { subject, service, control } = await setUp();
     const { server } = await start({ subject, service, control }, new Recorder());
     const resume = (name) => command('resume', name, '--service', service);
     const typo = fresh('tpyo');
@@ -158,7 +160,7 @@ contract('pause and resume', (t) => {
   });
 
   it('can resume a subject twice while it has no subscriber', async () => {
-    const { subject, service, control, client } = await scene();
+    const { subject, service, control, client } = await setUp();
     const app = await start({ subject, service, control }, new Recorder());
     const other = fresh('other');
     await emitAll(client, other, [1]);
@@ -169,7 +171,7 @@ contract('pause and resume', (t) => {
   });
 
   it('loses no change when several users pause and resume concurrently', async () => {
-    const { subject, service, control, client } = await scene();
+    const { subject, service, control, client } = await setUp();
     await start({ subject, service, control }, new Recorder());
     const others = upTo(6).map(() => fresh('other'));
     for (const other of others) await emitAll(client, other, [1]);
@@ -184,7 +186,7 @@ contract('pause and resume', (t) => {
   });
 
   it('loses no change when the API and the CLI are used concurrently', async () => {
-    const { subject, service, control, client } = await scene();
+    const { subject, service, control, client } = await setUp();
     const apps = [await start({ subject, service, control }, new Recorder())];
     apps.push(await start({ subject, service, control }, new Recorder()));
     const others = upTo(4).map(() => fresh('other'));
@@ -200,13 +202,13 @@ contract('pause and resume', (t) => {
   });
 
   it('is reported by doctor as a problem only once the service is down', async () => {
-    const { subject, service, control, client } = await scene();
+    const { subject, service, control, client } = await setUp();
     const app = await start({ subject, service, control }, new Recorder());
     expect(await command('pause', subject, '--service', service)).toMatchObject({ exitCode: 0 });
     await eventually(() => app.server.subscriptions()[0].state === 'paused');
     await emitAll(client, subject, upTo(3));
     const findings = async () =>
-      JSON.parse((await command('doctor', '--json')).out).filter((one) => one.service === service);
+      JSON.parse((await command('doctor', '--json')).out).filter((finding) => finding.service === service);
     await eventually(async () =>
       expect(await findings()).toMatchObject([
         {
@@ -228,17 +230,17 @@ contract('pause and resume', (t) => {
   });
 
   it('lists a control channel of any name under its service, and rejects an unknown one', async () => {
-    const { subject, service } = await scene();
+    const { subject, service } = await setUp();
     const control = fresh('switches');
     await start({ subject, service, control }, new Recorder());
-    const place = ['--service', service, '--control', control];
-    expect(await command('pause', subject, ...place)).toMatchObject({ exitCode: 0 });
-    expect(JSON.parse((await command('paused', '--json', ...place)).out)).toMatchObject([{ subject, service }]);
+    const serviceFlags = ['--service', service, '--control', control];
+    expect(await command('pause', subject, ...serviceFlags)).toMatchObject({ exitCode: 0 });
+    expect(JSON.parse((await command('paused', '--json', ...serviceFlags)).out)).toMatchObject([{ subject, service }]);
     expect(await command('paused', '--control', 'tpyo')).toMatchObject({ exitCode: 2 });
   });
 
   it('does not write to a channel that is not a control channel', async () => {
-    const { subject, service, control, client } = await scene();
+    const { subject, service, control, client } = await setUp();
     await emitAll(client, subject, [1]);
     await emitAll(client, control, ['on']);
     const { exitCode, err } = await command('pause', subject, '--service', service);
@@ -247,7 +249,7 @@ contract('pause and resume', (t) => {
   });
 
   it('neither overwrites nor obeys pauses written by a newer release, and reports them', async () => {
-    const { subject, service, control, client } = await scene();
+    const { subject, service, control, client } = await setUp();
     await client.emitAsync(control, { version: 2, paused: [{ subject, by: 'ann' }] });
     const refused = { exitCode: 2, err: expect.stringContaining(`"${control}" are of a newer release (version 2`) };
     expect(await command('pause', subject, '--service', service)).toMatchObject(refused);
@@ -259,7 +261,7 @@ contract('pause and resume', (t) => {
     await eventually(() => server.problems().length === 0);
   });
 
-  async function scene() {
+  async function setUp() {
     const service = fresh('orders');
     return { subject: fresh('ticket'), service, control: `${service}:control`, client: await t.client() };
   }
@@ -276,7 +278,7 @@ contract('pause and resume', (t) => {
   const command = (...argv) => runCommand(t.broker, ...argv);
 });
 
-async function healthOf({ server }) {
+async function checkHealth({ server }) {
   const health = new StanHealthIndicator({ server });
   await eventually(() => health.isHealthy('stan').stan.status === 'up');
   const { stan } = await health.check('stan');

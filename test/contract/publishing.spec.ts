@@ -39,7 +39,7 @@ async function storedIds(t: Contract, subject: string): Promise<number[]> {
 }
 
 /** Asserts that events reported as stored are in the channel, and that events reported as not stored are absent. */
-function expectHonest(outcomes: readonly Outcome[], stored: readonly number[]): void {
+function expectAccurateOutcomes(outcomes: readonly Outcome[], stored: readonly number[]): void {
   const held = new Set(stored);
   const lost = outcomes.filter(({ id, receipt }) => receipt !== undefined && !held.has(id));
   const doubted = outcomes.filter(({ id, error }) => error !== undefined && !mayBeStored(error) && held.has(id));
@@ -116,9 +116,9 @@ contract('publishing', (t) => {
     const outcomes = emitIds(client, subject, upTo(10_000));
     await Promise.race(outcomes);
     await client.close();
-    const told = await Promise.all(outcomes);
-    expect(told.filter(({ receipt }) => receipt !== undefined)).toHaveLength(10_000);
-    expectHonest(told, await storedIds(t, subject));
+    const results = await Promise.all(outcomes);
+    expect(results.filter(({ receipt }) => receipt !== undefined)).toHaveLength(10_000);
+    expectAccurateOutcomes(results, await storedIds(t, subject));
   });
 
   it('A5 rejects the remaining publishes when close() exceeds drainTimeoutMs, and marks those that may be stored', async () => {
@@ -130,10 +130,10 @@ contract('publishing', (t) => {
     const outcomes = emitIds(client, subject, upTo(1_000).slice(1));
     await eventually(async () => (await t.broker.facts.storedCount(subject)) === 101);
     await client.close();
-    const told = await Promise.all(outcomes);
-    expect(told.every(({ error }) => error?.code === 'STAN_CLOSED')).toBe(true);
-    expect(told.filter(({ error }) => mayBeStored(error!))).toHaveLength(100);
-    expectHonest(told, await storedIds(t, subject));
+    const results = await Promise.all(outcomes);
+    expect(results.every(({ error }) => error?.code === 'STAN_CLOSED')).toBe(true);
+    expect(results.filter(({ error }) => mayBeStored(error!))).toHaveLength(100);
+    expectAccurateOutcomes(results, await storedIds(t, subject));
   });
 
   it.each([{ maxReconnectAttempts: 1 }, { reconnect: false }])(
@@ -144,11 +144,11 @@ contract('publishing', (t) => {
       const outcomes = emitIds(client, subject, upTo(10_000));
       await Promise.race(outcomes);
       await t.broker.kill();
-      const told = await Promise.all(outcomes);
+      const results = await Promise.all(outcomes);
       await client.close();
       await t.broker.restart({ state: 'kept' });
-      expect(told.some(({ error }) => error !== undefined)).toBe(true);
-      expectHonest(told, await storedIds(t, subject));
+      expect(results.some(({ error }) => error !== undefined)).toBe(true);
+      expectAccurateOutcomes(results, await storedIds(t, subject));
     },
   );
 
@@ -162,10 +162,10 @@ contract('publishing', (t) => {
     await Promise.race(outcomes);
     await t.broker.kill();
     await t.broker.restart({ state: 'kept' });
-    const told = await Promise.all(outcomes);
-    expect(told.filter(({ error }) => error !== undefined)).toEqual([]);
+    const results = await Promise.all(outcomes);
+    expect(results.filter(({ error }) => error !== undefined)).toEqual([]);
     const stored = await storedIds(t, subject);
-    expectHonest(told, stored);
+    expectAccurateOutcomes(results, stored);
     // The first copy of each event is in emit order.
     expect([...new Set(stored)]).toEqual(upTo(10_000));
   });
@@ -184,20 +184,20 @@ contract('publishing', (t) => {
     // Drops the delayed data. Unacked events are resent, and a broker without deduplication stores them again.
     proxy.delay(0, 'toClient');
     proxy.cut();
-    const told = await Promise.all(outcomes);
+    const results = await Promise.all(outcomes);
     const stored = await storedIds(t, subject);
-    expectHonest(told, stored.slice(1));
-    expect(told.filter(({ receipt }) => receipt?.attempts === 1)).toHaveLength(450);
-    expect(told.filter(({ receipt }) => receipt?.duplicate === true)).toHaveLength(t.broker.features.dedup ? 50 : 0);
+    expectAccurateOutcomes(results, stored.slice(1));
+    expect(results.filter(({ receipt }) => receipt?.attempts === 1)).toHaveLength(450);
+    expect(results.filter(({ receipt }) => receipt?.duplicate === true)).toHaveLength(t.broker.features.dedup ? 50 : 0);
     expect(stored).toEqual([-1, ...(t.broker.features.dedup ? [] : upTo(50)), ...upTo(500)]);
   });
 
   it('A7 stores 100 000 concurrently emitted events exactly once and in order', async () => {
     const subject = fresh('burst');
     const client = await t.client({ publishTimeoutMs: 60_000 });
-    const told = await Promise.all(emitIds(client, subject, upTo(100_000)));
-    expect(told.filter(({ receipt }) => receipt?.attempts !== 1)).toEqual([]);
-    expect(new Set(told.map(({ receipt }) => receipt?.guid)).size).toBe(100_000);
+    const results = await Promise.all(emitIds(client, subject, upTo(100_000)));
+    expect(results.filter(({ receipt }) => receipt?.attempts !== 1)).toEqual([]);
+    expect(new Set(results.map(({ receipt }) => receipt?.guid)).size).toBe(100_000);
     expect(await storedIds(t, subject)).toEqual(upTo(100_000));
   });
 
@@ -207,12 +207,12 @@ contract('publishing', (t) => {
     const native = client.unwrap<Stan>();
     const acked: [unknown, string | undefined][] = [];
     const guids: string[] = [];
-    const told: Promise<Outcome>[] = [];
+    const results: Promise<Outcome>[] = [];
     for (const id of upTo(300)) {
       if (id % 3 === 0) guids.push(native.publish(subject, String(id), (...ack) => void acked.push(ack)));
-      else told.push(...emitIds(client, subject, [id]));
+      else results.push(...emitIds(client, subject, [id]));
     }
-    const outcomes = await Promise.all(told);
+    const outcomes = await Promise.all(results);
     await eventually(() => acked.length === 100);
     expect(acked).toEqual(guids.map((guid) => [undefined, guid]));
     expect(outcomes.filter(({ error }) => error !== undefined)).toEqual([]);
@@ -227,20 +227,20 @@ contract('publishing', (t) => {
     proxy.delay(60_000, 'toClient');
     const acked: unknown[] = [];
     client.unwrap<Stan>().publish(subject, '1', (error) => void acked.push(error));
-    const told = emitIds(client, subject, [2]);
+    const results = emitIds(client, subject, [2]);
     await client.close();
     expect(acked).toEqual([expect.any(Error)]);
-    expect((await told[0])?.error).toMatchObject({ code: 'STAN_CLOSED', mayBeStored: true });
+    expect((await results[0])?.error).toMatchObject({ code: 'STAN_CLOSED', mayBeStored: true });
   });
 
   it('A7 rejects events that overflow the buffer, and stores exactly the rest', async () => {
     const subject = fresh('overflow');
     const client = await t.client({ maxPendingPublishBytes: 100_000 });
-    const told = await Promise.all(emitIds(client, subject, upTo(1_000)));
-    const taken = told.filter(({ receipt }) => receipt !== undefined).map(({ id }) => id);
+    const results = await Promise.all(emitIds(client, subject, upTo(1_000)));
+    const taken = results.filter(({ receipt }) => receipt !== undefined).map(({ id }) => id);
     expect(taken.length).toBeGreaterThan(100);
     expect(taken.length).toBeLessThan(1_000);
-    for (const { error } of told) if (error !== undefined) expect(error).toBeInstanceOf(PublishBufferFullError);
+    for (const { error } of results) if (error !== undefined) expect(error).toBeInstanceOf(PublishBufferFullError);
     expect(await storedIds(t, subject)).toEqual(taken);
     await client.emitAsync(subject, 1_000);
   });

@@ -25,7 +25,7 @@ contract('queue groups', (t) => {
     }
     await emitAll(await t.client(), subject, upTo(100));
     const seenBy = (group: string) =>
-      members.filter((one) => one.queueGroup === group).flatMap(({ seen }) => seen.data);
+      members.filter((member) => member.queueGroup === group).flatMap(({ seen }) => seen.data);
     await eventually(() => expect([seenBy('billing').length, seenBy('shipping').length]).toEqual([100, 100]));
     expect(ascending(seenBy('billing'))).toEqual(upTo(100));
     expect(members.filter(({ seen }) => seen.count === 0)).toEqual([]);
@@ -62,14 +62,14 @@ contract('queue groups', (t) => {
     };
     const apps = [await start('Bills'), await start('Mails', fresh('mails')), await start('Bills')];
     // Nest has one logger for all apps of a process.
-    const told = (name: string) =>
+    const warnings = (name: string) =>
       apps.flatMap(({ log }) =>
         log.filter(({ text }) => text.includes(`"${group}" and handles "${subject}" in ${name}.`)),
       );
     apps.push(await start('Mails'));
-    await eventually(() => expect([told('Mails').length, told('Bills').length]).toEqual([2, 1]));
+    await eventually(() => expect([warnings('Mails').length, warnings('Bills').length]).toEqual([2, 1]));
     apps.push(await start('Mails'));
-    await eventually(() => expect([told('Mails').length, told('Bills').length]).toEqual([2, 2]));
+    await eventually(() => expect([warnings('Mails').length, warnings('Bills').length]).toEqual([2, 2]));
     const io = testIo();
     const { url, clusterId, driver, monitoringUrl } = t.broker;
     const flags =

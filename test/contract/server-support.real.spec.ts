@@ -23,15 +23,15 @@ describeBrokers(
 
     it('does not respond while it is frozen', async () => {
       const server = await startRealServer({ store: 'memory' });
-      let heard = '';
+      let received = '';
       await server.freeze();
       const socket = connect(server.port, '127.0.0.1').setEncoding('utf8');
-      socket.on('error', () => undefined).on('data', (chunk: string) => (heard += chunk));
+      socket.on('error', () => undefined).on('data', (chunk: string) => (received += chunk));
       cleanUpAfterTest(() => socket.destroy());
       await quietFor(100);
-      expect(heard).toBe('');
+      expect(received).toBe('');
       server.thaw();
-      await eventually(() => heard.startsWith('INFO '), { what: 'the greeting' });
+      await eventually(() => received.startsWith('INFO '), { what: 'the greeting' });
     });
 
     it('can run twice at the same time, on separate ports', async () => {

@@ -212,8 +212,8 @@ contract('a forRoot() service', (t) => {
     const controllers = [listenerFor(subject, {}, (data, context) => seen.add(data, context))];
     const first = await startServiceApp(t.broker, { options: { service }, controllers });
     // They are not counted in a stream that has other subjects.
-    const told = `"${service}" handles "${subject}" from its first event on: (30 are stored, )?the oldest `;
-    await eventually(() => first.log.some(({ level, text }) => level === 'warn' && new RegExp(told).test(text)));
+    const expected = `"${service}" handles "${subject}" from its first event on: (30 are stored, )?the oldest `;
+    await eventually(() => first.log.some(({ level, text }) => level === 'warn' && new RegExp(expected).test(text)));
     await eventually(() => seen.count === 30);
     await first.close();
     await emitAll(await t.client(), subject, [30]);
@@ -232,10 +232,10 @@ contract('a forRoot() service', (t) => {
         controllers: subjects.map((subject) => listenerFor(subject, {}, () => undefined)),
       });
     const apps = [await start([shared, own]), await start([shared, own])];
-    expect(namesakesIn(apps)).toEqual([]);
+    expect(findNameClashWarnings(apps)).toEqual([]);
     apps.push(await start([shared, other]));
-    await eventually(() => namesakesIn(apps).length === 3);
-    expect(namesakesIn(apps)).toEqual([
+    await eventually(() => findNameClashWarnings(apps).length === 3);
+    expect(findNameClashWarnings(apps)).toEqual([
       expect.stringContaining(`"${other}"`),
       expect.stringContaining(`"${other}"`),
       expect.stringContaining(`"${own}"`),
@@ -250,10 +250,10 @@ contract('a forRoot() service', (t) => {
       return startServiceApp(t.broker, { options: { service }, controllers: [controller] });
     };
     const apps = [await start('Orders'), await start('Orders')];
-    expect(namesakesIn(apps)).toEqual([]);
+    expect(findNameClashWarnings(apps)).toEqual([]);
     apps.push(await start('Mails'));
-    await eventually(() => namesakesIn(apps).length === 3);
-    expect(namesakesIn(apps)).toEqual([
+    await eventually(() => findNameClashWarnings(apps).length === 3);
+    expect(findNameClashWarnings(apps)).toEqual([
       expect.stringContaining(`handles "${subject}" in Mails.`),
       expect.stringContaining(`handles "${subject}" in Mails.`),
       expect.stringContaining(`handles "${subject}" in Orders.`),
@@ -261,7 +261,7 @@ contract('a forRoot() service', (t) => {
   });
 });
 
-function namesakesIn(apps: readonly ServiceApp[]): string[] {
+function findNameClashWarnings(apps: readonly ServiceApp[]): string[] {
   return apps.flatMap(({ log }) =>
     log.map(({ text }) => text).filter((text) => text.startsWith('another program runs as')),
   );

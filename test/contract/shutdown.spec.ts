@@ -59,7 +59,7 @@ contract('shutdown', (t) => {
 
   describe('finishes the last handler before providers are destroyed', () => {
     const steps: string[] = [];
-    const serviceOf = (subject: string) => {
+    const createService = (subject: string) => {
       const [started, mayEnd] = [latch(), latch()];
       steps.length = 0;
       const provider = { provide: 'database', useValue: { onModuleDestroy: () => steps.push('database closed') } };
@@ -73,7 +73,7 @@ contract('shutdown', (t) => {
 
     it('in a microservice stopped by a signal', async () => {
       const subject = fresh('orders');
-      const { started, mayEnd, module } = serviceOf(subject);
+      const { started, mayEnd, module } = createService(subject);
       const { app } = await t.app({ ...module, configure: (made) => made.enableShutdownHooks(['SIGUSR2']) });
       await (await t.client()).emitAsync(subject, 1);
       await started.wait();
@@ -91,7 +91,7 @@ contract('shutdown', (t) => {
 
     it('in a hybrid app', async () => {
       const subject = fresh('orders');
-      const { started, mayEnd, module } = serviceOf(subject);
+      const { started, mayEnd, module } = createService(subject);
       const app = await NestFactory.create(moduleOf(module), { logger: collectingLogger(), abortOnError: false });
       const { url: servers, clusterId, driver } = t.broker;
       app.connectMicroservice({ strategy: new ServerStan({ servers, clusterId, driver, clientId: fresh('shop') }) });
@@ -184,7 +184,7 @@ contract('shutdown', (t) => {
       const closed = stopping.close();
       const expectHandledByOther = async () => {
         await emitAll(client, subject, upTo(21).slice(1));
-        await t.eventually(() => expect(handled.toSorted((one, other) => one - other)).toEqual(upTo(21).slice(1)));
+        await t.eventually(() => expect(handled.toSorted((a, b) => a - b)).toEqual(upTo(21).slice(1)));
       };
       const end = async () => {
         hooksMayEnd.open();

@@ -29,28 +29,28 @@ function heldHandler() {
 // Add every new event source to `sources`, so that it runs these tests.
 for (const source of sources) {
   contract(`an event that ${source.title}`, (t) => {
-    const scene = () => new SourceFixture(t, source, postgres);
+    const createFixture = () => new SourceFixture(t, source, postgres);
 
     it('waits while its subject is paused', async () => {
-      const s = scene();
+      const fixture = createFixture();
       const ran: string[] = [];
-      const { server } = await s.start({}, ({ id }: SourceEvent) => ran.push(id));
-      const come = await s.prepare('a');
-      await server.pause({ subject: s.subject });
+      const { server } = await fixture.start({}, ({ id }: SourceEvent) => ran.push(id));
+      const come = await fixture.prepare('a');
+      await server.pause({ subject: fixture.subject });
       await come();
       await quietFor(400);
       expect(ran).toEqual([]);
-      await server.resume({ subject: s.subject });
+      await server.resume({ subject: fixture.subject });
       await t.eventually(() => ran.length === 1);
-      expect(s.reported).toEqual({ failures: [], undecodable: [], deadLetters: [] });
+      expect(fixture.reported).toEqual({ failures: [], undecodable: [], deadLetters: [] });
     });
 
     it('waits for a free concurrency slot', async () => {
-      const s = scene();
+      const fixture = createFixture();
       const { started, handle, endAll } = heldHandler();
-      const { server } = await s.start({ concurrency: 1, ackWaitMs: 30_000 }, handle);
-      await s.send('a', 'b');
-      await t.eventually(() => started.length === 1 && s.waiting(server) === 1);
+      const { server } = await fixture.start({ concurrency: 1, ackWaitMs: 30_000 }, handle);
+      await fixture.send('a', 'b');
+      await t.eventually(() => started.length === 1 && fixture.waiting(server) === 1);
       await quietFor(100);
       expect(started).toHaveLength(1);
       endAll();
@@ -59,11 +59,11 @@ for (const source of sources) {
     });
 
     it('waits for earlier events in its lane, while other lanes run', async () => {
-      const s = scene();
+      const fixture = createFixture();
       const { started, handle, endAll } = heldHandler();
-      const { server } = await s.start({ lane: ({ lane }: SourceEvent) => lane, ackWaitMs: 30_000 }, handle);
-      await s.send('a1', 'a2', 'b1');
-      await t.eventually(() => started.length === 2 && s.waiting(server) === 1);
+      const { server } = await fixture.start({ lane: ({ lane }: SourceEvent) => lane, ackWaitMs: 30_000 }, handle);
+      await fixture.send('a1', 'a2', 'b1');
+      await t.eventually(() => started.length === 2 && fixture.waiting(server) === 1);
       await quietFor(100);
       expect(started.map((id) => id.slice(0, 1)).sort()).toEqual(['a', 'b']);
       endAll();
@@ -72,96 +72,98 @@ for (const source of sources) {
     });
 
     it('is dead-lettered after a non-retriable failure', async () => {
-      const s = scene();
+      const fixture = createFixture();
       let runs = 0;
-      await s.start({}, () => {
+      await fixture.start({}, () => {
         runs += 1;
         throw new NonRetriableException('sold out');
       });
-      await s.send('a');
-      await t.eventually(() => s.reported.deadLetters.length === 1);
+      await fixture.send('a');
+      await t.eventually(() => fixture.reported.deadLetters.length === 1);
       expect(runs).toBe(1);
-      expect(s.reported.deadLetters).toMatchObject([{ message: 'sold out' }]);
+      expect(fixture.reported.deadLetters).toMatchObject([{ message: 'sold out' }]);
     });
 
     it('is retried no earlier than its handler requested', async () => {
-      const s = scene();
+      const fixture = createFixture();
       const atMs: number[] = [];
-      await s.start({}, () => {
+      await fixture.start({}, () => {
         atMs.push(performance.now());
         if (atMs.length === 1) throw new RetryLaterException(300);
       });
-      await s.send('a');
+      await fixture.send('a');
       await t.eventually(() => atMs.length === 2);
       // Timers and clocks are rounded to a millisecond.
       expect(atMs[1]! - atMs[0]!).toBeGreaterThan(298);
-      expect(s.reported.deadLetters).toEqual([]);
+      expect(fixture.reported.deadLetters).toEqual([]);
     });
 
     it('is dead-lettered without running the handler if it is undecodable', async () => {
-      const s = scene();
+      const fixture = createFixture();
       let runs = 0;
-      await s.start({}, () => void (runs += 1));
-      const come = await s.prepare('a');
-      s.areBytesBad = true;
+      await fixture.start({}, () => void (runs += 1));
+      const come = await fixture.prepare('a');
+      fixture.areBytesBad = true;
       await come();
-      await t.eventually(() => s.reported.deadLetters.length === 1);
-      expect([runs, s.reported.undecodable.length, s.reported.failures]).toEqual([0, 1, []]);
+      await t.eventually(() => fixture.reported.deadLetters.length === 1);
+      expect([runs, fixture.reported.undecodable.length, fixture.reported.failures]).toEqual([0, 1, []]);
     });
 
     it('uses up no delivery while the event store is down', async () => {
-      const s = scene();
+      const fixture = createFixture();
       const ran: string[] = [];
-      const { server } = await s.start({ maxDeliveries: 1, ackWaitMs: 1_000 }, ({ id }: SourceEvent) => ran.push(id));
-      const come = await s.prepare('a');
-      s.isStoreAway = true;
+      const { server } = await fixture.start({ maxDeliveries: 1, ackWaitMs: 1_000 }, ({ id }: SourceEvent) =>
+        ran.push(id),
+      );
+      const come = await fixture.prepare('a');
+      fixture.isStoreAway = true;
       await come();
       await t.eventually(() => server.problems().some((problem) => problem.includes('ECONNREFUSED')));
-      s.isStoreAway = false;
+      fixture.isStoreAway = false;
       await t.eventually(() => ran.length === 1);
-      expect(s.reported.deadLetters).toEqual([]);
+      expect(fixture.reported.deadLetters).toEqual([]);
     });
 
     it('fails only after its handler has finished, even if an interceptor fails earlier', async () => {
-      const s = scene();
+      const fixture = createFixture();
       const ends = latch();
       let runs = 0;
       const method = async () => {
         runs += 1;
         if (runs === 1) await ends.promise;
       };
-      await s.start({ ackWaitMs: 30_000 }, method, [answersAfter(5)]);
-      await s.send('a');
+      await fixture.start({ ackWaitMs: 30_000 }, method, [failsAfter(5)]);
+      await fixture.send('a');
       await t.eventually(() => runs === 1);
       await quietFor(200);
-      expect([runs, s.reported.failures]).toEqual([1, []]);
+      expect([runs, fixture.reported.failures]).toEqual([1, []]);
       ends.open();
-      await t.eventually(() => s.reported.failures.length === 1);
-      expect(s.reported.failures).toMatchObject([{ name: 'TimeoutError' }]);
+      await t.eventually(() => fixture.reported.failures.length === 1);
+      expect(fixture.reported.failures).toMatchObject([{ name: 'TimeoutError' }]);
     });
 
     it('is kept if the service stops before running it', async () => {
-      const s = scene();
+      const fixture = createFixture();
       const { started, handle, endAll } = heldHandler();
       const options = { concurrency: 1, maxDeliveries: 1, ackWaitMs: 2_000 };
-      const first = await s.start(options, handle);
-      await s.send('a', 'b');
-      await t.eventually(() => started.length === 1 && s.waiting(first.server) === 1);
+      const first = await fixture.start(options, handle);
+      await fixture.send('a', 'b');
+      await t.eventually(() => started.length === 1 && fixture.waiting(first.server) === 1);
       const closed = first.close();
       endAll();
       await closed;
       expect(started).toHaveLength(1);
       const later: string[] = [];
-      await s.start(options, ({ id }: SourceEvent) => later.push(id));
+      await fixture.start(options, ({ id }: SourceEvent) => later.push(id));
       await t.eventually(() => later.length === 1, { timeoutMs: 20_000 });
       expect([...started, ...later].sort()).toEqual(['a', 'b']);
-      expect(s.reported).toEqual({ failures: [], undecodable: [], deadLetters: [] });
+      expect(fixture.reported).toEqual({ failures: [], undecodable: [], deadLetters: [] });
     });
   });
 }
 
 /** An interceptor that fails after the given time, while the handler keeps running. */
-function answersAfter(ms: number): MethodDecorator {
+function failsAfter(ms: number): MethodDecorator {
   return UseInterceptors({
     intercept: (_context: ExecutionContext, next: CallHandler) => next.handle().pipe(timeout(ms)),
   });

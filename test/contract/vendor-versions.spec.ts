@@ -16,7 +16,7 @@ const driverOver = (connect: VendorConnect) =>
   driverChoice(stanBroker, (options) => new StanDriver(options, { vendorConnect: connect }));
 
 /** Publishes, handles, fails once and publishes again, with headers and with an event larger than one chunk. */
-async function runThrough(t: Contract, connect: VendorConnect): Promise<{ seen: unknown[]; log: readonly string[] }> {
+async function runScenario(t: Contract, connect: VendorConnect): Promise<{ seen: unknown[]; log: readonly string[] }> {
   const subject = fresh('ticket');
   const seen: unknown[] = [];
   let failures = 0;
@@ -45,7 +45,7 @@ const whole = [
 ];
 
 /** What `connect()` rejects with. */
-async function refusalOf(t: Contract, connect: VendorConnect, servers = t.broker.url) {
+async function getConnectError(t: Contract, connect: VendorConnect, servers = t.broker.url) {
   const { clusterId } = t.broker;
   const options = { clusterId, clientId: fresh('publisher'), servers, driver: driverOver(connect) };
   const client = new ClientStan(options);
@@ -68,7 +68,7 @@ contract(
         ['inbound', 'parsed by the package itself'],
         ['selectServer', 'server URLs are read by the package itself'],
       ])('still delivers every event, with a warning: %s', async (name, says) => {
-        const { seen, log } = await runThrough(t, loadRenamedConnect({ nats: [name] }));
+        const { seen, log } = await runScenario(t, loadRenamedConnect({ nats: [name] }));
         expect(seen).toEqual(whole);
         const line = log.find((text) => text.includes(`Client.${name} must be`));
         expect(line).toMatch(/nats 1\.4\.\d+: /);
@@ -77,27 +77,27 @@ contract(
 
       it('is rejected if a server URL needs that internal', async () => {
         const connect = loadRenamedConnect({ nats: ['selectServer'] });
-        const error = await refusalOf(t, connect, `nats://us%3Aer:p%40ss@127.0.0.1:${String(t.broker.port)}`);
+        const error = await getConnectError(t, connect, `nats://us%3Aer:p%40ss@127.0.0.1:${String(t.broker.port)}`);
         expect(error?.code).toBe('STAN_INCOMPATIBLE_DEPENDENCY');
         expect(error?.message).toContain('Client.selectServer');
       });
     });
 
     it('delivers every event if only the library can distinguish publish acks from other messages', async () => {
-      const { seen, log } = await runThrough(t, loadRenamedConnect({ stan: ['ackSubscription'] }));
+      const { seen, log } = await runScenario(t, loadRenamedConnect({ stan: ['ackSubscription'] }));
       expect(seen).toEqual(whole);
       const line = log.find((text) => text.includes('Stan.ackSubscription must be'));
       expect(line).toContain('acks of publishes are parsed by the package itself');
     });
 
     it.each(['pubAckMap', 'pubAckOutstanding'])('delivers every event if its client has no %s', async (name) => {
-      const { seen, log } = await runThrough(t, loadRenamedConnect({ stan: [name] }));
+      const { seen, log } = await runScenario(t, loadRenamedConnect({ stan: [name] }));
       expect(seen).toEqual(whole);
       expect(log.join('\n')).not.toContain('must be');
     });
 
     it('logs no warning if all internals are present', async () => {
-      const { seen, log } = await runThrough(t, loadRenamedConnect({}));
+      const { seen, log } = await runScenario(t, loadRenamedConnect({}));
       expect(seen).toEqual(whole);
       expect(log.join('\n')).not.toContain('must be');
     });
@@ -105,7 +105,7 @@ contract(
     it.each(['removeAck', 'closeWithError', 'processMsg', 'nc'])(
       'a client without %s is rejected immediately, with both versions',
       async (name) => {
-        const error = await refusalOf(t, loadRenamedConnect({ stan: [name] }));
+        const error = await getConnectError(t, loadRenamedConnect({ stan: [name] }));
         expect(error).toMatchObject({
           ...{ code: 'STAN_INCOMPATIBLE_DEPENDENCY', retryable: false, dependency: 'node-nats-streaming' },
           ...{ version: '0.3.2', testedVersion: '0.3.2', member: `Stan.${name}` },
@@ -116,13 +116,13 @@ contract(
     it.each(['pubPrefix', 'ackSubject', 'connId', 'pingBytes', 'pingTimer'])(
       'a client without %s is rejected once it has connected',
       async (name) => {
-        const error = await refusalOf(t, loadRenamedConnect({ stan: [name] }));
+        const error = await getConnectError(t, loadRenamedConnect({ stan: [name] }));
         expect(error).toMatchObject({ code: 'STAN_INCOMPATIBLE_DEPENDENCY', member: `Stan.${name}` });
       },
     );
 
     it("a client that does not expose the server's INFO is rejected", async () => {
-      const error = await refusalOf(t, loadRenamedConnect({ nats: ['info'] }));
+      const error = await getConnectError(t, loadRenamedConnect({ nats: ['info'] }));
       expect(error).toMatchObject({ code: 'STAN_INCOMPATIBLE_DEPENDENCY', dependency: 'nats', member: 'Client.info' });
     });
 

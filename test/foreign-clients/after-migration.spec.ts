@@ -15,21 +15,21 @@ describe.skipIf(!isAvailable)(`a service in Go${isAvailable ? '' : ' (skipped: G
   it.each(['a group', 'a durable of one client'])(
     'resumes from its STAN position after the migration: %s',
     async (kind) => {
-      const scene = await MigrationScene.start('real');
-      await scene.startCopying();
+      const migration = await MigrationScene.start('real');
+      await migration.startCopying();
       const [channel, name] = [fresh('ticket:created'), fresh('orders')];
       const clientId = fresh('orders');
       const owner = kind === 'a group' ? { queueGroup: name } : { queueGroup: undefined, clientId };
-      await publish(await scene.stanDriver(fresh('publisher')), channel, 30);
-      const service = new TrackedService(scene, { channel, durableName: name, ...owner });
+      await publish(await migration.stanDriver(fresh('publisher')), channel, 30);
+      const service = new TrackedService(migration, { channel, durableName: name, ...owner });
       await service.runMidway('stan', seededRandom(3));
-      await scene.untilLevel(channel);
-      const [moved] = await scene.run((sides) => moveService(sides, { name }, () => undefined));
+      await migration.untilLevel(channel);
+      const [moved] = await migration.run((sides) => moveService(sides, { name }, () => undefined));
       const { stream = '', consumer = '', unacked = 0 } = moved ?? {};
       const left = Array.from({ length: 30 }, (_, index) => index + 1).filter(
         (sequence) => !service.isHandled(sequence),
       );
-      const seen = await goReader.read(scene.nats.url, stream, consumer, left.length);
+      const seen = await goReader.read(migration.nats.url, stream, consumer, left.length);
       expect(seen).toEqual({
         sequences: left,
         payloads: left.map((sequence) => String(sequence - 1)),

@@ -30,7 +30,7 @@ const goBinary = join(cache, onWindows ? 'go-client.exe' : 'go-client');
 export const goClient: ForeignClient = {
   name: 'Go, github.com/nats-io/stan.go 0.10.4',
   tool: 'go',
-  isAvailable: () => works('go', ['version']),
+  isAvailable: () => succeeds('go', ['version']),
   prepare: async () => {
     await mkdir(cache, { recursive: true });
     await run('go', ['build', '-o', goBinary, '.'], { cwd: goFolder, timeout: 240_000 });
@@ -74,7 +74,7 @@ const virtualPython = join(virtualenv, onWindows ? 'Scripts' : 'bin', onWindows 
 export const pythonClient: ForeignClient = {
   name: 'Python, asyncio-nats-streaming 0.4.0',
   tool: 'python3',
-  isAvailable: () => works('python3', ['-c', 'import venv, ensurepip']),
+  isAvailable: () => succeeds('python3', ['-c', 'import venv, ensurepip']),
   prepare: async () => {
     if (!existsSync(virtualPython)) await run('python3', ['-m', 'venv', virtualenv], { timeout: 120_000 });
     const requirements = join(pythonFolder, 'requirements.txt');
@@ -84,7 +84,7 @@ export const pythonClient: ForeignClient = {
   play: (...args) => facts(virtualPython, [join(pythonFolder, 'client.py'), ...args]),
 };
 
-async function works(command: string, args: readonly string[]): Promise<boolean> {
+async function succeeds(command: string, args: readonly string[]): Promise<boolean> {
   return run(command, args).then(
     () => true,
     () => false,

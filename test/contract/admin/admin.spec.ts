@@ -178,14 +178,18 @@ contract(
       });
       const admin = createAdmin();
       await admin.pause({ service: group, subject, by: 'on-call' });
-      await eventually(() => server.subscriptions().some((one) => one.subject === subject && one.state === 'paused'));
+      await eventually(() =>
+        server.subscriptions().some((entry) => entry.subject === subject && entry.state === 'paused'),
+      );
       await client.emitAsync(subject, { id: 1 });
       await eventually(async () => {
         const { subscriptions, findings } = await admin.overview();
-        expect(subscriptions.filter((one) => one.service === group || one.subject.startsWith(service))).toMatchObject([
+        expect(
+          subscriptions.filter((entry) => entry.service === group || entry.subject.startsWith(service)),
+        ).toMatchObject([
           { subject, state: 'paused', behind: 1, oldestAt: expect.any(String), pause: { by: 'on-call' } },
         ]);
-        expect(findings.find((one) => one.service === group)).toMatchObject({
+        expect(findings.find((entry) => entry.service === group)).toMatchObject({
           ...{
             rule: 'paused',
             remedy: `nestjs-stan resume ${subject} --service ${group} --control ${service}:control`,

@@ -13,7 +13,7 @@ import type { ServerKind } from '../../support/real-server.js';
 import { startServiceApp } from '../../support/service-app.js';
 import { testIo } from '../../support/test-io.js';
 
-function fileWith(name: string, text: string): string {
+function createFile(name: string, text: string): string {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-flags-'));
   cleanUpAfterTest(() => rmSync(folder, { recursive: true, force: true }));
   const path = join(folder, name);
@@ -36,9 +36,9 @@ const accesses: Record<string, (kind: ServerKind) => Access> = {
   '--token': () => ({ server: ['--auth', 'secret'], flags: { token: 'secret' } }),
   '--creds': (kind) => {
     const { config, creds } = makeOperatorMode();
-    const file = fileWith('ann.creds', creds);
+    const file = createFile('ann.creds', creds);
     const streaming = kind === 'stan' ? `streaming { credentials: "${file}" }` : '';
-    return { server: ['-c', fileWith('nats.conf', `${config}\n${streaming}`)], flags: { creds: file } };
+    return { server: ['-c', createFile('nats.conf', `${config}\n${streaming}`)], flags: { creds: file } };
   },
   '--tls-ca': (kind) => {
     const { cert, key } = makeCertificate();
@@ -53,14 +53,14 @@ describe.each(['stan', 'jetstream'] as const)('flags for a real server: %s', (ki
     const { server: args, flags = {} } = accesses[name]?.(kind) ?? { server: [] };
     const server = await startRealServer({ kind, args });
     const { url: servers, clusterId: cluster, monitoringUrl: monitoring } = server;
-    const place = { driver: kind, servers, cluster, monitoring, timeout: 3_000 };
-    await withChannels({ ...place, ...flags }, testIo(), async (_channels, connect) =>
+    const target = { driver: kind, servers, cluster, monitoring, timeout: 3_000 };
+    await withChannels({ ...target, ...flags }, testIo(), async (_channels, connect) =>
       (await connect()).publish('ticket:created', Buffer.from('{"id":1}')),
     );
 
     const peek = async (given: object) => {
       const io = testIo();
-      const argv = Object.entries({ ...place, ...given }).flatMap(([flag, value]) => [
+      const argv = Object.entries({ ...target, ...given }).flatMap(([flag, value]) => [
         `--${flag.replace('tlsCa', 'tls-ca')}`,
         String(value),
       ]);

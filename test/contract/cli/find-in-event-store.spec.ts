@@ -15,7 +15,7 @@ contract('find --database', (t) => {
     return { exitCode, out: io.out(), err: io.err() };
   }
 
-  async function recordsOf(subject: string, schema: string, id: string) {
+  async function findRecords(subject: string, schema: string, id: string) {
     const { exitCode, out, err } = await find(subject, schema, '--id', id, '--json');
     expect(exitCode, err).toBe(0);
     const [event] = JSON.parse(out) as { eventStore: { service: string; state: string }[] }[];
@@ -23,41 +23,45 @@ contract('find --database', (t) => {
   }
 
   it('shows the version at which an event was handled, and which version is parked', async () => {
-    const w = await createVersionedService(t, postgres);
-    await w.start();
-    await w.publish(['a', 0], ['a', 1], ['a', 3]);
-    await t.eventually(async () => (await w.effects()).length === 2 && (await w.parked.list()).length === 1);
-    const about = async (id: string) => recordsOf(w.subject, w.schema, id);
-    expect(await about('a.1')).toEqual([{ service: w.service, state: 'handled as version 1 of ticket a' }]);
-    expect(await about('a.0')).toEqual([{ service: w.service, state: 'version 0 is counted: ticket a is at 1' }]);
+    const fixture = await createVersionedService(t, postgres);
+    await fixture.start();
+    await fixture.publish(['a', 0], ['a', 1], ['a', 3]);
+    await t.eventually(
+      async () => (await fixture.effects()).length === 2 && (await fixture.parked.list()).length === 1,
+    );
+    const about = async (id: string) => findRecords(fixture.subject, fixture.schema, id);
+    expect(await about('a.1')).toEqual([{ service: fixture.service, state: 'handled as version 1 of ticket a' }]);
+    expect(await about('a.0')).toEqual([{ service: fixture.service, state: 'version 0 is counted: ticket a is at 1' }]);
     expect(await about('a.3')).toEqual([
-      { service: w.service, state: expect.stringMatching(/^parked since 2\S+Z, as version 3 of ticket a$/) },
-      { service: w.service, state: 'version 3 is not handled yet: ticket a is at 1' },
+      { service: fixture.service, state: expect.stringMatching(/^parked since 2\S+Z, as version 3 of ticket a$/) },
+      { service: fixture.service, state: 'version 3 is not handled yet: ticket a is at 1' },
     ]);
   });
 
   it.each(['header', 'delivery', ({ id }: { id: string }) => id] as const)(
     'finds an event in the inbox by any kind of id: %s',
     async (id) => {
-      const w = await createVersionedService(t, postgres);
-      await w.start({ version: undefined, inbox: { id } });
-      await w.publish(['a', 0]);
-      await t.eventually(async () => (await w.effects()).length === 1);
-      const [record, ...others] = (await recordsOf(w.subject, w.schema, 'a.0')) ?? [];
+      const fixture = await createVersionedService(t, postgres);
+      await fixture.start({ version: undefined, inbox: { id } });
+      await fixture.publish(['a', 0]);
+      await t.eventually(async () => (await fixture.effects()).length === 1);
+      const [record, ...others] = (await findRecords(fixture.subject, fixture.schema, 'a.0')) ?? [];
       expect(others).toEqual([]);
       expect(record).toMatchObject({
-        service: w.service,
+        service: fixture.service,
         state: expect.stringMatching(/^handled 2\S+Z, recorded as /),
       });
-      expect((await find(w.subject, w.schema, '--id', 'a.0')).out).toContain(`  event store: ${w.service}: handled 2`);
+      expect((await find(fixture.subject, fixture.schema, '--id', 'a.0')).out).toContain(
+        `  event store: ${fixture.service}: handled 2`,
+      );
     },
   );
 
   it('rejects a schema without an event store, and does not create one', async () => {
-    const w = await createVersionedService(t, postgres);
-    await w.publish(['a', 0]);
+    const fixture = await createVersionedService(t, postgres);
+    await fixture.publish(['a', 0]);
     const nowhere = postgres.schema();
-    const { exitCode, err } = await find(w.subject, nowhere, '--id', 'a.0');
+    const { exitCode, err } = await find(fixture.subject, nowhere, '--id', 'a.0');
     expect([exitCode, err]).toEqual([
       2,
       `error: the database has no event store in the schema "${nowhere}"; name it with --schema\n`,

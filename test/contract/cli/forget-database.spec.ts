@@ -8,45 +8,54 @@ const postgres = usePostgres();
 
 contract('forget --database', (t) => {
   it('lets a service rebuild its read model, and keeps the records of other services', async () => {
-    const w = await createVersionedService(t, postgres);
+    const fixture = await createVersionedService(t, postgres);
     const forget = (...argv: string[]) =>
-      runCommand(t.broker, 'forget', w.service, '--database', postgres.url, '--schema', w.schema, ...argv);
+      runCommand(t.broker, 'forget', fixture.service, '--database', postgres.url, '--schema', fixture.schema, ...argv);
     const consumers = async () => {
-      const { rows } = await postgres.pool.query(`SELECT consumer FROM ${w.schema}.inbox ORDER BY message_id`);
+      const { rows } = await postgres.pool.query(`SELECT consumer FROM ${fixture.schema}.inbox ORDER BY message_id`);
       return rows.map(({ consumer }) => consumer);
     };
-    const others = [`${w.service}-v2/placed`, `${w.service}/eu/placed`];
-    await w.store.transaction(async (tx) => {
-      for (const [id, consumer] of [...others, `${w.service}/placed`, `${w.service}/placed#runs`, 'mails'].entries())
-        await w.store.recordInbox(tx, consumer, String(id), Date.now());
+    const others = [`${fixture.service}-v2/placed`, `${fixture.service}/eu/placed`];
+    await fixture.store.transaction(async (tx) => {
+      for (const [id, consumer] of [
+        ...others,
+        `${fixture.service}/placed`,
+        `${fixture.service}/placed#runs`,
+        'mails',
+      ].entries())
+        await fixture.store.recordInbox(tx, consumer, String(id), Date.now());
     });
-    const server = await w.start();
-    await w.publish(['a', 0], ['a', 1], ['a', 3]);
-    await t.eventually(async () => (await w.effects()).length === 2 && (await w.parked.list()).length === 1);
+    const server = await fixture.start();
+    await fixture.publish(['a', 0], ['a', 1], ['a', 3]);
+    await t.eventually(
+      async () => (await fixture.effects()).length === 2 && (await fixture.parked.list()).length === 1,
+    );
     expect(await forget('--yes')).toMatchObject({ exitCode: 2, err: expect.stringContaining('still reads') });
     await server.close();
 
     await t.eventually(async () => (await forget()).err.includes('add --yes'));
     expect(await forget('--yes', '--schema', 'nowhere')).toMatchObject({ exitCode: 2 });
-    expect(await forget('--yes', '--channel', w.subject)).toMatchObject({ exitCode: 2 });
-    expect([await consumers(), await t.broker.facts.subscriptions(w.subject)].map(({ length }) => length)).toEqual([
-      5, 1,
-    ]);
+    expect(await forget('--yes', '--channel', fixture.subject)).toMatchObject({ exitCode: 2 });
+    expect(
+      [await consumers(), await t.broker.facts.subscriptions(fixture.subject)].map(({ length }) => length),
+    ).toEqual([5, 1]);
 
     const forgotten = await forget('--yes');
     expect(forgotten).toMatchObject({
       exitCode: 0,
       out: expect.stringContaining('1 version, 1 inbox id, 1 parked event, 1 run record'),
     });
-    expect(await w.parked.list()).toEqual([]);
+    expect(await fixture.parked.list()).toEqual([]);
     // The durables are gone already.
     expect(await forget('--yes', '--consumer', 'mails')).toMatchObject({ exitCode: 0 });
-    await w.store.transaction((tx) => w.store.recordRun(tx, `${w.service}/placed#runs`, 'only', Date.now()));
+    await fixture.store.transaction((tx) =>
+      fixture.store.recordRun(tx, `${fixture.service}/placed#runs`, 'only', Date.now()),
+    );
     expect(await forget('--yes')).toMatchObject({ exitCode: 0, out: expect.stringContaining('0 inbox ids') });
     expect(await consumers()).toEqual(others);
 
-    await postgres.pool.query(`TRUNCATE ${w.schema}.effects`);
-    await w.start();
-    await t.eventually(async () => expect(await w.effects()).toEqual(['a.0', 'a.1']));
+    await postgres.pool.query(`TRUNCATE ${fixture.schema}.effects`);
+    await fixture.start();
+    await t.eventually(async () => expect(await fixture.effects()).toEqual(['a.0', 'a.1']));
   });
 });

@@ -8,10 +8,10 @@ import { fresh } from '../../support/fresh.js';
 import { runCommand } from '../../support/run-command.js';
 import { testIo } from '../../support/test-io.js';
 
-async function forget(t: Contract, argv: readonly string[], answer?: string) {
+async function forget(t: Contract, argv: readonly string[], input?: string) {
   const { url: NATS_URL, clusterId: NATS_CLUSTER_ID, monitoringUrl: NATS_MONITORING_URL, cliEnv } = t.broker;
   const env = { NATS_URL, NATS_CLUSTER_ID, NATS_MONITORING_URL, ...cliEnv };
-  const io = testIo({ env, ...(answer !== undefined && { answer }) });
+  const io = testIo({ env, ...(input !== undefined && { answer: input }) });
   return { code: await runCli(['forget', ...argv], io), text: `${io.out()}${io.err()}` };
 }
 
@@ -38,8 +38,8 @@ contract('nestjs-stan forget', (t) => {
     });
     await service.close();
     await (await t.client()).emitAsync(service.first, 1);
-    const one = await forget(t, [service.name, '--channel', service.second, '--yes']);
-    expect(one, one.text).toMatchObject({ code: 0 });
+    const single = await forget(t, [service.name, '--channel', service.second, '--yes']);
+    expect(single, single.text).toMatchObject({ code: 0 });
     expect(await t.broker.facts.subscriptions(service.second)).toEqual([]);
     const all = await forget(t, [service.name], 'y');
     expect(all, all.text).toMatchObject({ code: 0 });
@@ -95,10 +95,10 @@ contract('nestjs-stan forget', (t) => {
     ['it cannot prompt for confirmation', undefined, 'add --yes'],
     ['the user declines', 'n', 'nothing was changed'],
     ['the prompt gets no input', '', 'nothing was changed'],
-  ])('changes nothing if %s', async (_why, answer, text) => {
+  ])('changes nothing if %s', async (_why, input, text) => {
     const service = await startService(durableQueue);
     await service.close();
-    const kept = await forget(t, [service.name], answer);
+    const kept = await forget(t, [service.name], input);
     expect(kept.code).toBe(2);
     expect(kept.text).toContain(text);
     expect(await service.durables()).toHaveLength(2);

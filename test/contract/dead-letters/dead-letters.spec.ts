@@ -39,7 +39,7 @@ contract('the dead-letters command', (t) => {
     });
 
     it('shows each dead letter with its sequence, age, event, service, handler, tries and cause', async () => {
-      const { dead, event } = await shopWith(t, 2);
+      const { dead, event } = await seedDeadLetters(t, 2);
       const { out, err } = await run(t, ['list', '--subject', dead], { inMs: 90_000 });
       const lines = out.trimEnd().split('\n');
       expect(lines[0]).toMatch(/^SEQ +AGE +STATE +EVENT +SERVICE +HANDLER +TRIES +CAUSE$/);
@@ -50,7 +50,7 @@ contract('the dead-letters command', (t) => {
     });
 
     it('shows a message that is not a dead letter, and continues after it', async () => {
-      const { dead, client } = await shopWith(t, 1);
+      const { dead, client } = await seedDeadLetters(t, 1);
       await client.publish(dead, 'not \u001b[31mours');
       await client.publish(dead, createDeadLetterBytes({ sequence: 3 }));
       const entries = await list(t, dead);
@@ -73,12 +73,12 @@ contract('the dead-letters command', (t) => {
     }
 
     it('queries the monitoring port only on STAN', async () => {
-      const { dead } = await shopWith(t, 1);
+      const { dead } = await seedDeadLetters(t, 1);
       expect(await list(t, dead, '--monitoring', t.broker.monitoringUrl)).toHaveLength(1);
     });
 
     it('reads more dead letters than the server delivers in one window', async () => {
-      const { dead } = await shopWith(t, 2_500);
+      const { dead } = await seedDeadLetters(t, 2_500);
       expect((await list(t, dead)).map(({ sequence }) => sequence)).toEqual(
         Array.from({ length: 2_500 }, (_, i) => i + 1),
       );
@@ -87,7 +87,7 @@ contract('the dead-letters command', (t) => {
 
   describe('show', () => {
     it('prints the payload, stack and metadata of a dead letter', async () => {
-      const { dead } = await shopWith(t, 2);
+      const { dead } = await seedDeadLetters(t, 2);
       const { out } = await run(t, ['show', '2', '--subject', dead]);
       for (const part of ['{"id":2}', 'at Tickets.created', 'orders-0', 'deliveries', '5']) expect(out).toContain(part);
       const json = JSON.parse((await run(t, ['show', '2', '--subject', dead, '--json'])).out) as ListedEntry;
@@ -95,7 +95,7 @@ contract('the dead-letters command', (t) => {
     });
 
     it('reads the state from later markers, unless --no-state is given', async () => {
-      const { dead } = await shopWith(t, 2);
+      const { dead } = await seedDeadLetters(t, 2);
       await run(t, ['drop', '1', '--subject', dead]);
       const show = async (...args: string[]) =>
         JSON.parse((await run(t, ['show', '1', '--subject', dead, '--json', ...args])).out);
@@ -105,18 +105,18 @@ contract('the dead-letters command', (t) => {
     });
 
     it('fails for an unknown sequence', async () => {
-      const { dead } = await shopWith(t, 1);
+      const { dead } = await seedDeadLetters(t, 1);
       expect(await run(t, ['show', '7', '--subject', dead])).toMatchObject({ exitCode: 1, out: '' });
     });
   });
 
   describe('replay', () => {
     it('sends the original bytes to the original subject, in order, and marks them as done', async () => {
-      const { dead, event, client } = await shopWith(t, 3);
+      const { dead, event, client } = await seedDeadLetters(t, 3);
       const { exitCode, out } = await run(t, ['replay', '3', '1', '--subject', dead]);
       expect(exitCode).toBe(0);
       expect(out).toBe(`1 replayed to ${event} (8 bytes)\n3 replayed to ${event} (8 bytes)\n`);
-      expect(await textsOn(t, client, event, 2)).toEqual(['{"id":1}', '{"id":3}']);
+      expect(await readMessages(t, client, event, 2)).toEqual(['{"id":1}', '{"id":3}']);
       expect((await list(t, dead)).map(({ sequence }) => sequence)).toEqual([2]);
       const all = await list(t, dead, '--all');
       expect(all.map(({ state }) => state)).toEqual(['replayed', 'open', 'replayed']);
@@ -124,7 +124,7 @@ contract('the dead-letters command', (t) => {
     });
 
     it('preserves binary payloads', async () => {
-      const { dead, event, client } = await shopWith(t, 0);
+      const { dead, event, client } = await seedDeadLetters(t, 0);
       const bytes = Buffer.from([0, 255, 128]);
       await client.publish(dead, createDeadLetterBytes({ subject: event, payload: encodePayload(bytes) }));
       await run(t, ['replay', '1', '--subject', dead]);
@@ -134,25 +134,25 @@ contract('the dead-letters command', (t) => {
     });
 
     it("with --handler, sends the whole dead letter to the service's replay subject and nothing to the event subject", async () => {
-      const { dead, event, client } = await shopWith(t, 1);
+      const { dead, event, client } = await seedDeadLetters(t, 1);
       await run(t, ['replay', '--all', '--handler', '--subject', dead]);
-      const [replayed] = await textsOn(t, client, replaySubject(dead), 1);
+      const [replayed] = await readMessages(t, client, replaySubject(dead), 1);
       expect(JSON.parse(replayed ?? '')).toMatchObject({
         subject: event,
         handler: 'Tickets.created',
         service: 'orders',
       });
       await client.publish(event, 'sentinel');
-      expect(await textsOn(t, client, event, 1)).toEqual(['sentinel']);
+      expect(await readMessages(t, client, event, 1)).toEqual(['sentinel']);
       expect(await list(t, dead)).toEqual([]);
     });
 
     it('with --dry-run, prints the plan and changes nothing', async () => {
-      const { dead, event, client } = await shopWith(t, 2);
+      const { dead, event, client } = await seedDeadLetters(t, 2);
       const { out } = await run(t, ['replay', '--all', '--dry-run', '--subject', dead]);
       expect(out).toContain(`would be: 1 replayed to ${event}`);
       await client.publish(event, 'sentinel');
-      expect(await textsOn(t, client, event, 1)).toEqual(['sentinel']);
+      expect(await readMessages(t, client, event, 1)).toEqual(['sentinel']);
       expect(await list(t, dead)).toHaveLength(2);
     });
 
@@ -169,10 +169,10 @@ contract('the dead-letters command', (t) => {
       const client = await t.rawClient();
       const error = { name: hostile, message: hostile, stack: `${hostile}\n    at Tickets.created` };
       const payload = encodePayload(Buffer.from(hostile.replace('\n', '')));
-      const facts = { subject: fresh('ticket'), service: hostile, handler: hostile, clientId: hostile };
+      const metadata = { subject: fresh('ticket'), service: hostile, handler: hostile, clientId: hostile };
       await client.publish(
         dead,
-        createDeadLetterBytes({ ...facts, error, payload, headers: { id: 'a\u009b31m\u202e' } }),
+        createDeadLetterBytes({ ...metadata, error, payload, headers: { id: 'a\u009b31m\u202e' } }),
       );
       const { out, err } = await run(t, [...command, '--subject', dead]);
       const printed = out + err;
@@ -183,62 +183,62 @@ contract('the dead-letters command', (t) => {
     });
 
     it('replays only the open dead letters in a range', async () => {
-      const { dead, event, client } = await shopWith(t, 5);
+      const { dead, event, client } = await seedDeadLetters(t, 5);
       await run(t, ['drop', '3', '--subject', dead]);
       await run(t, ['replay', '--from', '2', '--to', '4', '--subject', dead]);
-      expect(await textsOn(t, client, event, 2)).toEqual(['{"id":2}', '{"id":4}']);
+      expect(await readMessages(t, client, event, 2)).toEqual(['{"id":2}', '{"id":4}']);
       expect((await list(t, dead)).map(({ sequence }) => sequence)).toEqual([1, 5]);
     });
 
     it('replays a finished dead letter only on explicit request', async () => {
-      const { dead, event, client } = await shopWith(t, 1);
+      const { dead, event, client } = await seedDeadLetters(t, 1);
       await run(t, ['replay', '1', '--subject', dead]);
       const second = await run(t, ['replay', '1', '--subject', dead]);
       expect(second.exitCode).toBe(1);
       expect(second.err).toMatch(/1 was replayed at .* by .*--again/);
       await run(t, ['replay', '1', '--again', '--subject', dead]);
-      expect(await textsOn(t, client, event, 2)).toEqual(['{"id":1}', '{"id":1}']);
+      expect(await readMessages(t, client, event, 2)).toEqual(['{"id":1}', '{"id":1}']);
     });
 
     it('rejects an unsendable dead letter before sending anything', async () => {
-      const { dead, event, client } = await shopWith(t, 1);
+      const { dead, event, client } = await seedDeadLetters(t, 1);
       await client.publish(dead, 'not ours');
       expect(await run(t, ['replay', '--all', '--subject', dead])).toMatchObject({ exitCode: 1 });
       await client.publish(event, 'sentinel');
-      expect(await textsOn(t, client, event, 1)).toEqual(['sentinel']);
+      expect(await readMessages(t, client, event, 1)).toEqual(['sentinel']);
     });
 
     it('sends each event once when two users replay everything concurrently', async () => {
-      const { dead, event, client } = await shopWith(t, 100);
+      const { dead, event, client } = await seedDeadLetters(t, 100);
       const replay = ['replay', '--all', '--subject', dead, '--timeout', '2000'];
       const both = await Promise.all([run(t, replay), run(t, replay)]);
       // The second command is either rejected, or starts after the first and finds nothing to do.
       expect(both.map(({ exitCode }) => exitCode)).toContain(0);
       await client.publish(event, 'sentinel');
-      expect((await textsOn(t, client, event, 101)).at(-1)).toBe('sentinel');
+      expect((await readMessages(t, client, event, 101)).at(-1)).toBe('sentinel');
       expect(await list(t, dead)).toEqual([]);
       // The lock is released when the command ends.
       expect(await run(t, replay)).toMatchObject({ exitCode: 0 });
     });
 
     it('with --edit, sends the edited payload and keeps the original', async () => {
-      const { dead, event, client } = await shopWith(t, 2);
+      const { dead, event, client } = await seedDeadLetters(t, 2);
       const edit = (editor: string, ...more: string[]) =>
         run(t, ['replay', '1', '--edit', '--subject', dead, ...more], { env: { EDITOR: editor } });
       expect((await edit('true')).err).toContain('nothing was changed');
       expect((await edit('sed -i s/:/=/')).err).toContain('not valid JSON');
       expect(await edit('sed -i s/1/41/')).toMatchObject({ exitCode: 0 });
-      expect(await textsOn(t, client, event, 1)).toEqual(['{"id":41}']);
+      expect(await readMessages(t, client, event, 1)).toEqual(['{"id":41}']);
       const [done] = await list(t, dead, '--all');
       expect(done?.done).toMatchObject({ isEdited: true, by: expect.stringContaining('@') as string });
       expect(done?.letter?.payload.data).toBe('{"id":1}');
     });
 
     it('with --contract sends only an edited payload that fits the AsyncAPI document', async () => {
-      const { dead, event, client } = await shopWith(t, 1);
+      const { dead, event, client } = await seedDeadLetters(t, 1);
       const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-contract-'));
       cleanUpAfterTest(() => rmSync(folder, { recursive: true, force: true }));
-      const contractOf = async (subject: string) => {
+      const writeContract = async (subject: string) => {
         const events = defineEvents({ [subject]: z.object({ id: z.number().max(41) }) });
         class Shop {
           readonly name = 'shop';
@@ -252,18 +252,18 @@ contract('the dead-letters command', (t) => {
       };
       const edit = (editor: string, file: string) =>
         run(t, ['replay', '1', '--edit', '--subject', dead, '--contract', file], { env: { EDITOR: editor } });
-      expect((await edit('sed -i s/1/42/', await contractOf(event))).err).toMatch(
+      expect((await edit('sed -i s/1/42/', await writeContract(event))).err).toMatch(
         /does not match .*payload\/id must be <= 41.*nothing was sent/,
       );
-      expect((await edit('false', await contractOf('output'))).err).toContain(
+      expect((await edit('false', await writeContract('output'))).err).toContain(
         `does not describe the events of "${event}"`,
       );
-      expect(await edit('sed -i s/1/41/', await contractOf(event))).toMatchObject({ exitCode: 0 });
-      expect(await textsOn(t, client, event, 1)).toEqual(['{"id":41}']);
+      expect(await edit('sed -i s/1/41/', await writeContract(event))).toMatchObject({ exitCode: 0 });
+      expect(await readMessages(t, client, event, 1)).toEqual(['{"id":41}']);
     });
 
     it('can be printed as JSON', async () => {
-      const { dead, event } = await shopWith(t, 1);
+      const { dead, event } = await seedDeadLetters(t, 1);
       const { out } = await run(t, ['replay', '1', '--json', '--subject', dead]);
       expect(JSON.parse(out)).toEqual({ dryRun: false, steps: [{ sequence: 1, action: 'replayed', to: event }] });
     });
@@ -271,7 +271,7 @@ contract('the dead-letters command', (t) => {
 
   describe('drop', () => {
     it('marks the dead letter as done and sends nothing', async () => {
-      const { dead, event, client } = await shopWith(t, 2);
+      const { dead, event, client } = await seedDeadLetters(t, 2);
       await client.publish(dead, 'not ours');
       expect(await run(t, ['drop', '1', '3', '--subject', dead])).toMatchObject({
         exitCode: 0,
@@ -279,13 +279,13 @@ contract('the dead-letters command', (t) => {
       });
       expect((await list(t, dead)).map(({ sequence }) => sequence)).toEqual([2]);
       await client.publish(event, 'sentinel');
-      expect(await textsOn(t, client, event, 1)).toEqual(['sentinel']);
+      expect(await readMessages(t, client, event, 1)).toEqual(['sentinel']);
     });
   });
 
   describe('concurrent use', () => {
     t.only('clientIdIsExclusive', 'rejects a second command while the first is running', async () => {
-      const { dead } = await shopWith(t, 1);
+      const { dead } = await seedDeadLetters(t, 1);
       const first = await t.rawClient(`nestjs-stan-dead-letters-${dead.replace(/[^a-zA-Z0-9_-]/g, '_')}`);
       const second = await run(t, ['drop', '1', '--subject', dead, '--timeout', '1000']);
       expect(second.exitCode).toBe(1);
@@ -314,7 +314,7 @@ async function list(t: Contract, dead: string, ...more: string[]): Promise<Liste
 }
 
 /** Fills a service's dead-letter subject with dead letters of one event subject. */
-async function shopWith(t: Contract, count: number) {
+async function seedDeadLetters(t: Contract, count: number) {
   const dead = fresh('dead');
   const event = fresh('ticket');
   const client = await t.rawClient();
@@ -328,7 +328,7 @@ async function shopWith(t: Contract, count: number) {
 }
 
 /** Waits for the first messages of a channel and returns them. */
-async function textsOn(t: Contract, client: RawClient, subject: string, count: number): Promise<string[]> {
+async function readMessages(t: Contract, client: RawClient, subject: string, count: number): Promise<string[]> {
   const messages = await client.readAll(subject, count);
   return messages.map((message) => message.getRawData().toString('utf8'));
 }

@@ -38,7 +38,7 @@ contract(
       await emitAll(client, subject, ['bad', 'good']);
       const findings = async () =>
         JSON.parse((await run('doctor', '--json')).out).filter(
-          (one: { service: string; rule: string }) => one.service === service && one.rule === 'failing',
+          (finding: { service: string; rule: string }) => finding.service === service && finding.rule === 'failing',
         );
       await eventually(async () => {
         expect(await findings()).toMatchObject([

@@ -123,15 +123,15 @@ contract('replayed dead letters of a paused handler', (t) => {
     });
     await server.pause({ subject: paused });
     const error = new Error('the first time');
-    const facts = { handler: 'Listener.handle', service: 'orders', clientId: 'orders', deliveries: 1, error };
-    const letterOf = (subject: string, sequence: number) => {
+    const metadata = { handler: 'Listener.handle', service: 'orders', clientId: 'orders', deliveries: 1, error };
+    const buildDeadLetter = (subject: string, sequence: number) => {
       const stored = { subject, sequence, timestampNs: 1.7e18, headerText: '', data: Buffer.from('{}') };
-      return createDeadLetter({ ...stored, redelivered: false, redeliveryCount: 0, native: undefined }, facts);
+      return createDeadLetter({ ...stored, redelivered: false, redeliveryCount: 0, native: undefined }, metadata);
     };
     // More than the 64 that a subscription gets by default.
-    const letters = Array.from({ length: 100 }, (_, index) => letterOf(paused, index + 1));
+    const letters = Array.from({ length: 100 }, (_, index) => buildDeadLetter(paused, index + 1));
     const client = await t.client();
-    for (const letter of [...letters, letterOf(other, 1)]) await client.emitAsync(replaySubject(dead), letter);
+    for (const letter of [...letters, buildDeadLetter(other, 1)]) await client.emitAsync(replaySubject(dead), letter);
     await t.eventually(() => runs.other === 1);
     expect(runs.paused).toBe(0);
     await server.resume({ subject: paused });

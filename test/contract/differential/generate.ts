@@ -24,7 +24,7 @@ const weights = {
 };
 type StepName = keyof typeof weights;
 
-const weightsOf: Readonly<Record<Profile, Readonly<Record<StepName, number>>>> = {
+const weightsByProfile: Readonly<Record<Profile, Readonly<Record<StepName, number>>>> = {
   plain: weights,
   limits: { ...weights, publish: 35, cut: 0 },
   heartbeats: { ...weights, cut: 0, reattach: 0, die: 5 },
@@ -55,7 +55,7 @@ class Generator {
   steps(): readonly Step[] {
     this.made.push({ do: 'connect', client: 'x' }, { do: 'connect', client: 'y' });
     const length = this.random.integer(15, 50);
-    while (this.made.length < length) this.addStep(this.random.weighted(weightsOf[this.profile]));
+    while (this.made.length < length) this.addStep(this.random.weighted(weightsByProfile[this.profile]));
     return this.made;
   }
 

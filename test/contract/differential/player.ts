@@ -28,7 +28,7 @@ export interface History {
 const SKIPPED = 'skipped';
 const spacingMs = 120;
 const spacingMarginMs = 90;
-const illegalPublishPatienceMs = 1_500;
+const illegalPublishTimeoutMs = 1_500;
 const noticeDeathTimeoutMs = 15_000;
 
 /** Plays a trace step by step, and records the observable state once each step has settled. */
@@ -203,14 +203,14 @@ class Player {
     if (client === undefined) return SKIPPED;
     const channel = this.channel(step.channel);
     if (step.spaced) await this.space(step.channel);
-    const answers = new Set<string>();
+    const replies = new Set<string>();
     // The server may not reply to a publish to an illegal channel.
-    const patienceMs = isLegalChannel(step.channel) ? undefined : illegalPublishPatienceMs;
-    const publishOne = async () => answers.add(await client.publish(channel, this.payload(step.size), patienceMs));
+    const timeoutMs = isLegalChannel(step.channel) ? undefined : illegalPublishTimeoutMs;
+    const publishOne = async () => replies.add(await client.publish(channel, this.payload(step.size), timeoutMs));
     if (step.burst) await Promise.all(Array.from({ length: step.count }, publishOne));
     else for (let sent = 0; sent < step.count; sent += 1) await publishOne();
     this.lastPublish.set(step.channel, performance.now());
-    return `answers ${JSON.stringify([...answers])}`;
+    return `answers ${JSON.stringify([...replies])}`;
   }
 
   private payload(size: number): Buffer {

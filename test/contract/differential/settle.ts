@@ -24,33 +24,33 @@ export async function settle(
 ): Promise<readonly ChannelSnapshot[]> {
   let before = '';
   let rows: readonly ChannelRow[] = [];
-  const look = async () => {
+  const poll = async () => {
     const arrivals = groups.map(({ lastArrival }) => lastArrival).join();
     const found = await Promise.all(channels.map((channel) => monitor.channel(channel)));
     rows = found.filter((row) => row !== undefined);
     const now = JSON.stringify(rows) + arrivals;
     const isStable = now === before;
     before = now;
-    return isStable && rows.every((row) => isAtRest(row, groups));
+    return isStable && rows.every((row) => isSettled(row, groups));
   };
   try {
-    await eventually(look, { timeoutMs: settleTimeoutMs, intervalMs: 6 });
+    await eventually(poll, { timeoutMs: settleTimeoutMs, intervalMs: 6 });
   } catch {
     // The snapshot below shows what did not settle.
   }
   return rows.map((row) => snapshot(row, prefix));
 }
 
-function isAtRest(row: ChannelRow, groups: readonly Group[]): boolean {
+function isSettled(row: ChannelRow, groups: readonly Group[]): boolean {
   const subscriptions = row.subscriptions ?? [];
   const byAckInbox = new Map(subscriptions.map((subscription) => [subscription.ack_inbox, subscription]));
   return groups.every((group) => {
     const open = group.openMembers.filter(({ step }) => row.name.endsWith(`.${step.channel}`));
     const shown = open.map(({ subscription }) => byAckInbox.get(subscription?.ackInbox ?? ''));
-    const live = shown.filter((one) => one !== undefined);
+    const live = shown.filter((entry) => entry !== undefined);
     if (live.length === 0) return true;
     const lastSent = Math.max(...live.map(({ last_sent }) => last_sent));
-    const isStalled = live.every((one) => one.is_stalled || one.pending_count >= one.max_inflight);
+    const isStalled = live.every((entry) => entry.is_stalled || entry.pending_count >= entry.max_inflight);
     if (lastSent < row.last_seq && !isStalled) return false;
     if (group.isLossy) return true;
     const pending = live.reduce((sum, { pending_count }) => sum + pending_count, 0);
@@ -65,7 +65,7 @@ function snapshot(row: ChannelRow, prefix: string): ChannelSnapshot {
     channel: row.name.replace(prefix, ''),
     messages: `${row.msgs} messages from ${row.first_seq} to ${row.last_seq}, ${row.bytes} bytes`,
     subscriptions: [
-      ...single.map((one) => describe(one, prefix)),
+      ...single.map((entry) => describe(entry, prefix)),
       ...[...groupByQueue(subscriptions)].map(([name, members]) => describeQueue(name, members)),
     ].sort(),
   };
@@ -73,20 +73,20 @@ function snapshot(row: ChannelRow, prefix: string): ChannelSnapshot {
 
 function groupByQueue(subscriptions: readonly SubscriptionRow[]): Map<string, SubscriptionRow[]> {
   const queues = new Map<string, SubscriptionRow[]>();
-  for (const one of subscriptions) {
-    if (one.queue_name === undefined || one.queue_name === '') continue;
-    queues.set(one.queue_name, [...(queues.get(one.queue_name) ?? []), one]);
+  for (const entry of subscriptions) {
+    if (entry.queue_name === undefined || entry.queue_name === '') continue;
+    queues.set(entry.queue_name, [...(queues.get(entry.queue_name) ?? []), entry]);
   }
   return queues;
 }
 
-function describe(one: SubscriptionRow, prefix: string): string {
+function describe(entry: SubscriptionRow, prefix: string): string {
   const words = [
-    one.is_durable ? `durable ${one.durable_name ?? ''}` : 'plain',
-    `of ${one.client_id.replace(prefix, '') || 'nobody'}`,
-    one.is_offline ? 'offline' : 'online',
-    one.is_stalled ? 'stalled' : 'flowing',
-    `max ${one.max_inflight}, wait ${one.ack_wait}, sent ${one.last_sent}, pending ${one.pending_count}`,
+    entry.is_durable ? `durable ${entry.durable_name ?? ''}` : 'plain',
+    `of ${entry.client_id.replace(prefix, '') || 'nobody'}`,
+    entry.is_offline ? 'offline' : 'online',
+    entry.is_stalled ? 'stalled' : 'flowing',
+    `max ${entry.max_inflight}, wait ${entry.ack_wait}, sent ${entry.last_sent}, pending ${entry.pending_count}`,
   ];
   return words.join(', ');
 }

@@ -32,7 +32,7 @@ export interface StanSubscription {
   readonly request: SubscribeRequest;
 }
 
-interface ConnectAnswer {
+interface ConnectResponse {
   readonly pubPrefix: string;
   readonly subRequests: string;
   readonly unsubRequests: string;
@@ -54,7 +54,7 @@ export class StanClient {
   private readonly root = `_INBOX.${randomBytes(9).toString('hex')}`;
   readonly connId = randomBytes(12);
   private connection!: NatsConnection;
-  private answer: ConnectAnswer | undefined;
+  private connectResponse: ConnectResponse | undefined;
   private nextReply = 0;
   private readonly waiting = new Map<string, (data: Buffer | undefined) => void>();
   private readonly inboxes = new Map<string, (delivery: StanDelivery) => void>();
@@ -92,7 +92,7 @@ export class StanClient {
     const message = new DecodedMessage(data);
     const error = message.text(5);
     if (error === '') {
-      this.answer = {
+      this.connectResponse = {
         pubPrefix: message.text(1),
         subRequests: message.text(2),
         unsubRequests: message.text(3),
@@ -106,15 +106,15 @@ export class StanClient {
 
   /** True once `connect()` has succeeded. */
   get hasSession(): boolean {
-    return this.answer !== undefined;
+    return this.connectResponse !== undefined;
   }
 
-  async publish(channel: string, data: Uint8Array, patienceMs = requestTimeoutMs): Promise<string> {
+  async publish(channel: string, data: Uint8Array, timeoutMs = requestTimeoutMs): Promise<string> {
     const guid = randomBytes(11).toString('hex');
     const message = encodeMessage({ 1: this.clientId, 2: guid, 3: channel, 5: data, 6: this.connId });
-    const answer = await this.request(`${this.session().pubPrefix}.${channel}`, message, patienceMs);
-    if (answer === undefined) return NO_ANSWER;
-    const ack = new DecodedMessage(answer);
+    const response = await this.request(`${this.session().pubPrefix}.${channel}`, message, timeoutMs);
+    if (response === undefined) return NO_ANSWER;
+    const ack = new DecodedMessage(response);
     if (ack.text(1) !== guid) return `an ack for another guid: ${ack.text(1)}`;
     return ack.text(2);
   }
@@ -125,7 +125,7 @@ export class StanClient {
   ): Promise<{ error: string; subscription: StanSubscription | undefined }> {
     const inbox = `${this.root}.m.${this.nextReply++}`;
     this.inboxes.set(inbox, onDelivery);
-    const answer = await this.request(
+    const response = await this.request(
       this.session().subRequests,
       encodeMessage({
         1: this.clientId,
@@ -140,7 +140,7 @@ export class StanClient {
         12: request.startTimeDeltaNs,
       }),
     );
-    const message = answer === undefined ? undefined : new DecodedMessage(answer);
+    const message = response === undefined ? undefined : new DecodedMessage(response);
     const error = message === undefined ? NO_ANSWER : message.text(3);
     if (message === undefined || error !== '') {
       this.inboxes.delete(inbox);
@@ -165,41 +165,41 @@ export class StanClient {
   private async endSubscription(subject: string, { inbox, ackInbox, request }: StanSubscription): Promise<string> {
     // The server looks a subscription up by the ack inbox, which travels in the field named "inbox".
     const message = encodeMessage({ 1: this.clientId, 2: request.channel, 3: ackInbox, 4: request.durableName });
-    const answer = await this.request(subject, message);
-    if (answer === undefined) return NO_ANSWER;
-    const error = new DecodedMessage(answer).text(3);
+    const response = await this.request(subject, message);
+    if (response === undefined) return NO_ANSWER;
+    const error = new DecodedMessage(response).text(3);
     if (error === '') this.inboxes.delete(inbox);
     return error;
   }
 
   async closeSession(): Promise<string> {
-    const answer = await this.request(this.session().closeRequests, encodeMessage({ 1: this.clientId }));
-    return answer === undefined ? NO_ANSWER : new DecodedMessage(answer).text(1);
+    const response = await this.request(this.session().closeRequests, encodeMessage({ 1: this.clientId }));
+    return response === undefined ? NO_ANSWER : new DecodedMessage(response).text(1);
   }
 
   async ping(connId: Uint8Array = this.connId): Promise<string> {
-    const answer = await this.request(this.session().pingRequests, encodeMessage({ 1: connId }));
-    return answer === undefined ? NO_ANSWER : new DecodedMessage(answer).text(1);
+    const response = await this.request(this.session().pingRequests, encodeMessage({ 1: connId }));
+    return response === undefined ? NO_ANSWER : new DecodedMessage(response).text(1);
   }
 
   /** Sends a request with a raw body, and resolves with the bytes of the reply. */
-  request(subject: string, data: Uint8Array, patienceMs = requestTimeoutMs): Promise<Buffer | undefined> {
+  request(subject: string, data: Uint8Array, timeoutMs = requestTimeoutMs): Promise<Buffer | undefined> {
     const reply = `${this.root}.r.${this.nextReply++}`;
     return new Promise((resolve) => {
-      const timer = setTimeout(() => finish(undefined), patienceMs);
-      const finish = (answer: Buffer | undefined) => {
+      const timer = setTimeout(() => finish(undefined), timeoutMs);
+      const finish = (response: Buffer | undefined) => {
         clearTimeout(timer);
         this.waiting.delete(reply);
-        resolve(answer);
+        resolve(response);
       };
       this.waiting.set(reply, finish);
       this.connection.publish(subject, reply, data);
     });
   }
 
-  private session(): ConnectAnswer {
-    if (this.answer === undefined) throw new Error(`${this.clientId} has no session`);
-    return this.answer;
+  private session(): ConnectResponse {
+    if (this.connectResponse === undefined) throw new Error(`${this.clientId} has no session`);
+    return this.connectResponse;
   }
 
   private dispatch({ subject, reply, data }: NatsMessage): void {

@@ -36,19 +36,19 @@ type Start = (profile: Profile) => Promise<DifferentialServer>;
 if (findRealServer() === undefined && inCi) throw new Error('the real nats-streaming-server is missing in CI');
 
 const wanted = profiles.filter((profile) => onlyProfile === undefined || profile === onlyProfile);
-const countOf = (profile: Profile) => Number(process.env['DIFFERENTIAL_TRACES'] ?? traceCounts[profile]);
+const getTraceCount = (profile: Profile) => Number(process.env['DIFFERENTIAL_TRACES'] ?? traceCounts[profile]);
 
 describe.skipIf(findRealServer() === undefined)('random traces (skipped without a real server)', () => {
   // These can all run concurrently: they are few, and neither server's timers run in this process.
   describe.concurrent('two real servers produce the same history, so the comparison is deterministic', () => {
     it.each(wanted)('profile %s', { timeout: 300_000 }, async (profile) => {
-      await expectSameHistories(profile, Math.ceil(countOf(profile) / 10), startReal);
+      await expectSameHistories(profile, Math.ceil(getTraceCount(profile) / 10), startReal);
     });
   });
 
   describe('the embedded broker produces the same history as the real server', () => {
     it.each(wanted)(`profile %s, from seed ${firstSeed}`, { timeout: 900_000 }, async (profile) => {
-      await expectSameHistories(profile, countOf(profile), startEmbedded);
+      await expectSameHistories(profile, getTraceCount(profile), startEmbedded);
     });
   });
 });
@@ -60,7 +60,7 @@ async function expectSameHistories(profile: Profile, count: number, startOther: 
     const found = await inParallel(traces, parallel[profile], compare.play);
     const suspects = found.filter((difference) => difference !== undefined);
     const confirmed = (await inParallel(suspects, 4, ({ trace }) => compare.play(trace))).filter(
-      (one) => one !== undefined,
+      (item) => item !== undefined,
     );
     const smallest = confirmed[0] && (await shrink(confirmed[0], compare.play));
     expect(smallest?.report ?? '', describeAll(confirmed)).toBe('');

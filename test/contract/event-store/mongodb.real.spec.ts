@@ -45,7 +45,7 @@ describeWithMongo('MongoEventStore', () => {
     return store;
   };
   /** A store, and a collection that its handlers write to. */
-  const makeWorld = async (options?: MongoEventStoreOptions) => {
+  const createFixture = async (options?: MongoEventStoreOptions) => {
     const name = mongo.database();
     const effects = await mongo.client.db(name).createCollection<{ _id: string }>('effects');
     return { name, effects, store: await storeOn(fromMongo(mongo.client, name), options) };
@@ -84,7 +84,7 @@ describeWithMongo('MongoEventStore', () => {
   });
 
   it('never interprets a key as a query operator', async () => {
-    const { store } = await makeWorld();
+    const { store } = await createFixture();
     const entity = { consumer: 'orders', stream: 'ticket', key: '17', version: 2 };
     await store.transaction((session) => store.park(session, { ...entity, ...parkedFacts }, 0));
     const hostile = { ...entity, key: { $ne: '' } as never };
@@ -126,7 +126,7 @@ describeWithMongo('MongoEventStore', () => {
   });
 
   it('rejects collections created by a newer release', async () => {
-    const { name, store } = await makeWorld();
+    const { name, store } = await createFixture();
     await mongo.client.db(name).collection<{ _id: number }>('nestjs_stan.migrations').insertOne({ _id: 2 });
     await store.prepare();
     const again = new MongoEventStore(fromMongo(mongo.client, name));
@@ -134,7 +134,7 @@ describeWithMongo('MongoEventStore', () => {
   });
 
   it('recreates dropped indexes, so that polling for due events reads no payloads', async () => {
-    const { name, store } = await makeWorld();
+    const { name, store } = await createFixture();
     const parked = mongo.client.db(name).collection('nestjs_stan.parked');
     await parked.dropIndexes();
     await new MongoEventStore(fromMongo(mongo.client, name)).prepare();
@@ -175,7 +175,7 @@ describeWithMongo('MongoEventStore', () => {
   });
 
   it('retries a transaction after a write conflict, and keeps only its last run', async () => {
-    const { store, effects } = await makeWorld();
+    const { store, effects } = await createFixture();
     await effects.insertOne({ _id: 'counter' });
     let runs = 0;
     const count = () =>
@@ -189,7 +189,7 @@ describeWithMongo('MongoEventStore', () => {
   });
 
   it('gives up after lockWaitMs', async () => {
-    const { store, effects } = await makeWorld({ lockWaitMs: 200 });
+    const { store, effects } = await createFixture({ lockWaitMs: 200 });
     await effects.insertOne({ _id: 'counter' });
     const write = (session: ClientSession) =>
       effects.updateOne({ _id: 'counter' }, { $inc: { events: 1 } }, { session });
@@ -200,7 +200,7 @@ describeWithMongo('MongoEventStore', () => {
   });
 
   it('rejects with the causes, without a retry, if the callback has swallowed a database error', async () => {
-    const { store, effects } = await makeWorld();
+    const { store, effects } = await createFixture();
     await effects.insertOne({ _id: 'a' });
     let runs = 0;
     const outcome = store.transaction(async (session) => {
@@ -270,7 +270,7 @@ describeWithMongo('MongoEventStore', () => {
   });
 
   it('aborts transactions that a dead process left open', async () => {
-    const { name, store } = await makeWorld();
+    const { name, store } = await createFixture();
     const proxy = await startTcpProxy(() => mongo.server.port);
     const dying = await connect({ directConnection: true }, `mongodb://127.0.0.1:${proxy.port}/`);
     const member = new MongoEventStore(fromMongo(dying, name), { lockWaitMs: 0 });
@@ -290,7 +290,7 @@ describeWithMongo('MongoEventStore', () => {
   });
 
   it('removes its records if a handler commits the transaction itself and then fails', async () => {
-    const { store } = await makeWorld();
+    const { store } = await createFixture();
     const event = { ...rules, ...parkedFacts, consumer: 'orders', version: 1 };
     await store.transaction((session) => store.advance(session, { ...event, version: 0 }));
     const next = { ...event, version: 2 };
@@ -320,7 +320,7 @@ describeWithMongo('MongoEventStore', () => {
   });
 
   it('rejects, and does not record the event, if a handler rolls back the transaction itself', async () => {
-    const { store } = await makeWorld();
+    const { store } = await createFixture();
     const outcome = store.transaction(async (session) => {
       await store.recordInbox(session, 'orders', 'e1', 0);
       await session.abortTransaction();
@@ -329,7 +329,7 @@ describeWithMongo('MongoEventStore', () => {
   });
 
   it("records in the app's own transaction, and leaves it intact on a conflict with another", async () => {
-    const { store, effects } = await makeWorld();
+    const { store, effects } = await createFixture();
     const event = { ...rules, ...parkedFacts, consumer: 'orders', version: 1 };
     await mongo.client.withSession((session) =>
       session.withTransaction(async () => {
@@ -344,7 +344,7 @@ describeWithMongo('MongoEventStore', () => {
   });
 
   it("imports a service's existing versions with the statement from the docs", async () => {
-    const { name, store } = await makeWorld();
+    const { name, store } = await createFixture();
     const tickets = mongo.client.db(name).collection('tickets');
     const { insertedId } = await tickets.insertOne({ version: 4 });
     const page = await readFile(join(import.meta.dirname, '../../../docs/mongodb.md'), 'utf8');

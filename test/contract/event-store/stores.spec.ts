@@ -55,7 +55,7 @@ function ownPool(url = postgres.url): pg.Pool {
 /** Each adapter over the real library. */
 const adapters: Record<string, (url?: string) => StanSql<unknown> | Promise<StanSql<unknown>>> = {
   pg: (url = postgres.url) => fromPg<pg.PoolClient>(ownPool(url)),
-  TypeORM: async (url = postgres.url) => fromTypeOrm(await typeOrmOn(url)),
+  TypeORM: async (url = postgres.url) => fromTypeOrm(await createDataSource(url)),
   Drizzle: (url = postgres.url) => fromDrizzle(drizzle(ownPool(url))),
   'Kysely with plugins that change its results': (url = postgres.url) => {
     const pool = new pg.Pool({ connectionString: url });
@@ -85,8 +85,8 @@ const adapters: Record<string, (url?: string) => StanSql<unknown> | Promise<Stan
     return fromMikroOrm(orm);
   },
   'a TransactionHost of @nestjs-cls/transactional': async (url = postgres.url) => {
-    const dataSource = await typeOrmOn(url);
-    return fromTransactionHost(await transactionHostOf(dataSource), fromTypeOrm(dataSource).query);
+    const dataSource = await createDataSource(url);
+    return fromTransactionHost(await createTransactionHost(dataSource), fromTypeOrm(dataSource).query);
   },
 };
 
@@ -107,15 +107,15 @@ describe('MemoryEventStore', () => {
     await postgres.pool.query(`CREATE TABLE ${table} (text text)`);
     const texts = async () =>
       (await postgres.pool.query<{ text: string }>(`SELECT text FROM ${table}`)).rows.map(({ text }) => text);
-    const dataSource = await typeOrmOn(postgres.url);
+    const dataSource = await createDataSource(postgres.url);
     const prisma = createPrismaClient(postgres.url);
     atEnd.push(() => prisma.$disconnect());
     const insert = `INSERT INTO ${table} VALUES ($1)`;
 
     const withTypeOrm = new MemoryEventStore<EntityManager>({ transaction: (work) => dataSource.transaction(work) });
-    await countOnce(withTypeOrm, (manager) => manager.query(insert, ['TypeORM']));
+    await failThenSucceed(withTypeOrm, (manager) => manager.query(insert, ['TypeORM']));
     const withPrisma = new MemoryEventStore<PrismaTransaction>({ transaction: (work) => prisma.$transaction(work) });
-    await countOnce(withPrisma, (tx) => tx.$executeRawUnsafe(insert, 'Prisma'));
+    await failThenSucceed(withPrisma, (tx) => tx.$executeRawUnsafe(insert, 'Prisma'));
     expect(await texts()).toEqual(['TypeORM', 'Prisma']);
   });
 });
@@ -124,7 +124,7 @@ describe('MemoryEventStore', () => {
  * The first run fails after its write and the second succeeds. The store and the database keep only the second run's
  * writes.
  */
-async function countOnce<Tx>(store: MemoryEventStore<Tx>, write: (tx: Tx) => Promise<unknown>) {
+async function failThenSucceed<Tx>(store: MemoryEventStore<Tx>, write: (tx: Tx) => Promise<unknown>) {
   const event = { ...rules, consumer: 'orders', version: 0 };
   const run = (failure?: Error) =>
     store.transaction(async (tx) => {
@@ -285,7 +285,7 @@ for (const [name, adapter] of Object.entries(adapters)) {
       'it has failed': new Error('the card was refused'),
     })) {
       it(`discards what a handler writes after ${end}`, async () => {
-        const { sql, insert, texts } = await tableOn(adapter);
+        const { sql, insert, texts } = await createTable(adapter);
         let transaction: unknown;
         const run = sql.transaction(async (tx) => {
           transaction = tx;
@@ -300,7 +300,7 @@ for (const [name, adapter] of Object.entries(adapters)) {
     }
 
     it("never runs a handler's unawaited statement in another event's transaction", async () => {
-      const { sql, insert, texts } = await tableOn(adapter);
+      const { sql, insert, texts } = await createTable(adapter);
       let transaction: unknown;
       await sql.transaction(async (tx) => void (transaction = tx));
       let isWritten: boolean | undefined;
@@ -416,7 +416,7 @@ describe('a pool shared with handlers', () => {
       return { sql: fromDrizzle(drizzle(pool)), select: () => pool.query('SELECT 1') };
     },
     TypeORM: async () => {
-      const dataSource = await typeOrmOn(postgres.url, { max: 4 });
+      const dataSource = await createDataSource(postgres.url, { max: 4 });
       return { sql: fromTypeOrm(dataSource), select: () => dataSource.query('SELECT 1') };
     },
   };
@@ -450,10 +450,10 @@ describe('a parked event', () => {
       await store.transaction((tx) => store.park(tx, event, 0));
       await store.transaction((tx) => store.advance(tx, { ...event, version: 0 }));
     }
-    const keysOf = async (...except: string[]) =>
+    const getDueKeys = async (...except: string[]) =>
       (await store.dueParked(['orders', 'payments'], 1, 10, except)).map(({ key }) => key).sort();
-    expect(await keysOf()).toEqual(['ticket:created', 'ticket:updated']);
-    expect(await keysOf('ticket:created', 'other')).toEqual(['ticket:updated']);
+    expect(await getDueKeys()).toEqual(['ticket:created', 'ticket:updated']);
+    expect(await getDueKeys('ticket:created', 'other')).toEqual(['ticket:updated']);
   });
 
   it('is due again if its handler commits the transaction itself and then fails', async () => {
@@ -616,7 +616,7 @@ it("the statement from the docs imports the versions from a service's own table"
   await postgres.pool.query(`CREATE TABLE ${own} (ticket_id uuid PRIMARY KEY, version int NOT NULL)`);
   const key = '6f9619ff-8b86-4d11-b42d-00c04fc964ff';
   await postgres.pool.query(`INSERT INTO ${own} VALUES ($1, 4)`, [key]);
-  const statement = (await statementOfDocs('### Importing existing versions'))
+  const statement = (await readSqlFromDocs('### Importing existing versions'))
     .replace('nestjs_stan.', `${schema}.`)
     .replace('my_inbox', own);
   for (let run = 1; run <= 2; run += 1) await postgres.pool.query(statement);
@@ -632,7 +632,7 @@ it("the statement from the docs imports the versions from a service's own table"
 });
 
 /** The first SQL block below a heading of the page. */
-async function statementOfDocs(heading: string): Promise<string> {
+async function readSqlFromDocs(heading: string): Promise<string> {
   const page = await readFile(join(import.meta.dirname, '../../../docs/exactly-once.md'), 'utf8');
   const [, section = ''] = page.split(heading);
   const [, statement] = /```sql\n([^`]*)```/.exec(section) ?? [];
@@ -641,7 +641,7 @@ async function statementOfDocs(heading: string): Promise<string> {
 }
 
 /** An adapter, and a table that handlers write to. */
-async function tableOn(adapter: () => StanSql<unknown> | Promise<StanSql<unknown>>) {
+async function createTable(adapter: () => StanSql<unknown> | Promise<StanSql<unknown>>) {
   const [sql, table] = [await adapter(), postgres.schema()];
   await postgres.pool.query(`CREATE TABLE ${table} (text text)`);
   const insert = (tx: unknown, text: string) => sql.query(tx, `INSERT INTO ${table} VALUES ($1)`, [text]);
@@ -650,14 +650,14 @@ async function tableOn(adapter: () => StanSql<unknown> | Promise<StanSql<unknown
   return { sql, insert, texts };
 }
 
-async function typeOrmOn(url: string, extra: object = {}): Promise<DataSource> {
+async function createDataSource(url: string, extra: object = {}): Promise<DataSource> {
   const dataSource = await new DataSource({ type: 'postgres', url, extra }).initialize();
   atEnd.push(() => dataSource.destroy());
   return dataSource;
 }
 
 /** The host that an app with nestjs-cls injects. */
-async function transactionHostOf(dataSource: DataSource): Promise<TransactionHost<TransactionalAdapterTypeOrm>> {
+async function createTransactionHost(dataSource: DataSource): Promise<TransactionHost<TransactionalAdapterTypeOrm>> {
   const plugin = new ClsPluginTransactional({
     imports: [databaseModule(dataSource)],
     adapter: new TransactionalAdapterTypeOrm({

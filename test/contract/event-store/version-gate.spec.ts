@@ -18,109 +18,112 @@ import { latch } from '../../support/wait.js';
 
 const postgres = usePostgres();
 const gate = ticketVersions;
-const world = (t: Contract, options?: VersionedServiceOptions): Promise<World> =>
+const createService = (t: Contract, options?: VersionedServiceOptions): Promise<World> =>
   createVersionedService(t, postgres, options);
 
-const isEmpty = async (world: World) => (await world.parked.list()).length === 0;
+const isEmpty = async (createService: World) => (await createService.parked.list()).length === 0;
 
 contract('the version gate', (t) => {
   it('applies each version once and in order, despite reordering and duplicates', async () => {
-    const w = await world(t);
-    await w.start();
-    await w.publish(['a', 1], ['b', 0], ['a', 0], ['a', 0], ['a', 3], ['b', 0], ['a', 2], ['a', 1]);
-    await t.eventually(async () => (await w.effects()).length === 5 && (await isEmpty(w)));
-    const effects = await w.effects();
+    const fixture = await createService(t);
+    await fixture.start();
+    await fixture.publish(['a', 1], ['b', 0], ['a', 0], ['a', 0], ['a', 3], ['b', 0], ['a', 2], ['a', 1]);
+    await t.eventually(async () => (await fixture.effects()).length === 5 && (await isEmpty(fixture)));
+    const effects = await fixture.effects();
     expect(effects.filter((text) => text.startsWith('a'))).toEqual(['a.0', 'a.1', 'a.2', 'a.3']);
     expect(effects.filter((text) => text.startsWith('b'))).toEqual(['b.0']);
   });
 
   it('makes progress when early events fill its window and the missing version arrives last', async () => {
-    const w = await world(t);
-    await w.start({ maxInFlight: 4 });
+    const fixture = await createService(t);
+    await fixture.start({ maxInFlight: 4 });
     const early = Array.from({ length: 8 }, (_, i) => ['a', i + 1] as const);
-    await w.publish(...early, ['a', 0]);
-    await t.eventually(async () => (await w.effects()).length === 9);
-    expect(await w.effects()).toEqual(Array.from({ length: 9 }, (_, i) => `a.${i}`));
-    expect(await w.parked.list()).toEqual([]);
+    await fixture.publish(...early, ['a', 0]);
+    await t.eventually(async () => (await fixture.effects()).length === 9);
+    expect(await fixture.effects()).toEqual(Array.from({ length: 9 }, (_, i) => `a.${i}`));
+    expect(await fixture.parked.list()).toEqual([]);
   });
 
   it('handles new events after the server lost its store and restarted its sequences', async () => {
-    const w = await world(t);
-    await w.start();
-    await w.publish(['a', 0], ['a', 1]);
-    await t.eventually(async () => (await w.effects()).length === 2);
+    const fixture = await createService(t);
+    await fixture.start();
+    await fixture.publish(['a', 0], ['a', 1]);
+    await t.eventually(async () => (await fixture.effects()).length === 2);
     await t.broker.restart({ state: 'lost' });
-    await w.publish(['a', 2], ['b', 0]);
-    await t.eventually(async () => (await w.effects()).length === 4, { timeoutMs: 30_000 });
-    expect((await w.effects()).sort()).toEqual(['a.0', 'a.1', 'a.2', 'b.0']);
+    await fixture.publish(['a', 2], ['b', 0]);
+    await t.eventually(async () => (await fixture.effects()).length === 4, { timeoutMs: 30_000 });
+    expect((await fixture.effects()).sort()).toEqual(['a.0', 'a.1', 'a.2', 'b.0']);
   });
 
   it('applies an event once when two members handle it concurrently, and skips the other as stale', async () => {
-    const w = await world(t);
+    const fixture = await createService(t);
     const skipped: string[] = [];
     const isRunning = latch();
     const mayEnd = latch();
     for (const member of [1, 2]) {
-      const server = await w.start({}, async () => {
+      const server = await fixture.start({}, async () => {
         isRunning.open();
         await mayEnd.promise;
       });
       server.on('deliverySkipped', ({ reason }) => skipped.push(`${member} ${reason}`));
     }
-    await w.publish(['a', 0], ['a', 0]);
+    await fixture.publish(['a', 0], ['a', 0]);
     await isRunning.wait();
     mayEnd.open();
     await t.eventually(() => skipped.length === 1);
     expect(skipped[0]).toMatch(/stale$/);
-    expect(await w.effects()).toEqual(['a.0']);
+    expect(await fixture.effects()).toEqual(['a.0']);
   });
 
   it('blocks only the key of a dead-lettered version, until the replay closes the gap', async () => {
-    const w = await world(t);
+    const fixture = await createService(t);
     let isMended = false;
-    const server = await w.start({ deadLetter: { subject: w.dead }, maxDeliveries: 1 }, ({ id, version }) => {
-      if (id === 'a' && version === 1 && !isMended) throw new Error('cannot be handled');
-    });
+    const server = await fixture.start(
+      { deadLetter: { subject: fixture.dead }, maxDeliveries: 1 },
+      ({ id, version }) => {
+        if (id === 'a' && version === 1 && !isMended) throw new Error('cannot be handled');
+      },
+    );
     const letters: string[] = [];
     server.on('deadLettered', ({ subject }) => letters.push(subject));
-    await w.publish(['a', 0], ['a', 1], ['a', 2], ['a', 3], ['b', 0]);
-    await t.eventually(async () => letters.length === 1 && (await w.parked.list()).length === 2);
-    await t.eventually(async () => (await w.effects()).includes('b.0'));
-    expect((await w.effects()).filter((text) => text.startsWith('a'))).toEqual(['a.0']);
+    await fixture.publish(['a', 0], ['a', 1], ['a', 2], ['a', 3], ['b', 0]);
+    await t.eventually(async () => letters.length === 1 && (await fixture.parked.list()).length === 2);
+    await t.eventually(async () => (await fixture.effects()).includes('b.0'));
+    expect((await fixture.effects()).filter((text) => text.startsWith('a'))).toEqual(['a.0']);
     isMended = true;
-    await replay(t, w.dead);
-    await t.eventually(async () => (await w.effects()).length === 5);
-    expect((await w.effects()).filter((text) => text.startsWith('a'))).toEqual(['a.0', 'a.1', 'a.2', 'a.3']);
+    await replay(t, fixture.dead);
+    await t.eventually(async () => (await fixture.effects()).length === 5);
+    expect((await fixture.effects()).filter((text) => text.startsWith('a'))).toEqual(['a.0', 'a.1', 'a.2', 'a.3']);
   });
 
   it('continues past a version after skip()', async () => {
-    const w = await world(t);
-    const server = await w.start({ version: { ...gate, gapWarnMs: 1 } });
+    const fixture = await createService(t);
+    const server = await fixture.start({ version: { ...gate, gapWarnMs: 1 } });
     const gaps: unknown[] = [];
     server.on('gapOpen', ({ stream, key, expected, parked }) => gaps.push([stream, key, expected, parked]));
-    await w.publish(['a', 0], ['a', 2], ['a', 3]);
+    await fixture.publish(['a', 0], ['a', 2], ['a', 3]);
     await t.eventually(() => gaps.some((gap) => JSON.stringify(gap) === '["ticket","a",1,2]'));
     expect(server.openGapCount()).toBe(1);
-    await w.parked.skip('ticket', 'a', 1);
-    await t.eventually(async () => (await w.effects()).length === 3);
-    expect(await w.effects()).toEqual(['a.0', 'a.2', 'a.3']);
+    await fixture.parked.skip('ticket', 'a', 1);
+    await t.eventually(async () => (await fixture.effects()).length === 3);
+    expect(await fixture.effects()).toEqual(['a.0', 'a.2', 'a.3']);
     await t.eventually(() => server.openGapCount() === 0);
   });
 
   it('keeps and retries a parked event whose handler fails, and dead-letters it after the last attempt', async () => {
-    const w = await world(t);
+    const fixture = await createService(t);
     const failures: unknown[] = [];
     const letters: unknown[] = [];
     const retry = { delayMs: 1, maxDelayMs: 1 };
-    const options = { deadLetter: { subject: w.dead }, maxDeliveries: 3, retry };
-    const server = await w.start(options, ({ version }, context) => {
+    const options = { deadLetter: { subject: fixture.dead }, maxDeliveries: 3, retry };
+    const server = await fixture.start(options, ({ version }, context) => {
       if (version === 1) throw new Error(`fails, settled: ${String(context.isSettled())}`);
     });
     server.on('handlerError', ({ deliveries, next }) => failures.push([deliveries, next]));
     server.on('deadLettered', ({ deliveries, error }) => letters.push([deliveries, (error as Error).message]));
-    await w.publish(['a', 1], ['a', 2]);
-    await t.eventually(async () => (await w.parked.list()).length === 2);
-    await w.publish(['a', 0]);
+    await fixture.publish(['a', 1], ['a', 2]);
+    await t.eventually(async () => (await fixture.parked.list()).length === 2);
+    await fixture.publish(['a', 0]);
     await t.eventually(() => letters.length === 1);
     expect(failures).toEqual([
       [1, 'parked'],
@@ -128,81 +131,85 @@ contract('the version gate', (t) => {
       [3, 'deadLetter'],
     ]);
     expect(letters).toEqual([[3, 'fails, settled: true']]);
-    await t.eventually(async () => (await w.parked.list()).length === 1);
-    expect(await w.effects()).toEqual(['a.0']);
+    await t.eventually(async () => (await fixture.parked.list()).length === 1);
+    expect(await fixture.effects()).toEqual(['a.0']);
   });
 
   it('sweeps up events left parked by a process that died between commit and drain', async () => {
-    const w = await world(t);
-    const first = await w.start();
-    await w.publish(['a', 1], ['a', 2]);
-    await t.eventually(async () => (await w.parked.list()).length === 2);
+    const fixture = await createService(t);
+    const first = await fixture.start();
+    await fixture.publish(['a', 1], ['a', 2]);
+    await t.eventually(async () => (await fixture.parked.list()).length === 2);
     await first.close();
     // The state that the process left: version 0 is applied, and no later one.
-    const entity = { consumer: w.service, stream: 'ticket', key: 'a', version: 0 };
-    await w.store.transaction((tx) => w.store.advance(tx, { ...entity, first: 0, mode: 'every', unknownKey: 'first' }));
-    await w.start();
-    await t.eventually(async () => (await w.effects()).length === 2);
-    expect(await w.effects()).toEqual(['a.1', 'a.2']);
+    const entity = { consumer: fixture.service, stream: 'ticket', key: 'a', version: 0 };
+    await fixture.store.transaction((tx) =>
+      fixture.store.advance(tx, { ...entity, first: 0, mode: 'every', unknownKey: 'first' }),
+    );
+    await fixture.start();
+    await t.eventually(async () => (await fixture.effects()).length === 2);
+    expect(await fixture.effects()).toEqual(['a.1', 'a.2']);
   });
 
   it('applies an event once if the process died between commit and ack', async () => {
-    const w = await world(t);
-    const entity = { consumer: w.service, stream: 'ticket', key: 'a', version: 0 };
-    await w.store.transaction((tx) => w.store.advance(tx, { ...entity, first: 0, mode: 'every', unknownKey: 'first' }));
-    const server = await w.start();
+    const fixture = await createService(t);
+    const entity = { consumer: fixture.service, stream: 'ticket', key: 'a', version: 0 };
+    await fixture.store.transaction((tx) =>
+      fixture.store.advance(tx, { ...entity, first: 0, mode: 'every', unknownKey: 'first' }),
+    );
+    const server = await fixture.start();
     const skipped: unknown[] = [];
     server.on('deliverySkipped', ({ reason }) => skipped.push(reason));
-    await w.publish(['a', 0], ['a', 1]);
-    await t.eventually(async () => (await w.effects()).length === 1);
+    await fixture.publish(['a', 0], ['a', 1]);
+    await t.eventually(async () => (await fixture.effects()).length === 1);
     await t.eventually(() => skipped.length > 0);
-    expect(await w.effects()).toEqual(['a.1']);
+    expect(await fixture.effects()).toEqual(['a.1']);
     expect(skipped).toEqual(['stale']);
   });
 
   it('does not get stuck when an event is parked while its predecessor commits', async () => {
-    const w = await world(t);
-    await w.start({ version: { ...gate, waitMs: 0 } });
+    const fixture = await createService(t);
+    await fixture.start({ version: { ...gate, waitMs: 0 } });
     const keys = Array.from({ length: 40 }, (_, i) => `k${i}`);
-    await w.publish(...keys.flatMap((key) => [[key, 1] as const, [key, 0] as const]));
-    await t.eventually(async () => (await w.effects()).length === 80, { timeoutMs: 20_000 });
-    expect(await w.parked.list()).toEqual([]);
+    await fixture.publish(...keys.flatMap((key) => [[key, 1] as const, [key, 0] as const]));
+    await t.eventually(async () => (await fixture.effects()).length === 80, { timeoutMs: 20_000 });
+    expect(await fixture.parked.list()).toEqual([]);
   });
 
   it('rolls back all that a failing handler wrote', async () => {
-    const w = await world(t);
+    const fixture = await createService(t);
     let runs = 0;
-    await w.start({ retry: { attempts: 3, delayMs: 1 } }, () => {
+    await fixture.start({ retry: { attempts: 3, delayMs: 1 } }, () => {
       runs += 1;
       if (runs < 3) throw new Error('not yet');
     });
-    await w.publish(['a', 0]);
+    await fixture.publish(['a', 0]);
     await t.eventually(() => runs === 3);
-    await t.eventually(async () => (await w.effects()).length === 1);
+    await t.eventually(async () => (await fixture.effects()).length === 1);
   });
 
   it('never applies an older version in "latest" mode, and parks nothing', async () => {
-    const w = await world(t);
-    const server = await w.start({ concurrency: 1, version: { ...gate, mode: 'latest' } });
+    const fixture = await createService(t);
+    const server = await fixture.start({ concurrency: 1, version: { ...gate, mode: 'latest' } });
     const stale: unknown[] = [];
     server.on('deliverySkipped', ({ sequence, counted }) => stale.push([sequence, counted]));
-    await w.publish(['a', 3], ['a', 1], ['a', 3], ['a', 7]);
-    await t.eventually(async () => (await w.effects()).length === 2);
-    expect(await w.effects()).toEqual(['a.3', 'a.7']);
+    await fixture.publish(['a', 3], ['a', 1], ['a', 3], ['a', 7]);
+    await t.eventually(async () => (await fixture.effects()).length === 2);
+    expect(await fixture.effects()).toEqual(['a.3', 'a.7']);
     const { stream } = gate;
     expect(stale).toEqual([
       [2, { stream, key: 'a', version: 1 }],
       [3, { stream, key: 'a', version: 3 }],
     ]);
-    expect(await w.parked.list()).toEqual([]);
+    expect(await fixture.parked.list()).toEqual([]);
   });
 
   it('retries a transaction after a serialization conflict, without counting a failure', async () => {
     const conflicts: unknown[] = [];
-    const w = await world(t, { sql: serializable((code) => conflicts.push(code)) });
+    const fixture = await createService(t, { sql: serializable((code) => conflicts.push(code)) });
     const failures: unknown[] = [];
     let runs = 0;
-    const change = `UPDATE ${w.schema}.shared SET n = n + 1`;
+    const change = `UPDATE ${fixture.schema}.shared SET n = n + 1`;
     const work: Work = async (_event, context) => {
       runs += 1;
       // Another transaction changes the row after this one has begun, so Postgres rejects this one's write.
@@ -210,23 +217,23 @@ contract('the version gate', (t) => {
       await context.getTransaction<pg.PoolClient>().query(change);
     };
     // No sweeper: its transactions are SERIALIZABLE too, and could cause conflicts.
-    const server = await w.start({}, work, undefined, { sweepMs: 60_000 });
+    const server = await fixture.start({}, work, undefined, { sweepMs: 60_000 });
     server.on('handlerError', ({ error }) => failures.push(error));
-    await postgres.pool.query(`CREATE TABLE ${w.schema}.shared (id int PRIMARY KEY, n int)`);
-    await postgres.pool.query(`INSERT INTO ${w.schema}.shared VALUES (1, 0)`);
-    await w.publish(['a', 0]);
+    await postgres.pool.query(`CREATE TABLE ${fixture.schema}.shared (id int PRIMARY KEY, n int)`);
+    await postgres.pool.query(`INSERT INTO ${fixture.schema}.shared VALUES (1, 0)`);
+    await fixture.publish(['a', 0]);
     await t.eventually(() => runs === 2, { timeoutMs: 20_000 });
-    await t.eventually(async () => (await w.effects()).length === 1);
+    await t.eventually(async () => (await fixture.effects()).length === 1);
     expect(conflicts).toEqual(['40001']);
     expect(failures).toEqual([]);
   });
 
   it('dead-letters an event without a usable key immediately', async () => {
-    const w = await world(t);
-    const server = await w.start({ deadLetter: { subject: w.dead } });
+    const fixture = await createService(t);
+    const server = await fixture.start({ deadLetter: { subject: fixture.dead } });
     const letters: unknown[] = [];
     server.on('deadLettered', ({ error }) => letters.push((error as { code?: string }).code));
-    await w.publish([undefined as never, 0]);
+    await fixture.publish([undefined as never, 0]);
     await t.eventually(() => letters.length === 1);
     expect(letters).toEqual(['STAN_UNUSABLE_KEY']);
   });
@@ -234,74 +241,80 @@ contract('the version gate', (t) => {
 
 contract('the version gate behind a deserializer', (t) => {
   it('passes the id from the payload to the handler of a parked event too', async () => {
-    const w = await world(t, { deserializer: outboxEnvelope() });
+    const fixture = await createService(t, { deserializer: outboxEnvelope() });
     const ids: unknown[] = [];
-    await w.start({}, (_event, context) => ids.push(context.getEventId()));
+    await fixture.start({}, (_event, context) => ids.push(context.getEventId()));
     const client = await t.client();
-    const emit = (version: number) => client.emitAsync(w.subject, envelope(w.subject, { id: 'a', version }));
+    const emit = (version: number) =>
+      client.emitAsync(fixture.subject, envelope(fixture.subject, { id: 'a', version }));
     await emit(1);
-    await t.eventually(async () => (await w.parked.list()).length === 1);
+    await t.eventually(async () => (await fixture.parked.list()).length === 1);
     await emit(0);
-    await t.eventually(async () => (await w.effects()).length === 2);
+    await t.eventually(async () => (await fixture.effects()).length === 2);
     expect(ids).toEqual(['a.0', 'a.1']);
   });
 });
 
 contract('the inbox', (t) => {
   it('applies an event id once, even if it was published twice', async () => {
-    const w = await world(t);
-    const server = await w.start({ version: false, inbox: { id: 'header' } });
+    const fixture = await createService(t);
+    const server = await fixture.start({ version: false, inbox: { id: 'header' } });
     const skipped: unknown[] = [];
     server.on('deliverySkipped', ({ reason }) => skipped.push(reason));
-    await w.publish(['a', 0], ['a', 0], ['a', 1]);
-    await t.eventually(async () => (await w.effects()).length === 2 && skipped.length === 1);
+    await fixture.publish(['a', 0], ['a', 0], ['a', 1]);
+    await t.eventually(async () => (await fixture.effects()).length === 2 && skipped.length === 1);
     expect(skipped).toEqual(['duplicate']);
   });
 
   it('deduplicates by an id that a deserializer reads from the payload', async () => {
-    const w = await world(t, { deserializer: outboxEnvelope() });
-    const server = await w.start({ version: false, inbox: { id: 'header' } });
+    const fixture = await createService(t, { deserializer: outboxEnvelope() });
+    const server = await fixture.start({ version: false, inbox: { id: 'header' } });
     const skipped: unknown[] = [];
     server.on('deliverySkipped', ({ reason }) => skipped.push(reason));
     const client = await t.client();
-    for (const version of [0, 0, 1]) await client.emitAsync(w.subject, envelope(w.subject, { id: 'a', version }));
-    await t.eventually(async () => (await w.effects()).length === 2 && skipped.length === 1);
-    expect((await w.effects()).sort()).toEqual(['a.0', 'a.1']);
+    for (const version of [0, 0, 1])
+      await client.emitAsync(fixture.subject, envelope(fixture.subject, { id: 'a', version }));
+    await t.eventually(async () => (await fixture.effects()).length === 2 && skipped.length === 1);
+    expect((await fixture.effects()).sort()).toEqual(['a.0', 'a.1']);
     expect(skipped).toEqual(['duplicate']);
   });
 
   it('deduplicates by an id that a function reads from the payload', async () => {
-    const w = await world(t);
+    const fixture = await createService(t);
     const id = (event: TicketEvent) => `${event.id}.${event.version}`;
-    const server = await w.start({ version: false, inbox: { id } });
+    const server = await fixture.start({ version: false, inbox: { id } });
     const skipped: unknown[] = [];
     server.on('deliverySkipped', ({ reason }) => skipped.push(reason));
-    await w.publish(['a', 0], ['a', 0], ['a', 1]);
-    await t.eventually(async () => (await w.effects()).length === 2 && skipped.length === 1);
-    expect((await w.effects()).sort()).toEqual(['a.0', 'a.1']);
+    await fixture.publish(['a', 0], ['a', 0], ['a', 1]);
+    await t.eventually(async () => (await fixture.effects()).length === 2 && skipped.length === 1);
+    expect((await fixture.effects()).sort()).toEqual(['a.0', 'a.1']);
     expect(skipped).toEqual(['duplicate']);
   });
 
   it("with 'delivery', deduplicates redeliveries but not an event that was published twice", async () => {
-    const w = await world(t);
+    const fixture = await createService(t);
     const skipped: unknown[] = [];
-    const inbox = { id: 'delivery', consumer: w.service } as const;
+    const inbox = { id: 'delivery', consumer: fixture.service } as const;
     // Two groups share one consumer name. Each receives every event, which simulates a redelivery.
     for (const group of ['one', 'two']) {
-      const server = await w.start({ version: false, inbox, ...durableQueue(`${w.service}-${group}`) });
+      const server = await fixture.start({ version: false, inbox, ...durableQueue(`${fixture.service}-${group}`) });
       server.on('deliverySkipped', ({ reason }) => skipped.push(reason));
     }
-    await w.publish(['a', 0], ['a', 0]);
-    await t.eventually(async () => (await w.effects()).length === 2 && skipped.length === 2);
+    await fixture.publish(['a', 0], ['a', 0]);
+    await t.eventually(async () => (await fixture.effects()).length === 2 && skipped.length === 2);
     expect(skipped).toEqual(['duplicate', 'duplicate']);
   });
 
   it('dead-letters an event without an id in its headers', async () => {
-    const w = await world(t);
-    const server = await w.start({ version: false, inbox: { id: 'header' }, deadLetter: { subject: w.dead } });
+    const fixture = await createService(t);
+    const server = await fixture.start({
+      version: false,
+      inbox: { id: 'header' },
+      deadLetter: { subject: fixture.dead },
+    });
     const letters: unknown[] = [];
     server.on('deadLettered', ({ error }) => letters.push((error as { code?: string }).code));
-    await (await t.client()).emitAsync(w.subject, { id: 'a', version: 0 });
+    await (await t.client()).emitAsync(fixture.subject, { id: 'a', version: 0 });
     await t.eventually(() => letters.length === 1);
     expect(letters).toEqual(['STAN_MISSING_EVENT_ID']);
   });

@@ -89,29 +89,29 @@ async function startCluster(): Promise<Cluster> {
       }),
     ),
   );
-  await eventually(() => leaderOf(servers), { what: 'a leader', timeoutMs: 20_000 });
+  await eventually(() => findLeader(servers), { what: 'a leader', timeoutMs: 20_000 });
   return {
     url: servers.map(({ url }) => url).join(','),
     clusterId,
     async killLeader() {
-      const leader = await eventually(() => leaderOf(servers), { what: 'a leader', timeoutMs: 20_000 });
+      const leader = await eventually(() => findLeader(servers), { what: 'a leader', timeoutMs: 20_000 });
       await leader.kill();
-      await eventually(() => leaderOf(servers), { what: 'another leader', timeoutMs: 30_000 });
+      await eventually(() => findLeader(servers), { what: 'another leader', timeoutMs: 30_000 });
       return leader;
     },
     async restartAll() {
       await Promise.all(servers.map((server) => server.kill()));
       await Promise.all(servers.map((server) => server.start()));
-      await eventually(() => leaderOf(servers), { what: 'a leader again', timeoutMs: 30_000 });
+      await eventually(() => findLeader(servers), { what: 'a leader again', timeoutMs: 30_000 });
     },
   };
 }
 
-async function leaderOf(servers: readonly RealServer[]): Promise<RealServer | false> {
-  for (const server of servers.filter((one) => one.isRunning())) {
-    const answer = await fetch(`${server.monitoringUrl}/streaming/serverz`).catch(() => undefined);
-    const facts = (await answer?.json().catch(() => undefined)) as { role?: string } | undefined;
-    if (facts?.role === 'Leader') return server;
+async function findLeader(servers: readonly RealServer[]): Promise<RealServer | false> {
+  for (const server of servers.filter((node) => node.isRunning())) {
+    const response = await fetch(`${server.monitoringUrl}/streaming/serverz`).catch(() => undefined);
+    const info = (await response?.json().catch(() => undefined)) as { role?: string } | undefined;
+    if (info?.role === 'Leader') return server;
   }
   return false;
 }

@@ -34,7 +34,7 @@ contract('headers', (t) => {
       const subject = fresh('ticket');
       const seen: unknown[] = [];
       const failing = listenerFor(subject, { startAt: 'first', ackWaitMs: 1_000 }, (_data, context) => {
-        seen.push({ ...factsOf(context) });
+        seen.push({ ...describeContext(context) });
         if (seen.length === 1) throw new Error('not yet');
       });
       await t.app({ controllers: [failing] });
@@ -95,9 +95,9 @@ contract('headers', (t) => {
     const subject = fresh('ticket');
     await (await t.client()).emitAsync(subject, 1, {});
     const [message] = await readAll(t, subject, 1);
-    expect(replyOf(message)).toBe('');
+    expect(getReplyField(message)).toBe('');
     await (await t.client()).emitAsync(subject, 2, { id: 'one' });
-    expect(replyOf((await readAll(t, subject, 2))[1])).not.toBe('');
+    expect(getReplyField((await readAll(t, subject, 2))[1])).not.toBe('');
   });
 
   it('can be passed to emit() in a record, and explicit options override them', async () => {
@@ -160,12 +160,16 @@ async function freeBytes(refused: Promise<unknown>): Promise<number> {
 /** Records the metadata of each event on the subject, starting from the first. */
 async function listen(t: Contract, subject: string): Promise<Record<string, unknown>[]> {
   const seen: Record<string, unknown>[] = [];
-  const listener = listenerFor(subject, { startAt: 'first' }, (_data, context) => void seen.push(factsOf(context)));
+  const listener = listenerFor(
+    subject,
+    { startAt: 'first' },
+    (_data, context) => void seen.push(describeContext(context)),
+  );
   await t.app({ controllers: [listener] });
   return seen;
 }
 
-function factsOf(context: StanContext): Record<string, unknown> {
+function describeContext(context: StanContext): Record<string, unknown> {
   expect(context.getEventId()).toBe(context.getHeader('id'));
   expect(context.getKey()).toBe(context.getHeader('key'));
   return { ...context.getMetadata(), redelivered: context.isRedelivered() };
@@ -178,7 +182,7 @@ async function readAll(t: Contract, subject: string, count: number): Promise<rea
   return messages;
 }
 
-function replyOf(message: Message | undefined): string {
+function getReplyField(message: Message | undefined): string {
   // node-nats-streaming keeps the decoded message there, and has no getter for this field.
   return (message as unknown as { msg: { getReply(): string } }).msg.getReply();
 }

@@ -19,7 +19,9 @@ contract("the envelope of Nest's outbox", (t) => {
   it('is unwrapped into the payload, with its id, key and headers in the context', async () => {
     const subject = fresh('order');
     const seen: unknown[] = [];
-    const listener = listenerFor(subject, { startAt: 'first' }, (data, context) => seen.push(factsOf(data, context)));
+    const listener = listenerFor(subject, { startAt: 'first' }, (data, context) =>
+      seen.push(describeDelivery(data, context)),
+    );
     await t.app({ controllers: [listener], server });
     const client = await t.client();
     await client.emitAsync(subject, envelope(subject, { orderId: 1 }));
@@ -36,13 +38,13 @@ contract("the envelope of Nest's outbox", (t) => {
     const seen: unknown[] = [];
     const options = { ...durableQueue(fresh('orders')), ackWaitMs: 1_000, deadLetter: { subject: dead } };
     const failing = listenerFor(subject, options, (data, context) => {
-      seen.push(factsOf(data, context));
+      seen.push(describeDelivery(data, context));
       throw seen.length === 1 ? new Error('not yet') : new NonRetriableException('never');
     });
     await t.app({ controllers: [failing], server });
     await (await t.client()).emitAsync(subject, envelope(subject, { orderId: 1 }));
     await t.eventually(() => seen.length === 2, { timeoutMs: 10_000 });
-    const letter = await lastOf(t, dead);
+    const letter = await readLastMessage(t, dead);
     await (await t.rawClient()).publish(replaySubject(dead), letter);
     await t.eventually(() => seen.length === 3, { timeoutMs: 10_000 });
     expect(seen).toEqual(Array(3).fill([{ orderId: 1 }, expected]));
@@ -54,7 +56,7 @@ contract("the envelope of Nest's outbox", (t) => {
       [subject]: z.object({ orderId: z.number() }).transform((order) => ({ ...order, read: true })),
     });
     const seen: unknown[] = [];
-    const listener = listenerFor('unused', {}, (data, context) => seen.push(factsOf(data, context)));
+    const listener = listenerFor('unused', {}, (data, context) => seen.push(describeDelivery(data, context)));
     const descriptor = Object.getOwnPropertyDescriptor(listener.prototype, 'handle') ?? {};
     (events.EventPattern(subject, { startAt: 'first' }) as MethodDecorator)(
       listener.prototype as object,
@@ -68,12 +70,12 @@ contract("the envelope of Nest's outbox", (t) => {
   });
 });
 
-function factsOf(data: unknown, context: StanContext): unknown {
+function describeDelivery(data: unknown, context: StanContext): unknown {
   expect(context.getEventId()).toBe(context.getHeader('id'));
   return [data, context.getMetadata()];
 }
 
-async function lastOf(t: Contract, subject: string): Promise<string> {
+async function readLastMessage(t: Contract, subject: string): Promise<string> {
   const messages = await (await t.rawClient()).readAll(subject, 1);
   return String(messages.at(-1)?.getData());
 }

@@ -10,7 +10,7 @@ import { runCommand } from '../../support/run-command.js';
 contract('the CLI on streams created by an operator', (t) => {
   const run = (...argv: string[]) => runCommand(t.broker, ...argv);
 
-  async function streamOf(subjects: string[], config: object = {}) {
+  async function createStream(subjects: string[], config: object = {}) {
     const operator = await connect({ servers: t.broker.url });
     cleanUpAfterTest(() => operator.close());
     const { streams, consumers } = await jetstreamManager(operator);
@@ -26,7 +26,7 @@ contract('the CLI on streams created by an operator', (t) => {
 
   it('peek shows the requested number of events, even with other subjects in between', async () => {
     const [ticket, order] = [fresh('ticket'), fresh('order')];
-    await streamOf([ticket, order]);
+    await createStream([ticket, order]);
     await publish(ticket, [1, 2, 3]);
     await publish(order, upTo(50));
     await publish(ticket, [4]);
@@ -36,7 +36,7 @@ contract('the CLI on streams created by an operator', (t) => {
 
   it('find does not report an event as handled if it is older than the subscription', async () => {
     const subject = fresh('ticket');
-    await streamOf([subject]);
+    await createStream([subject]);
     await publish(subject, [1]);
     const options = { ...durableQueue('audit'), startAt: { sequence: 2 } };
     await t.app({ controllers: [listenerFor(subject, options, () => undefined)] });
@@ -47,7 +47,7 @@ contract('the CLI on streams created by an operator', (t) => {
 
   it('read-only commands remove no events from a work queue', async () => {
     const ticket = fresh('ticket');
-    const { name, streams } = await streamOf([ticket], { retention: 'workqueue' });
+    const { name, streams } = await createStream([ticket], { retention: 'workqueue' });
     await publish(ticket, [1, 2, 3]);
     // A consumer of a work queue removes what it reads, and the server only lets it start at the beginning.
     for (const [verb, ...rest] of [['peek'], ['find', '--id', '1'], ['find', '--sequence', '1']] as const)

@@ -19,19 +19,19 @@ contract(
   'wildcard handlers',
   (t) => {
     /** Creates a stream for all subjects under a unique prefix, and its driver. */
-    function shop() {
+    function createShopStream() {
       const root = fresh('shop');
       return { root, driver: jetstream({ declare: [{ name: root, subjects: [`${root}.>`], maxAgeMs: 3_600_000 }] }) };
     }
 
-    async function managerOf() {
+    async function connectManager() {
       const connection = await connect({ servers: t.broker.url });
       cleanUpAfterTest(() => connection.close());
       return jetstreamManager(connection);
     }
 
     it('receive every matching event with its own subject, also when patterns overlap', async () => {
-      const { root, driver } = shop();
+      const { root, driver } = createShopStream();
       const seen: string[] = [];
       const see = (handler: string) => (id: number, context: { getSubject(): string }) =>
         void seen.push(`${handler} ${context.getSubject()} ${id}`);
@@ -51,12 +51,12 @@ contract(
         ...[`created ${root}.fr.created 1`, `all ${root}.fr.created 1`, `all ${root}.fr.paid 2`],
       ];
       await eventually(() => expect([...seen].sort()).toEqual(expected.sort()));
-      const { config } = await (await managerOf()).streams.info(root);
+      const { config } = await (await connectManager()).streams.info(root);
       expect(config).toMatchObject({ subjects: [`${root}.>`], max_age: 3_600_000 * 1e6 });
     });
 
     it('dead-letter an event under its own subject, and receive its replay', async () => {
-      const { root, driver } = shop();
+      const { root, driver } = createShopStream();
       // The dead letters are in the events' stream, but no consumer delivers them.
       const dead = `${root}.dead`;
       const [seen, letters] = [[] as string[], [] as string[]];
@@ -83,8 +83,8 @@ contract(
       const { out } = await runCommand(t.broker, 'doctor');
       expect(out).toContain(`${dead}: 1 open dead letter\n`);
       expect(out).toContain(`${dead}: their stream deletes these dead letters`);
-      const told = out.split('\n').filter((line) => line.includes(`${root}.`) && line.includes('several subjects'));
-      expect(told).toHaveLength(1);
+      const expected = out.split('\n').filter((line) => line.includes(`${root}.`) && line.includes('several subjects'));
+      expect(expected).toHaveLength(1);
       isBroken = false;
       const replay = await runCommand(t.broker, 'dead-letters', 'replay', '--subject', dead, '--all');
       expect(replay.exitCode, replay.err).toBe(0);
@@ -92,7 +92,7 @@ contract(
     });
 
     it('receive their own replays when patterns overlap, even if the next build renames their classes', async () => {
-      const { root, driver } = shop();
+      const { root, driver } = createShopStream();
       const dead = fresh('dead');
       const seen: string[] = [];
       const shared = { ...durableQueue(fresh('mail')), maxDeliveries: 1, retry: false, deadLetter: { subject: dead } };
@@ -120,7 +120,7 @@ contract(
     });
 
     it('produce one metric series and one lag row, however many subjects match', async () => {
-      const { root, driver } = shop();
+      const { root, driver } = createShopStream();
       let count = 0;
       const pattern = `${root}.*.created`;
       const app = await t.app({
@@ -146,7 +146,7 @@ contract(
     });
 
     it('are paused by their pattern', async () => {
-      const { root, driver } = shop();
+      const { root, driver } = createShopStream();
       const control = fresh('control');
       const seen: number[] = [];
       const pattern = `${root}.*.created`;
@@ -172,11 +172,11 @@ contract(
     });
 
     it('are distinguished by lag and forget from other handlers of the same events', async () => {
-      const { root, driver } = shop();
+      const { root, driver } = createShopStream();
       const [service, subject, pattern] = [fresh('orders'), `${root}.de.created`, `${root}.*.created`];
       const app = await t.app({
         server: { driver },
-        controllers: [subject, pattern].map((one) => listenerFor(one, durableQueue(service), () => undefined)),
+        controllers: [subject, pattern].map((name) => listenerFor(name, durableQueue(service), () => undefined)),
       });
       await app.close();
       const client = await t.client({ driver });
@@ -194,7 +194,7 @@ contract(
     });
 
     it('have their events shown by peek, each with its subject', async () => {
-      const { root, driver } = shop();
+      const { root, driver } = createShopStream();
       const client = await t.client({ driver });
       for (const subject of ['de.created', 'de.paid', 'fr.created'])
         await client.emitAsync(`${root}.${subject}`, subject);
@@ -208,7 +208,7 @@ contract(
     });
 
     it('validate each event against the contract of its own subject', async () => {
-      const { root, driver } = shop();
+      const { root, driver } = createShopStream();
       const events = defineEvents({
         [`${root}.de.created`]: payload<{ id: number }>(),
         [`${root}.fr.created`]: payload<{ id: number }>(),
@@ -232,18 +232,18 @@ contract(
     });
 
     it('log at the first start that old events exist, without a count that would include other subjects', async () => {
-      const { root, driver } = shop();
+      const { root, driver } = createShopStream();
       const client = await t.client({ driver });
       for (const subject of ['de.created', 'de.paid', 'fr.created', 'de.paid'])
         await client.emitAsync(`${root}.${subject}`, 1);
       const controllers = [listenerFor(`${root}.*.created`, {}, () => undefined)];
       const { log } = await startServiceApp(t.broker, { options: { service: fresh('mail'), driver }, controllers });
-      const told = /from its first event on: the oldest is from 2/;
-      await eventually(() => log.some(({ level, text }) => level === 'warn' && told.test(text)));
+      const expected = /from its first event on: the oldest is from 2/;
+      await eventually(() => log.some(({ level, text }) => level === 'warn' && expected.test(text)));
     });
 
     it('are rejected if no single stream covers the pattern, with a list of the existing streams', async () => {
-      const { root, driver } = shop();
+      const { root, driver } = createShopStream();
       const start = () =>
         t.app({
           server: { driver },
@@ -266,7 +266,7 @@ contract(
       ['their own dead letters', '>', 'dead'],
       ['their own replays', '*.*', 'dead'],
     ])('are rejected if they match %s, which would loop forever', async (_, wildcards, name) => {
-      const { root, driver } = shop();
+      const { root, driver } = createShopStream();
       const options = { ...durableQueue('orders'), maxDeliveries: 1, deadLetter: { subject: `${root}.${name}` } };
       const controllers = [listenerFor(`${root}.${wildcards}`, options, () => undefined)];
       await expect(t.app({ server: { driver }, controllers })).rejects.toMatchObject({ code: 'STAN_INVALID_OPTION' });

@@ -7,20 +7,20 @@ import { fresh } from '../../support/fresh.js';
 import { natsServerMinor } from '../../support/real-server.js';
 import { eventually } from '../../support/wait.js';
 
-interface Refusal {
+interface ErrorReply {
   readonly error?: { readonly code: number; readonly err_code: number; readonly description: string };
 }
 
 contract(
   'requests to JetStream',
   (t) => {
-    async function scene(config: object = {}) {
+    async function createStream(config: object = {}) {
       const client = await t.client();
       await client.connect();
       const nats = client.unwrap<NatsConnection>();
       const stream = fresh('ORDERS');
       const ask = async <Answer>(request: string, body: unknown = {}) =>
-        (await nats.request(`$JS.API.${request}`, JSON.stringify(body))).json<Answer & Refusal>();
+        (await nats.request(`$JS.API.${request}`, JSON.stringify(body))).json<Answer & ErrorReply>();
       const refusal = async (request: string, body?: unknown) => {
         const { error } = await ask(request, body);
         return `${error?.code} ${error?.err_code} ${error?.description}`;
@@ -55,7 +55,7 @@ contract(
     }
 
     it("are rejected with the server's error codes and descriptions", async () => {
-      const { stream, refusal, ask, read } = await scene();
+      const { stream, refusal, ask, read } = await createStream();
       const other = fresh('OTHER');
       await read();
       const put = (config: object, action = '') =>
@@ -93,13 +93,13 @@ contract(
     });
 
     it('for a batch return the available events, followed by a status', async () => {
-      const { read, pull, publish } = await scene();
+      const { read, pull, publish } = await createStream();
       await read({ max_batch: 5 });
       const early = pull({ no_wait: true, batch: 1 });
       await eventually(() => expect(early.got).toEqual(['404 No Messages']));
       await publish('a', 'b', 'c');
-      const one = pull('');
-      await eventually(() => expect(one.got).toEqual(['a']));
+      const single = pull('');
+      await eventually(() => expect(single.got).toEqual(['a']));
       const two = pull({ batch: 5, no_wait: true });
       // Older releases of nats-server reply with 408.
       const end = expect.stringMatching(/^404 No Messages$|^408 Request Timeout$/) as string;
@@ -117,7 +117,7 @@ contract(
     });
 
     it('can nak, nak with a delay, terminate and ack an event', async () => {
-      const { nats, stream, ask, read, pull, publish } = await scene();
+      const { nats, stream, ask, read, pull, publish } = await createStream();
       await read({ ack_wait: 60e9 });
       await publish('a', 'b', 'c');
       const { got, replies } = pull({ batch: 10, expires: 20e9 });
@@ -134,11 +134,11 @@ contract(
     });
 
     it.skipIf(natsServerMinor() < 12)('to store an event are rejected with a reason', async () => {
-      const { nats, stream } = await scene({ max_msg_size: 100, discard: 'new', max_msgs: 1 });
+      const { nats, stream } = await createStream({ max_msg_size: 100, discard: 'new', max_msgs: 1 });
       const refusal = async (data: string, given: Readonly<Record<string, string>> = {}) => {
         const all = headers();
         for (const [name, value] of Object.entries(given)) all.set(name, value);
-        const { error } = (await nats.request(`${stream}.placed`, data, { headers: all })).json<Refusal>();
+        const { error } = (await nats.request(`${stream}.placed`, data, { headers: all })).json<ErrorReply>();
         return error === undefined ? 'stored' : `${error.code} ${error.err_code} ${error.description}`;
       };
       expect([

@@ -18,22 +18,22 @@ interface ConsumerDescription {
 }
 
 /** Sends management requests as an operator would. */
-async function operatorOf(t: Contract) {
+async function connectOperator(t: Contract) {
   const nats = (await t.client()).unwrap<NatsConnection>();
   const ask = async <Answer = unknown>(request: string, body: unknown = {}) => {
-    const answer = (await nats.request(`$JS.API.${request}`, JSON.stringify(body))).json<
+    const response = (await nats.request(`$JS.API.${request}`, JSON.stringify(body))).json<
       Answer & { readonly error?: { readonly description: string } }
     >();
     // nats-server 2.10 reports an error about a file that it was still writing, but completes the deletion.
-    if (answer.error !== undefined && !answer.error.description.endsWith('directory not empty'))
-      throw new Error(`${request}: ${answer.error.description}`);
-    return answer;
+    if (response.error !== undefined && !response.error.description.endsWith('directory not empty'))
+      throw new Error(`${request}: ${response.error.description}`);
+    return response;
   };
-  const consumersOf = async (stream: string) =>
+  const listConsumers = async (stream: string) =>
     (await ask<{ consumers?: ConsumerDescription[] | null }>(`CONSUMER.LIST.${stream}`)).consumers ?? [];
   return {
     ask,
-    consumersOf,
+    listConsumers,
     makeStream: (name: string, config: object) => ask(`STREAM.CREATE.${name}`, { name, ...config }),
   };
 }
@@ -66,7 +66,7 @@ contract(
       });
 
       it("uses an operator's stream unchanged, with a different name, a wildcard and different limits", async () => {
-        const { makeStream, ask } = await operatorOf(t);
+        const { makeStream, ask } = await connectOperator(t);
         const [prefix, name] = [fresh('shop'), fresh('ALL')];
         const config = { subjects: [`${prefix}.>`], max_msgs: 1_000, storage: 'memory' };
         await makeStream(name, config);
@@ -92,7 +92,7 @@ contract(
       const stream = { maxAgeMs: 3_600_000, maxMessages: 500, maxBytes: 1_000_000, duplicateWindowMs: 60_000 };
       const name = fresh('EU');
       await (await t.client({ driver: jetstream({ stream, streamName: () => name }) })).emitAsync(subject, 1);
-      const { ask } = await operatorOf(t);
+      const { ask } = await connectOperator(t);
       expect((await ask<{ config: object }>(`STREAM.INFO.${name}`)).config).toMatchObject({
         ...{ subjects: [subject], max_age: 3_600e9, max_msgs: 500, max_bytes: 1_000_000, duplicate_window: 60e9 },
         ...{ storage: 'file', retention: 'limits', discard: 'old', num_replicas: 1 },
@@ -107,33 +107,33 @@ contract(
       });
       await emitAll(client, subject, upTo(3));
       await eventually(() => seen.count === 3);
-      const { consumersOf } = await operatorOf(t);
-      const stream = streamOf(subject);
-      const [before] = await consumersOf(stream);
+      const { listConsumers } = await connectOperator(t);
+      const stream = toStreamName(subject);
+      const [before] = await listConsumers(stream);
       expect(before!.config.inactive_threshold).toBe(300e9);
 
       await t.broker.restart({ state: 'kept' });
       await eventually(() => emitAll(client, subject, [3, 4]).then(() => true), { timeoutMs: 20_000 });
       await eventually(() => expect(seen.data).toEqual(upTo(5)), { timeoutMs: 20_000 });
       // The operator's connection reconnects on its own schedule.
-      const after = await eventually(() => consumersOf(stream), { what: 'the consumers' });
+      const after = await eventually(() => listConsumers(stream), { what: 'the consumers' });
       expect(after).toMatchObject([{ name: before!.name }]);
       // nats-server 2.10 reports a different fraction of a millisecond.
       expect(Date.parse(after[0]!.created) - Date.parse(before!.created)).toBeLessThanOrEqual(1);
       await app.close();
-      expect(await consumersOf(stream)).toEqual([]);
+      expect(await listConsumers(stream)).toEqual([]);
     });
 
     it('deletes the consumer of a non-durable group only when its last member leaves', async () => {
       const subject = fresh('orders');
       const start = () => t.app({ controllers: [listenerFor(subject, { queueGroup: 'workers' }, () => undefined)] });
       const [one, other] = [await start(), await start()];
-      const { consumersOf } = await operatorOf(t);
-      const stream = streamOf(subject);
+      const { listConsumers } = await connectOperator(t);
+      const stream = toStreamName(subject);
       await one.close();
-      expect(await consumersOf(stream)).toHaveLength(1);
+      expect(await listConsumers(stream)).toHaveLength(1);
       await other.close();
-      expect(await consumersOf(stream)).toEqual([]);
+      expect(await listConsumers(stream)).toEqual([]);
     });
 
     it('recreates a deleted consumer, resumes from its position, and warns that events may be missing', async () => {
@@ -148,15 +148,15 @@ contract(
       });
       await emitAll(client, subject, upTo(3));
       await eventually(() => seen.count === 3);
-      const { ask, consumersOf } = await operatorOf(t);
-      const stream = streamOf(subject);
-      const [{ name }] = (await consumersOf(stream)) as [ConsumerDescription];
+      const { ask, listConsumers } = await connectOperator(t);
+      const stream = toStreamName(subject);
+      const [{ name }] = (await listConsumers(stream)) as [ConsumerDescription];
       await ask(`CONSUMER.DELETE.${stream}.${name}`);
       await emitAll(client, subject, [3, 4]);
       await eventually(() => expect(seen.data).toEqual(upTo(5)), { timeoutMs: 20_000 });
-      expect(await consumersOf(stream)).toMatchObject([{ name }]);
-      const told = log.filter(({ level, text }) => level === 'warn' && text.includes('its consumer was deleted'));
-      expect(told).toHaveLength(1);
+      expect(await listConsumers(stream)).toMatchObject([{ name }]);
+      const warnings = log.filter(({ level, text }) => level === 'warn' && text.includes('its consumer was deleted'));
+      expect(warnings).toHaveLength(1);
     });
 
     it('recreates a deleted stream, and keeps publishing and consuming', async () => {
@@ -167,8 +167,8 @@ contract(
       });
       await emitAll(client, subject, upTo(3));
       await eventually(() => seen.count === 3);
-      const { ask } = await operatorOf(t);
-      await ask(`STREAM.DELETE.${streamOf(subject)}`);
+      const { ask } = await connectOperator(t);
+      await ask(`STREAM.DELETE.${toStreamName(subject)}`);
       await emitAll(client, subject, [3, 4, 5]);
       await eventually(() => expect(seen.data).toEqual(upTo(6)), { timeoutMs: 20_000 });
       expect(seen.sequences.slice(3)).toEqual([1, 2, 3]);
@@ -176,8 +176,8 @@ contract(
 
     it('warns a publisher immediately that its channel is being migrated, and stores its events afterwards', async () => {
       const [subject, logger] = [fresh('orders'), collectingLogger()];
-      const { ask, makeStream } = await operatorOf(t);
-      const name = streamOf(subject);
+      const { ask, makeStream } = await connectOperator(t);
+      const name = toStreamName(subject);
       await makeStream(name, { subjects: [`_migrate.${name}.m`], metadata: { 'nestjs-stan.stage': 'copying' } });
       Logger.overrideLogger(logger);
       cleanUpAfterTest(() => Logger.overrideLogger(['error', 'warn', 'log']));
@@ -194,8 +194,8 @@ contract(
       const [subject, seen, logger] = [fresh('orders'), new Recorder<number>(), collectingLogger()];
       const client = await t.client();
       await emitAll(client, subject, upTo(3));
-      const { ask } = await operatorOf(t);
-      const [stream, name] = [streamOf(subject), `orders_7c_orders_7c_${streamOf(subject)}`];
+      const { ask } = await connectOperator(t);
+      const [stream, name] = [toStreamName(subject), `orders_7c_orders_7c_${toStreamName(subject)}`];
       const config = {
         ...{ durable_name: name, name, ack_policy: 'explicit', ack_wait: 30e9, max_ack_pending: -1, max_deliver: -1 },
         ...{ deliver_policy: 'all', filter_subject: subject, metadata: { 'nestjs-stan.stage': 'preparing' } },
@@ -241,6 +241,6 @@ contract(
   { clock: 'real', needs: ['nack'], hasOwnStreams: true },
 );
 
-function streamOf(subject: string): string {
+function toStreamName(subject: string): string {
   return subject.replace(/[^A-Za-z0-9-]/gu, (it) => `_${(it.codePointAt(0) ?? 0).toString(16)}_`);
 }

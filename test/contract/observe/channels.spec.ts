@@ -24,47 +24,51 @@ contract('the diagnostics channels', (t) => {
     await t.app({
       controllers: [listenerFor(subject, { startAt: 'first' }, (_d, c) => void seen.push({ ...c.getMetadata() }))],
     });
-    const told = watch<PublishAbout>(stanChannels.publish, (moment, about) => {
+    const records = watch<PublishAbout>(stanChannels.publish, (moment, about) => {
       if (moment === 'start') about.headers.set('added', 'by a subscriber');
     });
     const client = await t.client();
     const receipt = await client.emitAsync(subject, { id: 7 }, { headers: { own: '1' } });
     await t.eventually(() => seen.length === 1);
-    expect(told.map(({ moment }) => moment)).toEqual(['start', 'end', 'asyncStart', 'asyncEnd']);
-    expect(told[3]?.about).toMatchObject({ subject, bytes: 8, receipt });
-    expect(told[3]?.about.error).toBeUndefined();
+    expect(records.map(({ moment }) => moment)).toEqual(['start', 'end', 'asyncStart', 'asyncEnd']);
+    expect(records[3]?.about).toMatchObject({ subject, bytes: 8, receipt });
+    expect(records[3]?.about.error).toBeUndefined();
     expect(seen).toEqual([{ own: '1', added: 'by a subscriber' }]);
     await expect(client.emitAsync('a b', 1)).rejects.toThrow();
-    expect(told.slice(4).map(({ moment }) => moment)).toEqual(['start', 'end', 'error', 'asyncStart', 'asyncEnd']);
-    expect(told.at(-1)?.about.error).toMatchObject({ code: 'STAN_INVALID_SUBJECT' });
+    expect(records.slice(4).map(({ moment }) => moment)).toEqual(['start', 'end', 'error', 'asyncStart', 'asyncEnd']);
+    expect(records.at(-1)?.about.error).toMatchObject({ code: 'STAN_INVALID_SUBJECT' });
   });
 
   it("trace each handler run with its event's attributes, and end it before the ack", async () => {
     const subject = fresh('ticket');
-    const { told, events } = await failOnceThenHandle(t, subject);
-    expect(told.map(({ moment }) => moment)).toEqual([
+    const { records, events } = await failOnceThenHandle(t, subject);
+    expect(records.map(({ moment }) => moment)).toEqual([
       ...['start', 'end', 'error', 'asyncStart', 'asyncEnd'],
       ...['start', 'end', 'asyncStart', 'asyncEnd'],
     ]);
     const [sequence] = await t.broker.facts.sequences(subject);
-    expect(told[0]?.about).toMatchObject({
+    expect(records[0]?.about).toMatchObject({
       ...{ subject, sequence, handler: 'Listener.handle', queueGroup: 'orders', durableName: 'orders' },
       ...{ deliveries: 1, bytes: 1 },
     });
-    expect(told[0]?.about.headers.get('id')).toBe('01J');
-    expect(told[0]?.about.error).toMatchObject({ message: 'not yet' });
-    expect(told[8]?.about).toMatchObject({ deliveries: 2 });
+    expect(records[0]?.about.headers.get('id')).toBe('01J');
+    expect(records[0]?.about.error).toMatchObject({ message: 'not yet' });
+    expect(records[8]?.about).toMatchObject({ deliveries: 2 });
     expect(events.map(({ type }) => type)).toEqual(['handlerError', 'handled']);
     expect(events[1]).toMatchObject({ subject, sequence, handler: 'Listener.handle', deliveries: 2, isAcked: true });
   });
 
   it('publish the status changes and events of every connection, with its owner', async () => {
-    const told: ObservedConnection[] = [];
-    listen(stanChannels.connection, (event) => told.push(event as ObservedConnection));
+    const records: ObservedConnection[] = [];
+    listen(stanChannels.connection, (event) => records.push(event as ObservedConnection));
     const client = await t.client();
     await client.close();
-    expect(told.map((event) => event.type === 'status' && event.status)).toEqual(['connecting', 'connected', 'closed']);
-    expect(new Set(told.map(({ clientId }) => clientId)).size).toBe(1);
+    expect(records.map((event) => event.type === 'status' && event.status)).toEqual([
+      'connecting',
+      'connected',
+      'closed',
+    ]);
+    expect(new Set(records.map(({ clientId }) => clientId)).size).toBe(1);
   });
 });
 
@@ -144,21 +148,21 @@ contract('faulty telemetry', (t) => {
   });
 });
 
-interface Told<About> {
+interface TraceRecord<About> {
   readonly moment: (typeof moments)[number];
   readonly about: About;
 }
 
 function watch<About extends object>(
   name: string,
-  onMoment: (moment: Told<About>['moment'], about: About) => void = () => undefined,
-): Told<About>[] {
-  const told: Told<About>[] = [];
+  onMoment: (moment: TraceRecord<About>['moment'], about: About) => void = () => undefined,
+): TraceRecord<About>[] {
+  const records: TraceRecord<About>[] = [];
   const subscribers = Object.fromEntries(
     moments.map((moment) => [
       moment,
       (about: About) => {
-        told.push({ moment, about });
+        records.push({ moment, about });
         onMoment(moment, about);
       },
     ]),
@@ -166,7 +170,7 @@ function watch<About extends object>(
   const tracing = tracingChannel<About, About>(name);
   tracing.subscribe(subscribers);
   cleanUpAfterTest(() => tracing.unsubscribe(subscribers));
-  return told;
+  return records;
 }
 
 function listen(name: string, onMessage: (message: unknown) => void): void {
@@ -176,7 +180,7 @@ function listen(name: string, onMessage: (message: unknown) => void): void {
 }
 
 async function failOnceThenHandle(t: Contract, subject: string) {
-  const told = watch<HandleAbout>(stanChannels.handle);
+  const records = watch<HandleAbout>(stanChannels.handle);
   const events: ObservedDelivery[] = [];
   listen(stanChannels.delivery, (event) => events.push(event as ObservedDelivery));
   let tries = 0;
@@ -187,5 +191,5 @@ async function failOnceThenHandle(t: Contract, subject: string) {
   await t.app({ controllers: [listener] });
   await (await t.client()).emitAsync(subject, 1, { id: '01J' });
   await t.eventually(() => events.length === 2, { timeoutMs: 10_000 });
-  return { told, events };
+  return { records, events };
 }

@@ -13,7 +13,7 @@ contract(
   'health',
   (t) => {
     it('goes from up to degraded to down as the lag passes each threshold, and recovers', async () => {
-      const { emit, mayEnd, check, name } = await slowApp(t, { degradedAbove: 3, downAbove: 6 });
+      const { emit, mayEnd, check, name } = await startSlowApp(t, { degradedAbove: 3, downAbove: 6 });
       expect(await check()).toMatchObject({ status: 'up', server: 'connected', lag: { [name]: 0 } });
       await emit(4);
       expect(await check()).toMatchObject({ status: 'degraded', lag: { [name]: 4 } });
@@ -25,14 +25,14 @@ contract(
 
     it('is degraded, but never down, while the monitoring port is unresponsive', async () => {
       const lag = new StanLag({ monitoring: new StanMonitoring({ url: 'http://127.0.0.1:1' }) });
-      const { check } = await slowApp(t, { of: lag, downAbove: 0 });
+      const { check } = await startSlowApp(t, { of: lag, downAbove: 0 });
       const result = await check();
       expect(result).toMatchObject({ status: 'degraded', server: 'connected' });
       expect(result.lagError).toContain('127.0.0.1:1');
     });
 
     it('is down without a session regardless of lag, and up after reconnecting', async () => {
-      const { check, indicator } = await slowApp(t, { degradedAbove: 1_000 });
+      const { check, indicator } = await startSlowApp(t, { degradedAbove: 1_000 });
       await t.broker.kill();
       await t.eventually(() => indicator.isHealthy('stan').stan.status === 'down');
       expect(await check()).toMatchObject({ status: 'down', server: 'reconnecting' });
@@ -41,20 +41,20 @@ contract(
     });
 
     it('is degraded for a subscription that the server does not know', async () => {
-      const { check } = await slowApp(t, { subscriptions: [{ subject: fresh('typo'), durableName: 'orders' }] });
+      const { check } = await startSlowApp(t, { subscriptions: [{ subject: fresh('typo'), durableName: 'orders' }] });
       const result = await check();
       expect(result.status).toBe('degraded');
       expect(Object.values(result.lag ?? {})).toEqual([null]);
     });
 
     it('maps to a Terminus response: 200 when degraded, an error when down', async () => {
-      const { indicator, emit } = await slowApp(t, { degradedAbove: 0, downAbove: 5 });
+      const { indicator, emit } = await startSlowApp(t, { degradedAbove: 0, downAbove: 5 });
       const module = await Test.createTestingModule({ imports: [TerminusModule.forRoot({ logger: false })] }).compile();
       const health = await module.resolve(HealthCheckService);
       await emit(1);
-      const answer = await health.check([() => indicator.check('stan')]);
-      expect(answer.details.stan.status).toBe('degraded');
-      expect(answer.status).not.toBe('error');
+      const response = await health.check([() => indicator.check('stan')]);
+      expect(response.details.stan.status).toBe('degraded');
+      expect(response.status).not.toBe('error');
       await emit(5);
       await expect(health.check([() => indicator.check('stan')])).rejects.toMatchObject({
         response: { status: 'error', error: { stan: { status: 'down' } } },
@@ -76,7 +76,7 @@ contract(
 );
 
 /** An app with one blocking handler, and a health indicator for it. */
-async function slowApp(t: Contract, rules: Partial<HealthLagOptions>) {
+async function startSlowApp(t: Contract, rules: Partial<HealthLagOptions>) {
   const subject = fresh('ticket');
   const mayEnd = latch();
   const listener = listenerFor(subject, durableQueue('orders'), () => mayEnd.promise);

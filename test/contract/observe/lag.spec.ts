@@ -11,17 +11,17 @@ import { seededRandom } from '../../faults/nemesis/random.js';
 const states = 200;
 
 contract('lag', (t) => {
-  const lagHere = () => lagOf(t);
+  const lagHere = () => createLag(t);
 
   t.only('stanMonitoring', `matches a subscriber's own count in ${states} random states`, async () => {
     const seed = Number(process.env['LAG_SEED'] ?? Math.floor(Math.random() * 1e9));
     const random = seededRandom(seed);
-    const reader = await readerOf(t, random);
+    const reader = await createGroup(t, random);
     const lag = lagHere();
     for (let state = 1; state <= states; state += 1) {
       const move = await reader.move();
       // Deliveries caused by a step may still be in flight after it.
-      const said = await t.eventually(
+      const reported = await t.eventually(
         async () => {
           const found = await lag.of(reader.subject, { queueGroup: 'orders', durableName: 'orders' });
           const own = reader.count();
@@ -29,7 +29,7 @@ contract('lag', (t) => {
         },
         { what: `state ${state} of seed ${seed}, after: ${move}`, timeoutMs: 10_000 },
       );
-      expect(said).toMatchObject({ members: reader.members, isOffline: reader.members === 0, lost: 0 });
+      expect(reported).toMatchObject({ members: reader.members, isOffline: reader.members === 0, lost: 0 });
     }
     process.stdout.write(`${t.name}: ${states} of ${states} states equal, seed ${seed}\n`);
   });
@@ -84,7 +84,7 @@ contract('lag', (t) => {
     expect(await lag.of(subject, { durableName: 'adit' })).toBeUndefined();
     expect(await lag.of(fresh('nobody'), { durableName: 'audit' })).toBeUndefined();
     const all = [];
-    for await (const one of lag.all()) if (one.subject === subject) all.push(one);
+    for await (const item of lag.all()) if (item.subject === subject) all.push(item);
     expect(all).toHaveLength(4);
   });
 
@@ -123,7 +123,7 @@ contract(
       await t.eventually(async () => (await t.broker.facts.pendingCount(subject)) === 0);
       await app.close();
       await emitAll(client, subject, upTo(40));
-      expect(await lagOf(t).of(subject, { queueGroup: 'orders', durableName: 'orders' })).toMatchObject({
+      expect(await createLag(t).of(subject, { queueGroup: 'orders', durableName: 'orders' })).toMatchObject({
         total: 20,
         lost: 20,
         lastSent: 1,
@@ -134,7 +134,7 @@ contract(
 );
 
 /** A `StanLag` for the suite's broker, without caching. */
-function lagOf({ broker }: Contract): StanLag {
+function createLag({ broker }: Contract): StanLag {
   if (broker.driver === undefined)
     return new StanLag({ monitoring: new StanMonitoring({ url: broker.monitoringUrl }), cacheMs: 0 });
   const lag = new StanLag({ driver: broker.driver, servers: broker.url, cacheMs: 0 });
@@ -149,7 +149,7 @@ interface Member {
 }
 
 /** A durable queue group of up to two raw clients that ack on demand and track their own lag. */
-async function readerOf(t: Contract, random: () => number) {
+async function createGroup(t: Contract, random: () => number) {
   const subject = fresh('ticket');
   const publisher = await t.rawClient();
   const members: Member[] = [];
@@ -161,7 +161,7 @@ async function readerOf(t: Contract, random: () => number) {
     const stan = connect(t.broker.clusterId, fresh('member'), { url: t.broker.url, reconnect: false });
     stan.on('error', () => undefined);
     await new Promise<void>((resolve) => void stan.once('connect', () => resolve()));
-    cleanUpAfterTest(() => closed(stan, 'close'));
+    cleanUpAfterTest(() => closeAndWait(stan, 'close'));
     const options = stan.subscriptionOptions().setDurableName('orders').setDeliverAllAvailable();
     options.setManualAckMode(true).setMaxInFlight(4).setAckWait(600_000);
     const subscription = stan.subscribe(subject, 'orders', options);
@@ -174,7 +174,7 @@ async function readerOf(t: Contract, random: () => number) {
     members.push({ stan, subscription, held });
   };
   const leave = async ({ subscription }: Member): Promise<void> => {
-    await closed(subscription, 'closed');
+    await closeAndWait(subscription, 'closed');
   };
   const ackSome = ({ held }: Member): void => {
     for (const [sequence, message] of held) {
@@ -219,9 +219,9 @@ async function readerOf(t: Contract, random: () => number) {
 }
 
 /** Closes a client or a subscription, and waits for the given event. */
-function closed(one: Stan | Subscription, event: string): Promise<void> {
+function closeAndWait(item: Stan | Subscription, event: string): Promise<void> {
   return new Promise((resolve) => {
-    one.once(event, () => resolve());
-    one.close();
+    item.once(event, () => resolve());
+    item.close();
   });
 }

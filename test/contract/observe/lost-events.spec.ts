@@ -35,7 +35,7 @@ contract(
       const registry = new Registry();
       const values: string[] = [];
       const scrape = async () => {
-        const line = (await registry.metrics()).split('\n').find((one) => one.startsWith('stan_lost_events_total{'));
+        const line = (await registry.metrics()).split('\n').find((line) => line.startsWith('stan_lost_events_total{'));
         values.push(line?.split(' ').at(-1) ?? 'none');
       };
       const app = await t.app({

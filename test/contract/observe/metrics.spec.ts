@@ -69,7 +69,7 @@ contract('metrics', (t) => {
     const key = (event: { id: string }) => event.id;
     const version = { stream: 'ticket', key, version: (event: { version: number }) => event.version, waitMs: 0 };
     const options = { ...durableQueue('orders'), version };
-    const told = parkedEvents();
+    const parkedVersions = parkedEvents();
     const { server } = await t.app({
       controllers: [listenerFor(subject, options, () => undefined)],
       server: { store },
@@ -83,10 +83,10 @@ contract('metrics', (t) => {
     expect(await outcomes()).toEqual({ ...noRuns, acked: 1, stale: 1, parked: 2 });
     expect(await read(registry, 'stan_parked_events', 'stream')).toEqual({ ticket: 2 });
     expect((await read(registry, 'stan_oldest_parked_seconds', 'stream'))['ticket']).toBeGreaterThanOrEqual(0);
-    expect(told).toEqual([2, 3]);
+    expect(parkedVersions).toEqual([2, 3]);
     await client.emitAsync(subject, { id: 'a', version: 1 });
     await t.eventually(async () => (await read(registry, 'stan_parked_events', 'stream'))['ticket'] === undefined);
-    expect(told).toEqual([2, 3]);
+    expect(parkedVersions).toEqual([2, 3]);
     store.parkedByStream = () => Promise.reject(new Error('the database is away'));
     expect(await registry.metrics()).toContain('stan_session_up{client="server"} 1');
   });

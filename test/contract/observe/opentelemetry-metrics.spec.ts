@@ -40,8 +40,11 @@ contract('OpenTelemetry metrics', (t) => {
       'messaging.client.sent.messages',
       'messaging.process.duration',
     ]);
-    const place = { 'server.address': '127.0.0.1', 'server.port': t.broker.port };
-    const common = { 'messaging.system': t.broker.features.sessions ? 'nats_streaming' : 'nats_jetstream', ...place };
+    const serverAttributes = { 'server.address': '127.0.0.1', 'server.port': t.broker.port };
+    const common = {
+      'messaging.system': t.broker.features.sessions ? 'nats_streaming' : 'nats_jetstream',
+      ...serverAttributes,
+    };
     const publish = { ...common, 'messaging.operation.name': 'publish', 'messaging.operation.type': 'send' };
     const run = {
       ...common,

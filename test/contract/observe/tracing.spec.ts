@@ -10,7 +10,8 @@ import { fresh } from '../../support/fresh.js';
 import { testIo } from '../../support/test-io.js';
 import { recordTraces } from '../../support/trace-recorder.js';
 
-const systemOf = ({ broker }: Contract): string => (broker.features.sessions ? 'nats_streaming' : 'nats_jetstream');
+const messagingSystem = ({ broker }: Contract): string =>
+  broker.features.sessions ? 'nats_streaming' : 'nats_jetstream';
 
 contract('tracing', (t) => {
   it('links a request and two services in one trace with the correct parents, also after a redelivery', async () => {
@@ -28,13 +29,13 @@ contract('tracing', (t) => {
     expect(new Set(traces.spans().map((span) => span.spanContext().traceId)).size).toBe(1);
     expect(traces.spans()).toHaveLength(6);
     expect(runs).toHaveLength(2);
-    expect(parentOf(publish)).toBe(idOf(request));
+    expect(getParentId(publish)).toBe(getSpanId(request));
     // The redelivery's span is a sibling of the failed run's span.
-    expect(runs.map(parentOf)).toEqual([idOf(publish), idOf(publish)]);
-    expect(runs.map((run) => run.attributes[`messaging.${systemOf(t)}.delivery_count`])).toEqual([1, 2]);
+    expect(runs.map(getParentId)).toEqual([getSpanId(publish), getSpanId(publish)]);
+    expect(runs.map((run) => run.attributes[`messaging.${messagingSystem(t)}.delivery_count`])).toEqual([1, 2]);
     expect(runs.map((run) => run.status.code)).toEqual([SpanStatusCode.ERROR, SpanStatusCode.UNSET]);
-    expect(parentOf(published)).toBe(idOf(runs[1]));
-    expect(parentOf(processed)).toBe(idOf(published));
+    expect(getParentId(published)).toBe(getSpanId(runs[1]));
+    expect(getParentId(processed)).toBe(getSpanId(published));
     if (process.env['SHOW_TRACE'] !== undefined) showTrace(traces.spans(), t.name);
   });
 
@@ -50,11 +51,11 @@ contract('tracing', (t) => {
     await t.eventually(() => traces.named(`process ${subject}`).length === 1);
     const [publish] = traces.named(`publish ${subject}`);
     const [run] = traces.named(`process ${subject}`);
-    const place = { 'server.address': '127.0.0.1', 'server.port': t.broker.port };
-    const common = { 'messaging.system': systemOf(t), 'messaging.destination.name': subject };
+    const serverAttributes = { 'server.address': '127.0.0.1', 'server.port': t.broker.port };
+    const common = { 'messaging.system': messagingSystem(t), 'messaging.destination.name': subject };
     expect(publish?.kind).toBe(SpanKind.PRODUCER);
     expect(publish?.attributes).toMatchObject({
-      ...{ ...common, ...place },
+      ...{ ...common, ...serverAttributes },
       'messaging.operation.name': 'publish',
       'messaging.operation.type': 'send',
       'messaging.message.id': '01J',
@@ -62,7 +63,7 @@ contract('tracing', (t) => {
     });
     expect(run?.kind).toBe(SpanKind.CONSUMER);
     expect(run?.attributes).toEqual({
-      ...{ ...common, ...place },
+      ...{ ...common, ...serverAttributes },
       'messaging.operation.name': 'process',
       'messaging.operation.type': 'process',
       'messaging.consumer.group.name': 'orders',
@@ -70,8 +71,8 @@ contract('tracing', (t) => {
       'messaging.client.id': app.clientId,
       'messaging.message.id': '01J',
       'messaging.message.body.size': 24,
-      [`messaging.${systemOf(t)}.message.sequence`]: (await t.broker.facts.sequences(subject))[0],
-      [`messaging.${systemOf(t)}.delivery_count`]: 1,
+      [`messaging.${messagingSystem(t)}.message.sequence`]: (await t.broker.facts.sequences(subject))[0],
+      [`messaging.${messagingSystem(t)}.delivery_count`]: 1,
       'code.function.name': 'Listener.handle',
     });
     expect(JSON.stringify(traces.spans().map(({ attributes, events }) => ({ attributes, events })))).not.toContain(
@@ -91,7 +92,7 @@ contract('tracing', (t) => {
     const [publish] = traces.named(`publish ${subject}`);
     expect([plain?.parentSpanContext, linked?.parentSpanContext]).toEqual([undefined, undefined]);
     expect(plain?.links).toEqual([]);
-    expect(linked?.links.map(({ context: { spanId } }) => spanId)).toEqual([idOf(publish)]);
+    expect(linked?.links.map(({ context: { spanId } }) => spanId)).toEqual([getSpanId(publish)]);
     expect(linked?.spanContext().traceId).not.toBe(publish?.spanContext().traceId);
   });
 
@@ -120,7 +121,7 @@ contract('tracing', (t) => {
     await t.eventually(() => traces.named(`process ${subject}`).length === 2);
     const [, replayed] = traces.named(`process ${subject}`);
     expect(replayed?.spanContext().traceId).toBe(traceId);
-    expect(parentOf(replayed)).toBe(parentOf(failed));
+    expect(getParentId(replayed)).toBe(getParentId(failed));
   });
 
   it("continues a trace from the publisher's headers, as set by an outbox, and propagates it unchanged", async () => {
@@ -135,7 +136,7 @@ contract('tracing', (t) => {
     await (await t.client({ telemetry: openTelemetry() })).emitAsync(subject, 1, { headers: { traceparent } });
     const [publish] = traces.named(`publish ${subject}`);
     expect(publish?.spanContext().traceId).toBe('0af7651916cd43dd8448eb211c80319c');
-    expect(parentOf(publish)).toBe('b7ad6b7169203331');
+    expect(getParentId(publish)).toBe('b7ad6b7169203331');
     expect(publish?.links.map((link) => link.context.spanId)).toEqual(['b7ad6b7169203331']);
     await t.eventually(() => received.length === 1);
     expect(received).toEqual([traceparent]);
@@ -196,11 +197,11 @@ async function startShop(t: Contract) {
   };
 }
 
-function idOf(span: ReadableSpan | undefined): string | undefined {
+function getSpanId(span: ReadableSpan | undefined): string | undefined {
   return span?.spanContext().spanId;
 }
 
-function parentOf(span: ReadableSpan | undefined): string | undefined {
+function getParentId(span: ReadableSpan | undefined): string | undefined {
   return span?.parentSpanContext?.spanId;
 }
 
@@ -208,7 +209,7 @@ function showTrace(spans: readonly ReadableSpan[], broker: string): void {
   const lines = spans.map((span) => {
     const { traceId, spanId } = span.spanContext();
     const status = span.status.code === SpanStatusCode.ERROR ? 'failed' : 'ok';
-    return [traceId, spanId, `parent ${parentOf(span) ?? '-'}`.padEnd(23), status.padEnd(6), span.name].join('  ');
+    return [traceId, spanId, `parent ${getParentId(span) ?? '-'}`.padEnd(23), status.padEnd(6), span.name].join('  ');
   });
   process.stdout.write(`${broker}:\n${lines.join('\n')}\n`);
 }

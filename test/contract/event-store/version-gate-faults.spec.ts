@@ -13,11 +13,11 @@ import { usePostgres } from '../../support/postgres/use-postgres.js';
 import { latch } from '../../support/wait.js';
 
 const postgres = usePostgres();
-const world = (t: Contract, options?: VersionedServiceOptions): Promise<VersionedService> =>
+const createService = (t: Contract, options?: VersionedServiceOptions): Promise<VersionedService> =>
   createVersionedService(t, postgres, options);
 const overPool = () => fromPg<pg.PoolClient>(postgres.pool);
 const parkAtOnce = { ...ticketVersions, waitMs: 0 };
-const isEmpty = async (w: VersionedService) => (await w.parked.list()).length === 0;
+const isEmpty = async (fixture: VersionedService) => (await fixture.parked.list()).length === 0;
 
 contract('the version gate when the event store fails', (t) => {
   for (const point of storePoints) {
@@ -28,16 +28,16 @@ contract('the version gate when the event store fails', (t) => {
         hits += 1;
         throw new Error('the connection is lost');
       });
-      const w = await world(t);
-      await w.start({ version: parkAtOnce, ackWaitMs: 1_000, retry: { delayMs: 1 } }, undefined, failing);
-      await w.publish(['a', 1]);
-      await t.eventually(async () => (await w.parked.list()).length === 1);
-      await w.publish(['a', 0]);
-      await t.eventually(async () => (await w.effects()).length === 2 && (await isEmpty(w)));
-      await w.publish(['a', 2], ['b', 0]);
-      await t.eventually(async () => (await w.effects()).length === 4);
+      const fixture = await createService(t);
+      await fixture.start({ version: parkAtOnce, ackWaitMs: 1_000, retry: { delayMs: 1 } }, undefined, failing);
+      await fixture.publish(['a', 1]);
+      await t.eventually(async () => (await fixture.parked.list()).length === 1);
+      await fixture.publish(['a', 0]);
+      await t.eventually(async () => (await fixture.effects()).length === 2 && (await isEmpty(fixture)));
+      await fixture.publish(['a', 2], ['b', 0]);
+      await t.eventually(async () => (await fixture.effects()).length === 4);
       expect(hits).toBe(1);
-      const effects = await w.effects();
+      const effects = await fixture.effects();
       expect(effects.filter((text) => text.startsWith('a'))).toEqual(['a.0', 'a.1', 'a.2']);
     });
   }
@@ -45,7 +45,7 @@ contract('the version gate when the event store fails', (t) => {
 
 contract('the version gate in a race', (t) => {
   it('applies a version once when two members handle it concurrently, and skips the other as stale', async () => {
-    const w = await world(t);
+    const fixture = await createService(t);
     const bothThere = latch();
     let there = 0;
     const atBarrier = withPoints(overPool(), async ({ action, moment }) => {
@@ -57,72 +57,72 @@ contract('the version gate in a race', (t) => {
     // One event per member, if the server supports that.
     const options = { ackWaitMs: 30_000, ...(t.broker.features.limitsMembers && { maxInFlight: 1 }) };
     for (const member of ['one', 'two']) {
-      const server = await w.start(options, undefined, atBarrier);
+      const server = await fixture.start(options, undefined, atBarrier);
       server.on('deliverySkipped', ({ reason }) => skipped.push(`${member} ${reason}`));
     }
-    await w.publish(['a', 0], ['a', 0]);
+    await fixture.publish(['a', 0], ['a', 0]);
     await bothThere.wait();
     await t.eventually(() => skipped.length === 1);
     expect(skipped[0]).toMatch(/ stale$/);
-    expect(await w.effects()).toEqual(['a.0']);
+    expect(await fixture.effects()).toEqual(['a.0']);
   });
 
   t.only(
     'limitsMembers',
     'blocks a redelivery while another member runs the event, then skips it as stale',
     async () => {
-      const w = await world(t);
+      const fixture = await createService(t);
       const mayEnd = latch();
       const ran: string[] = [];
       const skipped: { by: string; deliveries: number }[] = [];
       for (const member of ['one', 'two']) {
-        const server = await w.start({ maxInFlight: 1, ackWaitMs: 1_000 }, async () => {
+        const server = await fixture.start({ maxInFlight: 1, ackWaitMs: 1_000 }, async () => {
           ran.push(member);
           await mayEnd.promise;
         });
         server.on('deliverySkipped', ({ deliveries }) => skipped.push({ by: member, deliveries }));
       }
-      await w.publish(['a', 0]);
+      await fixture.publish(['a', 0]);
       await t.eventually(() => ran.length === 1);
       // The second member is blocked on the row that the first has updated.
-      await t.eventually(() => waitsAtVersions(w), { timeoutMs: 30_000 });
+      await t.eventually(() => isBlockedOnVersions(fixture), { timeoutMs: 30_000 });
       mayEnd.open();
       await t.eventually(() => skipped.length > 0);
       expect(ran).toHaveLength(1);
       expect(skipped[0]!.by).not.toBe(ran[0]);
       expect(skipped[0]!.deliveries).toBeGreaterThan(1);
-      expect(await w.effects()).toEqual(['a.0']);
+      expect(await fixture.effects()).toEqual(['a.0']);
     },
   );
 
   for (const first of [true, false]) {
     const which = first ? 'first version' : 'predecessor';
     it(`runs an event whose ${which} commits while it is about to be parked`, async () => {
-      const w = await world(t);
-      if (!first) await advance(w, 0);
+      const fixture = await createService(t);
+      if (!first) await advance(fixture, 0);
       const version = first ? 0 : 1;
       const isParking = latch();
       const mayPark = latch();
       // The event was classified as early, and now its predecessor overtakes it.
-      const slowToPark = beforeText(overPool(), /FOR UPDATE SKIP LOCKED/, async () => {
+      const slowToPark = pauseBeforeStatement(overPool(), /FOR UPDATE SKIP LOCKED/, async () => {
         isParking.open();
         await mayPark.promise;
       });
       const parked: unknown[] = [];
-      const server = await w.start({ version: parkAtOnce, maxInFlight: 1 }, undefined, slowToPark);
+      const server = await fixture.start({ version: parkAtOnce, maxInFlight: 1 }, undefined, slowToPark);
       server.on('parked', (event) => parked.push(event));
-      await w.publish(['a', version + 1]);
+      await fixture.publish(['a', version + 1]);
       await isParking.wait();
-      await advance(w, version);
+      await advance(fixture, version);
       mayPark.open();
-      await t.eventually(async () => (await w.effects()).length === 1);
-      expect(await w.effects()).toEqual([`a.${version + 1}`]);
+      await t.eventually(async () => (await fixture.effects()).length === 1);
+      expect(await fixture.effects()).toEqual([`a.${version + 1}`]);
       expect(parked).toEqual([]);
     });
 
     it(`makes the ${which} wait for an event that is being parked, and then run it`, async () => {
-      const w = await world(t);
-      if (!first) await advance(w, 0);
+      const fixture = await createService(t);
+      if (!first) await advance(fixture, 0);
       const version = first ? 0 : 1;
       const isParking = latch();
       const mayPark = latch();
@@ -132,15 +132,15 @@ contract('the version gate in a race', (t) => {
         await mayPark.promise;
       });
       // No sweeper, so that only the predecessor can find the parked event.
-      await w.start({ version: parkAtOnce }, undefined, slowToPark, { sweepMs: 60_000 });
-      await w.publish(['a', version + 1]);
+      await fixture.start({ version: parkAtOnce }, undefined, slowToPark, { sweepMs: 60_000 });
+      await fixture.publish(['a', version + 1]);
       await isParking.wait();
-      await w.publish(['a', version]);
-      await t.eventually(() => waitsAtVersions(w));
+      await fixture.publish(['a', version]);
+      await t.eventually(() => isBlockedOnVersions(fixture));
       mayPark.open();
-      await t.eventually(async () => (await w.effects()).length === 2);
-      expect(await w.effects()).toEqual([`a.${version}`, `a.${version + 1}`]);
-      expect(await isEmpty(w)).toBe(true);
+      await t.eventually(async () => (await fixture.effects()).length === 2);
+      expect(await fixture.effects()).toEqual([`a.${version}`, `a.${version + 1}`]);
+      expect(await isEmpty(fixture)).toBe(true);
     });
   }
 });
@@ -151,53 +151,53 @@ contract('early events behind a slow predecessor', (t) => {
       it(`hold no connection while version ${version} of a key runs, with unknownKey "${unknownKey}"`, async () => {
         const pool = new pg.Pool({ connectionString: postgres.url, max: 2 });
         cleanUpAfterTest(() => pool.end());
-        const w = await world(t, { sql: fromPg<pg.PoolClient>(pool) });
-        if (version === 1) await advance(w, 0);
+        const fixture = await createService(t, { sql: fromPg<pg.PoolClient>(pool) });
+        if (version === 1) await advance(fixture, 0);
         const [isRunning, mayEnd] = [latch(), latch()];
         const options = { version: { ...parkAtOnce, unknownKey }, concurrency: 16, maxInFlight: 16, ackWaitMs: 30_000 };
-        await w.start(options, async (event) => {
+        await fixture.start(options, async (event) => {
           if (event.id !== 'a' || event.version !== version) return;
           isRunning.open();
           await mayEnd.promise;
           // A connection is free for queries outside its transaction.
           await pool.query('SELECT 1');
         });
-        await w.publish(['a', version]);
+        await fixture.publish(['a', version]);
         await isRunning.wait();
         const early = Array.from({ length: 8 }, (_, i) => ['a', version + 1 + i] as const);
-        await w.publish(...early);
+        await fixture.publish(...early);
         // Another key keeps making progress on the one remaining connection.
         const firstOfOther = version === 1 ? 0 : version;
         for (const count of [1, 2, 3, 4]) {
-          await w.publish(['b', firstOfOther + count - 1]);
-          await t.eventually(async () => (await w.effects()).length === count);
+          await fixture.publish(['b', firstOfOther + count - 1]);
+          await t.eventually(async () => (await fixture.effects()).length === count);
         }
         mayEnd.open();
-        await t.eventually(async () => (await w.effects()).length === 13 && (await isEmpty(w)));
-        const ofKey = (await w.effects()).filter((text) => text.startsWith('a'));
+        await t.eventually(async () => (await fixture.effects()).length === 13 && (await isEmpty(fixture)));
+        const ofKey = (await fixture.effects()).filter((text) => text.startsWith('a'));
         expect(ofKey).toEqual(Array.from({ length: 9 }, (_, i) => `a.${version + i}`));
       });
     }
   }
 
   it('use up no deliveries while they wait longer than the ack wait', async () => {
-    const w = await world(t);
+    const fixture = await createService(t);
     const [isRunning, mayEnd] = [latch(), latch()];
-    const options = { version: parkAtOnce, ackWaitMs: 1_000, maxDeliveries: 2, deadLetter: { subject: w.dead } };
+    const options = { version: parkAtOnce, ackWaitMs: 1_000, maxDeliveries: 2, deadLetter: { subject: fixture.dead } };
     const letters: unknown[] = [];
-    const server = await w.start(options, async ({ version }) => {
+    const server = await fixture.start(options, async ({ version }) => {
       if (version !== 0) return;
       isRunning.open();
       await mayEnd.promise;
     });
     server.on('deadLettered', (event) => letters.push(event));
-    await w.publish(['a', 0]);
+    await fixture.publish(['a', 0]);
     await isRunning.wait();
-    await w.publish(['a', 1]);
+    await fixture.publish(['a', 1]);
     await t.pass(5_000);
     mayEnd.open();
-    await t.eventually(async () => (await w.effects()).length === 2);
-    expect(await w.effects()).toEqual(['a.0', 'a.1']);
+    await t.eventually(async () => (await fixture.effects()).length === 2);
+    expect(await fixture.effects()).toEqual(['a.0', 'a.1']);
     expect(letters).toEqual([]);
   });
 });
@@ -211,12 +211,12 @@ contract('an outage of the database', (t) => {
       ...sql,
       transaction: (work) => (isAway ? Promise.reject(new Error('connect ECONNREFUSED')) : sql.transaction(work)),
     };
-    const w = await world(t, { sql: failing });
+    const fixture = await createService(t, { sql: failing });
     const runs: number[] = [];
     const letters: unknown[] = [];
-    const options = { ackWaitMs: 1_000, maxDeliveries: 3, deadLetter: { subject: w.dead } };
+    const options = { ackWaitMs: 1_000, maxDeliveries: 3, deadLetter: { subject: fixture.dead } };
     const start = async () => {
-      const server = await w.start(options, () => {
+      const server = await fixture.start(options, () => {
         runs.push(refused);
         if (runs.length < 3) throw new Error('try again');
       });
@@ -226,12 +226,12 @@ contract('an outage of the database', (t) => {
     };
     const [first] = [await start(), await start()];
     isAway = true;
-    await w.publish(['a', 0]);
+    await fixture.publish(['a', 0]);
     await t.eventually(() => refused >= 4);
     isAway = false;
     await first.close();
     await start();
-    await t.eventually(async () => (await w.effects()).length === 1);
+    await t.eventually(async () => (await fixture.effects()).length === 1);
     expect(runs).toHaveLength(3);
     expect(letters).toEqual([]);
   });
@@ -245,14 +245,14 @@ contract('the cost of exactly-once handling', (t) => {
     it(`is one extra statement in the handler's transaction, with ${name}`, async () => {
       const pool = new pg.Pool({ connectionString: postgres.url, max: 1 });
       cleanUpAfterTest(() => pool.end());
-      const statements = statementsOf(pool);
-      const w = await world(t, { sql: fromPg<pg.PoolClient>(pool) });
-      await w.start(options, undefined, undefined, { sweepMs: 60_000 });
-      await w.publish(['a', 0]);
-      await t.eventually(async () => (await w.effects()).length === 1);
+      const statements = recordStatements(pool);
+      const fixture = await createService(t, { sql: fromPg<pg.PoolClient>(pool) });
+      await fixture.start(options, undefined, undefined, { sweepMs: 60_000 });
+      await fixture.publish(['a', 0]);
+      await t.eventually(async () => (await fixture.effects()).length === 1);
       statements.length = 0;
-      await w.publish(['a', 1]);
-      await t.eventually(async () => (await w.effects()).length === 2);
+      await fixture.publish(['a', 1]);
+      await t.eventually(async () => (await fixture.effects()).length === 2);
       // All statements on the connection. A plain transaction is BEGIN, the handler's INSERT and COMMIT.
       await t.eventually(() => statements.at(-1) === 'COMMIT');
       expect(statements.map((text) => text.trim().split(/\s/)[0])).toEqual([
@@ -267,7 +267,7 @@ contract('the cost of exactly-once handling', (t) => {
 });
 
 /** Every statement of every connection of the pool. */
-function statementsOf(pool: pg.Pool): string[] {
+function recordStatements(pool: pg.Pool): string[] {
   const statements: string[] = [];
   pool.on('connect', (client) => {
     const query = client.query.bind(client) as (...args: unknown[]) => unknown;
@@ -291,7 +291,11 @@ async function advance({ store, service }: VersionedService, version: number): P
 }
 
 /** Wraps `sql` so that it waits before each statement with this text. */
-function beforeText(sql: StanSql<pg.PoolClient>, text: RegExp, wait: () => Promise<void>): StanSql<pg.PoolClient> {
+function pauseBeforeStatement(
+  sql: StanSql<pg.PoolClient>,
+  text: RegExp,
+  wait: () => Promise<void>,
+): StanSql<pg.PoolClient> {
   return {
     ...sql,
     query: async (tx, statement, values) => {
@@ -302,7 +306,7 @@ function beforeText(sql: StanSql<pg.PoolClient>, text: RegExp, wait: () => Promi
 }
 
 /** Whether a statement on the versions table is waiting for a lock. */
-async function waitsAtVersions({ schema }: VersionedService): Promise<boolean> {
+async function isBlockedOnVersions({ schema }: VersionedService): Promise<boolean> {
   const { rows } = await postgres.pool.query<{ waiting: string }>(
     `SELECT count(*) AS waiting FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE $1`,
     [`%"${schema}".versions%`],

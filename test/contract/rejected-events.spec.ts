@@ -54,7 +54,7 @@ const overflow = (): boolean => !overflow();
 
 contract('a rejected event', (t) => {
   /** Returns the outcome of an event's first failure. */
-  const after = async (controller: (subject: string) => Parameters<typeof t.app>[0]): Promise<string> => {
+  const getOutcome = async (controller: (subject: string) => Parameters<typeof t.app>[0]): Promise<string> => {
     const subject = fresh('orders');
     const { server } = await t.app(controller(subject));
     const next: string[] = [];
@@ -94,7 +94,7 @@ contract('a rejected event', (t) => {
     ['another built-in pipe', new ParseIntPipe()],
     ['a custom pipe with status 400', pipeThat(() => new BadRequestException('bad'))],
   ])('is given up immediately if it was rejected by %s', async (_who, pipe) => {
-    expect(await after((subject) => listener(subject, pipe))).toBe('givenUp');
+    expect(await getOutcome((subject) => listener(subject, pipe))).toBe('givenUp');
   });
 
   it.each<[string, unknown]>([
@@ -107,7 +107,7 @@ contract('a rejected event', (t) => {
     };
     for (const Pipe of [ValidationPipe, ConvertingPipe])
       for (const expectedType of [validatedBy(async () => fail()), classWith(Transform(fail))])
-        expect(await after((subject) => listener(subject, new Pipe({ expectedType })))).toBe('redelivery');
+        expect(await getOutcome((subject) => listener(subject, new Pipe({ expectedType })))).toBe('redelivery');
   });
 
   it.each<[string, () => Promise<boolean> | boolean, string]>([
@@ -136,7 +136,7 @@ contract('a rejected event', (t) => {
 
   it('is retried if a pipe throws NotFoundException', async () => {
     const pipe = pipeThat(() => new NotFoundException('no such order'));
-    expect(await after((subject) => listener(subject, pipe))).toBe('redelivery');
+    expect(await getOutcome((subject) => listener(subject, pipe))).toBe('redelivery');
   });
 
   it.each<[string, () => unknown, string]>([
@@ -147,15 +147,17 @@ contract('a rejected event', (t) => {
     const fail = () => {
       throw error();
     };
-    expect(await after((subject) => ({ controllers: [listenerFor(subject, { startAt: 'first' }, fail)] }))).toBe(next);
+    expect(await getOutcome((subject) => ({ controllers: [listenerFor(subject, { startAt: 'first' }, fail)] }))).toBe(
+      next,
+    );
   });
 
   @Catch()
   class Filter implements ExceptionFilter {
-    constructor(private readonly answer: (exception: unknown) => unknown) {}
+    constructor(private readonly replace: (exception: unknown) => unknown) {}
 
     catch(exception: unknown): unknown {
-      return throwError(() => this.answer(exception));
+      return throwError(() => this.replace(exception));
     }
   }
 
@@ -172,13 +174,13 @@ contract('a rejected event', (t) => {
     ],
   ])(
     "is classified by the exception filter's error, or else by the original: %s replaces %o",
-    async (_a, error, answer, next) => {
+    async (_a, error, replace, next) => {
       const fail = () => {
         throw error;
       };
       const filtered = (subject: string) =>
-        listenerFor(subject, { startAt: 'first' }, fail, [UseFilters(new Filter(answer))]);
-      expect(await after((subject) => ({ controllers: [filtered(subject)] }))).toBe(next);
+        listenerFor(subject, { startAt: 'first' }, fail, [UseFilters(new Filter(replace))]);
+      expect(await getOutcome((subject) => ({ controllers: [filtered(subject)] }))).toBe(next);
     },
   );
 });

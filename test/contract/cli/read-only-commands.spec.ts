@@ -14,7 +14,7 @@ contract('read-only commands', (t) => {
   }
 
   /** A stopped service that has handled 2 of 5 events. */
-  async function shop() {
+  async function setUpShop() {
     const subject = fresh('ticket');
     let handled = 0;
     const listener = listenerFor(subject, durableQueue('orders'), () => void (handled += 1));
@@ -29,7 +29,7 @@ contract('read-only commands', (t) => {
   }
 
   it('lag prints a row per service, and exits with 1 if the lag exceeds --above', async () => {
-    const subject = await shop();
+    const subject = await setUpShop();
     const row = { subject, service: 'orders', behind: 3, unacked: 0, members: 0, offline: true, lost: 0 };
     expect(await json('lag', '--subject', subject)).toEqual([row]);
     expect(await json('lag', '--subject', subject, '--service', 'mail')).toEqual([]);
@@ -40,7 +40,7 @@ contract('read-only commands', (t) => {
   });
 
   it('lag exits with 2 if --above is given for an unknown service or subject', async () => {
-    const subject = await shop();
+    const subject = await setUpShop();
     const unknown = { exitCode: 2, err: 'no subscription of this kind\n' };
     expect(await run('lag', '--subject', subject, '--service', 'ordres', '--above', '9')).toMatchObject(unknown);
     expect(await run('lag', '--subject', fresh('tpyo'), '--above', '9', '--json')).toMatchObject(unknown);
@@ -48,8 +48,8 @@ contract('read-only commands', (t) => {
   });
 
   it('channels lists the stored events and the subscribers of each channel', async () => {
-    const subject = await shop();
-    const found = (await json('channels')).find((one) => one['subject'] === subject);
+    const subject = await setUpShop();
+    const found = (await json('channels')).find((row) => row['subject'] === subject);
     const { first, last } = found as { first: number; last: number };
     // The figures cover the whole stream, including its other subjects.
     expect(found).toMatchObject({ events: last - first + 1, services: ['orders'] });
@@ -58,7 +58,7 @@ contract('read-only commands', (t) => {
   });
 
   it('peek prints the last events, in full as JSON and truncated in a table', async () => {
-    const subject = await shop();
+    const subject = await setUpShop();
     const events = await json('peek', subject, '--last', '2');
     const [, , , fourth, fifth] = await t.broker.facts.sequences(subject);
     expect(events.map(({ sequence, data }) => [sequence, data])).toEqual([
@@ -71,7 +71,7 @@ contract('read-only commands', (t) => {
   });
 
   it('tail prints events as they arrive until it is stopped', async () => {
-    const subject = await shop();
+    const subject = await setUpShop();
     const { io, ended } = startCommand(t.broker, 'tail', subject, '--json');
     await t.eventually(() => io.err().includes('waiting for events'));
     await (await t.client()).emitAsync(subject, { id: 5 });
@@ -85,7 +85,7 @@ contract('read-only commands', (t) => {
   });
 
   it("find locates an event by id, sequence or field, and shows each service's progress", async () => {
-    const subject = await shop();
+    const subject = await setUpShop();
     const [, second, , fourth, fifth] = await t.broker.facts.sequences(subject);
     const [handled] = await json('find', subject, '--id', '1');
     expect(handled).toMatchObject({
@@ -154,7 +154,7 @@ contract('read-only commands', (t) => {
     }
 
     it('reports the lag of a stopped service to Prometheus and KEDA', async () => {
-      const subject = await shop();
+      const subject = await setUpShop();
       const { get, stop } = await exporter();
       const labels = `{subject="${subject}",queue_group="orders",durable="orders"}`;
       const { text } = await get('/metrics');

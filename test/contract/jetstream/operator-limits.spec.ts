@@ -179,8 +179,8 @@ contract(
         controllers: [listenerFor('orders', { ...durableQueue('orders'), ackWaitMs: 1_000 }, () => undefined)],
       });
       await (await startStanClient(broker, { connection })).emitAsync('orders', 1);
-      const told = () => log.filter(({ text }) => text.includes(`add "${missing}"`));
-      await eventually(() => expect(told()).toHaveLength(1));
+      const warnings = () => log.filter(({ text }) => text.includes(`add "${missing}"`));
+      await eventually(() => expect(warnings()).toHaveLength(1));
       expect(server.problems()).toEqual([expect.stringContaining(missing)]);
     });
 
@@ -224,8 +224,8 @@ contract(
       await consumers.update(stream, consumer, { ...config, max_deliver: 1 });
       const client = await t.client();
       await client.emitAsync(failing, 'fails');
-      const told = () => first.log.filter(({ text }) => text.includes('event 1 was sent 1 times'));
-      await eventually(() => expect(told()).toHaveLength(1));
+      const warnings = () => first.log.filter(({ text }) => text.includes('event 1 was sent 1 times'));
+      await eventually(() => expect(warnings()).toHaveLength(1));
       // The server adds its version to the metadata.
       await eventually(async () => expect((await consumers.info(stream, consumer)).config).toMatchObject(config));
       await first.close();

@@ -98,13 +98,13 @@ contract('an error that an interceptor replaces', (t) => {
   it.each<[string, (error: unknown) => unknown]>([
     ['a string', () => 'sorry'],
     ['another error', () => new Error('sorry')],
-  ])('keeps its classification when it is replaced by %s', async (_what, answer) => {
+  ])('keeps its classification when it is replaced by %s', async (_what, transform) => {
     const { NonRetriableException } = await import('nestjs-stan');
     const subject = fresh('orders');
     const decorator = around((run) =>
       run.pipe(
         map(String),
-        catchError((error) => throwError(() => answer(error))),
+        catchError((error) => throwError(() => transform(error))),
       ),
     );
     const fail = () => {

@@ -16,10 +16,10 @@ const soon = { timeoutMs: 40_000 };
 contract(
   'reconfiguration while a service runs',
   (t) => {
-    const scene = (config: object = {}) => createOperatorStream(t, config);
+    const setUpStream = (config: object = {}) => createOperatorStream(t, config);
 
     it('drains the old stream, then reads from the stream that its subject was moved to', async () => {
-      const { stream, subject, other, manager, seen, serve, publish } = await scene();
+      const { stream, subject, other, manager, seen, serve, publish } = await setUpStream();
       const { warnings } = await serve();
       await publish(1, 2);
       await eventually(() => expect(seen).toEqual([1, 2]));
@@ -32,7 +32,7 @@ contract(
     });
 
     it('does not handle events again that the new stream of its subject copied from the old one', async () => {
-      const { stream, subject, other, manager, seen, serve, publish } = await scene();
+      const { stream, subject, other, manager, seen, serve, publish } = await setUpStream();
       await serve();
       await publish(1, 2, 3);
       await eventually(() => expect(seen).toEqual([1, 2, 3]));
@@ -45,7 +45,7 @@ contract(
     });
 
     it('does not handle events again if its stream is replaced by a copy', async () => {
-      const { stream, subject, manager, seen, serve, publish } = await scene();
+      const { stream, subject, manager, seen, serve, publish } = await setUpStream();
       await serve({ ...durableQueue('orders'), ackWaitMs: 1_000 });
       await publish(1, 2, 3);
       await eventually(() => expect(seen).toEqual([1, 2, 3]));
@@ -61,7 +61,7 @@ contract(
     });
 
     it('does not handle events again if its subject is moved to another stream and back', async () => {
-      const { stream, subject, other, manager, seen, serve, publish } = await scene();
+      const { stream, subject, other, manager, seen, serve, publish } = await setUpStream();
       await serve();
       await publish(1);
       await eventually(() => expect(seen).toEqual([1]));
@@ -77,7 +77,7 @@ contract(
     }, 90_000);
 
     it('reports that no stream captures its subject, until one does', async () => {
-      const { stream, subject, other, manager, seen, serve, publish } = await scene();
+      const { stream, subject, other, manager, seen, serve, publish } = await setUpStream();
       const { server, warnings } = await serve();
       await publish(1);
       await eventually(() => expect(seen).toEqual([1]));
@@ -93,7 +93,7 @@ contract(
     it.each(['limits', 'workqueue'])(
       'delivers no events of other subjects after its consumer\'s filter is edited, with retention "%s"',
       async (retention) => {
-        const { stream, other, manager, seen, serve, consumer, client, publish } = await scene({ retention });
+        const { stream, other, manager, seen, serve, consumer, client, publish } = await setUpStream({ retention });
         await serve();
         const { name, config } = await consumer();
         const { filter_subject: filter } = config;
@@ -108,7 +108,7 @@ contract(
     );
 
     it('handles the events that its consumer skipped while it had the wrong filter', async () => {
-      const { stream, other, manager, seen, serve, consumer, client, publish } = await scene();
+      const { stream, other, manager, seen, serve, consumer, client, publish } = await setUpStream();
       await serve();
       await publish(1);
       await eventually(() => expect(seen).toEqual([1]));
@@ -124,7 +124,7 @@ contract(
     ])(
       "redelivers a failed event after the handler's ack wait, although an operator changed the consumer's %s",
       async (_, change) => {
-        const { stream, subject, manager, consumer, publish } = await scene();
+        const { stream, subject, manager, consumer, publish } = await setUpStream();
         const runs: unknown[] = [];
         const fail = (id: unknown): void => {
           runs.push(id);
@@ -139,7 +139,7 @@ contract(
     );
 
     it('delivers payloads although an operator set the consumer to headers only', async () => {
-      const { stream, manager, seen, serve, consumer, publish } = await scene();
+      const { stream, manager, seen, serve, consumer, publish } = await setUpStream();
       const { warnings } = await serve();
       await manager.consumers.update(stream, (await consumer()).name, { headers_only: true });
       await publish(1, 2);
@@ -148,7 +148,7 @@ contract(
     });
 
     it('reads from a mirror named after its subject if no stream captures the subject', async () => {
-      const { stream, subject, manager, seen, serve, client, publish } = await scene();
+      const { stream, subject, manager, seen, serve, client, publish } = await setUpStream();
       await publish(1, 2);
       await manager.streams.add({ name: subject, mirror: { name: stream } });
       await eventually(async () => expect((await manager.streams.info(subject)).state.messages).toBe(2), soon);
@@ -159,7 +159,7 @@ contract(
     });
 
     it('keeps reading from a work queue after its consumer is deleted', async () => {
-      const { stream, manager, seen, serve, consumer, publish } = await scene({ retention: 'workqueue' });
+      const { stream, manager, seen, serve, consumer, publish } = await setUpStream({ retention: 'workqueue' });
       await serve();
       await publish(1);
       await eventually(() => expect(seen).toEqual([1]));
@@ -171,7 +171,7 @@ contract(
     it.skipIf(natsServerMinor() < 14)(
       'handles events again if an operator resets its consumer (nats-server 2.14 and later)',
       async () => {
-        const { stream, connection, seen, serve, consumer, publish } = await scene();
+        const { stream, connection, seen, serve, consumer, publish } = await setUpStream();
         await serve();
         await publish(1, 2, 3);
         await eventually(async () => expect((await consumer()).ack_floor.stream_seq).toBe(3));
@@ -181,7 +181,7 @@ contract(
     );
 
     it('handles events again if an operator recreates its consumer from the first event', async () => {
-      const { stream, subject, manager, seen, serve, consumer, publish } = await scene();
+      const { stream, subject, manager, seen, serve, consumer, publish } = await setUpStream();
       await serve();
       await publish(1, 2);
       await eventually(async () => expect((await consumer()).ack_floor.stream_seq).toBe(2));
@@ -194,7 +194,7 @@ contract(
 
     it.skipIf(natsServerMinor() < 11)('does not deliver delete markers to handlers', async () => {
       const flags = { allow_msg_ttl: true, allow_rollup_hdrs: true, subject_delete_marker_ttl: 60_000_000_000 };
-      const { stream, subject, manager, seen, serve, consumer, publish } = await scene({
+      const { stream, subject, manager, seen, serve, consumer, publish } = await setUpStream({
         ...flags,
         ...{ max_age: 1_000_000_000, duplicate_window: 1_000_000_000 },
       });
@@ -212,7 +212,7 @@ contract(
     ] as const)(
       'starts with the next event if the start position is past the end of the stream, %s',
       async (_, options) => {
-        const { seen, serve, publish } = await scene();
+        const { seen, serve, publish } = await setUpStream();
         await publish(1, 2);
         await serve(options);
         await publish(3);
@@ -221,7 +221,7 @@ contract(
     );
 
     it.skipIf(natsServerMinor() < 11)('reports a handler as paused while its consumer is paused', async () => {
-      const { stream, manager, seen, serve, publish, consumer } = await scene();
+      const { stream, manager, seen, serve, publish, consumer } = await setUpStream();
       const { server } = await serve();
       const { name } = await consumer();
       const state = () => ({ state: server.subscriptions()[0]!.state, problems: server.problems() });

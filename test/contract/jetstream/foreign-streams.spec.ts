@@ -43,7 +43,7 @@ contract(
         ...[`${orders} mail 2`, `${orders} books 2`, `${invoices} books 2`],
         ...[`>@${shop} audit 2`, `${orders}@${backup} report 2`],
       ];
-      const own = async () => (await lag()).filter((row) => all.some((one) => row.startsWith(one.split(' ')[0]!)));
+      const own = async () => (await lag()).filter((row) => all.some((entry) => row.startsWith(entry.split(' ')[0]!)));
       await eventually(async () => expect((await own()).sort()).toEqual([...all].sort()));
       // A query for one subject returns all consumers that read it.
       expect((await lag('--subject', orders!)).sort()).toEqual(
@@ -61,12 +61,12 @@ contract(
       await connection.request(orders, '1');
       const { server } = await t.app({ controllers: [] });
       const channels: ChannelInfo[] = [];
-      for await (const one of (server.channelSource() as { channels(): AsyncIterable<ChannelInfo> }).channels())
-        channels.push(one);
+      for await (const entry of (server.channelSource() as { channels(): AsyncIterable<ChannelInfo> }).channels())
+        channels.push(entry);
       const lines = new MetricsPage().write(channels, undefined).split('\n');
       const series = lines.filter((line) => /^\w/.test(line)).map((line) => line.slice(0, line.lastIndexOf(' ')));
-      expect(series.filter((one) => one.includes(`"${orders}`)).length).toBeGreaterThan(0);
-      expect(series.filter((one, index) => series.indexOf(one) !== index)).toEqual([]);
+      expect(series.filter((entry) => entry.includes(`"${orders}`)).length).toBeGreaterThan(0);
+      expect(series.filter((entry, index) => series.indexOf(entry) !== index)).toEqual([]);
     });
   },
   { clock: 'real', needs: ['nack'] },

@@ -59,12 +59,18 @@ contract('unusual user code', (t) => {
       await client.emitAsync(b, 'y');
       await t.eventually(() => seen.length === 2);
       expect(seen.sort()).toEqual([`${a} x`, `${b} y`].sort());
-      expect((await t.broker.facts.subscriptions(a)).map((one) => [one.queue_name, one.max_inflight])).toEqual([
-        ['ga:ga', 3],
-      ]);
-      expect((await t.broker.facts.subscriptions(b)).map((one) => [one.queue_name, one.max_inflight])).toEqual([
-        ['gb', 7],
-      ]);
+      expect(
+        (await t.broker.facts.subscriptions(a)).map((subscription) => [
+          subscription.queue_name,
+          subscription.max_inflight,
+        ]),
+      ).toEqual([['ga:ga', 3]]);
+      expect(
+        (await t.broker.facts.subscriptions(b)).map((subscription) => [
+          subscription.queue_name,
+          subscription.max_inflight,
+        ]),
+      ).toEqual([['gb', 7]]);
     });
 
     it.each<[string, () => unknown]>([
@@ -181,13 +187,13 @@ contract('unusual user code', (t) => {
     it("calls next, error and complete in the caller's async context", async () => {
       const storage = new AsyncLocalStorage<string>();
       const client = await t.client();
-      const told: (string | undefined)[] = [];
-      const note = (): void => void told.push(storage.getStore());
+      const reported: (string | undefined)[] = [];
+      const note = (): void => void reported.push(storage.getStore());
       await storage.run('another', () => client.emitAsync(fresh('x'), 0));
       storage.run('bob', () => client.emit(fresh('x'), 1).subscribe({ next: note, complete: note }));
       storage.run('eve', () => client.emit('not a subject', 1).subscribe({ error: note }));
-      await t.eventually(() => told.length === 3);
-      expect(told.sort()).toEqual(['bob', 'bob', 'eve']);
+      await t.eventually(() => reported.length === 3);
+      expect(reported.sort()).toEqual(['bob', 'bob', 'eve']);
     });
   });
 });

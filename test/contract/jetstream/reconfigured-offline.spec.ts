@@ -17,7 +17,7 @@ const quickly = { reconnect: { maxDelayMs: 500 } };
 contract(
   'reconfiguration while a service is offline',
   (t) => {
-    const scene = async (config: object = {}) => {
+    const setUpStream = async (config: object = {}) => {
       const network = await startTcpProxy(() => t.broker.port);
       const common = await createOperatorStream(t, config, { servers: network.url, ...quickly });
       const { stream, subject, other, manager, consumer } = common;
@@ -33,7 +33,7 @@ contract(
     };
 
     it('handles the backlog in the old stream of its subject, then continues in the new stream', async () => {
-      const { stream, manager, seen, serve, publish, move, allAcked } = await scene();
+      const { stream, manager, seen, serve, publish, move, allAcked } = await setUpStream();
       const first = await serve();
       await publish(1, 2);
       await allAcked(2);
@@ -48,7 +48,7 @@ contract(
     });
 
     it('starts at the first event of the new stream if the old stream has no backlog', async () => {
-      const { seen, serve, publish, move, allAcked } = await scene();
+      const { seen, serve, publish, move, allAcked } = await setUpStream();
       const first = await serve();
       await publish(1, 2);
       await allAcked(2);
@@ -65,7 +65,7 @@ contract(
     ])(
       'reads each stream that captured its subject in the meantime, with %s left in the first',
       async (_, left) => {
-        const { stream, manager, seen, serve, publish, move, allAcked } = await scene();
+        const { stream, manager, seen, serve, publish, move, allAcked } = await setUpStream();
         const first = await serve();
         await publish(1);
         await allAcked(1);
@@ -90,7 +90,7 @@ contract(
     ])(
       'reads the events stored elsewhere while its subject was moved and moved back, with %s left from before',
       async (_, left) => {
-        const { stream, subject, other, manager, seen, serve, publish, move, allAcked } = await scene();
+        const { stream, subject, other, manager, seen, serve, publish, move, allAcked } = await setUpStream();
         const options = { ...durableQueue('orders'), ackWaitMs: 2_000 };
         const first = await serve(options);
         await publish(1);
@@ -139,7 +139,7 @@ contract(
     it.each(['by the settings of before', 'by settings of their own'])(
       'handles events again if its consumer was recreated in the meantime, %s',
       async (how) => {
-        const { stream, subject, manager, network, seen, serve, consumer, publish, allAcked } = await scene();
+        const { stream, subject, manager, network, seen, serve, consumer, publish, allAcked } = await setUpStream();
         await serve({ ...durableQueue('orders'), startAt: 'first' });
         await publish(1, 2, 3);
         await allAcked(3);
@@ -154,7 +154,7 @@ contract(
     );
 
     it('without a durable, starts over in a recreated stream although it was waiting for a later sequence', async () => {
-      const { stream, subject, manager, network, seen, serve, publish } = await scene();
+      const { stream, subject, manager, network, seen, serve, publish } = await setUpStream();
       await publish(1, 2);
       await serve({ startAt: { sequence: 10 } });
       network.refuse();

@@ -16,9 +16,9 @@ contract('feedback while connecting and stopping', (t) => {
       connectTimeoutMs: 300,
       ...options,
     });
-    const told: string[] = [];
-    client.on('connectAttemptFailed', ({ error }) => told.push(error.message));
-    return { client, told };
+    const errors: string[] = [];
+    client.on('connectAttemptFailed', ({ error }) => errors.push(error.message));
+    return { client, errors };
   };
 
   describe('a client id in use', () => {
@@ -28,11 +28,11 @@ contract('feedback while connecting and stopping', (t) => {
       async () => {
         const clientId = fresh('one');
         await t.app({ controllers: [listenerFor(fresh('x'), {}, () => undefined)], server: { clientId } });
-        const { client, told } = lateClient({ clientId });
+        const { client, errors } = lateClient({ clientId });
         const connecting = client.connect();
-        await t.eventually(() => told.length > 0);
-        expect(told[0]).toContain(`client id "${clientId}" is already registered with the server`);
-        expect(told[0]).toContain(
+        await t.eventually(() => errors.length > 0);
+        expect(errors[0]).toContain(`client id "${clientId}" is already registered with the server`);
+        expect(errors[0]).toContain(
           'by another ServerStan or ClientStan of this process, or by the same module imported twice',
         );
         await client.close();
