@@ -37,7 +37,7 @@ contract('a client in a Nest app', (t) => {
     'G51 lets running handlers publish while a %s stops, and then disconnects',
     async (kind) => {
       const [subject, results] = [fresh('orders'), fresh('results')];
-      const [isRunning, mayGoOn] = [latch(), latch()];
+      const [isRunning, mayContinue] = [latch(), latch()];
       @Controller()
       class Listener {
         constructor(@InjectStanClient() private readonly events: ClientStan) {}
@@ -45,7 +45,7 @@ contract('a client in a Nest app', (t) => {
         @StanEventPattern(subject, { startAt: 'first' })
         async handle(@Payload() data: number): Promise<void> {
           isRunning.open();
-          await mayGoOn.promise;
+          await mayContinue.promise;
           await this.events.emitAsync(results, data + 1);
         }
       }
@@ -58,7 +58,7 @@ contract('a client in a Nest app', (t) => {
       await isRunning.wait();
 
       const closing = app.close();
-      mayGoOn.open();
+      mayContinue.open();
       await closing;
       expect(await channelTexts(t, results)).toEqual(['2']);
       await eventually(async () => expect(await t.broker.facts.clientIds()).not.toContain(options.clientId));

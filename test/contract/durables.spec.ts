@@ -100,8 +100,8 @@ contract('durables', (t) => {
       },
     });
     // If the broker creates a durable in one request, it exists now. If it needs several, the first gets no reply.
-    const isWithoutAnswer = () => (t.broker.features.sessions ? hasDurable() : logger.lines.some(isFailedAttempt));
-    await eventually(isWithoutAnswer, { what: 'a request whose reply is dropped' });
+    const isReplyDropped = () => (t.broker.features.sessions ? hasDurable() : logger.lines.some(isFailedAttempt));
+    await eventually(isReplyDropped, { what: 'a request whose reply is dropped' });
     expect(isSpoilt).toBe(true);
     proxy.restore();
     await listening;

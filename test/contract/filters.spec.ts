@@ -67,9 +67,9 @@ contract('an exception filter', (t) => {
 
   it('that returns null synchronously handles the error only if the installed Nest treats null as a response', async () => {
     const { errors, pending } = await handleWith(filterThat(() => null));
-    const isAnswer = await isResponseForNest(null);
-    expect(errors).toEqual(isAnswer ? [] : [cause]);
-    await t.eventually(async () => (await pending()) === (isAnswer ? 0 : 1));
+    const isResponse = await isResponseForNest(null);
+    expect(errors).toEqual(isResponse ? [] : [cause]);
+    await t.eventually(async () => (await pending()) === (isResponse ? 0 : 1));
   });
 
   it.each<[string, () => unknown]>([

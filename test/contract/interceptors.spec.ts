@@ -53,8 +53,8 @@ contract('a run whose interceptor finishes before the handler', (t) => {
 
   it('completes only after the handler has finished, if the interceptor emits a value', async () => {
     const ends = latch();
-    const answered = around((run) => run.pipe(timeout({ each: 5, with: () => of('in time') })));
-    const seen = await handle(answered, () => ends.promise);
+    const withFallback = around((run) => run.pipe(timeout({ each: 5, with: () => of('in time') })));
+    const seen = await handle(withFallback, () => ends.promise);
     await quietFor(50);
     expect(seen.handled).toBe(0);
     ends.open();
@@ -78,8 +78,8 @@ contract('a run whose interceptor finishes before the handler', (t) => {
       runs += 1;
       return runs === 1 ? new Promise(() => undefined) : undefined;
     };
-    const answered = around((all) => all.pipe(timeout({ each: 5, with: () => of('in time') })));
-    const seen = await handle(answered, run, { ackWaitMs: 1_000, inbox: { id: 'header' } });
+    const withFallback = around((all) => all.pipe(timeout({ each: 5, with: () => of('in time') })));
+    const seen = await handle(withFallback, run, { ackWaitMs: 1_000, inbox: { id: 'header' } });
     await t.eventually(() => seen.handled === 1);
     expect(runs).toBe(2);
     expect(seen.errors).toMatchObject([{ code: 'STAN_UNFINISHED_HANDLER', waitedMs: 1_000 }]);

@@ -22,14 +22,14 @@ class Order {
   readonly violations: string[] = [];
   private readonly running = new Set<string>();
   private readonly handled = new Map<string, number>();
-  mostAtOnce = 0;
+  maxConcurrent = 0;
 
   start({ id, version }: Versioned): void {
     if (this.running.has(id)) this.violations.push(`${id}.${version} ran beside another one`);
     const next = this.handled.get(id) ?? 0;
     if (version !== next) this.violations.push(`${id}.${version} ran instead of ${id}.${next}`);
     this.running.add(id);
-    this.mostAtOnce = Math.max(this.mostAtOnce, this.running.size);
+    this.maxConcurrent = Math.max(this.maxConcurrent, this.running.size);
   }
 
   fail({ id }: Versioned): void {
@@ -74,20 +74,20 @@ contract('lanes', (t) => {
     await emitAll(await t.client(), subject, interleaveEvents(100, 8));
     await t.eventually(() => order.total() === 800, { what: '800 events', timeoutMs: 40_000 });
     expect(order.violations).toEqual([]);
-    expect(order.mostAtOnce).toBeGreaterThan(8);
-    expect(order.mostAtOnce).toBeLessThanOrEqual(32);
+    expect(order.maxConcurrent).toBeGreaterThan(8);
+    expect(order.maxConcurrent).toBeLessThanOrEqual(32);
     await t.eventually(() => expect(server.load()).toMatchObject([{ running: 0, waiting: 0, lanes: 0 }]));
   });
 
   it('block only the events of the failing key', async () => {
     const subject = fresh('ticket');
     const order = new Order();
-    let isMended = false;
+    let isFixed = false;
     const options = { lane, ackWaitMs: 1_000 };
     const listener = listenerFor(subject, { ...durableQueue(subject), ...options }, (event: Versioned) => {
       order.start(event);
       order.fail(event);
-      if (event.id === 'k0' && event.version === 1 && !isMended) throw new Error('planned failure');
+      if (event.id === 'k0' && event.version === 1 && !isFixed) throw new Error('planned failure');
       order.succeed(event);
     });
     const { server } = await t.app({ controllers: [listener] });
@@ -97,7 +97,7 @@ contract('lanes', (t) => {
     await t.eventually(() => order.count('k1') === 6 && order.count('k2') === 6, { what: 'other keys' });
     expect(order.count('k0')).toBe(1);
     expect(server.load()).toMatchObject([{ lanes: 1, waiting: 4 }]);
-    isMended = true;
+    isFixed = true;
     await t.eventually(() => order.count('k0') === 6, { what: 'the key that failed', timeoutMs: 20_000 });
     expect(order.violations).toEqual([]);
     expect(expired).toEqual([]);

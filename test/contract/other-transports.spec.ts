@@ -59,7 +59,7 @@ contract('another transport in the same application', (t) => {
   }
 
   /** The response that the TCP caller receives. */
-  const answerTo = async ({ tcp }: Hybrid, kind: string): Promise<unknown> =>
+  const getResponse = async ({ tcp }: Hybrid, kind: string): Promise<unknown> =>
     firstValueFrom(tcp.send('buy', kind)).then(
       () => undefined,
       (error: unknown) => error,
@@ -67,14 +67,14 @@ contract('another transport in the same application', (t) => {
 
   it('hides an unknown error from its callers and logs it, as Nest does', async () => {
     const hybrid = await startHybrid();
-    expect(await answerTo(hybrid, 'unknown')).toEqual({ status: 'error', message: 'Internal server error' });
+    expect(await getResponse(hybrid, 'unknown')).toEqual({ status: 'error', message: 'Internal server error' });
     const logged = hybrid.logger.lines.filter(({ level }) => level === 'error').map(({ text }) => text);
     expect(logged).toEqual([expect.stringContaining('password=secret') as string]);
     expect(logged[0]).toContain('RpcExceptionsHandler');
   });
 
   it('replies with an RpcException unchanged', async () => {
-    expect(await answerTo(await startHybrid(), 'rpc')).toEqual({ status: 'error', message: 'sold out' });
+    expect(await getResponse(await startHybrid(), 'rpc')).toEqual({ status: 'error', message: 'sold out' });
   });
 
   it('does not affect event handlers, which fail with the original error, unlogged by Nest', async () => {

@@ -9,10 +9,10 @@ contract(
   (t) => {
     it('dead-letters no event during an outage, regardless of maxDeliveries, and reports it in health', async () => {
       const { subject, deadLetters, start } = setUp();
-      let isAway = true;
+      let isDown = true;
       const handled: number[] = [];
       const { server } = await start((id) => {
-        if (isAway) throw new Error('the database is down');
+        if (isDown) throw new Error('the database is down');
         handled.push(id);
       });
       await emitAll(await t.client(), subject, upTo(40));
@@ -23,7 +23,7 @@ contract(
           /has been stalled.*last error: Error: the database is down/,
         ),
       );
-      isAway = false;
+      isDown = false;
       await t.eventually(() => handled.length === 40, { timeoutMs: 15_000 });
       expect(handled.toSorted((a, b) => a - b)).toEqual(upTo(40));
       expect(deadLetters).toEqual([]);

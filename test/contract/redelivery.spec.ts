@@ -188,14 +188,14 @@ contract(
       await first.close();
       expect(await t.broker.facts.pendingCount(subject)).toBe(500);
 
-      let [running, mostRunning] = [0, 0];
+      let [running, maxRunning] = [0, 0];
       const handled = new Set<number>();
       const resumed = listenerFor(
         subject,
         { ...options, maxInFlight: 5, ackWaitMs: 5_000 },
         async (id: number, context) => {
           running += 1;
-          mostRunning = Math.max(mostRunning, running);
+          maxRunning = Math.max(maxRunning, running);
           await quietFor(1);
           handled.add(id);
           running -= 1;
@@ -204,7 +204,7 @@ contract(
       );
       await t.app({ server: { clientId }, controllers: [resumed] });
       await eventually(() => expect(handled.size).toBe(500), { what: 'all 500', timeoutMs: 30_000 });
-      expect(mostRunning).toBeLessThanOrEqual(5);
+      expect(maxRunning).toBeLessThanOrEqual(5);
       await eventually(async () => expect(await t.broker.facts.pendingCount(subject)).toBe(0));
     });
   },

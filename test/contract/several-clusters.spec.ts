@@ -43,8 +43,8 @@ contract('several clusters in one app', (t) => {
       abortOnError: false,
     });
     cleanUpAfterTest(() => app.close());
-    for (const { id, ...place } of clusters) {
-      const strategy = new ServerStan({ ...place, clientId: fresh('shop') });
+    for (const { id, ...connection } of clusters) {
+      const strategy = new ServerStan({ ...connection, clientId: fresh('shop') });
       strategy.setTransportId(id);
       app.connectMicroservice({ strategy });
     }

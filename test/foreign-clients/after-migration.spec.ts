@@ -24,7 +24,7 @@ describe.skipIf(!isAvailable)(`a service in Go${isAvailable ? '' : ' (skipped: G
       const service = new TrackedService(migration, { channel, durableName: name, ...owner });
       await service.runMidway('stan', seededRandom(3));
       await migration.untilLevel(channel);
-      const [moved] = await migration.run((sides) => moveService(sides, { name }, () => undefined));
+      const [moved] = await migration.run((endpoints) => moveService(endpoints, { name }, () => undefined));
       const { stream = '', consumer = '', unacked = 0 } = moved ?? {};
       const left = Array.from({ length: 30 }, (_, index) => index + 1).filter(
         (sequence) => !service.isHandled(sequence),

@@ -47,7 +47,7 @@ export class Monitor {
           try {
             resolve(JSON.parse(Buffer.concat(chunks).toString('utf8')));
           } catch (cause) {
-            reject(new Error(`${path} answered something else than JSON`, { cause }));
+            reject(new Error(`${path} did not return JSON`, { cause }));
           }
         });
       });

@@ -50,10 +50,10 @@ export class NatsConnection {
 
   /** Resolves once the server has read everything sent so far. */
   async flush(): Promise<void> {
-    const answered = new Promise<void>((resolve) => this.pongs.push(resolve));
+    const pong = new Promise<void>((resolve) => this.pongs.push(resolve));
     if (this.isOpen) this.socket.write('PING\r\n');
     else this.pongs.pop()?.();
-    await answered;
+    await pong;
     if (this.failed !== undefined) throw this.failed;
   }
 

@@ -44,7 +44,7 @@ interface ConnectResponse {
 const requestTimeoutMs = 8_000;
 
 /** The result of a request to which the server did not reply. */
-export const NO_ANSWER = 'no answer';
+export const NO_REPLY = 'no answer';
 
 /**
  * A STAN client without automatic acks or reconnects. Requests resolve with the server's error text, or `''` for
@@ -88,7 +88,7 @@ export class StanClient {
   async connect(): Promise<string> {
     const request = encodeMessage({ 1: this.clientId, 2: `${this.root}.hb`, 3: 1, 4: this.connId, 5: 5, 6: 3 });
     const data = await this.request(`_STAN.discover.${this.clusterId}`, request);
-    if (data === undefined) return NO_ANSWER;
+    if (data === undefined) return NO_REPLY;
     const message = new DecodedMessage(data);
     const error = message.text(5);
     if (error === '') {
@@ -113,7 +113,7 @@ export class StanClient {
     const guid = randomBytes(11).toString('hex');
     const message = encodeMessage({ 1: this.clientId, 2: guid, 3: channel, 5: data, 6: this.connId });
     const response = await this.request(`${this.session().pubPrefix}.${channel}`, message, timeoutMs);
-    if (response === undefined) return NO_ANSWER;
+    if (response === undefined) return NO_REPLY;
     const ack = new DecodedMessage(response);
     if (ack.text(1) !== guid) return `an ack for another guid: ${ack.text(1)}`;
     return ack.text(2);
@@ -141,7 +141,7 @@ export class StanClient {
       }),
     );
     const message = response === undefined ? undefined : new DecodedMessage(response);
-    const error = message === undefined ? NO_ANSWER : message.text(3);
+    const error = message === undefined ? NO_REPLY : message.text(3);
     if (message === undefined || error !== '') {
       this.inboxes.delete(inbox);
       return { error, subscription: undefined };
@@ -166,7 +166,7 @@ export class StanClient {
     // The server looks a subscription up by the ack inbox, which travels in the field named "inbox".
     const message = encodeMessage({ 1: this.clientId, 2: request.channel, 3: ackInbox, 4: request.durableName });
     const response = await this.request(subject, message);
-    if (response === undefined) return NO_ANSWER;
+    if (response === undefined) return NO_REPLY;
     const error = new DecodedMessage(response).text(3);
     if (error === '') this.inboxes.delete(inbox);
     return error;
@@ -174,12 +174,12 @@ export class StanClient {
 
   async closeSession(): Promise<string> {
     const response = await this.request(this.session().closeRequests, encodeMessage({ 1: this.clientId }));
-    return response === undefined ? NO_ANSWER : new DecodedMessage(response).text(1);
+    return response === undefined ? NO_REPLY : new DecodedMessage(response).text(1);
   }
 
   async ping(connId: Uint8Array = this.connId): Promise<string> {
     const response = await this.request(this.session().pingRequests, encodeMessage({ 1: connId }));
-    return response === undefined ? NO_ANSWER : new DecodedMessage(response).text(1);
+    return response === undefined ? NO_REPLY : new DecodedMessage(response).text(1);
   }
 
   /** Sends a request with a raw body, and resolves with the bytes of the reply. */

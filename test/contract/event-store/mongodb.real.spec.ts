@@ -150,8 +150,8 @@ describeWithMongo('MongoEventStore', () => {
     client.on('commandStarted', ({ commandName, command }) => {
       if (commandName === 'find') commands.push(command);
     });
-    const looking = new MongoEventStore(fromMongo(client, name));
-    expect(await looking.dueParked(['orders', 'mails'], 1, 10)).toHaveLength(3);
+    const poller = new MongoEventStore(fromMongo(client, name));
+    expect(await poller.dueParked(['orders', 'mails'], 1, 10)).toHaveLength(3);
     expect(await store.dueParked(['orders'], 1, 10, ['ticket:updated'])).toEqual([]);
     const { filter, projection, sort } = commands.at(-1) as Record<string, never>;
     const plan = await parked.find(filter, { projection }).sort(sort).explain('executionStats');

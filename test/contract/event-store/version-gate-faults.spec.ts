@@ -204,12 +204,12 @@ contract('early events behind a slow predecessor', (t) => {
 
 contract('an outage of the database', (t) => {
   it('uses up no deliveries on any instance, even after a restart', async () => {
-    let isAway = false;
+    let isDown = false;
     let refused = 0;
     const sql = fromPg<pg.PoolClient>(postgres.pool);
     const failing: StanSql<pg.PoolClient> = {
       ...sql,
-      transaction: (work) => (isAway ? Promise.reject(new Error('connect ECONNREFUSED')) : sql.transaction(work)),
+      transaction: (work) => (isDown ? Promise.reject(new Error('connect ECONNREFUSED')) : sql.transaction(work)),
     };
     const fixture = await createService(t, { sql: failing });
     const runs: number[] = [];
@@ -221,14 +221,14 @@ contract('an outage of the database', (t) => {
         if (runs.length < 3) throw new Error('try again');
       });
       server.on('deadLettered', (event) => letters.push(event));
-      server.on('handlerError', () => void (refused += isAway ? 1 : 0));
+      server.on('handlerError', () => void (refused += isDown ? 1 : 0));
       return server;
     };
     const [first] = [await start(), await start()];
-    isAway = true;
+    isDown = true;
     await fixture.publish(['a', 0]);
     await t.eventually(() => refused >= 4);
-    isAway = false;
+    isDown = false;
     await first.close();
     await start();
     await t.eventually(async () => (await fixture.effects()).length === 1);

@@ -77,11 +77,11 @@ contract('the version gate', (t) => {
 
   it('blocks only the key of a dead-lettered version, until the replay closes the gap', async () => {
     const fixture = await createService(t);
-    let isMended = false;
+    let isFixed = false;
     const server = await fixture.start(
       { deadLetter: { subject: fixture.dead }, maxDeliveries: 1 },
       ({ id, version }) => {
-        if (id === 'a' && version === 1 && !isMended) throw new Error('cannot be handled');
+        if (id === 'a' && version === 1 && !isFixed) throw new Error('cannot be handled');
       },
     );
     const letters: string[] = [];
@@ -90,7 +90,7 @@ contract('the version gate', (t) => {
     await t.eventually(async () => letters.length === 1 && (await fixture.parked.list()).length === 2);
     await t.eventually(async () => (await fixture.effects()).includes('b.0'));
     expect((await fixture.effects()).filter((text) => text.startsWith('a'))).toEqual(['a.0']);
-    isMended = true;
+    isFixed = true;
     await replay(t, fixture.dead);
     await t.eventually(async () => (await fixture.effects()).length === 5);
     expect((await fixture.effects()).filter((text) => text.startsWith('a'))).toEqual(['a.0', 'a.1', 'a.2', 'a.3']);

@@ -19,8 +19,8 @@ contract(
       await client.connect();
       const nats = client.unwrap<NatsConnection>();
       const stream = fresh('ORDERS');
-      const ask = async <Answer>(request: string, body: unknown = {}) =>
-        (await nats.request(`$JS.API.${request}`, JSON.stringify(body))).json<Answer & ErrorReply>();
+      const ask = async <Reply>(request: string, body: unknown = {}) =>
+        (await nats.request(`$JS.API.${request}`, JSON.stringify(body))).json<Reply & ErrorReply>();
       const refusal = async (request: string, body?: unknown) => {
         const { error } = await ask(request, body);
         return `${error?.code} ${error?.err_code} ${error?.description}`;

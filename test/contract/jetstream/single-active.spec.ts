@@ -17,11 +17,11 @@ contract(
         ackWaitMs: 2_000,
       } as const;
       const ended: number[] = [];
-      const putOff: number[] = [];
+      const deferredIds: number[] = [];
       const start = (delayMs: number) => {
         const handle = (id: number) => {
-          if (id > 0 || putOff.length > 0) return void ended.push(id);
-          putOff.push(id);
+          if (id > 0 || deferredIds.length > 0) return void ended.push(id);
+          deferredIds.push(id);
           throw new RetryLaterException(delayMs);
         };
         return t.app({

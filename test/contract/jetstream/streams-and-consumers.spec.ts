@@ -20,9 +20,9 @@ interface ConsumerDescription {
 /** Sends management requests as an operator would. */
 async function connectOperator(t: Contract) {
   const nats = (await t.client()).unwrap<NatsConnection>();
-  const ask = async <Answer = unknown>(request: string, body: unknown = {}) => {
+  const ask = async <Reply = unknown>(request: string, body: unknown = {}) => {
     const response = (await nats.request(`$JS.API.${request}`, JSON.stringify(body))).json<
-      Answer & { readonly error?: { readonly description: string } }
+      Reply & { readonly error?: { readonly description: string } }
     >();
     // nats-server 2.10 reports an error about a file that it was still writing, but completes the deletion.
     if (response.error !== undefined && !response.error.description.endsWith('directory not empty'))
