@@ -52,7 +52,8 @@ export class VersionGate {
   ): Promise<'skipped' | undefined> {
     const { consumer, stream, key, version, subject, sequence } = origin.parked;
     const { first, mode, unknownKey } = this.options;
-    const outcome = await this.applyParked({ consumer, stream, key, version, first, mode, unknownKey }, data, delivery);
+    const entity = { consumer, stream, key, version, first, mode, unknownKey };
+    const outcome = await this.applyParked(entity, origin.parked.attempts, data, delivery);
     if (outcome === 'early' || outcome === 'elsewhere') return 'skipped';
     const attributes = { subject, sequence, handler: this.handler.name, stream, key, version };
     this.setup.emit({ type: 'unparked', ...attributes, outcome: isNext(outcome) ? 'counted' : 'stale' });
@@ -61,9 +62,13 @@ export class VersionGate {
     return isNext(outcome) ? undefined : 'skipped';
   }
 
-  /** Resolves with `elsewhere` if another process runs it or has run it. */
+  /**
+   * Resolves with `elsewhere` if another process runs it or has run it.
+   * @param attempts - its failed runs when it was dispatched
+   */
   private async applyParked(
     entity: VersionedEntity,
+    attempts: number,
     data: unknown,
     delivery: HandlerDelivery,
   ): Promise<Advance | 'elsewhere'> {
@@ -71,8 +76,10 @@ export class VersionGate {
     const found = { isEarly: false };
     try {
       return await inTransaction(store, 'run a parked event', async (tx, run) => {
-        if ((await store.takeParked(tx, entity)) === undefined) return 'elsewhere';
-        const outcome = await store.advance(tx, entity);
+        const taken = await store.takeParked(tx, entity);
+        if (taken === undefined) return 'elsewhere';
+        // If it has failed in another process while it waited here, it is due only after the delay of that failure.
+        const outcome = taken.attempts > attempts ? 'early' : await store.advance(tx, entity);
         found.isEarly = outcome === 'early';
         if (found.isEarly) throw new StillEarly();
         if (isNext(outcome)) await run(() => this.handler.run(data, ackedBefore(delivery), tx));
@@ -202,7 +209,12 @@ function ackedBefore(delivery: HandlerDelivery): HandlerDelivery {
   const { message, headers } = delivery;
   const failedWith = (error: unknown): void => delivery.failedWith(error);
   const isLastAttempt = (): boolean => delivery.isLastAttempt();
-  return { message, headers, ack: () => undefined, isSettled: () => true, isLastAttempt, failedWith };
+  return {
+    ...{ message, headers, ack: () => undefined, isSettled: () => true, isLastAttempt, failedWith },
+    set waitsFor(what: string | undefined) {
+      delivery.waitsFor = what;
+    },
+  };
 }
 
 /** How often an early event checks whether another process has applied its predecessor. Unit: milliseconds. */

@@ -408,6 +408,37 @@ it('the store is not probed for writability while events are being applied', asy
 });
 
 describe('a parked event', () => {
+  it('does not run if it has failed in another instance while it was waiting here', async () => {
+    const orders = new Orders();
+    await orders.handle('a', 1);
+    orders.pipeline.pause();
+    await orders.handleAndGoOn('a', 0);
+    const [parked] = await orders.store.listParked('orders', { limit: 1 });
+    const failure = { notBeforeMs: orders.clock.epochMs() + 3_600_000, lastError: 'declined' };
+    await orders.store.transaction((tx) => orders.store.failParked(tx, parked!, failure));
+    expect(orders.pipeline.waitingCount()).toBe(1);
+    orders.pipeline.resume();
+    await orders.untilAtRest();
+    expect([orders.ran, await orders.parked()]).toEqual([['a.0'], [1]]);
+  });
+
+  it('is reported with its handler as the cause if that hangs', async () => {
+    const orders = new Orders({ ackWaitMs: 1_000 });
+    const isReady = latch();
+    await orders.handle('a', 1);
+    orders.pipeline.pause();
+    await orders.handleAndGoOn('a', 0);
+    orders.isReady = isReady.promise;
+    orders.pipeline.resume();
+    await orders.clock.advance(3_000);
+    await eventually(() =>
+      expect(orders.pipeline.stalls.findStalls(Infinity)).toMatchObject([
+        { cause: 'event 2 has not returned from the handler' },
+      ]),
+    );
+    isReady.open();
+  });
+
   it('stays parked if its handler fails, as do its successors', async () => {
     const orders = new Orders({ retry: { delayMs: 60_000, maxDelayMs: 60_000, jitter: 0 } });
     for (const version of [1, 2]) await orders.handle('a', version);
