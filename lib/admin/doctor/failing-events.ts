@@ -28,9 +28,11 @@ export function checkRetrying(snapshot: Snapshot): Observation[] {
   });
 }
 
-/** Handlers that do not return, while others of the subscription do. */
+/** Handlers that do not return and that `findStall()` leaves out, such as those of parked and replayed events. */
 export function checkHanging(snapshot: Snapshot): Observation[] {
-  return groupEvents(snapshot, (event) => getKind(event) === 'hanging' && event.isStalled !== true).map((events) =>
+  const isWanted = (event: FailingEvent): boolean =>
+    getKind(event) === 'hanging' && (event.isStalled !== true || isEventAcked(snapshot, event));
+  return groupEvents(snapshot, isWanted).map((events) =>
     toObservation(events, describeHanging(events[0]) + describeOthers(events, 'so have'), hangingAdvice),
   );
 }
@@ -80,16 +82,20 @@ function getKind({ state, deliveries, maxDeliveries = Infinity }: FailingEvent):
 }
 
 /** One group per service and subject. */
-function groupEvents({ channels, failing = [] }: Snapshot, isWanted: (event: FailingEvent) => boolean): EventGroup[] {
-  const subscriptions = channels.flatMap((channel) => channel.subscriptions);
+function groupEvents(snapshot: Snapshot, isWanted: (event: FailingEvent) => boolean): EventGroup[] {
   const groups = new Map<string, EventGroup>();
-  for (const event of failing.filter(isWanted)) {
-    const own = subscriptions.filter((one) => isSubscriptionFor(one, event));
-    if (own.length > 0 && own.every((one) => isAcked(one, event.sequence))) continue;
+  for (const event of snapshot.failing?.filter(isWanted) ?? []) {
+    // A run that hangs is still going on, whereas a failure may have been followed by a success in another instance.
+    if (event.state !== 'hanging' && isEventAcked(snapshot, event)) continue;
     const key = JSON.stringify([event.service, event.pattern ?? event.subject]);
     groups.set(key, [...(groups.get(key) ?? []), event] as EventGroup);
   }
   return [...groups.values()];
+}
+
+function isEventAcked({ channels }: Snapshot, event: FailingEvent): boolean {
+  const own = channels.flatMap(({ subscriptions }) => subscriptions.filter((one) => isSubscriptionFor(one, event)));
+  return own.length > 0 && own.every((one) => isAcked(one, event.sequence));
 }
 
 export function isSubscriptionFor(subscription: SubscriptionFacts, event: FailingEvent): boolean {

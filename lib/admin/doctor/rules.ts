@@ -358,7 +358,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
 
   hanging: {
     severity: 'warning',
-    description: 'A handler has been running for three ack waits, while other events are handled.',
+    description: 'A handler has been running for three ack waits on an acked event, such as a parked one.',
     check: checkHanging,
   },
 

@@ -157,6 +157,14 @@ describe('findings about a service', () => {
     expect(found.map(({ severity, rule }) => `${severity} ${rule}`)).toEqual(expected);
   });
 
+  it('include a handler that hangs on an event that is already acked, as a parked one is', () => {
+    const failing = [
+      { service: 'mail', subject: 'paid', sequence: 1, deliveries: 1, error: '', state: 'hanging', isStalled: true },
+    ];
+    const found = find([channel([subscription('mail', { lastSent: 2, unacked: 0 })])], { failing });
+    expect(found).toMatchObject([{ severity: 'warning', rule: 'hanging' }]);
+  });
+
   it('note a memory stream, and a single replica in a cluster', () => {
     expect(find([channel([], { isInMemory: true, replicas: 1 })])).toMatchObject([
       { severity: 'info', rule: 'memory-stream' },
