@@ -52,6 +52,28 @@ contract(
       },
     );
 
+    t.only('nack', 'uses up no steps while a pause waits for a slow handler', async () => {
+      const seen = new Recorder<string>();
+      const mayEnd = latch();
+      const service = createService(t, { backoffMs: [1_000], ackWaitMs: 1_000 }, (data: string, context) =>
+        data === 'slow' ? mayEnd.promise : seen.add(data, context),
+      );
+      const { subject } = service;
+      const { server } = await service.start();
+      const client = await t.client();
+      await client.emitAsync(subject, 'slow');
+      await eventually(() => server.load()[0]?.running === 1);
+      const paused = server.pause({ subject });
+      await eventually(() => server.subscriptions()[0]?.state === 'pausing');
+      await server.unwrap<{ flush(): Promise<void> }>().flush();
+      await client.emitAsync(subject, 'next');
+      await t.pass(1_500);
+      mayEnd.open();
+      await paused;
+      await server.resume({ subject });
+      await t.eventually(() => expect(seen.deliveries).toMatchObject([{ redeliveryCount: 0 }]));
+    });
+
     t.only('nack', 'shows waiting events in the overview without reporting a finding', async () => {
       const options = { backoffMs: [3_600_000], rateLimit: 'provider', maxInFlight: 2 };
       const seen = new Recorder();

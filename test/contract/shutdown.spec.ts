@@ -218,6 +218,23 @@ contract('shutdown', (t) => {
         await group.end();
       });
 
+      it('releases its waiting events, but not its running ones, while a handler is still running', async () => {
+        const subject = fresh('orders');
+        const options = { ...durableQueue(fresh('orders')), ackWaitMs: 600_000, concurrency: 2 };
+        const mayEnd = latch();
+        onTestFinished(() => mayEnd.open());
+        const stopping = await t.app({ controllers: [listenerFor(subject, options, () => mayEnd.promise)] });
+        await emitAll(await t.client(), subject, upTo(6));
+        await eventually(() => stopping.server.load()[0]?.waiting === 4);
+        const seen = new Recorder<number>();
+        await t.app({ controllers: [listenerFor(subject, options, (id: number, context) => seen.add(id, context))] });
+        const closed = stopping.close();
+        await eventually(() => expect(seen.data).toEqual([2, 3, 4, 5]));
+        expect(stopping.server.load()[0]?.running).toBe(2);
+        mayEnd.open();
+        await closed;
+      });
+
       it.skipIf(natsServerMinor() < 11)('hands over singleActive while its lifecycle hooks run', async () => {
         const group = await stopOneOfTwo({ singleActive: true, concurrency: 1 }, () => undefined);
         await group.expectHandledByOther();

@@ -23,7 +23,7 @@ export interface HandlerRun {
   readonly delivery: Delivery;
   readonly sequence: number;
   /** `outcome` is what the pipeline is told beside the end: `'skipped'` where the handler need not run. */
-  succeed(outcome?: 'skipped'): Promise<void>;
+  succeed(outcome?: 'skipped' | 'left'): Promise<void>;
   fail(error: unknown): Promise<void>;
 }
 

@@ -107,15 +107,15 @@ export class DeliveryPipeline {
    * at once. The next delivery, here or to another member, dead-letters the event, so there is only one dead letter.
    */
   abandonRequestedRuns(): DriverMessage[] {
-    const requested = this.stalls
-      .findHangingRuns()
-      .map(({ delivery }) => delivery)
-      .filter((delivery) => delivery.canBeAbandoned() && this.findRequest(delivery.message) !== undefined);
-    for (const delivery of requested) {
+    const abandoned: DriverMessage[] = [];
+    for (const { delivery } of this.stalls.findHangingRuns()) {
+      const message = delivery.pendingMessage;
+      if (message === undefined || !delivery.canBeAbandoned() || this.findRequest(message) === undefined) continue;
       delivery.isAbandoned = true;
       this.scheduler.ended(delivery);
+      abandoned.push(message);
     }
-    return requested.map(({ message }) => message);
+    return abandoned;
   }
 
   /** Sets the listener for failures that leave an event for redelivery. Only with `sparesOutages`. */
@@ -182,6 +182,11 @@ export class DeliveryPipeline {
   /** Resolves when no handler runs. */
   whenIdle(): Promise<void> {
     return this.scheduler.whenIdle();
+  }
+
+  /** Whether this process may still ack the event: it is running or waiting, or the app acks it manually. */
+  mayAck(sequence: number): boolean {
+    return this.guard.has(sequence) || this.unacked.has(sequence);
   }
 
   /** Resolves when the app has acked the events whose handler returned without an ack, which may be never. */
@@ -290,7 +295,7 @@ export class DeliveryPipeline {
       // Before the ack, which clears the event's failures.
       if (outcome !== 'skipped' && outcome !== 'left') this.outages?.succeeded(this.failedBefore(delivery));
       if (this.setup.options.ackMode === 'afterHandler' && outcome !== 'left') delivery.ack();
-      if (!delivery.isSettled() && delivery.origin === undefined) this.unacked.add(delivery.message);
+      if (!delivery.isSettled() && delivery.origin === undefined && outcome !== 'left') this.unacked.add(delivery.message);
       if (delivery.startedAtMs !== undefined && outcome !== 'skipped') this.emitHandled(delivery);
     } catch (error) {
       this.fail(delivery, error, true);

@@ -65,9 +65,14 @@ export class Delivery {
     return this.predictLastAttempt?.(this) === true;
   }
 
-  /** `dead-letters add` applies only to the handler's run of an unacked event that the server has delivered. */
+  /** The message that is unacked on the server, by which operators address the event. A parked event has none. */
+  get pendingMessage(): DriverMessage | undefined {
+    return this.origin === undefined ? this.latest : this.origin.pendingMessage;
+  }
+
+  /** `dead-letters add` applies only to the handler's run of an event that is unacked on the server. */
   canBeAbandoned(): boolean {
-    return this.isRunning() && this.origin === undefined && !this.settled;
+    return this.isRunning() && this.pendingMessage !== undefined && !this.settled;
   }
 
   /** False if a server that lost its state has given the same sequence to another message. */
@@ -147,6 +152,8 @@ export class Delivery {
 
 /** The source of a parked or replayed event, which takes the role of the server. */
 export interface Origin {
+  /** For a replayed event, its message on the replay subject. */
+  readonly pendingMessage?: DriverMessage;
   /** How long the event may still wait here before another process may receive it. Unit: milliseconds. */
   ackWaitLeftMs(): number;
   /**

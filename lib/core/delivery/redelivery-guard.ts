@@ -107,6 +107,11 @@ export class RedeliveryGuard {
     else this.others.delete(delivery);
   }
 
+  /** Whether the server's message with this sequence has a delivery here. */
+  has(sequence: number): boolean {
+    return this.open.get(sequence) !== undefined;
+  }
+
   /** The deliveries that are here now. */
   deliveries(): Delivery[] {
     return [...this.open.entries().map(([, delivery]) => delivery), ...this.others];

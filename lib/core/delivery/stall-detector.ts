@@ -94,11 +94,11 @@ export class StallDetector {
   private findHangingStall(): HandlerStall | undefined {
     const [longest, ...others] = this.findHangingRuns();
     if (longest === undefined) return undefined;
-    const { message, waitsFor } = longest.delivery;
+    const { message, pendingMessage = message, waitsFor } = longest.delivery;
     const more = others.length === 0 ? '' : ` (and ${others.length} more)`;
     const fix =
       waitsFor === undefined ? 'give its calls a timeout, or raise ackWaitMs if it needs that long' : undefined;
-    const skip = longest.delivery.canBeAbandoned() ? this.describeSkip(message) : undefined;
+    const skip = longest.delivery.canBeAbandoned() ? this.describeSkip(pendingMessage) : undefined;
     return this.toStall('hanging', message, longest.forMs, {
       cause: `${more} ${waitsFor === undefined ? 'has not returned from the handler' : `is waiting for ${waitsFor}`}`,
       lastError: this.failures.get(message.sequence, message.timestampNs)?.lastError,

@@ -297,8 +297,9 @@ export interface DriverSubscription {
   /**
    * Permanently stops requesting events, so that the other members get them; events in transit still arrive, and acks
    * still work. Omitted if the broker cannot do that.
+   * @param shouldRelease - selects the unacked events to nak once no more arrive; the others wait for `close()`
    */
-  stopReceiving?(): void;
+  stopReceiving?(shouldRelease?: (sequence: number) => boolean): void;
   /**
    * Closes the subscription; a durable stays, offline. No message arrives after the call, and later acks are ignored.
    * Idempotent, never rejects, and is limited by the connect timeout.

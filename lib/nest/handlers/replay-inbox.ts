@@ -113,6 +113,7 @@ export class ReplayInbox {
     const handler = this.resolveHandler(deadLetter);
     return new Promise((resolve) => {
       dispatch(handler, message, {
+        pendingMessage: delivery.message,
         ackWaitLeftMs: () => delivery.arrivedAtMs + this.options.ackWaitMs - this.clock.nowMs(),
         left: (isSettled) => resolve(isSettled ? undefined : 'left'),
       });

@@ -55,10 +55,10 @@ export class ExtraWindow {
     this.recoveryCheck.start();
   }
 
-  /** At shutdown, when the owner closes the extra members once their events are acked. */
-  stopReceiving(): void {
+  /** At a pause or shutdown, when the owner closes the extra members once their events are acked. */
+  stopReceiving(shouldRelease?: (sequence: number) => boolean): void {
     this.recoveryCheck.stop();
-    for (const member of this.extra) member.stopReceiving?.();
+    for (const member of this.extra) member.stopReceiving?.(shouldRelease);
   }
 
   /** Returns to `maxInFlight`. The server redelivers the unacked events of the extra members. */

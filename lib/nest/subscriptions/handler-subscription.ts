@@ -103,8 +103,7 @@ export class HandlerSubscription {
   stop(): Promise<void> {
     this.isEnding = true;
     this.pipeline.stop();
-    this.open?.stopReceiving?.();
-    this.extraWindow.stopReceiving();
+    this.stopReceiving(this.isOrdered() ? undefined : (sequence) => !this.pipeline.mayAck(sequence));
     return this.pipeline.whenIdle();
   }
 
@@ -163,8 +162,21 @@ export class HandlerSubscription {
   private async unsubscribe(): Promise<void> {
     this.failure = undefined;
     this.pipeline.pause();
+    // While a slow handler runs, each redelivery of a waiting event would use up one of its deliveries.
+    if (!this.isOrdered()) this.stopReceiving();
     await this.pipeline.whenIdle();
     await this.closeMembers();
+  }
+
+  /** If so, waiting events return to the server only after the running ones, which may still fail, have ended. */
+  private isOrdered(): boolean {
+    const { options, isReplay = false } = this.subscribed;
+    return options.lane !== undefined || options.concurrency === 1 || isReplay;
+  }
+
+  private stopReceiving(shouldRelease?: (sequence: number) => boolean): void {
+    this.open?.stopReceiving?.(shouldRelease);
+    this.extraWindow.stopReceiving(shouldRelease);
   }
 
   private async closeMembers(): Promise<void> {

@@ -255,7 +255,6 @@ export class Subscriptions {
       const gate: Gate | undefined = gatedHandler === undefined ? undefined : this.gates?.createGate(gatedHandler);
       const setup: DeliveryPipelineSetup = {
         ...this.createPipelineSetup(handler, observed.observer),
-        deadLetterRequests: this.context.options.control === undefined ? undefined : this.deadLetterRequests,
         quota: this.quotas.get(handler.options.rateLimit),
         decode: createDecode(handler, decoder),
         handle: gate ?? ((data, delivery) => this.runner.run(observed, delivery.message.sequence, data, delivery)),
@@ -298,6 +297,7 @@ export class Subscriptions {
       handlerName: name,
       clientId: server.connection.clientId,
       classifier: exceptionClassifier,
+      deadLetterRequests: server.control === undefined ? undefined : this.deadLetterRequests,
       pattern: isPattern(subject) ? subject : undefined,
       emit: (event) => {
         observer.onDeliveryEvent(event);
@@ -510,9 +510,9 @@ export class Subscriptions {
     this.publisher.close();
   }
 
-  private warnOfCrashSuspect({ name, service, options, isReplay }: Subscribed, message: DriverMessage): void {
+  private warnOfCrashSuspect({ name, service, options }: Subscribed, message: DriverMessage): void {
     const { subject, sequence, redeliveryCount } = message;
-    const canSkip = isReplay !== true && options.deadLetter !== undefined && this.context.options.control !== undefined;
+    const canSkip = options.deadLetter !== undefined && this.context.options.control !== undefined;
     const text =
       `${name}: starting event ${sequence} of "${subject}", which was delivered ${redeliveryCount} times before without an ` +
       'ack; if the process crashes now, this event may be the cause' +

@@ -1,11 +1,11 @@
 import type { StanSubscriptionOptions } from 'nestjs-stan';
-import { RetryLaterException } from 'nestjs-stan';
-import { expect, it } from 'vitest';
+import { NonRetriableException, RetryLaterException } from 'nestjs-stan';
+import { expect, it, onTestFinished } from 'vitest';
 import { contract, emitAll, listenerFor } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
 import { runCommand } from '../../support/run-command.js';
 import { startServiceApp } from '../../support/service-app.js';
-import { eventually } from '../../support/wait.js';
+import { eventually, latch } from '../../support/wait.js';
 
 const patiently = { timeoutMs: 30_000 };
 
@@ -75,6 +75,32 @@ contract(
       // The request does not apply to the replay.
       await run('dead-letters', 'replay', '1', '--handler', '--service', service);
       await eventually(() => runs.includes('bad'), patiently);
+    });
+
+    it('is reported if its replay hangs, and dead-lettered again with the command that health gives', async () => {
+      const [service, subject] = [fresh('orders'), fresh('placed')];
+      const mayEnd = latch();
+      onTestFinished(() => mayEnd.open());
+      let runs = 0;
+      const controllers = [
+        listenerFor(subject, { ackWaitMs: 1_000 }, () => {
+          runs += 1;
+          if (runs === 1) throw new NonRetriableException('planned failure');
+          return mayEnd.promise;
+        }),
+      ];
+      const { client, server } = await startServiceApp(t.broker, { options: { service }, controllers });
+      const deadLetters = async () =>
+        JSON.parse((await run('dead-letters', 'list', '--service', service, '--json')).out);
+      await client.emitAsync(subject, 'bad');
+      await eventually(async () => expect(await deadLetters()).toHaveLength(1), patiently);
+      await run('dead-letters', 'replay', '1', '--handler', '--service', service);
+      await eventually(() => server.problems().length > 0, patiently);
+      const [, command = ''] = server.problems()[0]!.split('skip the event with nestjs-stan ');
+      expect(await run(...command.split(' '))).toMatchObject({ exitCode: 0 });
+      const letter = { subject, sequence: 1, error: { message: expect.stringMatching(/^requested by/) } };
+      await eventually(async () => expect(await deadLetters()).toMatchObject([{ letter }]), patiently);
+      expect([runs, server.load()[0]?.running, server.problems()]).toEqual([2, 0, []]);
     });
 
     t.only(

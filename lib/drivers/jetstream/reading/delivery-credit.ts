@@ -31,7 +31,7 @@ export class DeliveryCredit {
 
   /** Without duplicates, even if an event was delivered twice. */
   unackedSequences(): ReadonlySet<number> {
-    return new Set(this.held.filter(({ isOpen }) => isOpen).map(({ sequence }) => sequence));
+    return new Set(this.listUnacked().map(({ sequence }) => sequence));
   }
 
   /**
@@ -71,13 +71,15 @@ export class DeliveryCredit {
     this.openCount -= 1;
   }
 
-  /** Removes and returns all unacked messages. */
-  takeUnacked(): JetStreamMessage[] {
+  listUnacked(): JetStreamMessage[] {
+    return this.held.filter(({ isOpen }) => isOpen);
+  }
+
+  /** Forgets all messages. */
+  clear(): void {
     this.cancelSweep?.();
     this.cancelSweep = undefined;
-    const open = this.held.filter(({ isOpen }) => isOpen);
     this.held = [];
-    return open;
   }
 
   private watch(oldest: JetStreamMessage): void {

@@ -359,9 +359,15 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     return this.host.wire()?.readNative(command);
   }
 
-  stopReceiving(): void {
+  stopReceiving(shouldRelease?: (sequence: number) => boolean): void {
     // Only pull requests keep the pin, and the next pinned client could not start before the last ack anyway.
-    if (this.pinned === undefined && this.request.queueGroup !== undefined) this.stopping ??= this.closeInbox();
+    if (this.pinned !== undefined || this.request.queueGroup === undefined) return;
+    this.stopping ??= this.closeInbox().then(() => {
+      // A buffered nak could reach the server when another member already has the event.
+      if (shouldRelease === undefined || !this.host.isReady()) return;
+      for (const message of this.requests.listUnacked())
+        if (shouldRelease(message.sequence)) this.respond(message, nakText);
+    });
   }
 
   close(): Promise<void> {

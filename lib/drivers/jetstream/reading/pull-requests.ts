@@ -178,8 +178,15 @@ export class PullRequests {
   }
 
   /** Sorted by sequence, because the server redelivers in the order of the naks. */
+  listUnacked(): JetStreamMessage[] {
+    return this.credit.listUnacked().sort((one, other) => one.sequence - other.sequence);
+  }
+
+  /** Like `listUnacked()`, and forgets them. */
   takeUnacked(): JetStreamMessage[] {
-    return this.credit.takeUnacked().sort((one, other) => one.sequence - other.sequence);
+    const unacked = this.listUnacked();
+    this.credit.clear();
+    return unacked;
   }
 
   /** Handles a status message in the pull inbox. */

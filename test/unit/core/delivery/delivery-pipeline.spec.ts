@@ -777,3 +777,13 @@ describe('stopping', () => {
     expect(harness.runs).toHaveLength(2);
   });
 });
+
+it('does not wait at shutdown for the ack of an event that was left for redelivery', async () => {
+  const harness = new PipelineHarness();
+  await harness.arrive(1);
+  await harness.lastRun().succeed('left');
+  let isDone = false;
+  void harness.pipeline.whenAcked().then(() => (isDone = true));
+  await settled();
+  expect(isDone).toBe(true);
+});
