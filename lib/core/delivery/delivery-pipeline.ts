@@ -295,7 +295,8 @@ export class DeliveryPipeline {
       // Before the ack, which clears the event's failures.
       if (outcome !== 'skipped' && outcome !== 'left') this.outages?.succeeded(this.failedBefore(delivery));
       if (this.setup.options.ackMode === 'afterHandler' && outcome !== 'left') delivery.ack();
-      if (!delivery.isSettled() && delivery.origin === undefined && outcome !== 'left') this.unacked.add(delivery.message);
+      if (!delivery.isSettled() && delivery.origin === undefined && outcome !== 'left')
+        this.unacked.add(delivery.message);
       if (delivery.startedAtMs !== undefined && outcome !== 'skipped') this.emitHandled(delivery);
     } catch (error) {
       this.fail(delivery, error, true);
