@@ -412,7 +412,7 @@ describe('a parked event', () => {
     const orders = new Orders();
     await orders.handle('a', 1);
     orders.pipeline.pause();
-    await orders.handleAndGoOn('a', 0);
+    await orders.handleAndRunParked('a', 0);
     const [parked] = await orders.store.listParked('orders', { limit: 1 });
     const failure = { notBeforeMs: orders.clock.epochMs() + 3_600_000, lastError: 'declined' };
     await orders.store.transaction((tx) => orders.store.failParked(tx, parked!, failure));
@@ -427,7 +427,7 @@ describe('a parked event', () => {
     const isReady = latch();
     await orders.handle('a', 1);
     orders.pipeline.pause();
-    await orders.handleAndGoOn('a', 0);
+    await orders.handleAndRunParked('a', 0);
     orders.isReady = isReady.promise;
     orders.pipeline.resume();
     await orders.clock.advance(3_000);
