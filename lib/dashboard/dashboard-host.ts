@@ -45,7 +45,8 @@ export class DashboardHost implements OnApplicationBootstrap, OnApplicationShutd
 
   private getAdminOptions(): StanAdminOptions {
     const { admin = {} } = this.settings;
-    const { servers, driver, clusterId, connection } = this.app as StanAdminOptions;
+    const { servers, driver, connection } = this.app;
+    const clusterId = this.app.clusterId as string;
     const isStan = (admin.driver ?? driver) === undefined;
     const monitoring = isStan ? readVariable(this.env, 'NATS_MONITORING_URL') : undefined;
     const defaults = {

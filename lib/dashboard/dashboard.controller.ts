@@ -35,14 +35,11 @@ export function createController(mount: StanDashboardMount, guards: readonly Sta
   const { prototype } = StanDashboardController;
   for (const [route, method] of routes) {
     const name = route === '' ? 'page' : route;
-    const descriptor = {
-      writable: true,
-      configurable: true,
-      value: function (this: StanDashboardController, request: Native<IncomingMessage>, response: unknown) {
-        return this.respond(route, request, response);
-      },
+    const value = function (this: StanDashboardController, request: Native<IncomingMessage>, response: unknown) {
+      return this.respond(route, request, response);
     };
-    Object.defineProperty(descriptor.value, 'name', { value: name });
+    Object.defineProperty(value, 'name', { value: name });
+    const descriptor = { value, writable: true, configurable: true };
     Object.defineProperty(prototype, name, descriptor);
     Req()(prototype, name, 0);
     // With `@Res()`, an interceptor cannot wrap the response.
