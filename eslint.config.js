@@ -38,7 +38,7 @@ export default tseslint.config(
       '@typescript-eslint/no-unnecessary-type-parameters': 'off',
       '@typescript-eslint/no-unnecessary-type-arguments': 'off',
       '@typescript-eslint/require-await': 'off',
-      // There are no enums here, and to look for them takes a tenth of the time.
+      // The project has no enums, and this rule takes a tenth of the lint time.
       '@typescript-eslint/no-unsafe-enum-assignment': 'off',
       '@typescript-eslint/no-unsafe-enum-comparison': 'off',
       '@typescript-eslint/no-unsafe-class-instance-assignment': 'off',
@@ -47,7 +47,7 @@ export default tseslint.config(
       '@typescript-eslint/no-confusing-void-expression': ['error', { ignoreArrowShorthand: true }],
       '@typescript-eslint/switch-exhaustiveness-check': 'error',
       'no-console': 'error',
-      // Groups of options are declared as classes; what users give, and what is spread, are plain objects.
+      // Option groups are declared as classes, but the values that are spread are plain objects.
       '@typescript-eslint/no-misused-spread': 'off',
     },
   },

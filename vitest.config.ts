@@ -9,8 +9,8 @@ import ShuffledFiles from './test/support/shuffled-files.js';
 /** The tests import the library by its public names, from source: no build is needed to run them. */
 const source = 'nestjs-stan:source';
 /**
- * Vitest hands `ssr.resolve.conditions` on to Node, which itself adds `import` or `require`: given here, `import` would
- * also steer what a CommonJS package requires (pg would get pg-pool's ES module and fail).
+ * Vitest passes `ssr.resolve.conditions` to Node, which adds `import` or `require` itself. Listing `import` here would
+ * also affect CommonJS packages: pg would get pg-pool's ES module and fail.
  */
 export const fromSource = {
   resolve: { conditions: [source, 'node', 'import', 'module', 'default'] },
@@ -20,8 +20,8 @@ export const fromSource = {
 };
 
 /**
- * With `TEST_PACKAGE=APP` all projects test the package that is installed in the folder APP, as `npm run test:released` does.
- * Whatever a test reaches below the public names stays source.
+ * With `TEST_PACKAGE=APP` all projects test the package installed in the folder APP, as `npm run test:released` does.
+ * Imports of internal modules still use the source.
  */
 const appWithPackage = process.env['TEST_PACKAGE'];
 const fromPackage = (app: string) => {
@@ -114,19 +114,19 @@ const embeddedJetStreamShort = [
     .filter((path) => /virtualClock|embedded-jetstream/i.test(readFileSync(join(import.meta.dirname, path), 'utf8'))),
 ];
 
-/** Cases of JetStream alone. */
+/** JetStream-only tests. */
 const jetStreamOnly = 'test/contract/jetstream/**';
 
-/** No rows of brokers: they start what they need themselves, so they run once, in `faults`. */
+/** These start their own servers, so they run once, in `faults`. */
 const withoutBrokerRows = ['test/faults/migrate/**', 'test/faults/nemesis-*.spec.ts', 'test/faults/matrix/**'];
 
 /** The matrix of database adapters. It needs no broker, so it runs once, in `stores`. */
 const storesAlone = 'test/contract/event-store/stores.spec.ts';
 
-/** Two servers whose histories depend on timers: beside other tests they come late, and the histories differ. */
+/** These compare timer-dependent traces of two servers, which diverge when other tests delay the timers. */
 const traces = 'test/contract/differential/traces.real.spec.ts';
 
-/** The rows whose wire is STAN's; clients of other languages speak nothing else. A SQL store has the real server alone. */
+/** Clients in other languages speak only the STAN protocol. Only the real server has a SQL store. */
 const isOnSqlStore = process.env['TEST_STORE'] === 'sql';
 const stanBrokers = { TEST_BROKERS: isOnSqlStore ? 'real' : 'embedded,real' };
 
@@ -136,7 +136,7 @@ const globalSetup = ['test/support/postgres/sql-store.setup.ts'];
 /** Fails a file that leaves a timer or a connection of the library open. */
 const withLeakCheck = ['reflect-metadata', 'test/support/leak-check.setup.ts'];
 
-/** Where `.ci/run` wants its counts. */
+/** The JSON report for `.ci/run`. */
 const reportFile = process.env['TEST_REPORT_FILE'];
 
 export default defineConfig({
@@ -146,10 +146,10 @@ export default defineConfig({
       './scripts/slowest-files-reporter.mjs',
       ...(reportFile ? [['json', { outputFile: reportFile }] as ['json', object]] : []),
     ],
-    // Most of the time the suites wait, for ack waits and processes, so more of them run than there are cores.
+    // The suites mostly wait for ack waits and processes, so there are more workers than cores.
     maxWorkers: 4,
-    // The projects of one run, and the runs of .ci/run, load the same files: there, each is compiled once. Not elsewhere: a
-    // compiled file names those that it imports, and would not notice that `exports` in package.json has changed.
+    // In .ci/run, all projects and runs share compiled files. Elsewhere that is unsafe: a cached file has its imports
+    // resolved, and would miss a change to `exports` in package.json.
     experimental: { fsModuleCache: isCi && folderWithNest === undefined },
     sequence: { sequencer: process.env['TEST_SHUFFLE'] ? ShuffledFiles : LongestFilesFirst },
     coverage: { provider: 'v8', include: ['lib/**/*.ts'], reporter: ['text-summary', 'json-summary', 'html'] },
@@ -199,7 +199,7 @@ export default defineConfig({
         exclude: longRuns,
         env: { TEST_BROKERS: 'real' },
       }),
-      // In projects of its own, so that the rows of STAN can be run without it.
+      // Separate projects, so that the STAN suites can run without JetStream.
       suite('contract-jetstream', {
         testTimeout: 120_000,
         isolate: false,

@@ -1,10 +1,10 @@
-// Compares two descriptions of the public API, as scripts/api-check.mjs writes them: `findLostApi(released, today, program)`
-// names what a program written against the released one would miss. Growing is free: more exports, members and optional
-// parameters, and wider unions. Both sides of a changed declaration are compiled beside today's types, so the compiler
-// decides what is wider.
+// Compares two API descriptions from scripts/api-check.mjs. `findLostApi(released, today, program)` lists what would
+// break a program written against the release. New exports, members and optional parameters, and wider unions, are
+// allowed. Both versions of a changed declaration are compiled with today's types, so the compiler decides what is
+// wider.
 import ts from 'typescript';
 
-/** @returns {string[]} one line for each export or member that is gone or takes less than it did */
+/** @returns {string[]} one line for each export or member that was removed or narrowed */
 export function findLostApi(released, today, { fileOf, options }) {
   const current = new Map(readEntryPoints(today).map((entry) => [entry.name, entry]));
   return readEntryPoints(released).flatMap((entry) => {
@@ -74,7 +74,10 @@ function nameOfMember(line) {
   return /^['"]?([\w$]+)/.exec(line.replace(modifiers, ''))?.[1] ?? line;
 }
 
-/** As a member of an interface. A method becomes a property: the compiler compares parameters of methods loosely. */
+/**
+ * Rewrites a line as an interface member. Methods become properties, because method parameters are compared
+ * bivariantly.
+ */
 function withoutModifiers(line) {
   const plain = line
     .replace(/^get ([\w$]+)\(\)/, '$1')
@@ -98,7 +101,7 @@ function parse(text) {
   return ts.createSourceFile('it.ts', text, ts.ScriptTarget.ES2023, true);
 }
 
-/** Interfaces that a program makes values of: what functions take, and what a program's own functions return. */
+/** Interfaces that users construct: function parameters, and the return types of callbacks. */
 function typesThatUsersMake({ exports }) {
   const seen = new Set();
   const visit = (node, isTaken) => {
@@ -122,7 +125,7 @@ function typesThatUsersMake({ exports }) {
   return new Set([...seen].filter((key) => key.startsWith('true ')).map((key) => key.slice('true '.length)));
 }
 
-/** Compiles both sides of each changed declaration, with today's types for the names in them. */
+/** Compiles both versions of each changed declaration against today's types. */
 function findNarrowed(changed, now, file, options) {
   if (changed.length === 0) return [];
   const declare = (side, lines) =>
@@ -163,7 +166,7 @@ function findNarrowed(changed, now, file, options) {
   });
 }
 
-/** What a program gets that does not give the type parameter; else a type that is equal to itself alone. */
+/** Declares a type parameter as its default, or else as a unique type. */
 function declareParameter({ name, default: given, constraint }) {
   const type = given ?? constraint;
   return type === undefined
@@ -172,8 +175,8 @@ function declareParameter({ name, default: given, constraint }) {
 }
 
 /**
- * A type that no entry point exports: from the file that has it, or one that is equal to itself alone. For the type parameter
- * of a class its default, which is what a program without it gets.
+ * Declares a type that no entry point exports, imported from its file or else as a unique type. A class's type
+ * parameter becomes its default.
  */
 function declareHidden(name, program) {
   for (const { fileName, statements } of program.getSourceFiles()) {
@@ -188,7 +191,7 @@ function declareHidden(name, program) {
   return `interface ${name}<A = unknown, B = unknown, C = unknown> { readonly __${name}: [A, B, C] }`;
 }
 
-/** Dozens of programs read the same files, those of packages most of all: each is parsed once. */
+/** Dozens of programs share the same files, so each is parsed once. */
 const parsed = new Map();
 
 function compileText(text, file, options) {
@@ -206,8 +209,8 @@ function compileText(text, file, options) {
 }
 
 /**
- * Whether a program that has or uses `before` can do so with `now`. Functions that it calls may take more than they did;
- * of those that it passes itself (`isTaken`) no more may be asked.
+ * Whether `now` is compatible with `before`. Functions that the user calls may accept more, and callbacks that the user
+ * passes (`isTaken`) must not be required to do more.
  */
 function fits(checker, before, now, isTaken = false) {
   const [old] = before.getCallSignatures();
@@ -221,7 +224,7 @@ function fits(checker, before, now, isTaken = false) {
     const [a, b] = [before, now].map((type) => checker.getIndexTypeOfType(type, ts.IndexKind.Number));
     return fits(checker, a, b, isTaken);
   }
-  // An object with more in it than it had. Of a union that would be a narrower one.
+  // An object may gain members. For a union, the same assignability would mean that it was narrowed.
   const isObject = (type) => (type.flags & (ts.TypeFlags.Object | ts.TypeFlags.Intersection)) !== 0;
   return isObject(before) && isObject(now) && checker.isTypeAssignableTo(now, before);
 }

@@ -1,6 +1,6 @@
-// Refuses a public API that has lost something that a release had, and types of packages that are not on the list below.
-// `test/released/VERSION/api.txt` is the API of the newest release, which contains those before it; `--write VERSION` writes that of today. Reads dist/, so build
-// first.
+// Fails if the public API has lost anything since a release, or exposes types of packages that are not listed below.
+// `test/released/VERSION/api.txt` is the API of the newest release, a superset of earlier ones. `--write VERSION`
+// records the current API. Reads dist/, so build first.
 import { existsSync, mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import ts from 'typescript';
@@ -13,7 +13,7 @@ const pkg = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 /** A type from any other package would force it on every user who checks types. */
 const allowedImports = [/^node:/, /^rxjs$/, /^@nestjs\/(common|core|microservices)(\/|$)/];
 
-/** Optional peers, each for its own entry point alone. */
+/** Optional peers, each allowed only in its own entry point. */
 const entryPointImports = [
   { folder: '/telemetry/opentelemetry/', allowed: /^@opentelemetry\/api$/ },
   { folder: '/telemetry/prometheus/', allowed: /^prom-client$/ },
@@ -78,7 +78,7 @@ function describeExports(file) {
     .flatMap(([name, target, typeOnly]) => describe(name, target, typeOnly));
 }
 
-/** True for `export type { X }`: of a class (a group of options) its users then see what they see of an interface. */
+/** True for `export type { X }`. Users see a class that is exported this way (an option group) as an interface. */
 function isTypeOnly(exported) {
   const declaration = exported.declarations?.[0];
   return declaration !== undefined && ts.isTypeOnlyExportDeclaration(declaration);
@@ -116,7 +116,7 @@ function heritage(declaration) {
     .join('');
 }
 
-/** The declaration of a base that is not exported itself, so that what is inherited from it is shown where it is inherited. */
+/** The declaration of an unexported base type, so that its members can be listed on the derived type. */
 function internalBase(base) {
   const declaration = checker.getTypeAtLocation(base).symbol?.declarations?.[0];
   return declaration && isInternal(declaration) ? declaration : undefined;
@@ -152,7 +152,7 @@ function oneLine(node) {
     .trim();
 }
 
-/** Follows relative imports from the entry points and names every package that is met and not allowed. */
+/** Follows relative imports from the entry points, and reports every package that is not allowed. */
 function mayImport(file, specifier) {
   const ofEntryPoint = entryPointImports.filter(({ folder }) => file.includes(folder)).map(({ allowed }) => allowed);
   return [...allowedImports, ...ofEntryPoint].some((allowed) => allowed.test(specifier));

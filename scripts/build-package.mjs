@@ -1,6 +1,6 @@
-// What npm publishes, made from what `npm run build` made: every entry point of package.json as an ES module and as a
-// CommonJS module, in a few files instead of hundreds, with its declarations. Replaces dist/lib and dist/cjs; with
-// `--to FOLDER` it leaves them as they are, and makes a package without declarations there, for the benchmarks.
+// Bundles the output of `npm run build` for publishing: each entry point of package.json as ESM and CommonJS, in a few
+// files, with declarations. Replaces dist/lib and dist/cjs. `--to FOLDER` instead writes a package without declarations
+// there, for the benchmarks.
 import { cpSync, mkdirSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { builtinModules } from 'node:module';
 import { basename, dirname, join } from 'node:path';
@@ -28,18 +28,18 @@ const serverCommandModule = join(built, 'cli', 'server', 'run-server.js');
 const inlined = new Set([join(root, 'node_modules', 'preact')]);
 
 /**
- * The bundler takes these for functions that only compute something, and drops a call whose result is not used. They
- * throw on a malformed text, though, and a `try` around them may want to know just that. As members they stay.
+ * The bundler treats these functions as pure and drops calls whose result is unused. But they throw on malformed input,
+ * which a surrounding `try` may rely on. Calls through a member access are kept.
  */
 const throwingGlobals = ['decodeURI', 'decodeURIComponent', 'encodeURI', 'encodeURIComponent', 'String.fromCodePoint'];
 const define = Object.fromEntries(throwingGlobals.map((name) => [name, `globalThis.${name}`]));
 
-/** What is built in is CommonJS in part: it requires modules of Node, and an ES module imports them. */
+/** Some inlined packages are CommonJS and require Node built-ins, which an ES module has to import. */
 const importOfBuiltins = esmExternalRequirePlugin({ external: builtinModules.flatMap((id) => [id, `node:${id}`]) });
 
 /**
- * Our own CommonJS stays in files of its own: it names the packages that an app's bundler has to find, and webpack looks for
- * a `require()` in no ES module.
+ * Our own CommonJS stays in separate files: it names the packages that an app's bundler must find, and webpack ignores
+ * `require()` in ES modules.
  */
 const commonJsFiles = new Map();
 const keepCommonJs = {
@@ -48,7 +48,7 @@ const keepCommonJs = {
     if (!source.startsWith('.') || !source.endsWith('.cjs') || !importer?.startsWith(built)) return null;
     const fileName = join('chunks', basename(source));
     commonJsFiles.set(fileName, join(dirname(importer), source));
-    // The bundler takes the folder of the entry points for that of its output.
+    // The bundler treats the folder of the entry points as its output folder.
     return { id: join(built, fileName), external: 'relative' };
   },
   generateBundle() {
@@ -69,8 +69,8 @@ if (target === undefined) await finishPackage();
 else for (const path of ['package.json', 'bin']) cpSync(join(root, path), join(target, path), { recursive: true });
 
 /**
- * Nest 12 is an ES module, which some versions of Node cannot load from CommonJS. The error of Node names files of Nest, and
- * no remedy.
+ * Nest 12 is ESM, which some Node versions cannot load from CommonJS. Node's own error names Nest's files but no
+ * remedy.
  */
 function nestGuard({ imports }) {
   if (!imports.some((id) => id.startsWith('@nestjs/'))) return '';
@@ -97,7 +97,7 @@ async function finishPackage() {
   rmSync(out, { recursive: true });
 }
 
-/** `./broker` -> `broker/index`; refuses an entry point that one of the two module systems would not find. */
+/** `./broker` -> `broker/index`. Throws if ESM or CommonJS could not resolve the entry point. */
 function readEntryPoint([name, entry]) {
   const file = /^\.\/dist\/lib\/(.+)\.js$/.exec(entry.import?.default)?.[1];
   const isWhole =
@@ -114,7 +114,7 @@ function filesOf(names, extension) {
 }
 
 async function bundle(input, output, plugins = []) {
-  // ES modules of what is built in, where there are any: CommonJS would need the bundler's runtime, a file more to open.
+  // Prefer the ESM builds of inlined packages: CommonJS needs the bundler's runtime, which is one more file to load.
   const resolve = { mainFields: ['module', 'main'] };
   const build = await rolldown({ input, external, plugins, platform: 'node', resolve, transform: { define } });
   const codeSplitting = output !== declarations ? { groups: groupsOf(Object.values(input)) } : undefined;
@@ -130,11 +130,11 @@ async function bundle(input, output, plugins = []) {
 }
 
 /**
- * Gathers what the main entry point loads in four files and its own: left alone, the bundler makes a file of every set of
- * modules that the same entry points use, which were 22, and opening them half of the time that an import took. No other
- * entry point loads more packages for it: the broker has `core`, and `shared` is without Nest and node-nats-streaming.
- * `broker` is what a broker needs to listen, without its file store and its monitoring; `command` what `nestjs-stan server`
- * shares with other commands, `tools` what only the others share.
+ * Groups the modules of the main entry point into four chunks. By default the bundler creates one per combination of
+ * entry points (22 files), and opening them takes half of the import time. No other entry point loads more packages as
+ * a result: the broker uses `core`, and `shared` imports neither Nest nor node-nats-streaming. `broker` is what a
+ * broker needs to listen, without its file store and monitoring. `command` is what `nestjs-stan server` shares with
+ * other commands, and `tools` is what only the other commands share.
  */
 function groupsOf(roots) {
   const reached = new Map();
@@ -157,7 +157,7 @@ function groupsOf(roots) {
     return loads(reach(id), 'node-nats-streaming') ? 'stan' : 'shared';
   };
   const names = ['core', 'shared', 'stan', 'main', 'broker', 'command', 'tools'];
-  // A group takes along what its modules import, so those that import nothing of the others come first.
+  // A group absorbs the imports of its modules, so independent groups come first.
   return names.map((name, index) => ({
     debugName: name,
     name: (id, build) => (nameOf(id, build) === name ? name : null),
@@ -165,7 +165,7 @@ function groupsOf(roots) {
   }));
 }
 
-/** What these load, files of other groups included, may be no package, or a broker would start as slowly as Nest does. */
+/** These chunks must not load any package, even indirectly, or the broker would start as slowly as Nest. */
 function refusePackages(chunks) {
   const byFile = new Map(chunks.map((chunk) => [chunk.fileName, chunk]));
   for (const { fileName } of chunks.filter(({ name }) => ['core', 'shared', 'broker', 'command'].includes(name))) {
@@ -177,7 +177,7 @@ function refusePackages(chunks) {
   }
 }
 
-/** The ids of a module and of all that it imports; `dynamic` are those that it loads later. */
+/** The ids of a module and its transitive imports; `dynamic` lists the lazy ones. */
 function reachOf(root, build) {
   const ids = new Set([root]);
   ids.dynamic = [];
@@ -193,7 +193,9 @@ function loads(ids, name) {
   return [...ids].some((id) => id.startsWith(name));
 }
 
-/** Small packages that the command or an error text needs are built in (devDependencies here), so that nobody installs them. */
+/**
+ * Small packages for the CLI and for error messages are inlined (devDependencies), so that users need not install them.
+ */
 function noteInlined(id) {
   const [, folder] = /^(.*\/node_modules\/(?:@[^/]+\/)?[^/]+)\//.exec(id) ?? [];
   if (folder && !folder.includes('\0')) inlined.add(folder);
@@ -210,7 +212,7 @@ function readLicenses() {
     .join(`\n${'-'.repeat(80)}\n\n`);
 }
 
-/** The same declarations, told to be CommonJS by their name. */
+/** Copies the declarations under CommonJS file names. */
 function copyDeclarationsForCommonJs() {
   for (const path of readdirSync(join(out, 'lib'), { recursive: true }).filter((name) => name.endsWith('.d.ts'))) {
     const text = readFileSync(join(out, 'lib', path), 'utf8');

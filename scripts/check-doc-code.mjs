@@ -93,7 +93,7 @@ function readBlocks(page) {
     // Blocks that name their file, as `// orders.ts`, can import each other.
     path: join(root, `docs-${page.replaceAll(/\W/g, '-')}`, /^\/\/ (\S+\.ts)$/m.exec(match[2])?.[1] ?? `${index}.ts`),
     line: text.slice(0, match.index).split('\n').length + 1,
-    // Members alone, as the docs show a handler, stand in a class.
+    // Wraps a bare handler method in a class.
     text: /^@(\w+\.)?\w*EventPattern\(/.test(match[2])
       ? match[2].replace(/^/, 'class Listener { ').replace(/$/, '}')
       : match[2],

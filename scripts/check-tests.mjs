@@ -1,4 +1,4 @@
-// Fails when a test file lies where no vitest project looks: it would never run, and nobody would notice.
+// Fails if a test file is outside every vitest project, where it would silently never run.
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 

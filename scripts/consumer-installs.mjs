@@ -6,7 +6,7 @@ import { join } from 'node:path';
 
 const root = join(import.meta.dirname, '..');
 
-/** The ends of the peer range. A bare major version is the newest of it. */
+/** The ends of the peer range. A bare major version means its newest release. */
 const nestVersions = {
   'oldest-nest11': { common: '11.0.0', core: '11.0.0', microservices: '11.0.0', 'platform-express': '11.0.0' },
   'newest-nest11': { common: '11', core: '11', microservices: '11', 'platform-express': '11' },
@@ -17,8 +17,8 @@ const managers = ['npm', 'pnpm'];
 const sources = ['tarball', 'git'];
 
 /**
- * Each Nest but the newest, which an app of test/consumers has. `isAll`: each with both managers, also from git, where the
- * package is built, which takes a minute.
+ * Covers each Nest version except the newest, which an app in test/consumers has. `isAll` adds both package managers
+ * and installs from git, which take a minute to build.
  */
 export function listInstalls(isAll) {
   const all = Object.keys(nestVersions).flatMap((nest) =>
@@ -30,7 +30,7 @@ export function listInstalls(isAll) {
   return isAll ? all : all.filter(({ name }) => few.includes(name));
 }
 
-/** An app with what the README tells its reader to install. Nest 12 has no CommonJS. */
+/** An app with the dependencies that the README lists. Nest 12 has no CommonJS build. */
 export function writeApp(folder, { nest }, example) {
   const isCommonJs = nest.endsWith('11');
   const dependencies = {
@@ -56,7 +56,7 @@ export function writeApp(folder, { nest }, example) {
   for (const [file, text] of Object.entries(example)) writeFileSync(join(folder, 'src', file), text);
 }
 
-/** The commands that install everything, each with the seconds it may take. */
+/** The install commands, each with its timeout in seconds. */
 export function addPackage({ manager, source }, { folder, tarball }) {
   const git = `git+file://${root}#${execFileSync('git', ['rev-parse', 'HEAD'], { cwd: root, encoding: 'utf8' }).trim()}`;
   const wanted = source === 'git' ? git : tarball;

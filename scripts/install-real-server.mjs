@@ -1,7 +1,6 @@
-// Installs the real servers into .cache/bin (git ignores it): nats-streaming-server 0.25.6, and nats-server 2.15.2 for
-// JetStream; and stan-bench, the load of the official Go client, for the benchmarks. Needs Go; prints where they are.
-// `--nats-server v2.10` (the newest patch of it) or `latest` replaces the nats-server. If micromamba is there, MongoDB comes into
-// .cache/mongodb, from conda-forge.
+// Installs nats-streaming-server 0.25.6, nats-server 2.15.2 and stan-bench (for the benchmarks) into .cache/bin, and
+// prints their paths. Needs Go. `--nats-server v2.10` (its newest patch) or `latest` selects another nats-server. With
+// micromamba, it also installs MongoDB from conda-forge into .cache/mongodb.
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -23,7 +22,7 @@ for (const { name, module } of programs) {
 }
 installMongo();
 
-/** Only the event store's own tests need it, so the other servers are enough for an exit code of 0. */
+/** Only the event store tests need MongoDB, so a failure here does not fail the script. */
 function installMongo() {
   const folder = join(import.meta.dirname, '..', '.cache', 'mongodb');
   const program = join(folder, 'bin', 'mongod');
@@ -34,7 +33,7 @@ function installMongo() {
     });
     console.log(program);
   } catch (error) {
-    // Half of it would be taken for all of it.
+    // A partial install would be mistaken for a complete one.
     rmSync(folder, { recursive: true, force: true });
     const reason = error.code === 'ENOENT' ? 'micromamba was not found' : error.message;
     console.log(`No mongod (${reason}): the tests of MongoEventStore are skipped, unless there is one on the PATH.`);

@@ -59,7 +59,7 @@ function errorsOf(text) {
   return found(text, /^\s*Err\w+\s*= errors\.New\("(.*?)"\)/gm);
 }
 
-/** What follows `-ERR`, to a client. */
+/** The `-ERR` texts that a client can receive. */
 function* natsErrors({ read }) {
   const named = new Map(
     [...read('server/errors.go').matchAll(/^\s*(Err\w+)\s*= errors\.New\("(.*?)"\)/gm)].map(([, name, text]) => [
@@ -74,12 +74,12 @@ function* natsErrors({ read }) {
     yield* found(text, /errProto, "(.*?)"/g);
     for (const [, name] of text.matchAll(/sendErr\w*\((Err\w+)\.Error\(\)\)/g)) yield named.get(name);
   }
-  // They are told by the connections of servers to each other, to a client that has taken the wrong port.
+  // Server-to-server listeners send these to a client that connects to the wrong port.
   for (const [name, text] of named) if (/^ErrClient.*ConnectedTo/.test(name)) yield text;
   yield named.get('ErrMaxControlLine');
 }
 
-/** The code and text of each status that a reader of a consumer may get. */
+/** The code and text of each status that a pull request can receive. */
 function* pullStatuses({ read }) {
   for (const file of ['consumer.go', 'jetstream.go']) {
     const text = read(`server/${file}`);

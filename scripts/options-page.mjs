@@ -1,4 +1,4 @@
-// Writes docs/guide/options.md from the docstrings of the option types; `--check` fails where the page is not up to date.
+// Writes docs/guide/options.md from the docstrings of the option types; `--check` fails if the page is not up to date.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import prettier from 'prettier';
@@ -8,7 +8,7 @@ const root = join(import.meta.dirname, '..');
 const page = join(root, 'docs', 'guide', 'options.md');
 const entryPoint = join(root, 'lib', 'index.ts');
 
-/** Sections of the page: heading, option type, and what stands before each name in it. */
+/** Sections of the page: heading, option type, and the prefix of its option names. */
 const sections = [
   ['Connection', 'StanConnectionOptions', ''],
   ['Reconnect', 'ReconnectOptions', 'reconnect.'],

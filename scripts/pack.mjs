@@ -1,6 +1,5 @@
-// Builds the package and packs it as npm would publish it: `node scripts/pack.mjs FILE.tgz`. Leaves the bundled files in
-// dist/, so run `npm run build` before what needs the unbundled ones. What that has made since the last change is taken as
-// it is.
+// Builds and packs the package as npm would publish it: `node scripts/pack.mjs FILE.tgz`. Reuses an up-to-date build.
+// It leaves bundled files in dist/, so run `npm run build` before anything that needs the unbundled ones.
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';

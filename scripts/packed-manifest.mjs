@@ -1,5 +1,5 @@
-// Run by `npm pack` and `npm publish`: leaves the script "prepare" out of package.json while it is packed, and puts it back
-// after that with `--restore`. It is for an install from git; its file is not in the package, and npm warns of it.
+// Run by `npm pack` and `npm publish`: removes the "prepare" script from package.json during packing, and `--restore`
+// puts it back. The script is only for installs from git, and npm warns because its file is not in the package.
 import { cpSync, existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
@@ -10,9 +10,9 @@ const original = join(root, '.cache', 'package.json');
 if (process.argv[2] === '--restore') {
   if (existsSync(original)) renameSync(original, manifest);
 } else {
-  // With its time, or the sample app would take it for a change and build again.
+  // Keep the timestamp, or the sample app would see a change and rebuild.
   cpSync(manifest, original, { preserveTimestamps: true });
-  // At one stroke, for whoever reads it at the same time.
+  // Replace the file atomically, for concurrent readers.
   const packed = join(root, '.cache', 'packed.json');
   writeFileSync(packed, readFileSync(manifest, 'utf8').replace(/^ *"prepare": .*\n/m, ''));
   renameSync(packed, manifest);

@@ -1,5 +1,5 @@
-// npm runs this after every install. The package is built here if it is being installed from git, which brings no dist/.
-// In a checkout `npm ci` builds nothing: each command there builds what it needs.
+// npm runs this after every install. It builds the package only for an install from git, which has no dist/. In a
+// checkout, each command builds what it needs.
 import { execFileSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join, relative } from 'node:path';

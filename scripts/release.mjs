@@ -1,5 +1,5 @@
-// `npm run release -- 0.3.0`: dates the changelog's "Unreleased" section, sets the version, packs once to see that it can be
-// packed, commits and tags. Publishing stays a step of its own: npm publish.
+// `npm run release -- 0.3.0` dates the changelog's "Unreleased" section, sets the version, checks that the package can
+// be packed, commits and tags. Publishing is a separate step: npm publish.
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,5 @@
-// Compiles examples/ against the built package and runs each in a process of its own; all must end by themselves with
-// exit code 0. Needs dist/ (npm run build). An argument picks those whose name contains it.
+// Compiles examples/ against the built package and runs each in its own process, which must exit with 0. Needs dist/
+// (npm run build). An argument filters the examples by name.
 import { spawnSync } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';

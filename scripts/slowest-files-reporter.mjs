@@ -1,4 +1,4 @@
-// A vitest reporter: names the files that took longest, so that a suite which grows slow shows where.
+// A vitest reporter that lists the slowest files.
 const SHOWN = 8;
 
 export default class SlowestFilesReporter {

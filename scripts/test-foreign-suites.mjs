@@ -1,7 +1,6 @@
-// Runs the own test suites of the official STAN clients against a real nats-streaming-server and against the embedded
-// broker, by a program of that name on the PATH: npm run test:foreign-suites -- --suite-dir FOLDER
-// Ends with 1 where a test that passes on the real server fails on the embedded broker, but for those that
-// foreign-suites/differences.mjs lists with the reason.
+// Runs the test suites of the official STAN clients against nats-streaming-server and against the embedded broker,
+// which is put on the PATH under that name: `npm run test:foreign-suites -- --suite-dir FOLDER`. Exits with 1 if a test
+// fails only on the embedded broker, unless foreign-suites/differences.mjs lists it.
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { delimiter, dirname, join, resolve } from 'node:path';
@@ -64,7 +63,9 @@ function realProgram() {
   return program;
 }
 
-/** A program of the real one's name that becomes the embedded broker: signals reach it, for it is the same process. */
+/**
+ * A wrapper with the real server's name that runs the embedded broker in the same process, so that signals reach it.
+ */
 function embeddedProgram() {
   const folder = join(cache, 'embedded');
   mkdirSync(folder, { recursive: true });
@@ -74,7 +75,7 @@ function embeddedProgram() {
   return program;
 }
 
-/** The suites listen on ports of their own choice, and take whatever listens there for the server they started. */
+/** The suites use fixed ports, and would mistake any listener there for the server that they started. */
 async function portsAreFree({ name, ports }) {
   for (const port of ports) {
     const isFree = await new Promise((done) => {

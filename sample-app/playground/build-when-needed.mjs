@@ -34,7 +34,7 @@ export function buildIsNeeded() {
   return Math.min(built, library) < Math.max(...sources.map((source) => newest(join(project, source))));
 }
 
-/** Making a file that must not exist yet is a lock; one whose owner has died is taken over. */
+/** Exclusive file creation is the lock. A lock whose owner has died is taken over. */
 function takeTurn() {
   const lock = join(project, '.data', 'build.lock');
   mkdirSync(dirname(lock), { recursive: true });

@@ -1,6 +1,6 @@
 /**
- * `npm run listen`, `npm run publish`: runs one of the programs, and runs it again when a source has changed or somebody
- * types `rs`. Everything else that is typed goes to the program.
+ * `npm run listen`, `npm run publish`: runs a program, and restarts it when a source changes or the user types `rs`.
+ * Other input goes to the program.
  */
 import { spawn } from 'node:child_process';
 import { watch } from 'node:fs';
@@ -56,7 +56,7 @@ function start() {
   });
 }
 
-/** Standard input has ended, so nobody can type `rs`: the program runs once, and its exit code is ours. */
+/** Once stdin has ended, `rs` cannot be typed: the program runs once, and its exit code is passed on. */
 function endWhenNothingIsLeft() {
   if (!child && (stopping || !inputIsOpen)) process.exit(exitCode);
 }

@@ -1,6 +1,6 @@
 import { IsInt, IsNumber, IsOptional, IsString, IsUUID, Length, Matches, Max, Min } from 'class-validator';
 
-/** The most that the column takes. */
+/** The largest value that the column can store. */
 const highestPrice = 9_999_999_999.99;
 /** Postgres stores neither NUL nor half of a character. */
 const storableText = /^[^\0\p{Cs}]*$/u;

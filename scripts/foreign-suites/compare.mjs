@@ -1,11 +1,10 @@
-// What one suite says of the two brokers.
+// Compares a suite's results on the two brokers.
 import { knownDifferences } from './differences.mjs';
 
 const tries = 2;
 
 /**
- * Compares the outcomes of a suite. What failed is run again, alone: what passes then depended on the speed of the
- * machine. `again(broker, tests)` returns the outcomes of such a run.
+ * Failed tests are rerun in isolation, to rule out timing. `again(broker, tests)` returns the outcomes of that rerun.
  */
 export function compareOutcomes(name, { real, embedded }, again) {
   const figures = { real: figuresOf(real), embedded: figuresOf(embedded) };

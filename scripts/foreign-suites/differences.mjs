@@ -1,8 +1,8 @@
 // Tests that pass on the real server and not on the embedded broker, each with the reason. All others have to pass.
 
 /**
- * They start the STAN server beside a NATS server of its own (`-ns`; stan.js also two NATS servers as a `--cluster`), so
- * that the one ends without the other. The embedded broker is both in one process, and refuses these flags by name.
+ * These tests start STAN with an external NATS server (`-ns`; stan.js also uses a `--cluster` of two) and stop one
+ * without the other. The embedded broker is both in one process, and rejects these flags.
  */
 const natsOfItsOwn = {
   'stan.go': [
@@ -21,12 +21,12 @@ const natsOfItsOwn = {
 };
 
 /**
- * It wants more than 400 of 2 048 messages at each of five members. Both deal by one rule ([STAN-QUEUE-1]), by which a
- * share depends on how many acks have come meanwhile: on a busy machine the real server's shares are 394 to 469 as well.
+ * The test expects each of five members to get over 400 of 2 048 messages. Both brokers distribute by [STAN-QUEUE-1],
+ * so the shares depend on ack timing: on a busy machine the real server's also range from 394 to 469.
  */
 const dealtWhileAcksCome = { 'stan.py': ['tests.client_test.SubscriptionsTest.test_distribute_queue_messages'] };
 
-/** By suite, its tests. */
+/** The tests of each suite. */
 export const knownDifferences = new Map(
   [natsOfItsOwn, dealtWhileAcksCome]
     .flatMap((tests) => Object.entries(tests))

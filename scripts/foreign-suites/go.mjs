@@ -1,5 +1,5 @@
-// stan.go: its package has its tests in it, so the Go module proxy brings them. They link the server; `replace` puts a
-// stand-in there that starts the program.
+// stan.go ships its tests in its module, so they come from the Go module proxy. They link the server, so `replace`
+// substitutes a stub that starts the binary.
 import { chmodSync, copyFileSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { additions, freshCopy, run } from './work-folder.mjs';
@@ -14,7 +14,7 @@ export const goSuite = {
   prepare() {
     const { stdout } = run('go', ['mod', 'download', '-json', module], { cwd: additions });
     const folder = freshCopy('stan.go', JSON.parse(stdout).Dir);
-    makeWritable(folder); // what Go keeps is read-only
+    makeWritable(folder); // Go's module cache is read-only.
     const requirements = readFileSync(join(folder, 'go_tests.mod'), 'utf8');
     writeFileSync(join(folder, modfile), `${requirements}\nreplace ${server} => ${join(additions, 'go')}\n`);
     copyFileSync(join(folder, 'go_tests.sum'), join(folder, 'suite.sum'));

@@ -25,7 +25,7 @@ export const javaSuite = {
   },
 };
 
-/** `<testcase name="…" classname="…" …/>`, or with an element in it for each failure. */
+/** Parses `<testcase name="…" classname="…" …/>`, which has a child element for each failure. */
 function outcomesOf(xml) {
   const cases = xml.matchAll(/<testcase name="([^"]+)" classname="([^"]+)"[^>]*?(?:\/>|>([\s\S]*?)<\/testcase>)/g);
   return [...cases].map(([, name, className, inside = '']) => {

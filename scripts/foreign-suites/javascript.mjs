@@ -33,15 +33,12 @@ export const javascriptSuite = {
   },
 };
 
-/** A hook that fails is the failure of its test: `Suite "before each" hook for "should …"`. */
+/** A failed hook counts as a failure of its test: `Suite "before each" hook for "should …"`. */
 function withoutHook(title) {
   return title.replace(/"(?:before|after) (?:each|all)" hook(?: for "(.*)")?$/, '$1');
 }
 
-/**
- * It says "wait for next try" up to 5 s, but gives up at the first, after 250 ms: on a busy machine that is a test of the
- * machine, not of the protocol.
- */
+/** The suite means to retry for up to 5 s, but gives up after the first 250 ms, which fails on a busy machine. */
 function letServersTakeTheirTime(file) {
   const text = readFileSync(file, 'utf8');
   const givesUp = /^ *finish\(new Error\('Problem connecting to server on port: .*$/m;

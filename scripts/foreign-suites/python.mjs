@@ -1,4 +1,4 @@
-// stan.py: what PyPI has of it has no tests in it, so the repository is needed; and a Python with `loop=` in asyncio.
+// stan.py: the PyPI package has no tests, so this needs the repository, and a Python whose asyncio accepts `loop=`.
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { additions, cache, clonedSources, freshCopy, NotHereError, run } from './work-folder.mjs';

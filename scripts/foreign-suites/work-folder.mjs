@@ -1,14 +1,14 @@
-// Where the suites are copied to and built: a folder that git ignores.
+// The git-ignored folder in which the suites are built.
 import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 export const root = join(import.meta.dirname, '..', '..');
 export const cache = join(root, '.cache', 'foreign-suites');
-/** What a suite needs beside its sources: the stand-in for a linked server, a runner, a build file. */
+/** Extra files for the suites: the server stub, a runner and a build file. */
 export const additions = join(root, 'test', 'foreign-clients', 'suites');
 
-/** Why a suite cannot be run on this machine; the message is what the user reads. */
+/** The suite cannot run on this machine. The message is shown to the user. */
 export class NotHereError extends Error {}
 
 /** Copies the sources of a suite afresh, and returns the copy. */
@@ -32,7 +32,7 @@ export function clonedSources(name, suiteDir, why) {
   throw new NotHereError(`${why}: ${clone} ${place}`);
 }
 
-/** Runs a command to its end, its output into `log`; throws where that is not the end it should have. */
+/** Runs a command with its output in `log`, and throws on an unexpected exit status. */
 export function run(command, args, { cwd, env = {}, minutes = 10, mayFail = false, log }) {
   const options = { cwd, encoding: 'utf8', maxBuffer: 1 << 28, timeout: minutes * 60_000 };
   const result = spawnSync(command, args, { ...options, env: { ...process.env, ...env } });

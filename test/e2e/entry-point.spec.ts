@@ -10,7 +10,7 @@ import { cleanUpAfterTest } from '../support/cleanup.js';
 
 const project = join(import.meta.dirname, '../..');
 
-/** The packages of which something is loaded once `from` has been imported, in a process of its own. */
+/** The packages that importing `from` loads in a new process. */
 function loadedBy(from: string): string[] {
   const program = `
     import { createRequire } from 'node:module';
@@ -27,7 +27,7 @@ function loadedBy(from: string): string[] {
 }
 
 describe('the entry points', () => {
-  it('load no optional peer with the main one, nor class-validator before a contract names a class [C28]', () => {
+  it('the main one loads no optional peer, and loads class-validator only for a contract with a class', () => {
     const loaded = loadedBy('nestjs-stan');
     expect(loaded).toContain('node-nats-streaming');
     for (const peer of [
@@ -42,7 +42,7 @@ describe('the entry points', () => {
       expect(loaded).not.toContain(peer);
   });
 
-  it('load neither Nest nor a client nor a store with the broker, so that it starts at once', () => {
+  it('the broker loads neither Nest nor a client nor a store, so that it starts quickly', () => {
     const loaded = loadedBy('nestjs-stan/broker');
     // Every package of Nest brings rxjs or tslib with it.
     for (const name of ['rxjs', 'tslib', 'class-validator', 'node-nats-streaming', 'lmdb'])
@@ -50,7 +50,7 @@ describe('the entry points', () => {
   });
 });
 
-describe('an app in one file, without node_modules', () => {
+describe('an app bundled into one file, without node_modules', () => {
   const program = `
     import 'reflect-metadata';
     import { Module } from '@nestjs/common';
@@ -84,7 +84,7 @@ describe('an app in one file, without node_modules', () => {
     await build.close();
   }
 
-  /** The one that `nest build --webpack` runs. */
+  /** The bundler of `nest build --webpack`. */
   async function bundleWithWebpack(entry: string, file: string) {
     const requireHere = createRequire(import.meta.url);
     const webpack = createRequire(requireHere.resolve('@nestjs/cli/package.json'))('webpack');
@@ -102,8 +102,8 @@ describe('an app in one file, without node_modules', () => {
   it.each([
     ['rolldown', bundleWithRolldown],
     ['webpack', bundleWithWebpack],
-  ])('has what checks its payload classes, and the page of the dashboard, made by %s', async (_, bundle) => {
-    // In the project, where the bundler finds its packages; what it makes runs elsewhere.
+  ])('includes payload validation and the dashboard page when built by %s', async (_, bundle) => {
+    // Bundle inside the project, so that its packages resolve. The result runs elsewhere.
     mkdirSync(join(project, '.cache'), { recursive: true });
     const sources = mkdtempSync(join(project, '.cache', 'one-file-'));
     const folder = mkdtempSync(join(tmpdir(), 'one-file-'));
@@ -111,7 +111,7 @@ describe('an app in one file, without node_modules', () => {
     writeFileSync(join(sources, 'app.mjs'), program);
     const file = join(folder, 'app.cjs');
     await bundle(join(sources, 'app.mjs'), file);
-    // A path of the project in the bundle would find what is missing in it.
+    // A path into the project would let the bundle load what it lacks.
     writeFileSync(file, readFileSync(file, 'utf8').replaceAll(project, '/nowhere'));
     expect(execFileSync(process.execPath, [file], { cwd: folder, encoding: 'utf8' })).toBe('a\ntrue\n');
   });

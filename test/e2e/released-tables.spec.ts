@@ -17,8 +17,8 @@ const newestMigration = 1;
 
 const postgres = usePostgres();
 
-describe('tables that a release of the sample left', () => {
-  it.each([1, 2])('serve the shop as before: tables %i', async (number) => {
+describe('tables from an earlier release of the sample', () => {
+  it.each([1, 2])('still serve the shop: tables %i', async (number) => {
     const broker = await StanBroker.start({ port: 0 });
     cleanUpAfterTest(() => broker.close());
     const { url, clusterId } = broker;
@@ -48,7 +48,7 @@ describe('tables that a release of the sample left', () => {
     await eventually(async () => (await copyOf('ordered')).orderId === null, { what: 'the ticket to be free again' });
   });
 
-  it('are repaired if release f1729df ran on them, which parked all events of the tickets that it found', async () => {
+  it('are repaired if release f1729df has parked all events of their existing tickets', async () => {
     const database = await postgres.emptyDatabase('orders', '');
     await database.query('DROP TABLE tables_number');
     await database.query(read('sample-tables/1/orders.sql'));
@@ -63,7 +63,7 @@ describe('tables that a release of the sample left', () => {
     expect(await store.dueParked(['orders'], 1, 10)).toEqual([event]);
   });
 
-  it('of a newer release are refused by name', async () => {
+  it('are rejected with a clear error if a newer release wrote them', async () => {
     const database = await postgres.emptyDatabase('orders', '');
     await database.query('UPDATE tables_number SET number = $1', [newestNumber + 1]);
     await expect(migrate(database, 'orders', '')).rejects.toThrow(
@@ -72,7 +72,7 @@ describe('tables that a release of the sample left', () => {
   });
 });
 
-describe('tables of the event store that a release left', () => {
+describe('event store tables from an earlier release', () => {
   it('are used as they are, with their versions and parked events', async () => {
     const { sql } = await databaseWith('event-store/1.sql');
     const store = new PostgresEventStore(sql, { migrate: 'check' });
@@ -90,7 +90,7 @@ describe('tables of the event store that a release left', () => {
     });
   });
 
-  it('give the same answers with and without the marks of parked events, which the start adds', async () => {
+  it('give the same results with and without the parked-event marks that the start adds', async () => {
     const database = await databaseWith('event-store/1.sql');
     const ticket = { consumer: 'orders', stream: 'ticket', key: '7', version: 3 };
     const sinceMs = 1_766_022_335_000;
@@ -114,7 +114,7 @@ describe('tables of the event store that a release left', () => {
     expect(rows).toEqual([{ due: true }]);
   });
 
-  it('keep parked events marked that are due when the marks are added', async () => {
+  it('keep the marks of parked events that are due when the marks are added', async () => {
     const database = await databaseWith('event-store/1.sql');
     await database.query(
       `INSERT INTO nestjs_stan.versions SELECT consumer, stream, '8', 2, 3 FROM nestjs_stan.versions`,
@@ -132,7 +132,7 @@ describe('tables of the event store that a release left', () => {
   });
 
   it.each(['auto', 'check'] as const)(
-    'are refused by name if a newer release has changed them: %s',
+    'are rejected with a clear error if a newer release has changed them: %s',
     async (migrate) => {
       const database = await databaseWith('event-store/1.sql');
       await database.query('INSERT INTO nestjs_stan.migrations (number) VALUES ($1)', [newestMigration + 1]);

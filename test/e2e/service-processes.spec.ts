@@ -5,7 +5,7 @@ import { startServiceProcess } from '../support/service-process.js';
 import { eventually } from '../support/wait.js';
 
 contract(
-  'services in processes of their own',
+  'services in separate processes',
   (t) => {
     const service = (options: { clientId: string; subject: string; group: string; workMs?: number }) =>
       startServiceProcess({ url: t.broker.url, clusterId: t.broker.clusterId, ...options });
@@ -29,7 +29,7 @@ contract(
       );
     });
 
-    it('G54 hands on its work at SIGTERM under load: nothing is lost, nothing is handled by both', async () => {
+    it('hands over its work on SIGTERM under load, without lost or duplicated events', async () => {
       const names = { subject: fresh('tickets'), group: fresh('group') };
       const [leaving, staying] = await Promise.all([
         service({ ...names, clientId: fresh('orders') }),
@@ -39,7 +39,7 @@ contract(
       const publishing = (async () => {
         for (const id of upTo(1_000)) await client.emitAsync(names.subject, id);
       })();
-      await eventually(() => leaving.done.length >= 100, { what: '100 events at the one that leaves' });
+      await eventually(() => leaving.done.length >= 100, { what: '100 events at the departing instance' });
       leaving.kill('SIGTERM');
       expect(await leaving.ended()).toBe('SIGTERM');
       await publishing;
@@ -54,7 +54,7 @@ contract(
       expect(leaving.started).toHaveLength(leaving.done.length);
     });
 
-    it('G56 ends by itself after app.close(), with exit code 0', async () => {
+    it('exits with code 0 after app.close()', async () => {
       const names = { clientId: fresh('orders'), subject: fresh('tickets'), group: fresh('group') };
       const running = await service(names);
       await emitAll(await t.client(), names.subject, upTo(10));

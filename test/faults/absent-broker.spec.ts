@@ -10,9 +10,9 @@ import { eventually } from '../support/wait.js';
 import { handlesBeyond, restingHandles } from './handles.js';
 
 contract(
-  'a broker that is absent at the start',
+  'a broker that is down at startup',
   (t) => {
-    it('F47 is waited for, with a line in the log for each attempt, and then served', async () => {
+    it('F47 is retried with one log line per attempt, and events are delivered once it is up', async () => {
       const subject = fresh('orders');
       const proxy = await startTcpProxy(() => t.broker.port);
       proxy.refuse();
@@ -32,7 +32,7 @@ contract(
       await eventually(() => expect(handled).toEqual([1]));
     });
 
-    it('F47 fails the start with a typed error when it never comes, and leaves nothing open', async () => {
+    it('F47 fails the start with a typed error if it never comes up, and leaks no handles', async () => {
       const before = await restingHandles();
       const servers = `nats://127.0.0.1:${await freePort()}`;
       const listening = t.app({
@@ -40,15 +40,15 @@ contract(
         controllers: [listenerFor(fresh('orders'), {}, () => undefined)],
       });
       await expect(listening).rejects.toMatchObject({ code: 'STAN_CONNECT_FAILED', retryable: true });
-      await eventually(() => expect(handlesBeyond(before)).toEqual({}), { what: 'nothing left open' });
+      await eventually(() => expect(handlesBeyond(before)).toEqual({}), { what: 'all handles to close' });
     });
 
-    it('F47 fails a client with a typed error when it never comes, its events too, and leaves nothing open', async () => {
+    it('F47 fails a client and its pending publishes with a typed error if it never comes up, and leaks no handles', async () => {
       const before = await restingHandles();
       const servers = `nats://127.0.0.1:${await freePort()}`;
       const connecting = t.client({ servers, reconnect: { firstConnectTimeoutMs: 600, initialDelayMs: 50 } });
       await expect(connecting).rejects.toMatchObject({ code: 'STAN_CONNECT_FAILED' });
-      await eventually(() => expect(handlesBeyond(before)).toEqual({}), { what: 'nothing left open' });
+      await eventually(() => expect(handlesBeyond(before)).toEqual({}), { what: 'all handles to close' });
     });
 
     const failsTheStart = async (spoil: (proxy: TcpProxy) => void, options: { readonly clusterId?: string }) => {
@@ -65,15 +65,15 @@ contract(
         controllers: [listenerFor(fresh('orders'), {}, () => undefined)],
       });
       await expect(listening).rejects.toMatchObject({ code: 'STAN_CONNECT_TIMEOUT' });
-      await eventually(() => expect(proxy.openCount).toBe(0), { what: 'no connection left' });
+      await eventually(() => expect(proxy.openCount).toBe(0), { what: 'all connections to close' });
       await proxy.close();
-      await eventually(() => expect(handlesBeyond(before)).toEqual({}), { what: 'nothing left open' });
+      await eventually(() => expect(handlesBeyond(before)).toEqual({}), { what: 'all handles to close' });
     };
 
-    it('F47 fails the start at a port that takes connections and says nothing, and leaves nothing open', () =>
+    it('F47 fails the start if the port accepts connections but never responds, and leaks no handles', () =>
       failsTheStart((proxy) => proxy.swallow(), {}));
 
-    it('F47 closes while it tries to come back at a port that says nothing, and leaves nothing open', async () => {
+    it('F47 closes during a reconnect to an unresponsive port, and leaks no handles', async () => {
       const before = await restingHandles();
       const proxy = await startTcpProxy(() => t.broker.port);
       const reconnect = { initialDelayMs: 20, maxDelayMs: 50 };
@@ -81,18 +81,18 @@ contract(
       const accepted = proxy.acceptedCount;
       proxy.swallow();
       proxy.cut();
-      await eventually(() => proxy.acceptedCount > accepted, { what: 'an attempt to come back' });
+      await eventually(() => proxy.acceptedCount > accepted, { what: 'a reconnect attempt' });
       await client.close();
-      await eventually(() => expect(proxy.openCount).toBe(0), { what: 'no connection left' });
+      await eventually(() => expect(proxy.openCount).toBe(0), { what: 'all connections to close' });
       await proxy.close();
-      await eventually(() => expect(handlesBeyond(before)).toEqual({}), { what: 'nothing left open' });
+      await eventually(() => expect(handlesBeyond(before)).toEqual({}), { what: 'all handles to close' });
     });
 
     t.only('clusterIds', 'F47 fails the start at a server of another cluster, and leaves nothing open', () =>
       failsTheStart(() => undefined, { clusterId: 'another-cluster' }),
     );
 
-    it('F47 fails the start at once where no later attempt can mend it', async () => {
+    it('F47 fails the start immediately if a retry cannot help', async () => {
       const listening = t.app({
         server: { clusterId: 'no such cluster' },
         controllers: [listenerFor(fresh('orders'), {}, () => undefined)],

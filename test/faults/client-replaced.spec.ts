@@ -10,9 +10,9 @@ import { watchConnection } from './watch.js';
 const quick = { pingIntervalMs: 1_000, reconnect: { initialDelayMs: 50, maxDelayMs: 200 } };
 
 contract(
-  'two live clients with one client id',
+  'two live clients with the same client id',
   (t) => {
-    it('F42 has the one that was replaced say so and stop, and the other one go on undisturbed', async () => {
+    it('F42 the replaced client reports it and stops, and the new one is unaffected', async () => {
       const names = { clientId: fresh('orders'), subject: fresh('tickets') };
       const group = durableQueue(fresh('orders'));
       const proxy = await startTcpProxy(() => t.broker.port);
@@ -29,7 +29,7 @@ contract(
         what: 'all acks',
       });
 
-      // Out of sight for a moment, as a process that stands still.
+      // Briefly unreachable, like a frozen process.
       proxy.swallow();
       const second = await t.app({
         server: { ...quick, clientId: names.clientId },
@@ -38,7 +38,7 @@ contract(
       const secondWatch = watchConnection(second.server);
       proxy.restore();
 
-      await eventually(() => firstWatch.count('gaveUp') === 1, { what: 'the end of the first' });
+      await eventually(() => firstWatch.count('gaveUp') === 1, { what: 'the first client to stop' });
       expect(firstWatch.events.find(({ type }) => type === 'gaveUp')).toMatchObject({
         error: { code: 'STAN_CLIENT_REPLACED', clientId: names.clientId },
       });
@@ -57,7 +57,7 @@ contract(
       expect(secondWatch.statuses).toEqual(['connected']);
     });
 
-    it('F42 fails what a replaced client was asked to publish, and what it is asked later', async () => {
+    it('F42 a replaced client rejects its pending and later publishes', async () => {
       const clientId = fresh('publisher');
       const subject = fresh('tickets');
       const proxy = await startTcpProxy(() => t.broker.port);
@@ -80,7 +80,7 @@ contract(
     });
 
     describe('in two processes', () => {
-      it('F42 lets a process that was stopped (SIGSTOP) meanwhile end cleanly when it goes on', async () => {
+      it('F42 a process that was replaced during a SIGSTOP exits cleanly when it resumes', async () => {
         const names = { clientId: fresh('orders'), subject: fresh('tickets'), group: fresh('group') };
         const service = () => startServiceProcess({ url: t.broker.url, clusterId: t.broker.clusterId, ...names });
         const stopped = await service();

@@ -16,13 +16,16 @@ import { eventually, quietFor } from '../support/wait.js';
 
 /** More with `COUNTING_SEEDS=20`. */
 const seeds = Number(process.env['COUNTING_SEEDS'] ?? 1);
-/** The same runs must fail without the gate. That checks the test itself, so a few runs on one broker are enough. */
+/**
+ * The same runs must fail without the version gate. That only checks the test itself, so a few runs on one broker are
+ * enough.
+ */
 const seedsWithoutGate = Math.min(seeds, 3);
 
-/** How many kills a run has: one is enough to see that the gate is missing. */
+/** Kills per run. One is enough to show that the version gate is missing. */
 const [killsWithGate, killsWithoutGate] = [5, 1];
 
-/** For a machine that does much else: a database that is killed needs a while to come back. Unit: milliseconds. */
+/** A killed database takes long to restart on a busy machine. */
 const patience = { timeout: 600_000 };
 
 interface Load {
@@ -36,7 +39,7 @@ interface Outcome {
   readonly parked: number;
 }
 
-/** The dead members' events come again from every broker: the embedded one would only cost time. */
+/** Every broker redelivers the events of dead members, so the embedded ones would only add time. */
 const onServers = { clock: 'real', withoutEmbedded: true } as const;
 
 describe('PostgresEventStore', () => {
@@ -53,7 +56,7 @@ describeWithMongo('MongoEventStore', () => {
     'a service whose mongod is killed',
     (t) => {
       for (let seed = 1; seed <= seeds; seed += 1) {
-        it(`counts each event once and in order (seed ${seed})`, patience, async ({ annotate }) => {
+        it(`applies each event exactly once and in order (seed ${seed})`, patience, async ({ annotate }) => {
           const outcome = await run(t, seed, await effectsInMongo(mongo), load, { kill: () => mongo.server.restart() });
           await annotate(figures(load, outcome));
           expect(outcome).toEqual({ effects: eventsIn(load), outOfOrder: 0, parked: 0 });
@@ -69,15 +72,21 @@ function survivesKilledMembers(load: Load, makeEffects: () => Effects | Promise<
     'a service whose members are killed',
     (t) => {
       for (let seed = 1; seed <= seeds; seed += 1) {
-        it(`counts each event once and in order, with the gate (seed ${seed})`, patience, async ({ annotate }) => {
-          const outcome = await run(t, seed, await makeEffects(), load);
-          await annotate(figures(load, outcome));
-          expect(outcome).toEqual({ effects: eventsIn(load), outOfOrder: 0, parked: 0 });
-        });
+        it(
+          `applies each event exactly once and in order with the version gate (seed ${seed})`,
+          patience,
+          async ({ annotate }) => {
+            const outcome = await run(t, seed, await makeEffects(), load);
+            await annotate(figures(load, outcome));
+            expect(outcome).toEqual({ effects: eventsIn(load), outOfOrder: 0, parked: 0 });
+          },
+        );
       }
 
       for (let seed = 1; t.name === 'real' && seed <= seedsWithoutGate; seed += 1) {
-        it(`does not without the gate, so the run above can see it (seed ${seed})`, async ({ annotate }) => {
+        it(`repeats or reorders effects without the version gate, which shows that the test detects it (seed ${seed})`, async ({
+          annotate,
+        }) => {
           const outcome = await run(t, seed, await makeEffects(), load, { isGated: false });
           await annotate(figures(load, outcome));
           expect(outcome.effects).toBeGreaterThan(eventsIn(load));
@@ -104,7 +113,7 @@ interface RunOptions {
   readonly kill?: () => Promise<void>;
 }
 
-/** Publishes all versions in any order and a third of them twice to two members, while something is killed again and again. */
+/** Publishes all versions out of order, a third of them twice, to two members while a process is killed repeatedly. */
 async function run(
   t: Contract,
   seed: number,
@@ -131,7 +140,7 @@ async function run(
   const share = Math.ceil(events.length / kills);
   for (let from = 0; from < events.length; from += share) {
     await Promise.all(events.slice(from, from + share).map((event) => client.emitAsync(subject, event)));
-    // In the middle of the handlers' work.
+    // Kill while handlers are running.
     await quietFor(random() * 500);
     await (kill ?? killMember)();
   }
@@ -142,9 +151,9 @@ async function run(
   await eventually(isComplete, {
     timeoutMs: patience.timeout - 60_000,
     intervalMs: 100,
-    what: 'every event has counted',
+    what: 'every event to be applied',
   });
-  // What is published twice may still come: it must change nothing.
+  // Duplicates may still arrive, and must change nothing.
   await quietFor(2_500);
   return { ...judge(await effects.histories()), parked: await effects.parkedCount() };
 }
@@ -168,7 +177,7 @@ function eventsOf({ keys, versions }: Load, random: () => number): { id: string;
   const twice = all.filter(() => random() < 1 / 3);
   return (
     [...all, ...twice]
-      // Each comes at most a few versions early or late: were all of them shuffled, nearly every event would be parked.
+      // Each event is only a few versions early or late: a full shuffle would park nearly all of them.
       .map((event) => ({ event, at: event.version + random() * 4 }))
       .sort((a, b) => a.at - b.at)
       .map(({ event }) => event)
@@ -182,7 +191,7 @@ function judge(histories: readonly number[][]): Pick<Outcome, 'effects' | 'outOf
   return { effects: histories.flat().length, outOfOrder: outOfOrder.length };
 }
 
-/** mulberry32: the same seed, the same run. */
+/** A seeded generator (mulberry32). */
 function randomOf(seed: number): () => number {
   let state = seed;
   return () => {

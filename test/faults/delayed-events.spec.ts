@@ -1,4 +1,4 @@
-// Delayed events, while the server that stores them or the process that waits for them is killed: each arrives once.
+// Each delayed event arrives once, even if the server that stores it or the process that waits for it is killed.
 import { durableQueue } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 import { contract, listenerFor, Recorder, upTo } from '../support/contract.js';
@@ -11,7 +11,7 @@ contract(
   'delayed events',
   (t) => {
     it.skipIf(t.name !== 'jetstream' || !['plain', 'durable'].includes(natsServerDelaySupport()))(
-      'all come once if the server is killed while they wait, and half of them are due meanwhile (needs a nats-server that delivers them)',
+      'arrive once if the server is killed and half of them fall due during the outage (needs a nats-server that delivers them)',
       async ({ annotate }) => {
         const [subject, seen] = [fresh('order'), new Recorder<number>()];
         await t.app({
@@ -23,7 +23,7 @@ contract(
         await t.broker.kill();
         await quietFor(Math.max(0, soon - Date.now()) + 500);
         await t.broker.restart({ state: 'kept' });
-        // Others publish to the same subject as soon as it is back.
+        // Other events are published to the subject as soon as the server is back.
         await Promise.all(upTo(50).map((id) => client.emitAsync(subject, 1_000 + id)));
         await eventually(() => expect(new Set(seen.data).size).toBe(150), { timeoutMs: 60_000 });
         await quietFor(1_000);
@@ -36,7 +36,7 @@ contract(
     );
 
     it.skipIf(t.name !== 'jetstream' || !['plain', 'durable'].includes(natsServerDelaySupport()))(
-      'all come once if thousands are due at one moment (needs a nats-server that delivers them)',
+      'arrive once if thousands are due at the same time (needs a nats-server that delivers them)',
       async ({ annotate }) => {
         const [subject, count, lateMs] = [fresh('order'), 5_000, [] as number[]];
         const at = new Date(Date.now() + 10_000);
@@ -52,7 +52,7 @@ contract(
       },
     );
 
-    it('all are handled once by a handler that waits itself, if its process is killed meanwhile', async ({
+    it('are handled once by a handler that defers them, if its process is killed before they are due', async ({
       annotate,
     }) => {
       const [subject, group, count] = [fresh('order'), fresh('expiration'), 1_000];

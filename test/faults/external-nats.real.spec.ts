@@ -1,5 +1,5 @@
-// A STAN server may use a NATS server that runs on its own (`-ns`), as in Kubernetes. When it comes back without its
-// state, the NATS server is still the same process, and so is the id by which a new server is known otherwise.
+// A STAN server may use an external NATS server (`-ns`), as in Kubernetes. When STAN restarts without its state, the
+// NATS server id is unchanged, so the client cannot use it to detect the restart.
 import { expect, it } from 'vitest';
 import { brokers, describeBrokers } from '../support/brokers.js';
 import { listenerFor, upTo } from '../support/contract.js';
@@ -18,7 +18,7 @@ const quick = {
   reconnect: { initialDelayMs: 50, maxDelayMs: 500 },
 };
 
-/** A STAN server behind a NATS server of its own, and an app without a durable that has handled ten events. */
+/** A STAN server behind an external NATS server, and a non-durable subscriber that has handled ten events. */
 async function startScene() {
   const nats = await startRealServer({ store: 'memory' });
   const stan = await startRealServer({ store: 'memory', args: ['-ns', nats.url] });
@@ -40,7 +40,7 @@ async function startScene() {
   return { stan, proxy, handled, publish, watch: watchConnection(app.server) };
 }
 
-/** The STAN server comes back without its state, and has stored new events before our listener is back. */
+/** Restarts STAN without its state, and stores new events before the subscriber reconnects. */
 async function beginAnew({
   stan,
   proxy,
@@ -54,19 +54,19 @@ async function beginAnew({
   proxy.restore();
   await eventually(() => expect(watch.types).toContain('sessionRestored'), { timeoutMs: 20_000 });
   await publish([12]);
-  await eventually(() => expect(handled).toHaveLength(13), { what: 'all of the new state' });
+  await eventually(() => expect(handled).toHaveLength(13), { what: 'all new events' });
 }
 
 describeBrokers(
-  'a server that loses its state behind a NATS server that stays',
+  'a STAN server that loses its state while its external NATS server stays up',
   () => {
-    it('F46 skips nothing of the new state, where the server says that it does not know the client', async () => {
+    it('F46 delivers all new events if the server reports an unknown client', async () => {
       const scene = await startScene();
       await beginAnew(scene);
       expect(scene.handled).toEqual(upTo(13));
     });
 
-    it('F46 skips nothing of the new state, where the server was away for longer than the session lasts', async () => {
+    it('F46 delivers all new events if the outage outlasts the session', async () => {
       const scene = await startScene();
       const { stan, watch } = scene;
       await stan.kill();

@@ -1,5 +1,5 @@
-// STAN can die while the NATS connection lives: in a cluster, in a fault tolerance group, behind a NATS server. Clients
-// are connected to the server that dies and to one that stays.
+// STAN can die while the NATS connection stays up: in a cluster, in a fault tolerance group, or behind a NATS server.
+// Clients are connected both to the server that dies and to one that survives.
 import { describe, expect, it } from 'vitest';
 import type { ClientStan } from 'nestjs-stan';
 import { StanHealthIndicator, StanMonitoring } from 'nestjs-stan';
@@ -17,7 +17,7 @@ import { eventually, quietFor } from '../support/wait.js';
 
 const hasServer = findRealServer() !== undefined;
 
-/** Kills the leader. Where there is no other, the same one comes back after four seconds, with its store. */
+/** Kills the leader. If it is the only node, it restarts with its store after four seconds. */
 async function killLeader(topology: Topology): Promise<RealServer> {
   const leader = await topology.leader();
   await leader.kill();
@@ -29,7 +29,7 @@ async function killLeader(topology: Topology): Promise<RealServer> {
 }
 
 describe.skipIf(!hasServer).each(topologyNames)('%s, whose leader is killed under load', (name) => {
-  it('rejects nothing, loses nothing that was acknowledged, and handles nothing again that the guard knows', async () => {
+  it('rejects no publish, loses no acked event, and reruns no event that the redelivery guard knows', async () => {
     const topology = await startTopology(name);
     const scene = await FailOverWorkload.start(topology);
     scene.load(4);
@@ -43,7 +43,7 @@ describe.skipIf(!hasServer).each(topologyNames)('%s, whose leader is killed unde
     expect(counts.sentAgain).toBeGreaterThan(0);
   });
 
-  it('is reported by status and health, both when STAN does not answer and when it does again', async () => {
+  it('reports the outage and the recovery in status and health', async () => {
     const topology = await startTopology(name);
     const leader = await topology.leader();
     const others = topology.entrances.filter((it) => it !== leader);
@@ -62,7 +62,7 @@ describe.skipIf(!hasServer).each(topologyNames)('%s, whose leader is killed unde
     health.close();
   });
 
-  it('keeps durables, queue groups and plain subscriptions, and serves those that subscribe meanwhile', async () => {
+  it('keeps durable, queue and plain subscriptions, and accepts new ones during the failover', async () => {
     const topology = await startTopology(name);
     const [leader, subject] = [await topology.leader(), fresh('orders')];
     const staying = topology.entrances.find((it) => it !== leader) ?? leader;
@@ -96,8 +96,8 @@ describe.skipIf(!hasServer).each(topologyNames)('%s, whose leader is killed unde
   });
 });
 
-describe.skipIf(!hasServer)('STAN that stands still behind a NATS server that lives', () => {
-  it('is told within two pings by event, status and health, and so is its return', async () => {
+describe.skipIf(!hasServer)('a frozen STAN server behind a healthy NATS server', () => {
+  it('is reported by event, status and health within two pings, and so is its recovery', async () => {
     const topology = await startTopology('behind-nats');
     const broker = { url: topology.entrances[0]?.url ?? '', clusterId: topology.clusterId };
     const raw = await connectRawClient(broker);
@@ -119,7 +119,7 @@ describe.skipIf(!hasServer)('STAN that stands still behind a NATS server that li
   });
 });
 
-/** Counts the pings of this client, but not those that the vendor's client sends beside them. */
+/** Counts this client's pings, excluding those of the vendor client. */
 function countPings(raw: RawClient, client: ClientStan): { count(): number; reset(): void } {
   interface Pinging {
     readonly nc: { subscribe(subject: string, onMessage: (body: unknown, reply: string) => void): void };
@@ -134,7 +134,7 @@ function countPings(raw: RawClient, client: ClientStan): { count(): number; rese
   return { count: () => count, reset: () => void (count = 0) };
 }
 
-/** What `look` sees right after the next such event. */
+/** Resolves with the result of `look` right after the next event of this type. */
 function nextEvent<T>(client: ClientStan, type: 'serverSilent' | 'serverAnswered', look: () => T): Promise<T> {
   return new Promise((resolve) => client.on(type, () => setImmediate(() => resolve(look()))));
 }
@@ -145,8 +145,8 @@ function seen(client: ClientStan, health: StanHealthIndicator): { status: string
   return { status, health: health.isHealthy().stan.status };
 }
 
-describe.skipIf(!hasServer)('the monitoring of servers that replace each other', () => {
-  it('tells the leader of a cluster from its followers', async () => {
+describe.skipIf(!hasServer)('monitoring of replicated servers', () => {
+  it('distinguishes the leader of a cluster from its followers', async () => {
     const topology = await startTopology('cluster');
     const leader = await topology.leader();
     for (const node of topology.nodes) {
@@ -159,7 +159,7 @@ describe.skipIf(!hasServer)('the monitoring of servers that replace each other',
     }
   });
 
-  it('tells the active server of a fault tolerance group from the standby', async () => {
+  it('distinguishes the active server of a fault tolerance group from the standby', async () => {
     const topology = await startTopology('ft');
     const leader = await topology.leader();
     for (const node of topology.nodes) {

@@ -1,15 +1,12 @@
 import type { ClientStan } from 'nestjs-stan';
 
-/** The vendor's client, as far as this needs it. */
+/** The part of the vendor client that is used here. */
 interface NativeClient {
   readonly nc: { publish(subject: string, body: Buffer): void };
   readonly closeRequests: string;
 }
 
-/**
- * Sends the server a close request for another client's session, over `client`: the server then no longer knows that
- * other client, which is not told.
- */
+/** Closes another client's session through `client`. The server forgets that client without notifying it. */
 export function closeInTheNameOf(client: ClientStan, clientId: string): void {
   const { nc, closeRequests } = client.unwrap<NativeClient>();
   // CloseRequest { string clientID = 1 } of the protocol.

@@ -2,11 +2,11 @@ import { checkHistory } from './nemesis/checker.js';
 import type { HandlerRecord, HistoryFact, HistoryRecord } from './nemesis/history.js';
 import { consumers } from './nemesis/history.js';
 
-/** Writes a history of the nemesis by hand, one line every 100 ms. */
+/** Builds a synthetic nemesis history, with one record every 100 ms. */
 export class HistoryWriter {
   readonly records: HistoryRecord[] = [];
 
-  /** `clock`: when it begins. */
+  /** `clock` is the start time. */
   constructor(private clock = 1_000) {
     this.add({ type: 'serverGone' }).add({ type: 'server', server: 'S1', state: 'lost' });
   }
@@ -35,14 +35,14 @@ export class HistoryWriter {
     return end === 'none' ? this : this.add({ ...about, type: end });
   }
 
-  /** By the group and by both audits. */
+  /** Records the event as handled by the group and by both audit durables. */
   handledByAll(id: number, how: Partial<HandlerRecord> = {}): this {
     this.handled(id, how);
     for (const process of consumers) this.handled(id, { process, subscription: 'audit', ...how });
     return this;
   }
 
-  /** An ack that leaves a consumer. */
+  /** Records an ack sent by a consumer. */
   acked(sequence: number, of: Partial<HandlerRecord> = {}): this {
     const { process = consumers[0], incarnation = 1, subscription = 'group' } = of;
     return this.add({ type: 'ack', process, incarnation, subscription, sequence });

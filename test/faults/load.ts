@@ -4,7 +4,7 @@ interface Emitter {
   emitAsync(subject: string, value: unknown): Promise<{ readonly attempts: number }>;
 }
 
-/** Ids that are published one after the other, many at a time, until somebody says stop. */
+/** Publishes consecutive ids concurrently until it is stopped. */
 export interface Load {
   /** Ids whose publish has resolved, in the order of resolving. */
   readonly resolved: readonly number[];
@@ -12,21 +12,19 @@ export interface Load {
   readonly rejected: readonly { readonly id: number; readonly error: StanError }[];
   /** Ids whose receipt says that it was sent more than once. */
   readonly sentAgain: ReadonlySet<number>;
-  /** Publishes nothing more; resolves when the last is settled. */
+  /** Stops publishing, and resolves when the last publish has settled. */
   stop(): Promise<void>;
   /** Resolves when `count` are published and settled. */
   readonly done: Promise<void>;
 }
 
-/** How a {@link Load} publishes. */
 export interface LoadOptions {
   /** Ids 0 to `count - 1`. @defaultValue Infinity, until `stop()` */
   readonly count?: number;
-  /** Publishes that are open at a time. @defaultValue 20 */
+  /** Concurrent publishes. @defaultValue 20 */
   readonly width?: number;
 }
 
-/** Starts to publish ids to `subject`. */
 export function startLoad(client: Emitter, subject: string, { count = Infinity, width = 20 }: LoadOptions = {}): Load {
   const resolved: number[] = [];
   const rejected: { id: number; error: StanError }[] = [];

@@ -4,27 +4,26 @@ import { checkHistory } from './nemesis/checker.js';
 import type { HandlerRecord } from './nemesis/history.js';
 import { consumers } from './nemesis/history.js';
 
-// A history as it should be, and for each thing that the checker looks at one in which it is broken: a checker that finds
-// nothing in a run of the nemesis must have been able to find something.
+// A valid history, and one broken history per check. This proves that the checker can fail.
 
 const history = () => new HistoryWriter().published(1).handledByAll(1).published(2).handledByAll(2);
 
-describe('the checker of the nemesis', () => {
-  it('finds nothing in a sound history, and counts what is in it', () => {
+describe('the nemesis checker', () => {
+  it('passes a valid history, and counts its events', () => {
     expect(history().failures()).toEqual([]);
     const { counts } = checkHistory(history().handled(2, { process: consumers[1] }).records, []);
     expect(counts.publishes).toMatchObject({ tried: 2, resolved: 2, rejected: 0 });
     expect(counts.deliveries).toMatchObject({ handled: 7, events: 2, duplicates: 1, excused: 0 });
   });
 
-  it.each(['group', 'audit'] as const)('finds an event that was acknowledged and not handled (%s)', (missing) => {
+  it.each(['group', 'audit'] as const)('detects an acknowledged event that was not handled (%s)', (missing) => {
     const broken = history().published(3);
     if (missing === 'audit') broken.handled(3).handled(3, { subscription: 'audit' });
     else for (const process of consumers) broken.handled(3, { process, subscription: 'audit' });
     expect(broken.failures()).toEqual(['every publish that resolved is handled by every subscription']);
   });
 
-  it('finds an event whose handler began and never finished', () => {
+  it('detects a handler that started but never finished', () => {
     const broken = history().published(3).handledByAll(3);
     broken.records.splice(
       broken.records.findLastIndex(({ type }) => type === 'done'),
@@ -33,7 +32,7 @@ describe('the checker of the nemesis', () => {
     expect(broken.failures()).toEqual(['every publish that resolved is handled by every subscription']);
   });
 
-  it('excuses what went with the state of the server, and not what the server had confirmed before', () => {
+  it("excuses events lost with the server's state, unless the server had confirmed their delivery", () => {
     expect(history().published(3).restartedWithoutState().failures()).toEqual([]);
     const confirmed = history().published(3).add({ type: 'drained' }).restartedWithoutState();
     expect(confirmed.failures()).toEqual(['every publish that resolved is handled by every subscription']);
@@ -49,7 +48,7 @@ describe('the checker of the nemesis', () => {
     expect(broken.failures()).toEqual(['every publish that resolved is handled by every subscription']);
   });
 
-  it('finds an event that a subscription without a durable has left out, once the server has confirmed that all was sent', () => {
+  it('detects an event that a non-durable subscription skipped, once the server has confirmed all deliveries', () => {
     const name = 'a subscription without a durable skips nothing while its process lives';
     const watched = (writer: HistoryWriter, ...sequences: number[]) => {
       for (const sequence of sequences) writer.handled(1, { subscription: 'watch', sequence });
@@ -70,7 +69,7 @@ describe('the checker of the nemesis', () => {
     expect(confirmed(watched(anew, 2))).toContain(name);
   });
 
-  it('finds an event that was denied and delivered all the same', () => {
+  it('detects a rejected event that was delivered', () => {
     const rejected = (mayBeStored: boolean) =>
       history()
         .add({ type: 'publish', id: 3 })
@@ -80,18 +79,18 @@ describe('the checker of the nemesis', () => {
     expect(rejected(false).failures()).toEqual(['no publish that was rejected as not stored is handled']);
   });
 
-  it('finds an event that nobody has published', () => {
+  it('detects an event that was never published', () => {
     expect(history().handledByAll(3).failures()).toEqual(['nothing is handled that was not published']);
   });
 
-  it('finds an event that was sent once and stored twice', () => {
+  it('detects an event that was sent once and stored twice', () => {
     const twice = (attempts: number) =>
       history().published(3, 'S1', attempts).handledByAll(3).handledByAll(3, { sequence: 4 });
     expect(twice(2).failures()).toEqual([]);
     expect(twice(1).failures()).toEqual(['an event that was sent once is stored once']);
   });
 
-  it('finds first deliveries that go back, and lets redeliveries and other stretches go back', () => {
+  it('detects first deliveries out of order, but allows it for redeliveries and across reconnects', () => {
     const backwards = (how: Partial<HandlerRecord>) =>
       history().published(3).published(4).handledByAll(4).handledByAll(3, how);
     expect(backwards({ redelivered: true }).failures()).toEqual([]);
@@ -99,7 +98,7 @@ describe('the checker of the nemesis', () => {
     expect(backwards({}).failures()).toEqual(['first deliveries come in order']);
   });
 
-  it('finds a process that handles again what it has handled, or runs it twice at a time', () => {
+  it('detects a process that handles an event again, or twice concurrently', () => {
     const name = 'no process handles an event again that it has handled, or runs it twice at a time';
     const sequence = { sequence: 3, storedAt: 9_000, redelivered: true };
     const base = () => history().published(3).handledByAll(3, sequence);
@@ -110,7 +109,7 @@ describe('the checker of the nemesis', () => {
     expect(afterFailure.failures()).toEqual([]);
   });
 
-  it('finds an event that comes again to another process without a fault to explain it', () => {
+  it('detects a redelivery to another process that no fault explains', () => {
     const name = 'acked is final: what comes twice is explained by a fault';
     const again = { process: consumers[1], sequence: 2, redelivered: true };
     const fault = (target: 'server' | (typeof consumers)[number], kind = 'cut') =>
@@ -130,7 +129,7 @@ describe('the checker of the nemesis', () => {
     expect(heldUp.failures()).toEqual([]);
   });
 
-  it('finds a process that ended by itself, and a run that did not come to its end', () => {
+  it('detects an unexpected process exit, and a run that did not complete', () => {
     const exit = (how: string) =>
       history().add({ type: 'exit', process: consumers[0], incarnation: 1, how }).failures();
     expect(exit('code 0')).toEqual([]);

@@ -10,7 +10,7 @@ import type { HistoryRecord } from './nemesis/history.js';
 import { consumers } from './nemesis/history.js';
 import { readIgnoredMembers, readLeaderChanges, ServerRecord } from './nemesis/server-record.js';
 
-// What the servers' traces prove is excused, and nothing else: each proof here lacks one piece in the tests after it.
+// Only what the server traces prove is excused. The tests after each proof remove one piece of it.
 
 const missing = 'every publish that resolved is handled by every subscription';
 const order = 'first deliveries come in order';
@@ -18,7 +18,10 @@ const order = 'first deliveries come in order';
 /** When the traces begin. */
 const begin = new Date(2026, 0, 1).getTime();
 
-/** The trace of a cluster of three, as its servers write it. Subscriptions 1 and 4 are the group's, 2 is the audit of consumer-1, 3 its watch. */
+/**
+ * The trace of a three-node cluster. Subscriptions 1 and 4 belong to the group, 2 is the audit of consumer-1, and 3 is
+ * its watch.
+ */
 class TraceWriter {
   private readonly lines: string[] = [];
   private leader = 0;
@@ -69,7 +72,7 @@ class TraceWriter {
     return this.trace(`Processing ack for subid=${String(subId)}, subject=orders, seq=${String(sequence)}`);
   }
 
-  /** The path of a file with what was written. */
+  /** Writes the trace to a file, and returns its path. */
   save(): string {
     const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-trace-'));
     cleanUpAfterTest(() => rmSync(folder, { recursive: true }));
@@ -94,7 +97,7 @@ class TraceWriter {
     return this.line('INF', text);
   }
 
-  /** What comes now is written at this moment. */
+  /** Sets the time of the following lines. */
   at(time: number): this {
     this.clock = time;
     return this;
@@ -131,13 +134,13 @@ async function judge(
 describe('an event that a subscription never handled', () => {
   const forgotten = () => new TraceWriter().delivers(3).leads(7_002).delivers(4);
 
-  it('is excused where one leader sent it, nobody acked it, and the next one passed over it', async () => {
+  it('is excused if one leader sent it, it was never acked, and the next leader skipped it', async () => {
     expect(await judge(lostByTheGroup(), forgotten())).toEqual({ failed: [], excused: 1 });
   });
 
   const sentDuringPromotion = () => new TraceWriter().startsPromotion(7_002).delivers(3, 1, 'Redelivering');
 
-  it('is excused where a leader sent it during its promotion to a member that it then removed', async () => {
+  it('is excused if a leader sent it during its promotion to a member that it then removed', async () => {
     const trace = sentDuringPromotion().removesMember(1).finishesPromotion().delivers(4, 4);
     expect(await judge(lostByTheGroup(), trace)).toEqual({ failed: [], excused: 1 });
   });
@@ -161,16 +164,16 @@ describe('an event that a subscription never handled', () => {
       new TraceWriter().delivers(3).leads(7_002).takesAck(2),
     ],
     ['was sent to another subscription only', new TraceWriter().delivers(3, 2).leads(7_002).delivers(4)],
-  ])('is not excused where it %s', async (_, trace) => {
+  ])('is not excused if it %s', async (_, trace) => {
     expect(await judge(lostByTheGroup(), trace)).toEqual({ failed: [missing], excused: 0 });
   });
 
-  it('is not excused where an ack for it left a consumer, whichever member it was', async () => {
+  it('is not excused if any member sent an ack for it', async () => {
     const acked = lostByTheGroup().acked(3, { process: consumers[1] });
     expect(await judge(acked, forgotten())).toEqual({ failed: [missing], excused: 0 });
   });
 
-  it('is not excused by an ack that is missing at one of its copies only', async () => {
+  it('is not excused if only one of its copies lacks an ack', async () => {
     const twice = () => {
       const writer = new HistoryWriter().published(3, 'S1', 2);
       for (const sequence of [3, 4])
@@ -183,12 +186,12 @@ describe('an event that a subscription never handled', () => {
     expect(await judge(twice(), one)).toEqual({ failed: [missing], excused: 0 });
   });
 
-  it('is not excused where nobody has seen it, so that its sequence is not known', async () => {
+  it('is not excused if no subscription saw it, so that its sequence is unknown', async () => {
     const { failed, excused } = await judge(new HistoryWriter().published(3), forgotten());
     expect({ failed, excused }).toEqual({ failed: [missing], excused: 0 });
   });
 
-  it('is excused for a durable and for a subscription without one by what was sent to that very subscription', async () => {
+  it('is excused for a durable or non-durable subscription only by deliveries to that subscription', async () => {
     const lostByAudit = new HistoryWriter()
       .published(3)
       .handled(3)
@@ -207,14 +210,14 @@ describe('an event that a subscription never handled', () => {
   });
 });
 
-describe('first deliveries that go back', () => {
+describe('first deliveries out of order', () => {
   const goneBack = () => new HistoryWriter(begin + 1_000).published(3).published(4).handled(4).handled(3);
   const outOfOrder = async (trace: TraceWriter) => {
     const { failed, excused } = await judge(goneBack(), trace);
     return { isFailure: failed.includes(order), excused };
   };
 
-  it('are excused where a later leader sent the one again first that the earlier one had sent before the other', async () => {
+  it('are excused if a new leader resent an event that the old leader had sent in order', async () => {
     const trace = new TraceWriter().delivers(3).delivers(4).leads(7_002).delivers(3);
     expect(await outOfOrder(trace)).toEqual({ isFailure: false, excused: 1 });
   });
@@ -238,13 +241,13 @@ describe('first deliveries that go back', () => {
       'the later leader sent it when it had come already',
       new TraceWriter().delivers(3).delivers(4).leads(7_002).at(30_000).delivers(3),
     ],
-  ])('are not excused where %s', async (_, trace) => {
+  ])('are not excused if %s', async (_, trace) => {
     expect(await outOfOrder(trace)).toEqual({ isFailure: true, excused: 0 });
   });
 });
 
 describe('the excuses for a cluster', () => {
-  it('never cover what the servers cannot have done', async () => {
+  it('never cover violations that the servers cannot have caused', async () => {
     const { records } = new HistoryWriter().published(3).handledByAll(3).handled(3, { sequence: 3 });
     const checks = [{ name: 'ours', violations: ['consumer-1: event 3 ran again at 5 after a run that was done'] }];
     const reads: ReadonlySet<number>[] = [];
@@ -256,7 +259,7 @@ describe('the excuses for a cluster', () => {
     expect(reads).toEqual([]);
   });
 
-  it('take a change of the leader from the moment it gave up to the moment the next one served', async () => {
+  it('count a leader change from the old leader stepping down until the new one serves', async () => {
     const path = new TraceWriter().stepsDown().leads(7_002).save();
     const at = (place: number) => begin + place;
     expect(await readLeaderChanges(path)).toEqual([

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { HistoryFact, HistoryRecord } from './nemesis/history.js';
 import { longestPauses } from './nemesis/pauses.js';
 
-/** A history with the times given. */
+/** Builds a history with explicit times. */
 function at(...facts: readonly (readonly [number, HistoryFact])[]): HistoryRecord[] {
   return facts.map(([time, fact]) => ({ at: time, ...fact }));
 }
@@ -18,8 +18,8 @@ const fault = (kind: string, target: 'server' | 'publisher', until: number): His
   ...{ type: 'fault', kind, targets: [target], until },
 });
 
-describe('the longest pause of publishing', () => {
-  it('is from one ack to the next while something waits, and names its faults', () => {
+describe('the longest publishing pause', () => {
+  it('runs from one ack to the next while a publish is pending, and names its faults', () => {
     const history = at(
       ...([
         [0, publish(1)],
@@ -36,12 +36,12 @@ describe('the longest pause of publishing', () => {
     expect(longestPauses(history).any).toEqual({ from: 120, until: 5_000, faults: ['SIGKILL of the leader'] });
   });
 
-  it('is not the time in which nothing was published', () => {
+  it('excludes idle time', () => {
     const history = at([0, publish(1)], [10, resolved(1)], [60_000, publish(2)], [60_020, resolved(2)]);
     expect(longestPauses(history).any).toEqual({ from: 60_000, until: 60_020, faults: [] });
   });
 
-  it('is not ended by a rejection, and by the end of the process it is', () => {
+  it('ends when the process exits, but not when a publish is rejected', () => {
     const history = at([0, publish(1)], [10, resolved(1)], [20, publish(2)], [6_020, rejected(2)], [6_050, publish(3)]);
     expect(longestPauses([...history, ...at([9_000, resolved(3)])]).any).toMatchObject({ from: 20, until: 9_000 });
     const exit = { type: 'exit', process: 'publisher', incarnation: 1, how: 'SIGKILL' } as const;
@@ -49,7 +49,7 @@ describe('the longest pause of publishing', () => {
     expect(longestPauses(ended).any).toMatchObject({ from: 20, until: 7_000 });
   });
 
-  it('is told apart from those in which the publisher itself was struck', () => {
+  it('is also reported without the pauses in which a fault hit the publisher itself', () => {
     const history = at(
       ...([
         [0, publish(1)],

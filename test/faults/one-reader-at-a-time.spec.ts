@@ -1,4 +1,5 @@
-// With `singleActive` no event of a lane runs beside or before its predecessor, whatever happens to members and servers.
+// With `singleActive`, no event overlaps or overtakes its predecessor in the lane, whatever happens to members and
+// servers.
 import { connect } from '@nats-io/transport-node';
 import type { StanClientOptions } from 'nestjs-stan';
 import { durableQueue } from 'nestjs-stan';
@@ -19,7 +20,7 @@ import { eventually, quietFor } from '../support/wait.js';
 /** More with `ORDER_SEEDS=20`. */
 const seeds = Number(process.env['ORDER_SEEDS'] ?? 1);
 const [eventCount, laneCount, memberCount] = [1_200, 50, 3];
-/** There is one fault while each portion is handled. */
+/** One fault is injected per this many events. */
 const portion = 200;
 
 interface Member {
@@ -34,17 +35,17 @@ interface Run {
   readonly isDone: boolean;
 }
 
-/** Where the events are. */
+/** The broker and subject under test. */
 interface Place {
   readonly url: string;
   readonly subject: string;
   readonly driver: StanClientOptions['driver'];
-  /** Kills the server that has them, and starts it again. */
+  /** Kills and restarts the server that holds the stream. */
   killServer(): Promise<void>;
 }
 
 contract(
-  'one reader at a time',
+  'singleActive under faults',
   (t) => {
     const oneServer = (): Place => ({
       ...{ url: t.broker.url, subject: fresh('changed'), driver: t.broker.driver },
@@ -109,7 +110,7 @@ contract(
       expect(ended.at(-1)!.by).not.toBe(reader);
     });
 
-    it('is not in order without it, so the runs above can see it', async () => {
+    it('reorders events without singleActive, which shows that the test detects it', async () => {
       const runs = await run(t, oneServer(), { seed: undefined });
       expect(besideAnother(runs).length + beforePredecessor(runs).length).toBeGreaterThan(0);
     });
@@ -117,7 +118,7 @@ contract(
   { clock: 'real', needs: ['nack'] },
 );
 
-/** Handles all events with three members. With a seed they take turns, some events fail at first, and there are faults. */
+/** Handles all events with three members. A seed adds reader changes, failing events and faults. */
 async function run(t: Contract, place: Place, { seed }: { readonly seed: number | undefined }): Promise<Run[]> {
   const { url, subject, driver } = place;
   const group = fresh('orders');
@@ -127,7 +128,7 @@ async function run(t: Contract, place: Place, { seed }: { readonly seed: number 
       ...{ url, clusterId: t.broker.clusterId, subject, group, laneCount, broker: t.name, workMs: 20 },
       clientId: `${group}-${index}`,
       ...(seed !== undefined && { failEvery: 97 }),
-      // No broker keeps the order of a handler that is slower than its ack wait, as one on a starved machine can be.
+      // No broker keeps the order if a handler outlasts its ack wait, which can happen on a starved machine.
       subscription: { ackWaitMs: 5_000, maxInFlight: 32, ...(seed !== undefined && { singleActive: true }) },
     });
     const member = { process, killedAtMs: Infinity };
@@ -135,7 +136,7 @@ async function run(t: Contract, place: Place, { seed }: { readonly seed: number 
     return member;
   };
   const client = await startStanClient({ url, clusterId: t.broker.clusterId, driver });
-  // Makes the stream as the driver here has it.
+  // Creates the stream with this driver's settings.
   await client.emitAsync(subject, 0);
   const members = await Promise.all(Array.from({ length: memberCount }, (_, index) => start(index)));
   const lastAtMs = ({ process: { facts } }: Member) => facts.at(-1)?.atMs ?? 0;
@@ -174,7 +175,7 @@ async function run(t: Contract, place: Place, { seed }: { readonly seed: number 
   return all.flatMap(({ process: { facts }, killedAtMs }) => runsOf(facts, killedAtMs));
 }
 
-/** Has the server choose another reader while this one lives. */
+/** Makes the server pin another reader while the current one is alive. */
 async function chooseReader({ url, subject }: Place): Promise<void> {
   const connection = await connect({ servers: url.split(',') });
   const ask = async (name: string, body: object) =>
@@ -200,11 +201,11 @@ const lanesOf = (runs: readonly Run[]) =>
     runs.filter(({ id }) => id % laneCount === lane).sort((one, other) => one.fromMs - other.fromMs),
   );
 
-/** Runs that began before the one before them in their lane had ended. */
+/** Runs that overlapped the previous run in their lane. */
 const besideAnother = (runs: readonly Run[]) =>
   lanesOf(runs).flatMap((lane) => lane.filter(({ fromMs }, index) => index > 0 && fromMs < lane[index - 1]!.toMs));
 
-/** Runs that began before the event before them in their lane was done. */
+/** Runs that started before their predecessor in the lane had succeeded. */
 const beforePredecessor = (runs: readonly Run[]) =>
   lanesOf(runs).flatMap((lane) =>
     lane.filter(
@@ -213,7 +214,6 @@ const beforePredecessor = (runs: readonly Run[]) =>
     ),
   );
 
-/** The same numbers for the same seed. */
 function randomOf(seed: number): () => number {
   let state = seed;
   return () => {

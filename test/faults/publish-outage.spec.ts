@@ -13,11 +13,11 @@ contract(
     const storedIds = async (subject: string) => {
       const messages = await (await t.rawClient()).readAll(subject);
       const count = await t.broker.facts.storedCount(subject);
-      await eventually(() => messages.length >= count, { what: 'what is stored' });
+      await eventually(() => messages.length >= count, { what: 'the stored events' });
       return messages.map((message) => JSON.parse(message.getRawData().toString()) as number);
     };
 
-    it('F45 waits, and is stored in the order of the calls once the server is back', async () => {
+    it('F45 buffers events, and stores them in call order once the server is back', async () => {
       const subject = fresh('orders');
       const proxy = await startTcpProxy(() => t.broker.port);
       const client = await t.client({ servers: proxy.url, reconnect });
@@ -31,7 +31,7 @@ contract(
       expect(await storedIds(subject)).toEqual([-1, ...upTo(3_000)]);
     });
 
-    it('F45 rejects at once what the buffer cannot hold, and nothing else', async () => {
+    it('F45 immediately rejects only the events that overflow the buffer', async () => {
       const subject = fresh('orders');
       const proxy = await startTcpProxy(() => t.broker.port);
       const client = await t.client({ servers: proxy.url, reconnect, maxPendingPublishBytes: 10_000 });
@@ -55,7 +55,7 @@ contract(
       expect(await storedIds(subject)).toEqual(stored);
     });
 
-    it('F45 rejects at its deadline what was not sent, and does not send it afterwards', async () => {
+    it('F45 rejects an unsent event at its deadline, and never sends it afterwards', async () => {
       const subject = fresh('orders');
       const proxy = await startTcpProxy(() => t.broker.port);
       const client = await t.client({ servers: proxy.url, reconnect, publishTimeoutMs: 300 });
@@ -71,7 +71,7 @@ contract(
       expect(await storedIds(subject)).toEqual([2]);
     });
 
-    it('F45 says of what was sent without an answer that it may be stored', async () => {
+    it('F45 reports that an event may be stored if it was sent but not acked', async () => {
       const subject = fresh('orders');
       const proxy = await startTcpProxy(() => t.broker.port);
       const client = await t.client({ servers: proxy.url, reconnect, publishTimeoutMs: 300 });
@@ -86,7 +86,7 @@ contract(
       proxy.restore();
     });
 
-    it('F45 tells by attempts where an answer was lost, so that the event may be stored twice', async () => {
+    it('F45 reports several attempts if an ack was lost, since the event may be stored twice', async () => {
       const subject = fresh('orders');
       const proxy = await startTcpProxy(() => t.broker.port);
       const client = await t.client({ servers: proxy.url, reconnect });
@@ -94,13 +94,13 @@ contract(
       proxy.swallow('toClient');
       const publishing = client.emitAsync(subject, 1);
       await eventually(async () => expect(await t.broker.facts.storedCount(subject)).toBe(2));
-      await eventually(() => proxy.hasLostBytes, { what: 'the answer to be lost' });
+      await eventually(() => proxy.hasLostBytes, { what: 'the ack to be lost' });
       proxy.restore();
       expect(await publishing).toMatchObject({ subject, attempts: 2 });
       expect(await storedIds(subject)).toEqual(t.broker.features.dedup ? [0, 1] : [0, 1, 1]);
     });
 
-    it('F45 is sent once the network is sound where nothing was known of its channel before', async () => {
+    it('F45 sends the first event of a subject once the network has recovered', async () => {
       const subject = fresh('orders');
       const proxy = await startTcpProxy(() => t.broker.port);
       const client = await t.client({ servers: proxy.url, reconnect, connectTimeoutMs: 500, pingIntervalMs: 1_000 });
@@ -114,10 +114,10 @@ contract(
       if (t.broker.features.dedup) expect(stored).toEqual(upTo(100));
     });
 
-    // The vendor answers for its open publishes with the text of the ping that ended the session, before it tells that the
-    // session has ended. Taken for the server's own refusal, it denied events that were stored.
+    // The vendor client fails its pending publishes with the ping error before it reports the lost session. That error
+    // must not count as a rejection by the server, since the events may be stored.
     if (t.name === 'embedded') {
-      it('F45 takes the end of a session for no refusal of what is under way in it', async () => {
+      it('F45 does not report in-flight publishes as rejected when the session is lost', async () => {
         const subject = fresh('orders');
         const clientId = fresh('publisher');
         const client = await t.client({ clientId, reconnect, pingIntervalMs: 1_000 });
@@ -135,7 +135,7 @@ contract(
       ['the NATS client may reconnect once', { maxReconnectAttempts: 1, reconnectTimeWait: 50 }],
       ['the NATS client may not reconnect', { reconnect: false }],
       ['the NATS client reconnects forever', {}],
-    ])('A5 never takes an end of the connection for success: %s', async (_, connection) => {
+    ])('A5 never reports success for a publish that a closed connection interrupted: %s', async (_, connection) => {
       const subject = fresh('orders');
       const proxy = await startTcpProxy(() => t.broker.port);
       const client = await t.client({ servers: proxy.url, reconnect, connection });
@@ -155,22 +155,25 @@ contract(
       ['the NATS client may reconnect once', { maxReconnectAttempts: 1, reconnectTimeWait: 50 }],
       ['the NATS client may not reconnect', { reconnect: false }],
       ['the NATS client reconnects forever', {}],
-    ])('A5 closes in an outage with an honest outcome for each of 10 000 publishes: %s', async (_, connection) => {
-      const subject = fresh('orders');
-      const proxy = await startTcpProxy(() => t.broker.port);
-      const client = await t.client({ servers: proxy.url, reconnect, connection, drainTimeoutMs: 300 });
-      const load = startLoad(client, subject, { count: 10_000, width: 10_000 });
-      await eventually(() => load.resolved.length > 500, { what: 'the load', intervalMs: 1 });
-      proxy.refuse();
-      await client.close();
-      await load.done;
-      const stored = new Set(await storedIds(subject));
-      expect(load.resolved.filter((id) => !stored.has(id))).toEqual([]);
-      const denied = load.rejected.filter(({ error }) => !(error as { mayBeStored?: boolean }).mayBeStored);
-      expect(denied.filter(({ id }) => stored.has(id))).toEqual([]);
-      expect(load.resolved.length + load.rejected.length).toBe(10_000);
-      expect(new Set(load.rejected.map(({ error }) => error.code))).toEqual(new Set(['STAN_CLOSED']));
-    });
+    ])(
+      'A5 reports the correct outcome for each of 10 000 publishes when closed during an outage: %s',
+      async (_, connection) => {
+        const subject = fresh('orders');
+        const proxy = await startTcpProxy(() => t.broker.port);
+        const client = await t.client({ servers: proxy.url, reconnect, connection, drainTimeoutMs: 300 });
+        const load = startLoad(client, subject, { count: 10_000, width: 10_000 });
+        await eventually(() => load.resolved.length > 500, { what: 'the load', intervalMs: 1 });
+        proxy.refuse();
+        await client.close();
+        await load.done;
+        const stored = new Set(await storedIds(subject));
+        expect(load.resolved.filter((id) => !stored.has(id))).toEqual([]);
+        const denied = load.rejected.filter(({ error }) => !(error as { mayBeStored?: boolean }).mayBeStored);
+        expect(denied.filter(({ id }) => stored.has(id))).toEqual([]);
+        expect(load.resolved.length + load.rejected.length).toBe(10_000);
+        expect(new Set(load.rejected.map(({ error }) => error.code))).toEqual(new Set(['STAN_CLOSED']));
+      },
+    );
   },
   { clock: 'real' },
 );

@@ -20,7 +20,7 @@ function heapBytes(): number {
   return process.memoryUsage().heapUsed;
 }
 
-/** Counts alone: an event that was kept would keep its error, whose stack trace keeps the session it was made in. */
+/** Keeps only a count: a retained event would keep its session alive through its error's stack trace. */
 function countRestored(connection: ServerStan | ClientStan) {
   const counts = { transportRestored: 0, sessionRestored: 0 };
   let status: StanStatus | undefined;
@@ -43,7 +43,7 @@ contract(
       const other = await t.client();
       const handled = new Set<number>();
       const reconnect = { initialDelayMs: 2, maxDelayMs: 20 };
-      // Its own jitter of 100 ms would make this case four times as long.
+      // The default jitter of 100 ms would make this test four times as long.
       const connection = { reconnectJitter: 0 };
       const app = await t.app({
         server: { servers: proxy.url, reconnect, connection },
@@ -78,7 +78,7 @@ contract(
       for (const id of upTo(150)) await round(50 + id);
       await eventually(() => expect(handled).toEqual(new Set(upTo(200))));
 
-      await eventually(() => expect(handlesBeyond(handlesBefore)).toEqual({}), { what: 'nothing more open' });
+      await eventually(() => expect(handlesBeyond(handlesBefore)).toEqual({}), { what: 'the extra handles to close' });
       const grownBytes = heapBytes() - heapBefore;
       // A session that stays alive takes over 60 kB with its buffers, a log line kept by the test about 0.5 kB.
       expect(grownBytes).toBeLessThan(150 * 10_000);

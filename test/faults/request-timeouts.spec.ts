@@ -19,7 +19,7 @@ const quick = {
   reconnect: { initialDelayMs: 50, maxDelayMs: 200 },
 };
 
-/** Lets the first session come up and then hear nothing any more; those after it are sound. */
+/** Drops all responses once the first session is up. Later sessions work. */
 function spoilFirstSession(proxy: TcpProxy): (app: INestMicroservice) => void {
   return (app) => {
     let isSpoilt = false;
@@ -31,7 +31,7 @@ function spoilFirstSession(proxy: TcpProxy): (app: INestMicroservice) => void {
   };
 }
 
-/** A server whose sessions come up and then hear nothing any more, so that no subscription is ever confirmed. */
+/** Drops all responses once a session is up, so that no subscription is ever confirmed. */
 function silentSubscriptions(t: Contract, proxy: TcpProxy) {
   const reconnect = { ...quick.reconnect, firstConnectTimeoutMs: 1_000 };
   const { clusterId, driver } = t.broker;
@@ -50,13 +50,13 @@ function silentSubscriptions(t: Contract, proxy: TcpProxy) {
 }
 
 contract(
-  'requests that get no answer',
+  'requests that time out',
   (t) => {
     it.each([
       ['a durable of its own', (name: string) => ({ durableName: name, startAt: 'first' as const })],
       ['a durable queue group', (name: string) => durableQueue(name)],
       ['no durable', () => ({ startAt: 'first' as const })],
-    ])('F44 makes a subscription that timed out again, once, with %s', async (_, optionsFor) => {
+    ])('retries a timed-out subscription once, with %s', async (_, optionsFor) => {
       const subject = fresh('orders');
       const proxy = await startTcpProxy(() => t.broker.port);
       const handled: number[] = [];
@@ -73,7 +73,7 @@ contract(
       expect(watchConnection(server).statuses).toEqual(['connected']);
     });
 
-    it('F44 finishes the start where several subscriptions time out in one session', async () => {
+    it('completes the start if several subscriptions time out in one session', async () => {
       const subjects = upTo(5).map(() => fresh('orders'));
       const proxy = await startTcpProxy(() => t.broker.port);
       const handled: string[] = [];
@@ -89,7 +89,7 @@ contract(
       await eventually(() => expect(handled.toSorted()).toEqual(subjects.toSorted()));
     });
 
-    it('F44 fails the start when a subscription never gets an answer, and leaves nothing open', async () => {
+    it('fails the start if a subscription is never confirmed, and leaks no handles', async () => {
       const before = await restingHandles();
       const proxy = await startTcpProxy(() => t.broker.port);
       const { server, moduleClass } = silentSubscriptions(t, proxy);
@@ -100,10 +100,10 @@ contract(
       });
       await expect(app.listen()).rejects.toMatchObject({ code: 'STAN_SUBSCRIBE_TIMEOUT' });
       await proxy.close();
-      await eventually(() => expect(handlesBeyond(before)).toEqual({}), { what: 'nothing left open' });
+      await eventually(() => expect(handlesBeyond(before)).toEqual({}), { what: 'all handles to close' });
     });
 
-    it('F44 closes at a server that stands still, and says what the server did not confirm', async () => {
+    it('closes while the broker is frozen, and reports the unconfirmed requests', async () => {
       const subject = fresh('orders');
       const app = await t.app({
         server: quick,
@@ -119,7 +119,7 @@ contract(
       const unconfirmed = { type: 'warning', error: { code: 'STAN_CLOSE_TIMEOUT' } };
       expect(watch.events).toMatchObject([unconfirmed, unconfirmed]);
       expect(watch.statuses).toEqual(['connected', 'closed']);
-      // What it could not say goodbye to is let go as soon as the same client id comes back.
+      // The broker releases the unclosed session as soon as the same client id reconnects.
       const handled: number[] = [];
       await t.app({
         server: { clientId: app.clientId },
@@ -129,7 +129,7 @@ contract(
       await eventually(() => expect(handled).toEqual([1]));
     });
 
-    it('F44 closes a server with a running handler and without a network, and leaves nothing open', async () => {
+    it('closes with a running handler while the network is down, and leaks no handles', async () => {
       const subject = fresh('orders');
       const client = await t.client();
       const before = await restingHandles();
@@ -150,7 +150,7 @@ contract(
       await app.close();
       mayEnd.open();
       await proxy.close();
-      await eventually(() => expect(handlesBeyond(before)).toEqual({}), { what: 'nothing left open' });
+      await eventually(() => expect(handlesBeyond(before)).toEqual({}), { what: 'all handles to close' });
       expect(await t.broker.facts.pendingCount(subject)).toBe(1);
     });
   },

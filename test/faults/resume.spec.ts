@@ -15,10 +15,10 @@ const quick = {
   reconnect: { initialDelayMs: 50, maxDelayMs: 500 },
 };
 
-/** What tells that the pings have run out. */
+/** The event that reports a ping timeout. */
 const lossOf = (t: Contract) => (t.broker.features.sessions ? 'sessionLost' : 'transportLost');
 
-/** An app behind a proxy, whose session a test ends by swallowing every byte until the pings run out. */
+/** An app behind a proxy, which can end the session by dropping all bytes until the pings time out. */
 async function startBehindProxy(
   t: Contract,
   subject: string,
@@ -37,7 +37,7 @@ async function startBehindProxy(
   const loseSession = async () => {
     const before = watch.count(loss);
     proxy.swallow();
-    await eventually(() => watch.count(loss) > before, { what: 'the loss', timeoutMs: 20_000 });
+    await eventually(() => watch.count(loss) > before, { what: 'the connection loss', timeoutMs: 20_000 });
   };
   const regainSession = async () => {
     proxy.restore();
@@ -47,14 +47,14 @@ async function startBehindProxy(
 }
 
 contract(
-  'a session that dies and is made again',
+  'a session that is lost and restored',
   (t) => {
-    it('F46 resumes a non-durable subscription after its last settled event; none is skipped, none runs twice', async () => {
+    it('F46 resumes a non-durable subscription after its last settled event, without gaps or duplicates', async () => {
       const subject = fresh('orders');
       const handled: number[] = [];
       const client = await t.client();
       await emitAll(client, subject, [-2, -1]);
-      // A server that still takes the lost connection for a live one sends to it, and again after ack wait.
+      // A server that has not noticed the loss still delivers to the old connection, and redelivers after the ack wait.
       const behind = await startBehindProxy(t, subject, { ackWaitMs: 3_000 }, (id) => void handled.push(id));
       await emitAll(client, subject, upTo(10));
       await eventually(() => handled.length === 10);
@@ -63,17 +63,17 @@ contract(
       await emitAll(client, subject, [10, 11, 12]);
       await behind.regainSession();
       await emitAll(client, subject, [13]);
-      // In order where a session has its own deliveries.
+      // Order is guaranteed only if deliveries belong to a session.
       const inOrder = () => (t.broker.features.sessions ? handled : handled.toSorted((one, other) => one - other));
       await eventually(() => expect(inOrder()).toEqual(upTo(14)));
     });
 
-    it('F46 delivers again what a non-durable subscription had not settled, and nothing that it had', async () => {
+    it('F46 redelivers only the unsettled events of a non-durable subscription', async () => {
       const subject = fresh('orders');
       const handled: number[] = [];
       let fails = true;
       const client = await t.client();
-      // A consumer that outlives the connection sends again by its ack wait, a new session at once.
+      // A consumer that outlives the connection redelivers after its ack wait, a new session immediately.
       const behind = await startBehindProxy(t, subject, { ackWaitMs: 3_000 }, (id) => {
         if (id === 3 && fails) throw new Error('not now');
         handled.push(id);
@@ -90,7 +90,7 @@ contract(
       await eventually(async () => expect(await t.broker.facts.pendingCount(subject)).toBe(0));
     });
 
-    it('F46 misses nothing that is published before a new-only subscription has seen its first event', async () => {
+    it('F46 misses no event if a new-only subscription is interrupted before its first delivery', async () => {
       const subject = fresh('orders');
       const handled: number[] = [];
       const client = await t.client();
@@ -104,7 +104,7 @@ contract(
     });
 
     it.each(['afterHandler', 'onDelivery'] as const)(
-      'F46 runs nothing twice when the server was away, with its state, for longer than the session lasts (%s)',
+      'F46 handles no event twice after a restart with state that outlasts the session (%s)',
       async (ackMode) => {
         const subject = fresh('orders');
         const handled: number[] = [];
@@ -118,7 +118,7 @@ contract(
         await eventually(() => handled.length === 10);
 
         await t.broker.kill();
-        await eventually(() => watch.count(lossOf(t)) === 1, { what: 'the loss', timeoutMs: 20_000 });
+        await eventually(() => watch.count(lossOf(t)) === 1, { what: 'the connection loss', timeoutMs: 20_000 });
         await t.broker.restart({ state: 'kept' });
         await emitAll(client, subject, [10, 11]);
         await eventually(() => expect(new Set(handled)).toEqual(new Set(upTo(12))), { timeoutMs: 20_000 });
@@ -126,14 +126,14 @@ contract(
           expect(watch.events).toContainEqual(
             expect.objectContaining({ type: 'sessionRestored', serverChanged: true }),
           );
-        // A sentinel after everything that a resume could bring again.
+        // A sentinel, which arrives after any redelivery.
         await emitAll(client, subject, [12]);
         await eventually(() => expect(handled).toContain(12));
         expect(handled).toEqual(upTo(13));
       },
     );
 
-    it('F48 lets a handler finish whose session dies meanwhile, runs it once, and acks its event in the next session', async () => {
+    it('F48 lets a running handler finish, and acks its event in the next session without rerunning it', async () => {
       const subject = fresh('orders');
       const [started, mayEnd] = [latch(), latch()];
       let runs = 0;
@@ -148,7 +148,7 @@ contract(
 
       await behind.loseSession();
       await behind.regainSession();
-      // Without a session of its own a delivery goes on as if nothing had been.
+      // On a broker without sessions, the delivery stays valid.
       if (t.broker.features.sessions)
         await eventually(() => expect(behind.skipped).toEqual([{ sequence: 1, reason: 'running' }]));
       expect(await t.broker.facts.pendingCount(subject)).toBe(1);
@@ -157,7 +157,7 @@ contract(
       expect(runs).toBe(1);
     });
 
-    it('F48 acks an event again whose handler finished while there was no session, and does not run it again', async () => {
+    it('F48 acks the redelivery without rerunning a handler that finished while disconnected', async () => {
       const subject = fresh('orders');
       const [started, mayEnd, ended] = [latch(), latch(), latch()];
       let runs = 0;
@@ -181,7 +181,7 @@ contract(
       expect(runs).toBe(1);
     });
 
-    it('F48 leaves an event to the server whose handler fails while there is no session', async () => {
+    it('F48 leaves the event to be redelivered if its handler fails while disconnected', async () => {
       const subject = fresh('orders');
       const [started, mayEnd] = [latch(), latch()];
       let runs = 0;

@@ -14,9 +14,9 @@ const quick = {
 };
 
 contract(
-  'a server that stands still for longer than the pings allow',
+  'a server that is frozen for longer than the ping timeout',
   (t) => {
-    it('F43 costs the sessions, and no event that was acknowledged to the publisher', async () => {
+    it('ends the sessions, but loses no acknowledged event', async () => {
       const subject = fresh('orders');
       const handled: number[] = [];
       const app = await t.app({
@@ -38,13 +38,13 @@ contract(
       await t.broker.freeze();
       const { sessions } = t.broker.features;
       const loss = sessions ? 'sessionLost' : 'transportLost';
-      await eventually(() => watch.count(loss) > 0, { what: 'the loss', timeoutMs: 20_000 });
+      await eventually(() => watch.count(loss) > 0, { what: 'the connection loss', timeoutMs: 20_000 });
       await eventually(() => expect(publisherWatch.types).toContain(loss));
       if (sessions) await eventually(() => watch.count('connectAttemptFailed') > 1, { what: 'attempts to connect' });
       t.broker.thaw();
 
       const before = load.resolved.length;
-      await eventually(() => load.resolved.length > before + 500, { what: 'publishing again', timeoutMs: 30_000 });
+      await eventually(() => load.resolved.length > before + 500, { what: 'publishing to resume', timeoutMs: 30_000 });
       await load.stop();
       await eventually(() => expect(new Set(handled)).toEqual(new Set(load.resolved)), { timeoutMs: 30_000 });
       await eventually(async () => expect(await t.broker.facts.pendingCount(subject)).toBe(0), { timeoutMs: 30_000 });

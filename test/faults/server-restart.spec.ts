@@ -9,13 +9,13 @@ import { watchConnection } from './watch.js';
 const reconnect = { initialDelayMs: 50, maxDelayMs: 500 };
 
 contract(
-  'a server that is killed and started again',
+  'a server that is killed and restarted',
   (t) => {
     describe('with its state', () => {
       it.each([
         ['a third', 3_333],
         ['a half', 5_000],
-      ])('F40 hands on all of 10 000 events when it dies after %s of them', async (_, killAt) => {
+      ])('F40 delivers all 10 000 events if it is killed after %s of them', async (_, killAt) => {
         const subject = fresh('orders');
         const handled: number[] = [];
         const app = await t.app({
@@ -40,9 +40,9 @@ contract(
 
         await load.done;
         expect(load.rejected).toEqual([]);
-        await eventually(() => expect(new Set(handled).size).toBe(10_000), { what: 'all', timeoutMs: 30_000 });
+        await eventually(() => expect(new Set(handled).size).toBe(10_000), { what: 'all events', timeoutMs: 30_000 });
         await eventually(async () => expect(await t.broker.facts.pendingCount(subject)).toBe(0), { timeoutMs: 30_000 });
-        // Handled twice only where the publisher had to send twice: an arrival after a lost ack starts no handler.
+        // Only a retried publish may be handled twice. A redelivery after a lost ack starts no handler.
         const twice = handled.filter((id, index) => handled.indexOf(id) !== index);
         expect(twice.filter((id) => t.broker.features.dedup || !load.sentAgain.has(id))).toEqual([]);
         await eventually(() => expect(watch.statuses).toContain('reconnecting'), { timeoutMs: 30_000 });
@@ -51,7 +51,7 @@ contract(
     });
 
     describe('without its state', () => {
-      it('F41 serves everybody again, publishing goes on, and the status says so', async () => {
+      it('F41 restores subscriptions and publishing, and reports it in the status', async () => {
         const subject = fresh('orders');
         const handled: number[] = [];
         const app = await t.app({
@@ -76,7 +76,7 @@ contract(
             expect.objectContaining({ type: 'sessionRestored', serverChanged: true }),
           );
         } else {
-          // The warning says that its stream was deleted, and with it what had still to be sent again.
+          // The warning reports that the stream was deleted, along with its pending redeliveries.
           await eventually(() => expect(watch.changes).toEqual(['transportLost', 'transportRestored', 'warning']));
         }
         expect(publisherWatch.statuses.slice(-2)).toEqual(['reconnecting', 'connected']);
@@ -85,7 +85,7 @@ contract(
       });
 
       it.each(['new', 'first', 'lastReceived'] as const)(
-        'F41 shows the new events to a non-durable subscription from %s, although their sequences start over',
+        'F41 delivers new events to a non-durable subscription from %s, although their sequences start over',
         async (startAt) => {
           const subject = fresh('orders');
           const handled: number[] = [];
@@ -103,7 +103,7 @@ contract(
         },
       );
 
-      it('F41 shows the new events to a subscription that acks on arrival, and none of the old ones again', async () => {
+      it('F41 delivers only the new events to a subscription that acks on delivery', async () => {
         const subject = fresh('orders');
         const handled: number[] = [];
         const client = await t.client({ reconnect });

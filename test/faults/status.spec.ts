@@ -29,7 +29,7 @@ const until = (watch: ConnectionWatch, type: Parameters<ConnectionWatch['count']
 
 const lossOf = (t: Contract) => (t.broker.features.sessions ? 'sessionLost' : 'transportLost');
 
-/** What is done to a connection, and which events must tell of it; `reconnecting`, then `connected` is the status each time. */
+/** A fault and the events that must report it. The status always goes to `reconnecting`, then `connected`. */
 type Fault = readonly [string, (scene: Scene) => Promise<unknown>, readonly string[]];
 const faults: readonly Fault[] = [
   ['a connection that is cut', async ({ proxy }) => proxy.cut(), ['transportLost', 'transportRestored']],
@@ -59,12 +59,12 @@ const forgotten: Fault = [
   ['sessionLost', 'sessionRestored'],
 ];
 
-/** Where there are no sessions, all that is told is that the connection went, and came back. */
+/** Without sessions, only the disconnect and the reconnect are reported. */
 const expectedOf = (t: Contract, events: readonly string[]) =>
   t.broker.features.sessions ? events : ['transportLost', 'transportRestored'];
 
 contract(
-  'the status of a connection',
+  'connection status',
   (t) => {
     const tellsServer = async ([, fault, events]: Fault) => {
       const expected = expectedOf(t, events);
@@ -100,19 +100,19 @@ contract(
     };
 
     for (const fault of faults) {
-      it(`F49 tells a server of ${fault[0]}`, () => tellsServer(fault));
-      it(`F49 tells a client of ${fault[0]}`, () => tellsClient(fault));
+      it(`a server reports ${fault[0]}`, () => tellsServer(fault));
+      it(`a client reports ${fault[0]}`, () => tellsClient(fault));
     }
     t.only('sessions', `F49 tells a server of ${forgotten[0]}`, () => tellsServer(forgotten));
     t.only('sessions', `F49 tells a client of ${forgotten[0]}`, () => tellsClient(forgotten));
 
-    it('F49 tells a server that is cut off between its connect and its subscriptions', async () => {
+    it('a server reports a disconnect between connecting and subscribing', async () => {
       const proxy = await startTcpProxy(() => t.broker.port);
       const app = await t.app({
         server: { ...quick, servers: proxy.url },
         controllers: upTo(3).map(() => listenerFor(fresh('orders'), durableQueue(fresh('orders')), () => undefined)),
         configure: ({ status }) => {
-          // Before the first subscribe request has left, so that no answer to one is lost.
+          // Cut before the first subscribe request is sent, so that no response is lost.
           const once = status.subscribe((now) => {
             if (now !== 'connected') return;
             proxy.cut();
@@ -124,7 +124,7 @@ contract(
       await eventually(() => expect(watch.statuses.at(-1)).toBe('connected'), { timeoutMs: 20_000 });
     });
 
-    it('F49 tells that nothing more is tried after giveUpAfterMs without a session', async () => {
+    it('reports giving up after giveUpAfterMs without a session', async () => {
       const proxy = await startTcpProxy(() => t.broker.port);
       const reconnect = { initialDelayMs: 50, giveUpAfterMs: 400 };
       const client = await t.client({ ...quick, reconnect, servers: proxy.url });

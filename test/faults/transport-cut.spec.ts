@@ -18,7 +18,7 @@ contract(
   'a TCP connection that is cut under load',
   (t) => {
     it.each([1_000, 10_000])(
-      'F39 keeps its session over %i ms, and every event that was acknowledged to the publisher is handled',
+      'F39 keeps its session through an outage of %i ms, and every acknowledged event is handled',
       async (cutMs) => {
         const subject = fresh('orders');
         const [consumerProxy, publisherProxy] = [
@@ -47,7 +47,7 @@ contract(
         for (const proxy of [consumerProxy, publisherProxy]) proxy.restore();
 
         const before = load.resolved.length;
-        await eventually(() => load.resolved.length > before + 500, { what: 'publishing again' });
+        await eventually(() => load.resolved.length > before + 500, { what: 'publishing to resume' });
         await load.stop();
         await eventually(() => expect(new Set(handled)).toEqual(new Set(load.resolved)), { timeoutMs: 40_000 });
         await eventually(async () => expect(await t.broker.facts.pendingCount(subject)).toBe(0), { timeoutMs: 40_000 });
@@ -55,13 +55,14 @@ contract(
         expect(watch.statuses).toEqual(['connected', 'reconnecting', 'connected']);
         expect(watch.changes).toEqual(['transportLost', 'transportRestored']);
         expect(publisherWatch.changes).toEqual(['transportLost', 'transportRestored']);
-        // A second arrival of what was handled is acked again and starts no handler; only a publish sent twice is two events.
+        // A redelivery of a handled event is acked without running the handler. Only a retried publish counts as two
+        // events.
         const twice = handled.filter((id, index) => handled.indexOf(id) !== index);
         expect(twice.filter((id) => t.broker.features.dedup || !load.sentAgain.has(id))).toEqual([]);
       },
     );
 
-    it('F39 lets go of publishes whose acks were lost with a connection, while the session goes on', async () => {
+    it('F39 releases publishes whose acks were lost with a connection while the session survives', async () => {
       const subject = fresh('orders');
       const proxy = await startTcpProxy(() => t.broker.port);
       const client = await t.client({ servers: proxy.url });
@@ -81,7 +82,7 @@ contract(
       }
       expect(watch.count('sessionLost')).toBe(0);
       expect(client.pending()).toMatchObject({ count: 0, bytes: 0 });
-      // What an open attempt holds is its caller's. Those of the last connection but one may still be answered.
+      // A pending attempt retains its caller's data. Attempts on the previous connection may still be acked.
       await eventually(() => {
         collectGarbage();
         expect(callers.filter((caller) => caller.deref() !== undefined).length).toBeLessThanOrEqual(2);

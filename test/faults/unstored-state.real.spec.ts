@@ -10,11 +10,11 @@ import { startStanApp } from '../support/stan-app.js';
 import { eventually } from '../support/wait.js';
 import { watchConnection } from './watch.js';
 
-it('[STAN-ACK-12] a server that is killed sends an event again that was acked after the last publish', async () => {
+it('[STAN-ACK-12] a killed server redelivers an event that was acked after the last publish', async () => {
   const server = await startRealServer();
   const [subject, name] = [fresh('orders'), fresh('orders')];
   const readDurable = async () => {
-    // With the same client id the second one gets at once what the first one had.
+    // With the same client id, the second client immediately gets the pending events of the first.
     const client = await connectRawClient(server, name);
     const options = client.stan.subscriptionOptions().setDurableName(name).setDeliverAllAvailable();
     const received: string[] = [];
@@ -43,7 +43,7 @@ it('[STAN-ACK-12] a server that is killed sends an event again that was acked af
   await eventually(() => expect(after).toEqual(['3 again']));
 });
 
-it('[STAN-DUR-5] a service that was restarted gets events after the server was killed too', async () => {
+it('[STAN-DUR-5] a restarted service still receives events after the server is killed', async () => {
   const server = await startRealServer();
   const [subject, handled] = [fresh('orders'), [] as number[]];
   const durable = durableQueue(fresh('orders'));

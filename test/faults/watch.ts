@@ -1,15 +1,14 @@
 import type { ClientStan, ServerStan, StanConnectionEvent, StanStatus } from 'nestjs-stan';
 
-/** What a server or client told about its connection since it was watched. */
+/** Records the connection events and statuses of a server or client. */
 export interface ConnectionWatch {
   /** The status when the watch began, and every change since. */
   readonly statuses: readonly StanStatus[];
   readonly events: readonly StanConnectionEvent[];
   /** The events' types, in order. */
   readonly types: readonly StanConnectionEvent['type'][];
-  /** The same without failed attempts to connect, whose number depends on timing. */
+  /** The same without failed connect attempts, whose number depends on timing. */
   readonly changes: readonly StanConnectionEvent['type'][];
-  /** How often an event of this type has come. */
   count(type: StanConnectionEvent['type']): number;
 }
 
@@ -26,12 +25,12 @@ const types = [
   'warning',
 ] as const satisfies readonly StanConnectionEvent['type'][];
 
-/** Watches a connection; may begin before it is opened. */
+/** May be called before the connection is opened. */
 export function watchConnection(connection: ServerStan | ClientStan): ConnectionWatch {
   const statuses: StanStatus[] = [];
   const events: StanConnectionEvent[] = [];
   connection.status.subscribe((status) => void statuses.push(status));
-  // The two have these events in common, which their generic signatures do not show to a union of both.
+  // Both types emit these events, but their generic signatures cannot be called on the union.
   const listen = connection.on.bind(connection) as (
     type: string,
     listener: (event: StanConnectionEvent) => void,

@@ -1,5 +1,5 @@
-// What a cluster forgets by itself, shown with the vendor's client alone: the rules STAN-FO-5, -6 and -9, and the ground
-// on which the nemesis excuses a loss. Elections fall as they like: a case is tried again until one falls as it needs it.
+// Shows with only the vendor client that a cluster loses events: rules STAN-FO-5, -6 and -9, by which the nemesis
+// excuses a loss. Elections are not deterministic, so each test retries until it gets the one it needs.
 import type { Message, Subscription } from 'node-nats-streaming';
 import { describe, expect, it } from 'vitest';
 import { fresh } from '../support/fresh.js';
@@ -15,29 +15,29 @@ import { eventually, quietFor } from '../support/wait.js';
 
 const attempts = 6;
 const ackWaitMs = 2_000;
-/** The leader tells the others what was sent and acked every second. */
+/** The leader replicates deliveries and acks every second. */
 const replicationMs = 1_000;
 /** A new leader redelivers all pending events as part of its promotion, so this many prolong it. */
 const heldCount = 10_000;
 
-/** What came of one try: `undefined` where the election did not fall as the case needs it. */
+/** The result of one attempt; `undefined` if the election did not go as the test needs. */
 interface Outcome {
-  /** The event that nobody has acked. */
+  /** The unacked event. */
   readonly unacked: number;
-  /** How often it came after the change of the leader. */
+  /** How often it was redelivered after the leader change. */
   readonly cameAgain: number;
   readonly stored: number;
-  /** What the next leader says of the subscription. */
+  /** The subscription's state on the new leader. */
   readonly next: Pick<SubscriptionStats, 'last_sent' | 'pending_count'>;
 }
 
-describe.skipIf(findRealServer() === undefined)('a real cluster, by its own monitoring', () => {
-  it('never sends an event again to a durable whose leader was out of office for a moment after it had sent it', async () => {
+describe.skipIf(findRealServer() === undefined)('a real STAN cluster', () => {
+  it('never redelivers an event to a durable if the leader briefly lost leadership after sending it', async () => {
     const outcome = await untilOneFits(forgetsOfDurable);
     expect(outcome).toEqual({ unacked: 3, cameAgain: 0, stored: 20, next: { last_sent: 20, pending_count: 0 } });
   });
 
-  it('never sends an event again to a queue group when its leader dies just after it had sent later ones to another member', async () => {
+  it('never redelivers an event to a queue group if the leader dies just after sending later ones to another member', async () => {
     const outcome = await untilOneFits(forgetsOfGroup);
     expect(outcome).toEqual({ unacked: 1, cameAgain: 0, stored: 151, next: { last_sent: 151, pending_count: 0 } });
   });
@@ -61,8 +61,8 @@ async function untilOneFits(run: (topology: Topology) => Promise<Outcome | undef
 }
 
 /**
- * The leader sends event 3 and loses its office within the second, for want of the others. When it is elected again it knows
- * of 3 from its own memory, sends it again, and tells the others nothing of it, since it is not new; then it sends later ones.
+ * The leader sends event 3 and loses its quorum within a second. Once re-elected, it resends 3 from memory without
+ * replicating that, since the delivery is not new. Then it sends later events.
  */
 async function forgetsOfDurable(topology: Topology): Promise<Outcome | undefined> {
   const leader = await topology.leader();
@@ -72,7 +72,7 @@ async function forgetsOfDurable(topology: Topology): Promise<Outcome | undefined
   for (const sequence of [1, 2, 3]) events.hold(sequence);
   await events.ready;
   for (const text of ['1', '2', '3']) await raw.publish(subject, text);
-  // 1 and 2 fill the window, and the others are told so.
+  // Events 1 and 2 fill the window, and that state is replicated.
   await events.came(2);
   await quietFor(2 * replicationMs);
 
@@ -96,7 +96,7 @@ async function forgetsOfDurable(topology: Topology): Promise<Outcome | undefined
   return outcomeOf(next, subject, events, 3);
 }
 
-/** What was sent to a member is told member by member: here 100 entries at once for one, and nothing yet for the other. */
+/** Deliveries are replicated per member: here 100 entries at once for one member, and none yet for the other. */
 async function forgetsOfGroup(topology: Topology): Promise<Outcome | undefined> {
   const leader = await topology.leader();
   const staying = topology.nodes.find((node) => node !== leader);
@@ -172,7 +172,7 @@ async function outcomeOf(
   };
 }
 
-/** A durable of the vendor's client that acks what it is not told to hold. */
+/** A durable on the vendor client that acks every event except the held ones. */
 class Events {
   readonly ready: Promise<void>;
   readonly subscription: Subscription;
@@ -203,7 +203,7 @@ class Events {
     this.held.delete(sequence);
   }
 
-  /** Acks whatever comes from now on; what is held is not acked, but when it comes again. */
+  /** Acks everything from now on. A held event is acked only when it is redelivered. */
   releaseAll(): void {
     this.held.clear();
   }

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { upTo } from '../support/contract.js';
 
-/** The contract suite in so many processes at the same time, each with brokers of its own. */
+/** How many copies of the contract suite run concurrently, each with its own brokers. */
 const copies = Number(process.env['STRESS_COPIES'] ?? 10);
 const vitest = join(import.meta.dirname, '..', '..', 'node_modules', 'vitest', 'vitest.mjs');
 
@@ -21,8 +21,8 @@ interface Report {
 }
 
 /**
- * With ten suites on a few cores the timers of two servers part now and then, which a trace shows as a difference. That
- * such a difference is gone in a second play is still demanded.
+ * With ten suites on a few cores, the timers of two servers can drift apart and make their traces differ. The
+ * difference must still disappear on a second run.
  */
 const env = { ...process.env, DIFFERENTIAL_HICCUPS: '100' };
 
@@ -42,7 +42,7 @@ function runCopy(reportFile: string): Promise<Report> {
   });
 }
 
-it(`H57 passes the contract suite ${String(copies)} times in parallel`, async () => {
+it(`passes the contract suite ${String(copies)} times in parallel`, async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-parallel-'));
   const reports = await Promise.all(upTo(copies).map((copy) => runCopy(join(folder, `${String(copy)}.json`))));
   const failed = reports.flatMap(({ testResults }, copy) =>

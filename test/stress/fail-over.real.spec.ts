@@ -1,5 +1,5 @@
-// What a fail-over costs, measured: `npx vitest run --project stress test/stress/fail-over.real.spec.ts`. Each topology has
-// its leader killed five times under load; the figures stand in docs/nats-streaming.md.
+// Measures the cost of a failover: `npx vitest run --project stress test/stress/fail-over.real.spec.ts`. The leader of
+// each topology is killed five times under load. The figures are in docs/nats-streaming.md.
 import { expect, it } from 'vitest';
 import { FailOverWorkload, nodeRoles } from '../support/fail-over-workload.js';
 import { startTopology, topologyNames } from '../support/topologies.js';

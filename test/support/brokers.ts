@@ -9,56 +9,55 @@ import type { ServerState } from './real-server.js';
 import { startJetStreamBroker } from './jetstream-broker.js';
 import { findRealServer, startRealServer } from './real-server.js';
 
-/** What a broker can do; a suite asks for it and is shown as skipped where it is missing. */
+/** A suite that needs a feature is skipped on brokers without it. */
 export interface BrokerFeatures {
-  /** Time stands still until `advance()` moves it. */
+  /** Time passes only through `advance()`. */
   readonly virtualClock: boolean;
-  /** State can outlive a restart (asked for with `persistent: true`). */
+  /** State can survive a restart (with `persistent: true`). */
   readonly persistent: boolean;
-  /** It can be ended in the middle of anything and started again on the same port. */
+  /** It can be killed at any moment and restarted on the same port. */
   readonly restart: boolean;
-  /** It can be stopped in its tracks with its connections open. */
+  /** It can be frozen with its connections open. */
   readonly freeze: boolean;
-  /** A session is told apart from its transport: it can be lost, and made again with `sessionRestored`. */
+  /** A session is distinct from its connection: it can be lost, and restored with `sessionRestored`. */
   readonly sessions: boolean;
-  /** A second live client of one id is refused, and so a durable without a group has one reader. */
+  /** A second live client with the same id is rejected, so a durable without a group has one reader. */
   readonly clientIdIsExclusive: boolean;
-  /** A client asks for the broker by a cluster id, and another cluster's broker does not answer it. */
+  /** Clients connect by cluster id, and a broker with another id does not respond. */
   readonly clusterIds: boolean;
-  /** Its wire is STAN's: the vendor's message class, and inboxes to which anybody can send. */
+  /** It speaks the STAN protocol: the vendor's message class, and inboxes that any client can publish to. */
   readonly stanWire: boolean;
-  /** It answers `/streaming/*`, from which `StanMonitoring` and `StanLag` read. */
+  /** It serves `/streaming/*`, which `StanMonitoring` and `StanLag` read. */
   readonly stanMonitoring: boolean;
-  /** It keeps `maxInFlight` of each member of a group itself. */
+  /** It enforces `maxInFlight` per group member. */
   readonly limitsMembers: boolean;
-  /** An event that is sent again since its ack was lost is stored once. */
+  /** It deduplicates a publish that is retried after a lost ack. */
   readonly dedup: boolean;
-  /** It can be asked to send a message again after a time. */
+  /** It supports delayed redelivery (nak). */
   readonly nack: boolean;
 }
 
-/** How a suite wants its broker. */
 export interface TestBrokerOptions {
   /** @defaultValue 'test-cluster' */
   readonly clusterId?: string;
-  /** Keeps its state on disk, where the broker can. @defaultValue true */
+  /** Keeps its state on disk, if supported. @defaultValue true */
   readonly persistent?: boolean;
   /** The embedded broker's clock; a real server's is always real. @defaultValue 'virtual' */
   readonly clock?: 'virtual' | 'real';
   /** Server heartbeats. @defaultValue the server's own: 30 000 ms, 10 000 ms, 10 */
   readonly heartbeat?: { readonly intervalMs: number; readonly timeoutMs: number; readonly failCount: number };
-  /** Channels at most; 0 means no limit. @defaultValue 0 */
+  /** Maximum number of channels; 0 means no limit. @defaultValue 0 */
   readonly maxChannels?: number;
-  /** Messages at most in a channel. @defaultValue the server's own: 1 000 000 */
+  /** Maximum number of messages per channel. @defaultValue the server's own: 1 000 000 */
   readonly maxMessages?: number;
   /**
-   * The cases need a stream for each subject, as they make or name streams, or are told what limits have dropped:
-   * `TEST_STREAMS` changes nothing for them.
+   * Forces one stream per subject regardless of `TEST_STREAMS`, for tests that create or name streams or depend on
+   * their limits.
    */
   readonly hasOwnStreams?: boolean;
 }
 
-/** A running broker, whichever it is. */
+/** A running broker of any kind. */
 export interface TestBroker {
   readonly name: 'embedded' | 'real' | 'jetstream' | 'embedded-jetstream';
   readonly features: BrokerFeatures;
@@ -66,26 +65,26 @@ export interface TestBroker {
   readonly port: number;
   readonly url: string;
   readonly monitoringUrl: string;
-  /** What its monitoring endpoints say. */
+  /** Reads its monitoring endpoints. */
   readonly facts: BrokerMonitor;
-  /** What a server or a client is given as its option `driver`. */
+  /** The `driver` option for servers and clients. */
   readonly driver?: StanDriverChoice;
-  /** What the commands have to be told by the environment, besides the URL. */
+  /** Environment variables that the CLI needs besides the URL. */
   readonly cliEnv?: Readonly<Record<string, string>>;
-  /** The embedded broker itself, for faults that no other can make. */
+  /** The embedded broker, for faults that only it can inject. */
   readonly embedded?: StanBroker;
-  /** True while its time moves by `advance()` alone. */
+  /** True if time passes only through `advance()`. */
   readonly hasVirtualClock: boolean;
-  /** Moves a virtual clock; does nothing where time passes by itself. */
+  /** Advances a virtual clock; does nothing on a real one. */
   advance(ms: number): Promise<void>;
-  /** Ends it without a goodbye and starts it again on the same port, with or without what it had stored. */
+  /** Kills it and restarts it on the same port, with or without its state. */
   restart(options?: { readonly state?: ServerState }): Promise<void>;
-  /** Ends it without a goodbye; `restart()` brings it back. */
+  /** Kills it; `restart()` brings it back. */
   kill(): Promise<void>;
-  /** Stops it in its tracks with open connections; resolves once it stands still. */
+  /** Freezes it with its connections open, and resolves once it is frozen. */
   freeze(): Promise<void>;
   thaw(): void;
-  /** Ends it and removes what it stored. Idempotent. */
+  /** Stops it and removes its data. Idempotent. */
   close(): Promise<void>;
 }
 
@@ -94,7 +93,7 @@ export interface BrokerRow {
   readonly name: 'embedded' | 'real' | 'jetstream' | 'embedded-jetstream';
   readonly title: string;
   readonly features: BrokerFeatures;
-  /** Why it has not the features that others have, where that needs a word. */
+  /** Reasons for missing features, shown on skipped tests. */
   readonly lacks?: Partial<Record<keyof BrokerFeatures, string>>;
   /** Why this machine cannot run it, or `undefined`. */
   readonly missing: string | undefined;
@@ -106,7 +105,7 @@ const stanFeatures = {
   ...{ limitsMembers: true, dedup: false, nack: false },
 };
 
-/** What JetStream is not, and why; shown beside each case that is skipped for it. */
+/** Why JetStream lacks each feature, shown on skipped tests. */
 const missingInJetStream = {
   sessions: 'streams and consumers live on the server, and a connection is all that a client has',
   clientIdIsExclusive: 'a client id is a name in a list of connections; any number may have the same',
@@ -155,12 +154,11 @@ const embeddedJetStream: BrokerRow = {
   start: (options = {}) => startEmbeddedJetStream(embeddedJetStream.features, options),
 };
 
-/** All brokers. */
 export const brokers: readonly BrokerRow[] = [embedded, real, jetstreamRow, embeddedJetStream];
 
 /**
- * Declares `suite` once per broker. Where there is no real server its half is shown as skipped, with the reason in its
- * name; with `CI=true` that is an error instead.
+ * Declares `suite` once per broker. If a real server is not installed, its suite is skipped with the reason in the
+ * title, or fails with `CI=true`.
  */
 export function describeBrokers(
   title: string,
@@ -178,13 +176,13 @@ export function describeBrokers(
   }
 }
 
-/** Why a case that needs a feature is not run there. */
+/** The skip reason for a test that needs this feature. */
 export function describeMissingFeature({ lacks }: BrokerRow, feature: keyof BrokerFeatures): string {
   const why = lacks?.[feature];
   return why === undefined ? `no ${feature}` : `no ${feature}: ${why}`;
 }
 
-/** A vitest project runs the rows that `TEST_BROKERS` names, joined by commas; all of them where it is absent. */
+/** `TEST_BROKERS` is a comma-separated list of the brokers to run; all by default. */
 function isWanted({ name }: BrokerRow): boolean {
   const wanted = process.env['TEST_BROKERS'];
   return wanted === undefined || wanted.split(',').includes(name);

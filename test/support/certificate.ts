@@ -4,14 +4,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { cleanUpAfterTest } from './cleanup.js';
 
-/** Files in PEM. */
+/** Paths of PEM files. */
 export interface Certificate {
-  /** Is its own authority. */
+  /** Self-signed, so it is also the CA. */
   readonly cert: string;
   readonly key: string;
 }
 
-/** Makes a certificate for servers on 127.0.0.1, with openssl. It goes with the running test. */
+/** Creates a certificate for 127.0.0.1 with openssl. It is removed when the test ends. */
 export function makeCertificate(): Certificate {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-tls-'));
   cleanUpAfterTest(() => rmSync(folder, { recursive: true, force: true }));

@@ -1,8 +1,8 @@
 import { onTestFailed, onTestFinished } from 'vitest';
 
 /**
- * Has `release` run when the running test is over, in reverse order of registration. Outside of a test (in a
- * `beforeAll`) nothing is registered and the answer is false: the caller then closes what it opened itself.
+ * Runs `release` when the current test ends, in reverse order of registration. Outside a test (in `beforeAll`) it
+ * returns false, and the caller must clean up itself.
  */
 export function cleanUpAfterTest(release: () => unknown): boolean {
   try {
@@ -22,6 +22,6 @@ export function showWhenTestFails(describe: () => string): void {
       process.stderr.write(`${describe()}\n`);
     });
   } catch {
-    // in a beforeAll there is no test to be told about
+    // There is no current test in beforeAll.
   }
 }

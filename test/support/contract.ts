@@ -13,22 +13,22 @@ import { startStanApp, startStanClient } from './stan-app.js';
 import type { WaitOptions } from './wait.js';
 import { eventually, quietFor } from './wait.js';
 
-/** What a contract test works with: one broker for the whole suite, apps and clients for each test. */
+/** The context of a contract test: one broker per suite, and apps and clients per test. */
 export interface Contract {
   readonly broker: TestBroker;
   readonly name: BrokerRow['name'];
   app(options: Omit<StanAppOptions, 'broker'>): Promise<StanApp>;
   client(options?: Partial<StanClientOptions>): Promise<ClientStan>;
   rawClient(clientId?: string): Promise<RawClient>;
-  /** Like `eventually`, while time goes on: a virtual clock is moved by 100 ms at each look. */
+  /** Like `eventually`, but advances a virtual clock by 100 ms on each poll. */
   eventually<T>(check: () => T | false | Promise<T | false>, options?: WaitOptions): Promise<T>;
   /** A test for brokers with the feature; shown as skipped for the others. */
   only(feature: keyof BrokerFeatures, title: string, test: () => Promise<void>): void;
-  /** Lets this much time pass at the broker, in which something must not happen (or must happen, at its end). */
+  /** Lets time pass on the broker's clock. */
   pass(ms: number): Promise<void>;
 }
 
-/** Declares one suite for all brokers, with one broker of its own. */
+/** Declares a suite for every kind of broker, each with its own instance. */
 export function contract(
   title: string,
   suite: (t: Contract) => void,
@@ -69,10 +69,10 @@ export function contract(
   describeBrokers(title, declare, rows, needs);
 }
 
-/** What a whole suite needs of a broker: it is shown as skipped for the others. */
+/** The requirements of a suite, which is skipped on other brokers. */
 export interface ContractNeeds {
   readonly needs?: readonly (keyof BrokerFeatures)[];
-  /** For long cases that are about something else than the broker: the embedded ones would show the same again. */
+  /** For long tests that do not depend on the broker, where the embedded ones would add nothing. */
   readonly withoutEmbedded?: boolean;
 }
 
@@ -85,7 +85,7 @@ export interface Delivery<T = unknown> {
   readonly atMs: number;
 }
 
-/** Keeps what handlers were called with. */
+/** Records the arguments of handler calls. */
 export class Recorder<T = unknown> {
   readonly deliveries: Delivery<T>[] = [];
 
@@ -112,10 +112,9 @@ export class Recorder<T = unknown> {
   }
 }
 
-/** A handler as a test writes it. */
 export type Handle = (data: never, context: StanContext) => unknown;
 
-/** A controller with one handler for `subject`, made on the spot; `decorators` go onto the handler. */
+/** Creates a controller with one handler for `subject`, and applies `decorators` to the handler. */
 export function listenerFor(
   subject: string,
   options: StanSubscriptionOptions,

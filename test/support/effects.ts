@@ -3,9 +3,9 @@ import type pg from 'pg';
 import type { UsedMongo } from './mongodb/use-mongodb.js';
 import type { UsedPostgres } from './postgres/use-postgres.js';
 
-/** Where the processes of `counting-member.mjs` write the effects of their events, and have their event store. */
+/** The database in which `counting-member.mjs` keeps its effects and its event store. */
 export interface Effects {
-  /** What the processes are told. */
+  /** The database settings for the processes. */
   readonly database: object;
   /** The versions that have taken effect for each key, in the order of their commits. */
   histories(): Promise<number[][]>;

@@ -4,7 +4,7 @@ import { cleanUpAfterTest } from './cleanup.js';
 import { freePort } from './free-port.js';
 import { createStanMonitor } from './monitoring.js';
 
-/** Starts the embedded broker for a suite; the same shape as a real server. */
+/** Starts the embedded broker behind the same interface as a real server. */
 export async function startEmbeddedBroker(features: BrokerFeatures, options: TestBrokerOptions): Promise<TestBroker> {
   const { clusterId = 'test-cluster', clock = 'virtual', heartbeat, maxChannels = 0, maxMessages } = options;
   const broker = await StanBroker.start({

@@ -5,7 +5,7 @@ import { cleanUpAfterTest } from './cleanup.js';
 import { freePort } from './free-port.js';
 import { createJetStreamMonitor } from './jetstream-broker.js';
 
-/** Starts the embedded broker as JetStream; the same shape as a real server. */
+/** Starts the embedded JetStream behind the same interface as a real server. */
 export async function startEmbeddedJetStream(
   features: BrokerFeatures,
   options: TestBrokerOptions,

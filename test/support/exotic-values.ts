@@ -1,4 +1,4 @@
-/** What a function can throw, emit or return that breaks whoever looks at it without care. Made anew for each use. */
+/** Factories for values that break careless inspection when a function throws, emits or returns them. */
 export const exoticValues: Readonly<Record<string, () => unknown>> = {
   nothing: () => undefined,
   null: () => null,

@@ -9,7 +9,7 @@ import { startStanApp, startStanClient } from './stan-app.js';
 import type { Topology } from './topologies.js';
 import { eventually } from './wait.js';
 
-/** Which NATS server a client is connected to: that of the node that dies, or another one. */
+/** Whether a client is connected to the node that is killed, or to one that survives. */
 export const nodeRoles = ['dying', 'staying'] as const;
 export type NodeRole = (typeof nodeRoles)[number];
 
@@ -34,22 +34,21 @@ interface Publisher {
   readonly watch: ConnectionWatch;
 }
 
-/** What became of the events of a scene. */
 export interface FailOverCounts {
   readonly published: number;
   readonly acknowledged: number;
   readonly sentAgain: number;
   readonly rejected: number;
-  /** Different events that a handler of the group has finished. */
+  /** Distinct events that the group has handled. */
   readonly handled: number;
   /** Events that the group has handled more than once. */
   readonly handledTwice: number;
-  /** Events that one process has handled more than once under one sequence: the guard could have known. */
+  /** Events that one process has handled twice under the same sequence, which the redelivery guard should prevent. */
   readonly handledTwiceBySequence: number;
   readonly longestPauseMs: number;
 }
 
-/** A publisher and a member of a durable queue group on the server that dies, and both on one that stays, under load. */
+/** One publisher and one durable queue member on the node that is killed, and another pair on a surviving node. */
 export class FailOverWorkload {
   readonly subject = fresh('orders');
   readonly members = new Map<NodeRole, Member>();
@@ -66,7 +65,7 @@ export class FailOverWorkload {
 
   private constructor(readonly topology: Topology) {}
 
-  /** Connects everybody; `options` are for clients and services alike. */
+  /** Connects all clients and services, each with `options`. */
   static async start(topology: Topology, options: Partial<StanServerOptions> = {}): Promise<FailOverWorkload> {
     const scene = new FailOverWorkload(topology);
     const leader = await topology.leader();
@@ -91,7 +90,7 @@ export class FailOverWorkload {
     return scene;
   }
 
-  /** Publishes one event in turn from each publisher, every `everyMs`, until {@link end}. */
+  /** Publishes an event every `everyMs`, alternating between the publishers, until {@link end}. */
   load(everyMs: number): void {
     let turn = 0;
     this.timer = setInterval(() => {
@@ -121,12 +120,12 @@ export class FailOverWorkload {
     return this.acknowledged.size;
   }
 
-  /** Waits until a publish of this role, made now, is acknowledged. */
+  /** Publishes an event through this node, and waits for its ack. */
   async published(role: NodeRole): Promise<void> {
     await this.publishers.get(role)?.client.emitAsync(this.subject, `check-${fresh('x')}`);
   }
 
-  /** Ends the load; resolves when every publish has its outcome and everything acknowledged is handled. */
+  /** Stops the load, and waits until every publish has settled and every acked event is handled. */
   async end(): Promise<FailOverCounts> {
     clearInterval(this.timer);
     await Promise.all(this.open);
@@ -135,7 +134,7 @@ export class FailOverWorkload {
         const missing = [...this.acknowledged].filter((id) => !this.runs.has(id));
         if (missing.length > 0) throw new Error(`${missing.length} are missing, such as ${missing[0] ?? ''}`);
       },
-      { what: 'all that was acknowledged to be handled', timeoutMs: 40_000, intervalMs: 100 },
+      { what: 'all acked events to be handled', timeoutMs: 40_000, intervalMs: 100 },
     );
     return this.counts();
   }
@@ -165,7 +164,7 @@ export class FailOverWorkload {
   }
 }
 
-/** The server of the leader first, or one of the others; each client may go on to the rest. */
+/** Lists the leader or a follower first, and the other servers as fallbacks. */
 function urlsFor(role: NodeRole, { entrances }: Topology, leader: RealServer): string[] {
   const [own, others] = [entrances.filter((it) => it === leader), entrances.filter((it) => it !== leader)];
   return (role === 'dying' ? [...own, ...others] : [...others, ...own]).map(({ url }) => url);

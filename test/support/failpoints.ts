@@ -1,6 +1,6 @@
 import type { StanSql } from 'nestjs-stan/postgres';
 
-/** What a transaction of the event store is for. */
+/** The purpose of an event store transaction. */
 export type StoreAction = 'count' | 'park' | 'drain';
 
 /** A moment in a transaction of the event store. */
@@ -11,7 +11,7 @@ export interface StorePoint {
   readonly moment: StoreMoment;
 }
 
-/** Every moment of every transaction in which a member of a service can fail or die. */
+/** Every point in a transaction at which a service can fail or die. */
 export const storePoints: readonly StorePoint[] = (['count', 'park', 'drain'] as const).flatMap((action) =>
   (['before the statement', 'after the statement', 'before the commit', 'after the commit'] as const).map((moment) => ({
     action,
@@ -24,7 +24,7 @@ export function describeStorePoint({ action, moment }: StorePoint): string {
   return `${moment} of ${names[action]}`;
 }
 
-/** As `sql`, but each transaction passes through `reach` at each of its moments: it may wait there, or throw. */
+/** Wraps `sql` so that each transaction calls `reach` at each point, which may block or throw. */
 export function withPoints<Tx extends object>(
   sql: StanSql<Tx>,
   reach: (point: StorePoint) => Promise<void> | void,
@@ -39,7 +39,7 @@ export function withPoints<Tx extends object>(
       };
       const result = await sql.transaction(async (tx) => {
         used = tx;
-        // A client of a pool comes again, in another transaction.
+        // The pool reuses the client for other transactions.
         actions.delete(tx);
         const worked = await work(tx);
         await at('before the commit');
@@ -53,7 +53,7 @@ export function withPoints<Tx extends object>(
       if (action === undefined) return sql.query(tx, text, values);
       await reach({ action, moment: 'before the statement' });
       const rows = await sql.query(tx, text, values);
-      // An advance in the transaction of a parked event is a part of its run.
+      // A version advance in the transaction of a parked event belongs to that event's run.
       if (isTurn(action, rows) && actions.get(tx) !== 'drain') actions.set(tx, action);
       await reach({ action, moment: 'after the statement' });
       return rows;
@@ -68,7 +68,7 @@ function actionOf(text: string): StoreAction | undefined {
   return undefined;
 }
 
-/** An event that is early, or a parked one that is not there, ends a transaction that has done nothing. */
+/** False if the transaction did nothing, because the event was early or no parked event was found. */
 function isTurn(action: StoreAction, rows: readonly unknown[]): boolean {
   return action === 'park' || rows.length > 0;
 }

@@ -6,7 +6,7 @@ interface PendingTimer {
   isRefed: boolean;
 }
 
-/** A clock that stands still until a test advances it; timers fire in order of their time. */
+/** A manual clock. Timers fire in order when a test advances it. */
 export class FakeClock implements Clock {
   private currentMs = 1_000;
   private readonly timers = new Set<PendingTimer>();
@@ -45,7 +45,7 @@ export class FakeClock implements Clock {
     return [...this.timers].some((timer) => timer.isRefed);
   }
 
-  /** Moves on, firing what is due in order, and lets promises settle after each. */
+  /** Fires the due timers in order, and lets promises settle after each. */
   async advance(ms: number): Promise<void> {
     const untilMs = this.currentMs + ms;
     for (let next = this.nextDue(untilMs); next !== undefined; next = this.nextDue(untilMs)) {
@@ -56,7 +56,7 @@ export class FakeClock implements Clock {
     await settled();
   }
 
-  /** Moves on, firing what is due in order, within this very call. */
+  /** Fires the due timers in order, synchronously. */
   advanceSync(ms: number): void {
     const untilMs = this.currentMs + ms;
     for (let next = this.nextDue(untilMs); next !== undefined; next = this.nextDue(untilMs)) this.fire(next);

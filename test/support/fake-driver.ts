@@ -15,7 +15,7 @@ import type { StanError } from '../../lib/core/errors/base.js';
 import type { EncodedData } from '../../lib/core/encoded-data.js';
 import type { StartAt } from '../../lib/core/options/subscription.js';
 
-/** One attempt to publish, as the fake server sees it; a test decides its outcome unless `acksAtOnce` is set. */
+/** One publish attempt. The test decides its outcome unless `acksAtOnce` is set. */
 export class FakePublishAttempt {
   outcome: 'open' | 'acked' | 'refused' | 'unknown' | 'not-sent' = 'open';
 
@@ -26,7 +26,7 @@ export class FakePublishAttempt {
     readonly guid: string,
     private readonly done: PublishAttemptDone,
     readonly headerText = '',
-    /** What tells the publish apart from all others of the process; each attempt at it has the same. */
+    /** Identifies the publish within the process, and is the same for all its attempts. */
     readonly id?: number,
   ) {}
 
@@ -34,12 +34,12 @@ export class FakePublishAttempt {
     return Buffer.from(this.data).toString('utf8');
   }
 
-  /** The server's ack arrives; `isDuplicate`: it had stored the event before. */
+  /** Acks the attempt. `isDuplicate` means that the server had already stored the event. */
   ack(isDuplicate?: boolean): void {
     if (this.settle('acked')) this.done(undefined, this.guid, isDuplicate);
   }
 
-  /** The server answers that it did not store it. */
+  /** Rejects the attempt as not stored. */
   refuse(cause: StanError = new PublishRefusedError(this.subject, 'refused by the test')): void {
     this.fail('refused', cause);
   }
@@ -56,7 +56,7 @@ export class FakePublishAttempt {
   }
 }
 
-/** What a test says about a message that it delivers; the rest is filled in. */
+/** Overrides for the defaults of a delivered message. */
 export interface FakeDelivery {
   readonly sequence?: number;
   readonly data?: string | Uint8Array;
@@ -69,7 +69,7 @@ export interface FakeDelivery {
 /** One delivered message; `acks` counts the acks that reached the session which delivered it. */
 export class FakeMessage implements DriverMessage {
   acks = 0;
-  /** Acks that were refused, since the session or the subscription had gone. */
+  /** Acks that failed because the session or the subscription was closed. */
   lateAcks = 0;
   readonly native: unknown = { fake: this };
 
@@ -94,7 +94,7 @@ export class FakeMessage implements DriverMessage {
   }
 }
 
-/** A subscription of the fake; the test delivers to it by hand. */
+/** A subscription to which the test delivers messages. */
 export class FakeSubscription implements DriverSubscription {
   readonly hasEvents: boolean | undefined;
   closed = false;
@@ -112,7 +112,7 @@ export class FakeSubscription implements DriverSubscription {
     this.hasEvents = driver.hasEvents;
   }
 
-  /** Delivers one message in the current session, or nothing (and `undefined`) where none is up or it is closed. */
+  /** Delivers one message. Returns `undefined` if there is no session or the subscription is closed. */
   deliver(delivery: FakeDelivery = {}): FakeMessage | undefined {
     if (this.closed || !this.driver.isReady()) return undefined;
     const { data = '{}', redeliveryCount = 0, redelivered = redeliveryCount > 0 } = delivery;
@@ -147,14 +147,13 @@ export class FakeSubscription implements DriverSubscription {
   }
 }
 
-/** How a fake behaves unless the test steers it. */
 export interface FakeDriverOptions {
   /** `true`: `connect()` succeeds by itself. `false`: it waits for `completeConnect()` or `failConnect()`. */
   readonly connectsAtOnce?: boolean;
   /** `true`: each publish is acked by itself, in the next microtask. */
   readonly acksAtOnce?: boolean;
   readonly maxPayloadBytes?: number;
-  /** `true`: as a broker that keeps each subject by itself. */
+  /** `true`: acks are ordered only per subject. */
   readonly ordersAcksBySubject?: boolean;
 }
 
@@ -165,8 +164,8 @@ export interface FakeRestore {
 }
 
 /**
- * The driver port in memory: keeps the contract of `Driver`, and lets a test play the server and the network.
- * What a control method causes is reported before it returns.
+ * An in-memory `Driver`, with which a test plays the server and the network. Control methods emit their events
+ * synchronously.
  */
 export class FakeDriver implements Driver {
   /** Counts sessions from 1; 0 before the first one. */
@@ -175,11 +174,11 @@ export class FakeDriver implements Driver {
   readonly attempts: FakePublishAttempt[] = [];
   /** Every subscription ever made, in order. */
   readonly subscriptions: FakeSubscription[] = [];
-  /** Answers the next subscribe calls: an error refuses. */
+  /** Errors with which the next subscribe calls are rejected. */
   readonly subscribeErrors: StanError[] = [];
-  /** How often the methods of these names were called. */
+  /** Call counts by method. */
   readonly calls = { connect: 0, publish: 0, close: 0, checkServer: 0 };
-  /** What new subscriptions say of the events that are there for them. */
+  /** The `hasEvents` of new subscriptions. */
   hasEvents: boolean | undefined;
   maxPayload: number | undefined;
   acksAtOnce: boolean;
@@ -201,7 +200,7 @@ export class FakeDriver implements Driver {
     this.serverMaxPayload = options.maxPayloadBytes ?? 1_048_576;
   }
 
-  // --- the port ---
+  // --- Driver ---
 
   isReady(): boolean {
     return this.state === 'ready';
@@ -301,7 +300,7 @@ export class FakeDriver implements Driver {
     return this.session > 0 && this.state !== 'closed' ? { fakeSession: this.session } : undefined;
   }
 
-  // --- what tests do to it ---
+  // --- test controls ---
 
   get openAttempts(): FakePublishAttempt[] {
     return this.attempts.filter((attempt) => attempt.outcome === 'open');
@@ -311,14 +310,14 @@ export class FakeDriver implements Driver {
     return this.listeners.size;
   }
 
-  /** The only subscription of a subject that is open; fails the test where there is none. */
+  /** The only open subscription of a subject. Throws if there is none. */
   subscriptionOf(subject: string): FakeSubscription {
     const found = this.subscriptions.filter((it) => it.request.subject === subject && !it.closed);
     if (found.length !== 1) throw new Error(`${found.length} open subscriptions of ${subject}`);
     return found[0]!;
   }
 
-  /** The broker answers the first connect. */
+  /** Completes the first connect. */
   completeConnect(): void {
     if (this.state !== 'connecting') return;
     this.beginSession();
@@ -327,7 +326,7 @@ export class FakeDriver implements Driver {
     this.wake();
   }
 
-  /** The first connect fails for good. */
+  /** Fails the first connect permanently. */
   failConnect(error: StanError): void {
     if (this.state !== 'connecting') return;
     this.giveUp(error);
@@ -335,7 +334,7 @@ export class FakeDriver implements Driver {
     this.wake();
   }
 
-  /** STAN dies while the connection stands: no ping is answered, and no publish. */
+  /** STAN dies while the connection stays up, so pings and publishes get no response. */
   fallSilent(): void {
     if (this.state !== 'ready') return;
     this.state = 'silent';
@@ -351,7 +350,7 @@ export class FakeDriver implements Driver {
     this.wake();
   }
 
-  /** The transport is lost; the session lives on, and acks that are under way are lost with it. */
+  /** Drops the connection and its in-flight acks. The session survives. */
   loseTransport(): void {
     if (this.state !== 'ready' && this.state !== 'silent') return;
     this.state = 'transportLost';
@@ -367,7 +366,7 @@ export class FakeDriver implements Driver {
     this.wake();
   }
 
-  /** The session dies: every open attempt is reported, in order of sending, then the loss. */
+  /** Fails every pending attempt in order, then reports the lost session. */
   loseSession(error: StanError = new SessionLostError('fake', 'lost by the test')): void {
     if (this.state !== 'ready' && this.state !== 'silent' && this.state !== 'transportLost') return;
     this.state = 'sessionLost';
@@ -376,7 +375,7 @@ export class FakeDriver implements Driver {
     this.emit({ type: 'status', status: 'reconnecting' });
   }
 
-  /** A new session is up. `serverChanged`: another server process answers. */
+  /** Starts a new session. `serverChanged` means that it is on another server process. */
   restoreSession({ serverChanged = false, maxPayloadBytes = this.serverMaxPayload }: FakeRestore = {}): void {
     if (this.state !== 'sessionLost') return;
     this.serverMaxPayload = maxPayloadBytes;
@@ -387,7 +386,7 @@ export class FakeDriver implements Driver {
     this.wake();
   }
 
-  /** No further session will be tried. */
+  /** Stops reconnecting. */
   giveUp(error: StanError = new SessionLostError('fake', 'given up by the test')): void {
     if (this.state === 'ready' || this.state === 'transportLost') this.loseSession(error);
     this.state = 'gaveUp';
@@ -395,7 +394,7 @@ export class FakeDriver implements Driver {
     this.emit({ type: 'status', status: 'disconnected' });
   }
 
-  /** Tells the listeners of an event that changes nothing in the fake itself. */
+  /** Emits an event without changing the driver's state. */
   emit(event: DriverEvent): void {
     for (const listener of [...this.listeners]) listener(event);
   }
@@ -432,7 +431,7 @@ function promiseWithSettlers(): PromiseWithSettlers {
     resolve = onDone;
     reject = onError;
   });
-  // Whoever awaits the promise still sees the rejection; nobody awaiting it must not end the process.
+  // Prevents an unhandled rejection. A caller that awaits the promise still sees the error.
   promise.catch(() => undefined);
   return { promise, resolve, reject };
 }

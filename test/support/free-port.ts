@@ -8,9 +8,9 @@ const firstPort = 12_000 + (Number(process.env['VITEST_POOL_ID'] ?? 0) % 10) * r
 const recentPorts: number[] = [];
 
 /**
- * A port on 127.0.0.1 that nobody listens on, from below the ephemeral range: no outgoing connection can take it while
- * a server is being restarted on it, and a client that dials it meanwhile cannot connect to itself.
- * Two test runs at the same time may still get the same port, so a caller that cannot bind it has to ask again.
+ * Returns a free port on 127.0.0.1 below the ephemeral range, so that no outgoing connection takes it during a server
+ * restart and no client connects to itself. Concurrent test runs may still pick the same port, so retry if binding
+ * fails.
  */
 export async function freePort(): Promise<number> {
   for (;;) {

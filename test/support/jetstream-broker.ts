@@ -7,10 +7,7 @@ import type { BrokerMonitor, ChannelInfo, SubscriptionStats } from './monitoring
 import { startRealServer } from './real-server.js';
 import { withDeadline } from './wait.js';
 
-/**
- * With `TEST_STREAMS=common` one stream has the subjects of all tests, instead of a stream for each: `facts.sequences()`
- * tells a case which ones its events have.
- */
+/** With `TEST_STREAMS=common`, all tests share one stream. `facts.sequences()` returns the sequences of a subject. */
 const hasCommonStream = process.env['TEST_STREAMS'] === 'common';
 
 /** Starts nats-server with JetStream as a broker of the contract suites. */
@@ -72,13 +69,13 @@ interface StreamDetail {
 }
 
 /**
- * The same facts as STAN's monitoring gives, from `/jsz` and `/connz` of all servers. In a cluster the leader of a stream,
- * and of a consumer, is the one that knows.
+ * Provides the data of STAN's monitoring from `/jsz` and `/connz` of all servers. In a cluster, only the leader of a
+ * stream or consumer is authoritative.
  */
 export function createJetStreamMonitor(monitoringUrls: () => readonly string[], url?: () => string): BrokerMonitor {
   const get = async (url: string, path: string): Promise<unknown> => {
     const read = async () => (await fetch(`${url}${path}`)).json();
-    return withDeadline(read(), { what: `an answer from ${path}` });
+    return withDeadline(read(), { what: `a response from ${path}` });
   };
   const ofAll = (path: string) => Promise.all(monitoringUrls().map((url) => get(url, path)));
   const stream = async (subject: string): Promise<StreamDetail | undefined> => {
@@ -102,7 +99,7 @@ export function createJetStreamMonitor(monitoringUrls: () => readonly string[], 
     const leading = found.find(({ detail, index }) => isLed(detail, index));
     return leading && { ...leading.detail, consumer_detail: consumers };
   };
-  /** In a stream with other subjects. */
+  /** Counts the messages of one subject in a shared stream. */
   const countOf = async (name: string, subject: string): Promise<number> => {
     const connection = await connect({ servers: url?.() ?? [] });
     const answer = await connection.request(

@@ -15,7 +15,7 @@ interface StoredMessage {
   };
 }
 
-/** A JetStream client that is not ours, with the same methods as the one of STAN. */
+/** A plain JetStream client with the same methods as the raw STAN client. */
 export async function connectRawJetStreamClient(url: string, clientId: string): Promise<RawClient> {
   const nats = await connect({ servers: url, name: clientId, reconnect: false });
   let closing: Promise<void> | undefined;
@@ -81,7 +81,7 @@ function toMessage(subject: string, stored: NonNullable<StoredMessage['message']
     getRawData: () => bytes,
     getData: () => bytes.toString('utf8'),
     getTimestamp: () => new Date(time),
-    // Where they travel with STAN.
+    // STAN carries the headers in the reply field.
     msg: { getReply: () => ownHeaders },
   } as unknown as Message;
 }

@@ -1,4 +1,4 @@
-// nats-server with JetStream as the nemesis needs it: one server, or a cluster of three that keeps each stream three times.
+// JetStream topologies for the nemesis: one server, or a cluster with three replicas per stream.
 import { fresh } from './fresh.js';
 import { createJetStreamMonitor } from './jetstream-broker.js';
 import type { BrokerMonitor } from './monitoring.js';
@@ -8,12 +8,11 @@ import type { Topology } from './topologies.js';
 import { Mesh } from './topologies.js';
 import { eventually } from './wait.js';
 
-/** A topology whose facts are asked of all its servers: each knows only what it leads. */
+/** Its monitor queries all servers, since each knows only the streams and consumers that it leads. */
 export interface JetStreamTopology extends Topology {
   readonly facts: BrokerMonitor;
 }
 
-/** Starts one server. */
 export async function startJetStreamSingle(): Promise<JetStreamTopology> {
   const server = await startRealServer({ kind: 'jetstream' });
   return {
@@ -24,7 +23,7 @@ export async function startJetStreamSingle(): Promise<JetStreamTopology> {
   };
 }
 
-/** Starts three servers that replace each other; resolves once they have a leader among them. */
+/** Starts a three-node cluster, and resolves once it has a leader. */
 export async function startJetStreamCluster(subject: string): Promise<JetStreamTopology> {
   const names = ['a', 'b', 'c'] as const;
   const mesh = await Mesh.create(names.length, { isFull: true });
@@ -62,7 +61,7 @@ interface Jsz {
   }[];
 }
 
-/** Which server leads the stream of the subject, or all of them while there is no stream; as most of them see it. */
+/** The leader of the subject's stream, or the meta leader if there is no stream, according to the majority. */
 async function leaderOf(nodes: readonly RealServer[], subject: string): Promise<string | undefined> {
   const votes = new Map<string, number>();
   for (const node of nodes.filter((one) => one.isRunning())) {
@@ -81,7 +80,7 @@ async function leaderSeenBy(node: RealServer, subject: string): Promise<string |
     const stream = streams.find(({ config }) => config?.subjects?.includes(subject));
     return stream === undefined ? answer.meta_cluster?.leader : stream.cluster?.leader;
   } catch {
-    // It is being started, or stands still.
+    // The node is starting or frozen.
     return undefined;
   }
 }

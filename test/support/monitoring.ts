@@ -14,25 +14,25 @@ export interface ChannelInfo {
   readonly subscriptions: readonly SubscriptionStats[];
 }
 
-/** What a broker itself says, read straight from its endpoints and not through the library that is being tested. */
+/** Reads a broker's monitoring endpoints directly, not through the library under test. */
 export interface BrokerMonitor {
-  /** The channel with its subscriptions, or `undefined` while nobody has used it. */
+  /** The channel with its subscriptions, or `undefined` if it does not exist. */
   channel(subject: string): Promise<ChannelInfo | undefined>;
-  /** How many messages are stored in the channel: 0 for one that nobody has used. */
+  /** The number of stored messages; 0 if the channel does not exist. */
   storedCount(subject: string): Promise<number>;
-  /** Of the stored messages: 1, 2, 3 … unless other subjects have places in the same stream. */
+  /** The sequences of the stored messages. They have gaps if other subjects share the stream. */
   sequences(subject: string): Promise<readonly number[]>;
   /** The channel's subscriptions; each member of a queue group has its own row. */
   subscriptions(subject: string): Promise<readonly SubscriptionStats[]>;
-  /** Deliveries of the channel that wait for an ack, all subscriptions together. */
+  /** Unacked deliveries across all subscriptions of the channel. */
   pendingCount(subject: string): Promise<number>;
   /** True when the channel has subscriptions and all of them are offline durables. */
   isOffline(subject: string): Promise<boolean>;
-  /** The client ids that the server holds to be connected. */
+  /** The client ids that the server considers connected. */
   clientIds(): Promise<readonly string[]>;
 }
 
-/** Facts from the monitoring port at `monitoringUrl`, looked up again each time. */
+/** `monitoringUrl` is called for each request. */
 export function createStanMonitor(monitoringUrl: () => string): BrokerMonitor {
   const get = (path: string) => fetchJson(`${monitoringUrl()}${path}`);
 
@@ -60,7 +60,7 @@ export function createStanMonitor(monitoringUrl: () => string): BrokerMonitor {
   };
 }
 
-/** The sequences of a channel that has a numbering of its own. */
+/** The sequences of a channel that is numbered consecutively. */
 export function listSequences(channel?: Pick<ChannelInfo, 'msgs' | 'first_seq'>): number[] {
   return Array.from({ length: channel?.msgs ?? 0 }, (_, index) => index + (channel?.first_seq ?? 1));
 }
@@ -72,5 +72,5 @@ async function fetchJson(url: string): Promise<unknown> {
     if (!response.ok) throw new Error(`${url} answered ${response.status}`);
     return response.json();
   };
-  return withDeadline(read(), { what: `an answer from ${url}` });
+  return withDeadline(read(), { what: `a response from ${url}` });
 }

@@ -1,6 +1,6 @@
 import { nkeys } from '@nats-io/transport-node';
 
-/** What a server trusts in operator mode, and a user it lets in. */
+/** A server configuration for operator mode, and a user that it accepts. */
 export interface OperatorMode {
   /** For the server's configuration file. */
   readonly config: string;
@@ -10,7 +10,7 @@ export interface OperatorMode {
 
 type KeyPair = ReturnType<typeof nkeys.createUser>;
 
-/** An operator with an account for JetStream, one for the system and one user, as the tool `nsc` makes them. */
+/** Creates an operator with a JetStream account, a system account and one user, as `nsc` would. */
 export function makeOperatorMode(): OperatorMode {
   const [operator, system, account, user] = [
     nkeys.createOperator(),

@@ -22,7 +22,7 @@ export interface HandlerRun {
   readonly data: unknown;
   readonly delivery: Delivery;
   readonly sequence: number;
-  /** `outcome` is what the pipeline is told beside the end: `'skipped'` where the handler need not run. */
+  /** Pass `'skipped'` to report that the handler did not need to run. */
   succeed(outcome?: 'skipped' | 'left'): Promise<void>;
   fail(error: unknown): Promise<void>;
 }
@@ -35,26 +35,26 @@ export interface ArrivalOptions {
   readonly isReachable?: () => boolean;
 }
 
-/** A delivery pipeline with a clock that stands still and a handler whose runs the test ends one by one. */
+/** A delivery pipeline with a manual clock, and a handler whose runs the test completes. */
 export class PipelineHarness {
   readonly clock = new FakeClock();
   readonly runs: HandlerRun[] = [];
   readonly events: DeliveryEvent[] = [];
   readonly deadLetters: DeadLetter[] = [];
   readonly pipeline: DeliveryPipeline;
-  /** What the dead-letter subject answers from now on. */
+  /** If set, publishing a dead letter fails with this error. */
   deadLetterFailure: Error | undefined;
-  /** What the dead-letter subject does with a letter before it has it. */
+  /** Called before a dead letter is stored. */
   onDeadLetter: (deadLetter: DeadLetter) => void = () => undefined;
   /** The trace that each message belongs to. */
   traceId: string | undefined;
-  /** Whether somebody listens to what went well. */
+  /** Whether success events have listeners. */
   hasListeners = false;
   /** Reads the bytes of an event. */
   decode: (bytes: Buffer) => unknown = decodeJson;
-  /** A handler that is done when it returns, in place of the one whose runs the test ends. */
+  /** A synchronous handler that replaces the one that the test completes. */
   handleAtOnce: ((data: unknown, delivery: Delivery) => void) | undefined;
-  /** What a listener does with each event. */
+  /** Called with each delivery event. */
   onEvent: (event: DeliveryEvent) => void = () => undefined;
 
   constructor(options: StanSubscriptionOptions = {}, createQuota?: (clock: FakeClock) => Quota) {
@@ -85,7 +85,7 @@ export class PipelineHarness {
     });
   }
 
-  /** Lets a message arrive and everything settle that can. */
+  /** Delivers a message, and lets promises settle. */
   async arrive(sequence: number, options: ArrivalOptions = {}): Promise<FakeMessage> {
     const message = makeMessage(sequence, options);
     this.pipeline.accept(message);

@@ -6,7 +6,7 @@ import { fresh } from './fresh.js';
 import { connectRawJetStreamClient } from './jetstream-raw-client.js';
 import { eventually } from './wait.js';
 
-/** A STAN client that is not ours, for what a test must do or see without the library. */
+/** A plain STAN client, for publishing and reading without the library. */
 export interface RawClient {
   readonly clientId: string;
   readonly stan: Stan;

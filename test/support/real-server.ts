@@ -11,34 +11,35 @@ import { ServerDatabase, sqlStoreUrl } from './postgres/server-database.js';
 import { reportStartRetry } from './start-retries.js';
 import { eventually } from './wait.js';
 
-/** Which server: NATS Streaming, or nats-server with JetStream. */
 export type ServerKind = 'stan' | 'jetstream';
 
-/** How to start a real server. */
 export interface RealServerOptions {
   /** @defaultValue 'stan' */
   readonly kind?: ServerKind;
-  /** A nats-server for nothing but NATS. @defaultValue false */
+  /** Runs nats-server with core NATS only. @defaultValue false */
   readonly withoutJetStream?: boolean;
-  /** `given`: by `args`. @defaultValue 'file', in a new temporary folder; in a run for the SQL store a database instead */
+  /** `given`: configured by `args`. @defaultValue 'file' in a temporary folder, or a database with `TEST_STORE=sql` */
   readonly store?: 'file' | 'memory' | 'given';
-  /** @defaultValue a name of its own */
+  /** @defaultValue a unique name */
   readonly clusterId?: string;
   /** Port for clients; a restart keeps it. @defaultValue a free one */
   readonly port?: number;
-  /** Server heartbeats, in Go's words (`'5s'`). @defaultValue the server's own: 30s, 10s, 10 */
+  /** Server heartbeats as Go durations (`'5s'`). @defaultValue the server's own: 30s, 10s, 10 */
   readonly heartbeat?: { readonly interval?: string; readonly timeout?: string; readonly failCount?: number };
-  /** The line that it serves from; a follower in a cluster never says the default. @defaultValue 'Streaming Server is ready' */
+  /**
+   * The log line that signals readiness. A cluster follower never prints the default. @defaultValue 'Streaming Server
+   * is ready'
+   */
   readonly readyWhen?: string;
-  /** More flags, as the server spells them. Channels are unlimited unless `-mc` is given. */
+  /** Extra server flags. Channels are unlimited unless `-mc` is given. */
   readonly args?: readonly string[];
-  /** Takes the lines for which it answers true away from the log: those of a trace are too many to be kept. */
+  /** Lines for which this returns true are left out of the log, since traces are too large to keep. */
   readonly takeLine?: (line: string, server: RealServer) => boolean;
 }
 
 /**
- * Whether a restarted server has what the one before it had stored, or only what `copyFiles()` had found; `fewer events`: the
- * streams of JetStream are set back to that, and their consumers are not.
+ * The state after a restart. `older` restores the backup of `copyFiles()`. `fewer events` restores only the JetStream
+ * streams from it, not their consumers.
  */
 export type ServerState = 'kept' | 'lost' | 'older' | 'fewer events';
 
@@ -47,7 +48,7 @@ const binaries = {
   jetstream: { name: 'nats-server', version: '2.15.2', readyWhen: 'Server is ready' },
 } as const;
 
-/** The part of nats-server's version that a feature came with: 11 of 2.11.3. */
+/** The minor version of nats-server: 11 for 2.11.3. */
 export function natsServerMinor(): number {
   return Number(natsServerVersion().split('.')[1] ?? 0);
 }
@@ -65,22 +66,19 @@ function natsServerVersion(): string {
   return /v(2\.\d+\.\d+)/.exec(output ?? '')?.[1] ?? '';
 }
 
-/**
- * The server's binary, from `.cache/bin` or the PATH, or `undefined` where there is none. `TEST_NATS_SERVER` names another
- * nats-server for the suites on JetStream.
- */
+/** The server's binary from `.cache/bin` or the PATH, if any. `TEST_NATS_SERVER` selects another nats-server. */
 export function findRealServer(kind: ServerKind = 'stan'): string | undefined {
   const { name, version } = binaries[kind];
   const chosen = kind === 'jetstream' ? process.env['TEST_NATS_SERVER'] : undefined;
   if (chosen) return resolve(chosen);
   for (let folder = import.meta.dirname; folder !== dirname(folder); folder = dirname(folder)) {
-    // Not at a fixed height: the nemesis runs a compiled copy of this file from below `.cache`.
+    // Searches upwards, because the nemesis runs a compiled copy of this file from `.cache`.
     const cached = join(folder, '.cache', 'bin', name);
     if (existsSync(cached)) return cached;
   }
   try {
     const said = execFileSync(name, ['--version'], { encoding: 'utf8', stdio: 'pipe' });
-    // Texts, flags and fields are compared with this version's; another one would fail in confusing ways.
+    // Tests compare texts, flags and fields with this version. Another one would fail in confusing ways.
     return said.includes(version) ? name : undefined;
   } catch {
     return undefined;
@@ -110,7 +108,7 @@ process.on('exit', () => {
   for (const server of running) server.killNow();
 });
 
-/** One nats-streaming-server process after the other, on the same ports. */
+/** A server process that keeps its ports across restarts. */
 export class RealServer {
   readonly clusterId: string;
   private readonly kind: ServerKind;
@@ -131,7 +129,7 @@ export class RealServer {
     this.options = options;
     this.clientPort = port;
     this.monitoringPort = monitoringPort;
-    // Its own: where runs stand side by side and one server is down, its clients must not find another's on the port.
+    // Unique, so that while this server is down its clients cannot connect to another run's server on the same port.
     this.clusterId = options.clusterId ?? fresh('cluster');
   }
 
@@ -169,7 +167,7 @@ export class RealServer {
     ].join('\n');
   }
 
-  /** Starts the process. A port that was taken meanwhile is exchanged on the first start only: later ones must keep it. */
+  /** Starts the process. If the port is taken, only the first start picks another one. */
   async start(): Promise<void> {
     await this.makeDatabase();
     const isFirstStart = this.generation === 0 && this.options.port === undefined;
@@ -187,8 +185,8 @@ export class RealServer {
   }
 
   /**
-   * Asks it to end (SIGTERM) and waits until it has. With `killAfterMs` it is killed where it takes longer, as whoever
-   * runs it would; the answer is whether it ended by itself.
+   * Sends SIGTERM and waits for the exit, or kills the server after `killAfterMs`. Resolves with whether it exited by
+   * itself.
    */
   async stop({ killAfterMs }: { readonly killAfterMs?: number } = {}): Promise<boolean> {
     const child = this.child;
@@ -197,28 +195,28 @@ export class RealServer {
     return child?.signalCode !== 'SIGKILL';
   }
 
-  /** Ends it at once (SIGKILL) and waits until it is gone. */
+  /** Sends SIGKILL and waits for the exit. */
   async kill(): Promise<void> {
     await this.signalAndWait('SIGKILL');
   }
 
   /**
-   * Stops it in its tracks (SIGSTOP): its sockets stay open and nothing is answered. The signal is only on its way when
-   * it is sent; until every thread has it, the server goes on answering.
+   * Sends SIGSTOP, which leaves the sockets open. Waits until every thread has stopped, since the server keeps
+   * responding until then.
    */
   async freeze(): Promise<void> {
     this.child?.kill('SIGSTOP');
-    await eventually(() => this.standsStill(), { what: 'the server to stand still', intervalMs: 1 });
+    await eventually(() => this.standsStill(), { what: 'the server to freeze', intervalMs: 1 });
   }
 
-  /** Lets a frozen server run on. */
+  /** Resumes a frozen server. */
   thaw(): void {
     this.child?.kill('SIGCONT');
   }
 
-  /** Kills it where it still runs, drops its state if so wanted, and starts it again on the same port. */
+  /** Kills it if it is running, optionally drops its state, and restarts it on the same port. */
   async restart({ state = 'kept' }: { state?: ServerState } = {}): Promise<void> {
-    // One that is stopped has written where its consumers are.
+    // A graceful stop flushes the consumer positions.
     await (state === 'fewer events' ? this.stop() : this.kill());
     if (state === 'fewer events') this.setStreamsBack();
     else if (state !== 'kept') await this.forget();
@@ -226,7 +224,7 @@ export class RealServer {
     await this.start();
   }
 
-  /** Stops it for a copy of its files, to which `restart({ state: 'older' })` sets it back. */
+  /** Stops it to take the backup that `restart({ state: 'older' })` restores. */
   async copyFiles(): Promise<void> {
     await this.stop();
     cpSync(join(this.folder, 'store'), join(this.folder, 'copy'), { recursive: true });
@@ -249,7 +247,7 @@ export class RealServer {
     await this.database?.drop();
   }
 
-  /** For the end of the process, where nothing can be awaited any more. */
+  /** Synchronous, for exit handlers. */
   killNow(): void {
     this.child?.kill('SIGKILL');
     rmSync(this.folder, { recursive: true, force: true });
@@ -269,7 +267,7 @@ export class RealServer {
 
   private standsStill(): boolean {
     const threads = `/proc/${this.pid ?? 0}/task`;
-    // Elsewhere than on Linux nobody tells.
+    // Only Linux exposes the thread states.
     if (!existsSync(threads)) return true;
     return readdirSync(threads).every((thread) =>
       / T [^)]*$/.test(readFileSync(join(threads, thread, 'stat'), 'utf8')),

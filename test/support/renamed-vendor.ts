@@ -7,8 +7,8 @@ import type { VendorConnect } from '../../lib/drivers/stan/stan-client.js';
 const requireHere = createRequire(import.meta.url);
 
 /**
- * The vendor's `connect()` from copies of its two packages in which some private members have other names, as in a later
- * version of them. The copies work; only who looks for the old names finds nothing.
+ * Loads the vendor's `connect()` from copies of its two packages with some private members renamed, as a later version
+ * might. The copies work, but code that relies on the old names does not.
  */
 export function loadRenamedConnect(names: { readonly nats?: string[]; readonly stan?: string[] }): VendorConnect {
   const stanPath = requireHere.resolve('node-nats-streaming/lib/stan.js');

@@ -3,7 +3,6 @@ import type { TestBroker } from './brokers.js';
 import type { TestIo } from './test-io.js';
 import { testIo } from './test-io.js';
 
-/** How a command ended, and what it printed. */
 export interface CommandOutcome {
   readonly exitCode: number;
   readonly out: string;

@@ -11,12 +11,14 @@ export interface ScriptedPublish {
   readonly data: string;
 }
 
-/** What the script answers: JSON, a status line such as `503`, or nothing, in so many words where it is lost. */
+/**
+ * The scripted reply: JSON, a status line such as `503`, or none. `'lost'` marks a reply that is dropped on purpose.
+ */
 export type ScriptedReply = { readonly [key: string]: unknown } | { readonly status: string } | 'lost' | undefined;
 
 /**
- * A NATS server that does what a test says: it takes publishes and subscriptions, and answers by `script`. It keeps no
- * stream and no consumer. Closed when the test ends.
+ * A fake NATS server that accepts publishes and subscriptions, and replies according to `script`. It has no streams or
+ * consumers, and is closed when the test ends.
  */
 export class ScriptedNats {
   readonly publishes: ScriptedPublish[] = [];
@@ -42,12 +44,12 @@ export class ScriptedNats {
     return `nats://127.0.0.1:${(this.server.address() as AddressInfo).port}`;
   }
 
-  /** The subjects that clients have published to, without those of a prefix. */
+  /** The subjects that clients have published to, excluding a prefix. */
   subjects(without = '$JS.ACK'): string[] {
     return this.publishes.map(({ subject }) => subject).filter((subject) => !subject.startsWith(without));
   }
 
-  /** Sends a message to whoever has subscribed to the subject; JetStream shows each event under its own. */
+  /** Sends a message to the subscribers of the subject. JetStream delivers each event under its original subject. */
   send(
     subject: string,
     { reply = '', data = '', headers = '', shownAs = subject }: Partial<ScriptedPublish> & { shownAs?: string } = {},
@@ -90,7 +92,7 @@ export class ScriptedNats {
     });
   }
 
-  /** Carries out the first command of what has come; returns its length, 0 where it is not complete. */
+  /** Executes the first buffered command, and returns its length, or 0 if it is incomplete. */
   private takeOne(socket: Socket, text: string): number {
     const end = text.indexOf('\r\n');
     if (end < 0) return 0;

@@ -8,21 +8,21 @@ import { cleanUpAfterTest, showWhenTestFails } from './cleanup.js';
 import type { LogLine } from './stan-app.js';
 import { collectingLogger } from './stan-app.js';
 
-/** An app that is a service by its name, on a test's broker. */
+/** An app that uses `StanModule.forRoot()` on a test broker. */
 export interface ServiceApp {
   readonly app: INestApplication;
   readonly server: ServerStan;
   readonly client: ClientStan;
   readonly health: StanHealthIndicator;
   readonly log: readonly LogLine[];
-  /** `app.close()`; idempotent, and done by itself when the test ends. */
+  /** `app.close()`. Idempotent, and called automatically when the test ends. */
   close(): Promise<void>;
 }
 
 export interface ServiceAppOptions {
   readonly controllers?: readonly Type[];
   readonly imports?: readonly (Type | DynamicModule)[];
-  /** The name, and what a test sets beside it. */
+  /** The options for `StanModule.forRoot()`. */
   readonly options: StanServiceOptions;
   /** How the app is started. @defaultValue `startService(app, 0, '127.0.0.1')` */
   readonly start?: (app: INestApplication) => Promise<unknown>;

@@ -5,11 +5,10 @@ import { cleanUpAfterTest, showWhenTestFails } from './cleanup.js';
 import { bundleProgram } from './processes/bundle.js';
 import { eventually, withDeadline } from './wait.js';
 
-/** What the service in the process listens to. */
 export interface ServiceProcessOptions {
   readonly url: string;
   readonly clusterId: string;
-  /** The row of the table of brokers; JetStream needs its driver. @defaultValue 'real' */
+  /** Selects the driver. @defaultValue 'real' */
   readonly broker?: BrokerRow['name'];
   readonly clientId: string;
   readonly subject: string;
@@ -17,15 +16,15 @@ export interface ServiceProcessOptions {
   /** How long each handler runs, in milliseconds. @defaultValue 5 */
   readonly workMs?: number;
   readonly subscription?: Record<string, unknown>;
-  /** Puts each event into one of so many lanes, by its number. */
+  /** Distributes events over this many lanes by id. */
   readonly laneCount?: number;
-  /** The first run of each event whose number this divides fails, in each process. */
+  /** In each process, the first run of every nth event fails. */
   readonly failEvery?: number;
   /** Events are `{ id, expiresAt }`, and are handled when that time has come. */
   readonly waitsUntilDue?: boolean;
 }
 
-/** A handler has begun with an event, finished or failed, by the machine's clock. */
+/** A handler has started, finished or failed, in wall time. */
 export interface HandlerReport {
   readonly started?: number;
   readonly done?: number;
@@ -41,12 +40,12 @@ export interface ServiceProcess {
   readonly started: readonly number[];
   /** Events whose handler has finished, in order. */
   readonly done: readonly number[];
-  /** Both, with their times. */
+  /** All reports, with their times. */
   readonly facts: readonly HandlerReport[];
-  /** Everything that it has written, its log too. */
+  /** All its output, including the log. */
   readonly output: string;
   kill(signal: NodeJS.Signals): void;
-  /** Asks for `app.close()`; the process is then left to end by itself. */
+  /** Triggers `app.close()`, after which the process must exit by itself. */
   close(): void;
   /** How it ended: its exit code or the signal. */
   ended(): Promise<number | NodeJS.Signals>;
@@ -80,7 +79,7 @@ export async function startServiceProcess(options: ServiceProcessOptions): Promi
     child.once('close', (code, signal) => resolve(signal ?? code ?? -1));
   });
   const describe = () => [`--- ${options.clientId}`, ...output.slice(-40), '---'].join('\n');
-  // One that has given up its connection ends by itself, and need not be told.
+  // A process that has given up reconnecting has already exited.
   child.stdin.on('error', () => undefined);
   cleanUpAfterTest(() => child.kill('SIGKILL'));
   showWhenTestFails(describe);
@@ -100,6 +99,6 @@ export async function startServiceProcess(options: ServiceProcessOptions): Promi
     },
     kill: (signal) => void child.kill(signal),
     close: () => void child.stdin.write('close\n'),
-    ended: () => withDeadline(exit, { what: `${options.clientId} to end`, timeoutMs: 20_000 }),
+    ended: () => withDeadline(exit, { what: `${options.clientId} to exit`, timeoutMs: 20_000 }),
   };
 }

@@ -16,7 +16,7 @@ export interface Source {
   readonly title: string;
   /** The version that its events have. */
   readonly version: number;
-  /** Does what has to be done before the events can come, and returns what has them come, in this order. */
+  /** Sets up the events, and returns a function that triggers their delivery in order. */
   prepare(scene: SourceFixture, events: readonly SourceEvent[]): Promise<() => Promise<void>>;
 }
 
@@ -33,7 +33,7 @@ export const sources: readonly Source[] = [
     prepare: async (scene, events) => () => scene.emitAll(scene.subject, events),
   },
   {
-    title: 'was parked until its predecessor has counted',
+    title: 'was parked until its predecessor was applied',
     version: 1,
     prepare: async (scene, events) => {
       await scene.emitAll(scene.subject, events);
@@ -52,16 +52,18 @@ export const sources: readonly Source[] = [
   },
 ];
 
-/** A service with the handler under test, whose events count in Postgres, and with one for the predecessors of parked events. */
+/**
+ * A service with a Postgres event store, the handler under test, and a handler for the predecessors of parked events.
+ */
 export class SourceFixture {
   readonly subject = fresh('ticket-updated');
   readonly predecessors = fresh('ticket-created');
   readonly dead = fresh('dead');
-  /** What its servers have reported of the handler under test. */
+  /** The outcomes that the servers have reported for the handler under test. */
   readonly reported = { failures: [] as unknown[], undecodable: [] as unknown[], deadLetters: [] as unknown[] };
   /** While true, the event store fails before the handler under test can begin. */
   isStoreAway = false;
-  /** While true, nobody can read the events of the handler under test. */
+  /** While true, the events of the handler under test cannot be decoded. */
   areBytesBad = false;
   private readonly service = fresh('orders');
   private readonly store: PostgresEventStore<pg.PoolClient>;
@@ -106,13 +108,13 @@ export class SourceFixture {
     });
   }
 
-  /** Has events come to the handler under test: one for each id, in the lane that the first letter of its id names. */
+  /** Delivers one event per id to the handler under test. The first character of an id is its lane. */
   async send(...ids: readonly string[]): Promise<void> {
     const come = await this.prepare(...ids);
     await come();
   }
 
-  /** The same in two steps: they come when the returned function is called. */
+  /** Like `send()`, but the events are delivered when the returned function is called. */
   prepare(...ids: readonly string[]): Promise<() => Promise<void>> {
     const { version } = this.source;
     return this.source.prepare(

@@ -8,16 +8,15 @@ import type { TestBroker } from './brokers.js';
 import { cleanUpAfterTest, showWhenTestFails } from './cleanup.js';
 import { fresh } from './fresh.js';
 
-/** What a test's Nest app is made of. */
 export interface StanAppOptions {
   readonly broker: Pick<TestBroker, 'url' | 'clusterId' | 'driver'>;
   /** Controllers with the handlers under test. */
   readonly controllers?: readonly Type[];
   readonly providers?: ModuleMetadata['providers'];
   readonly imports?: ModuleMetadata['imports'];
-  /** Over the test's own: cluster, a fresh client id, the broker's URL. */
+  /** Overrides the defaults: the broker's cluster id and URL, and a fresh client id. */
   readonly server?: Partial<StanServerOptions>;
-  /** Called with the transport before the app is made: what listens to it from the start. */
+  /** Called with the transport before the app is created, to attach listeners early. */
   readonly onServer?: (server: ServerStan) => void;
   /** Called before `listen()`: global pipes, filters, shutdown hooks. */
   readonly configure?: (app: INestMicroservice) => void;
@@ -30,7 +29,7 @@ export interface StanApp {
   readonly clientId: string;
   /** Everything that the app logged, oldest first. */
   readonly log: readonly LogLine[];
-  /** `app.close()`; idempotent, and done by itself when the test ends. */
+  /** `app.close()`. Idempotent, and called automatically when the test ends. */
   close(): Promise<void>;
 }
 
@@ -83,14 +82,14 @@ export async function startStanClient(
   return client;
 }
 
-/** A `ClientStan` that nobody has told to connect; closed when the test ends. */
+/** An unconnected `ClientStan`, closed when the test ends. */
 export function startUnconnectedClient(options: StanClientOptions): ClientStan {
   const client = new ClientStan(options);
   cleanUpAfterTest(() => client.close());
   return client;
 }
 
-/** A module class made on the spot. */
+/** Creates a module class. */
 export function moduleOf({
   imports,
   controllers,
@@ -101,13 +100,12 @@ export function moduleOf({
   return TestModule;
 }
 
-/** A Nest logger that keeps what it is told. */
+/** A Nest logger that records its calls. */
 export interface CollectingLogger extends LoggerService {
   readonly lines: readonly LogLine[];
   describe(title: string): string;
 }
 
-/** Makes a {@link CollectingLogger}. */
 export function collectingLogger(): CollectingLogger {
   const lines: LogLine[] = [];
   const keep =
@@ -130,7 +128,7 @@ export function collectingLogger(): CollectingLogger {
 function asText(value: unknown): string {
   if (value instanceof Error) return value.stack ?? value.message;
   if (typeof value === 'string') return value;
-  // A line with fields makes a text of itself; a bare object does not.
+  // A structured log line has its own `toString()`; a plain object does not.
   const text = String(value);
   return text.startsWith('[object ') ? JSON.stringify(value) : text;
 }

@@ -7,9 +7,9 @@ export type Direction = 'toServer' | 'toClient';
 const directions = ['toServer', 'toClient'] as const;
 
 /**
- * A TCP proxy on loopback between a client and a broker whose network a test can spoil. Closed when the test ends;
- * outside of a test the caller closes it.
- * @param upstream asked again for each connection, so it may follow a broker that moves
+ * A loopback TCP proxy that injects network faults between a client and a broker. It is closed when the test ends;
+ * outside a test the caller closes it.
+ * @param upstream called for each connection, so it can follow a broker that moves
  */
 export async function startTcpProxy(upstream: () => number): Promise<TcpProxy> {
   const proxy = new TcpProxy(upstream);
@@ -18,7 +18,7 @@ export async function startTcpProxy(upstream: () => number): Promise<TcpProxy> {
   return proxy;
 }
 
-/** See {@link startTcpProxy}. Everything it can do lasts until `restore()`. */
+/** See {@link startTcpProxy}. Each fault lasts until `restore()`. */
 export class TcpProxy {
   private readonly upstream: () => number;
   private readonly server: Server;
@@ -78,20 +78,20 @@ export class TcpProxy {
     this.cut();
   }
 
-  /** Keeps the connections open and loses what is written, both ways unless one is named. */
+  /** Keeps the connections open but drops their data, in both directions by default. */
   swallow(...which: Direction[]): void {
     for (const direction of which.length ? which : directions) this.network.swallows[direction] = true;
   }
 
   /**
-   * Loses the next chunk for a client in which `text` stands, once; the connection goes on. A broker writes small protocol
-   * messages whole, so that the stream makes sense without them.
+   * Drops the next chunk to a client that contains `text`, and keeps the connection. A broker writes small protocol
+   * messages in one chunk, so the stream stays valid.
    */
   loseNext(text: string): void {
     this.network.loses = text;
   }
 
-  /** False until what `loseNext()` named has been lost. */
+  /** False until the chunk that `loseNext()` waits for has been dropped. */
   get hasNothingToLose(): boolean {
     return this.network.loses === undefined;
   }
@@ -102,8 +102,8 @@ export class TcpProxy {
   }
 
   /**
-   * A sound network again. Connections that have lost bytes are broken, since their streams no longer make sense;
-   * what is being delayed still arrives.
+   * Ends all faults. Connections that have lost bytes are reset, since their streams are corrupt. Delayed data still
+   * arrives.
    */
   restore(): void {
     this.network.refuses = false;
@@ -141,7 +141,7 @@ interface Network {
   loses: string | undefined;
 }
 
-/** One client's connection and its continuation to the broker. */
+/** A client connection and its upstream connection. */
 class Link {
   hasLostBytes = false;
   private readonly client: Socket;

@@ -1,24 +1,24 @@
 import { PassThrough } from 'node:stream';
 import type { CliIo } from '../../lib/cli/shared/cli-io.js';
 
-/** A process for a command to run in: what it prints is kept. */
+/** The I/O of a command under test, which records its output. */
 export interface TestIo extends CliIo {
   readonly out: () => string;
   readonly err: () => string;
-  /** Asks a command to stop that runs until then. */
+  /** Stops a long-running command. */
   readonly stop: () => void;
 }
 
 interface TestIoOptions {
   readonly env?: Record<string, string>;
   readonly now?: Date;
-  /** Of the terminal; without it stdout is none. */
+  /** The terminal width. Without it, stdout is not a TTY. */
   readonly columns?: number;
-  /** What the person at the terminal answers; without it there is nobody. */
+  /** The user's reply to a prompt. Without it, the command is not interactive. */
   readonly answer?: string;
 }
 
-/** Makes a {@link TestIo} whose wall clock stands still, and whose stderr is no terminal. */
+/** Creates a {@link TestIo} with a fixed wall clock. Its stderr is not a TTY. */
 export function testIo({ env = {}, now = new Date(), columns, answer }: TestIoOptions = {}): TestIo {
   const stdout = collector();
   const stderr = collector();

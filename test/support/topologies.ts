@@ -1,5 +1,5 @@
-// The three ways in which STAN outlives a machine, on real servers: a raft cluster of three, a fault tolerance group of
-// two on one store, and a STAN server behind a NATS server. In all of them STAN can die while the NATS connection lives.
+// STAN's three high-availability setups on real servers: a Raft cluster of three, a fault tolerance group of two on one
+// store, and STAN behind a NATS server. In each, STAN can die while the NATS connection stays up.
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -17,7 +17,6 @@ export const topologyNames = ['cluster', 'ft', 'behind-nats'] as const;
 /** `single`: one server with its NATS server inside, for comparison. */
 export type TopologyName = (typeof topologyNames)[number] | 'single';
 
-/** What a topology is started with. */
 export interface TopologyOptions {
   readonly heartbeat?: RealServerOptions['heartbeat'];
   /** More flags for every STAN server. */
@@ -25,20 +24,20 @@ export interface TopologyOptions {
   readonly takeLine?: RealServerOptions['takeLine'];
 }
 
-/** STAN servers that replace each other, and the NATS servers through which clients reach them. */
+/** Redundant STAN servers, and the NATS servers through which clients reach them. */
 export interface Topology {
   readonly name: TopologyName;
   readonly clusterId: string;
-  /** Every server that may be, or become, the one that serves. */
+  /** Every server that can become the leader. */
   readonly nodes: readonly RealServer[];
-  /** The NATS servers, in the order of `nodes` where each has one of its own. */
+  /** The NATS servers, in the order of `nodes` if they are embedded in them. */
   readonly entrances: readonly RealServer[];
-  /** The node that serves now; waits for it. */
+  /** Waits for the active node. */
   leader(): Promise<RealServer>;
-  /** Cuts a node off from the others, without a sign, until `heal()`; undefined where nothing connects them. */
+  /** Silently partitions a node until `heal()`. Undefined if the nodes have no routes. */
   readonly partition: ((node: RealServer) => void) | undefined;
   heal(): void;
-  /** Ends what lies between the servers; outside of a test it would keep the process alive. */
+  /** Closes the proxies between the servers, which would keep the process alive outside a test. */
   readonly closeNetwork?: () => Promise<void>;
 }
 
@@ -136,9 +135,9 @@ async function sharedStore(folder: string): Promise<readonly string[]> {
 
 async function startBehindNats({ heartbeat, args = [], takeLine }: TopologyOptions): Promise<Topology> {
   const clusterId = fresh('cluster');
-  // Another STAN server, of which the NATS server inside is used alone.
+  // A second STAN server, used only for its embedded NATS server.
   const nats = await startRealServer({ store: 'memory' });
-  // Between the two: what a network between them would do.
+  // A proxy between the two, for network faults.
   const link = await startTcpProxy(() => nats.port);
   const node = await startRealServer({
     clusterId,
@@ -161,7 +160,7 @@ export class Mesh {
   private readonly links: { readonly pair: readonly number[]; readonly proxy: TcpProxy }[] = [];
   private readonly ports: number[] = [];
 
-  /** `isFull`: each server has routes to all others, as JetStream asks for; otherwise to those before it. */
+  /** With `isFull`, each server has routes to all others, as JetStream requires. Otherwise only to the earlier ones. */
   static async create(count: number, { isFull = false }: { readonly isFull?: boolean } = {}): Promise<Mesh> {
     const mesh = new Mesh();
     cleanUpAfterTest(() => rmSync(mesh.folder, { recursive: true, force: true, maxRetries: 5 }));
@@ -180,7 +179,7 @@ export class Mesh {
   configOf(index: number): string {
     const routes = this.links.filter(({ pair }) => pair[0] === index).map(({ proxy }) => `"${proxy.url}"`);
     const path = join(this.folder, `nats-${index}.conf`);
-    // Servers tell each other of routes, and clients of servers: neither may be gone around the proxies.
+    // Servers advertise their addresses to each other and to clients, which must not bypass the proxies.
     const lines = [
       `cluster {`,
       `  name: mesh`,
@@ -194,7 +193,10 @@ export class Mesh {
     return path;
   }
 
-  /** The same as flags, which a server outside of a raft cluster needs: it takes `cluster` in a file for one of its own. */
+  /**
+   * The same routes as flags. A server outside a Raft cluster needs these, since it reads `cluster` in a file as Raft
+   * settings.
+   */
   flagsOf(index: number): string[] {
     const routes = this.links.filter(({ pair }) => pair[0] === index).map(({ proxy }) => proxy.url);
     const listen = ['--no_advertise', '--cluster', `nats://127.0.0.1:${this.ports[index]}`];
@@ -226,7 +228,7 @@ async function theOne(
       const [one, ...others] = found;
       return one !== undefined && others.length === 0 && one;
     },
-    { what: 'one server to serve', timeoutMs: 60_000, intervalMs: 25 },
+    { what: 'exactly one active server', timeoutMs: 60_000, intervalMs: 25 },
   );
 }
 
@@ -239,7 +241,7 @@ async function isFtActive(node: RealServer): Promise<boolean> {
   return (await get(node, 'isFTActive'))?.status === 200;
 }
 
-/** `undefined` where it does not answer: it is being started, or stands still. */
+/** `undefined` if the node does not respond, because it is starting or frozen. */
 async function get(node: RealServer, endpoint: string): Promise<Response | undefined> {
   const url = `${node.monitoringUrl}/streaming/${endpoint}`;
   return fetch(url, { signal: AbortSignal.timeout(500) }).catch(() => undefined);

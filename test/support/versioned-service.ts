@@ -34,7 +34,7 @@ export interface VersionedService {
   readonly parked: StanParked;
   /** Events as their handler's transaction has stored them, in order. */
   effects(): Promise<string[]>;
-  /** Starts one more member of the service; on `sql`, or on that of the world. */
+  /** Starts another member of the service, optionally with its own `sql`. */
   start(
     options?: StanSubscriptionOptions,
     work?: Work,
@@ -65,7 +65,7 @@ export async function createVersionedService(
   await postgres.pool.query(`CREATE TABLE ${schema}.effects (place serial, text text)`);
   let client: ClientStan | undefined;
   const published = new Set<string>();
-  // JetStream stores an event once that is published twice, unless the second time comes late: that is what is wanted here.
+  // These tests need duplicates to be stored, so JetStream's duplicate window is kept short.
   const forgetful = t.broker.features.dedup ? { driver: jetstream({ stream: { duplicateWindowMs } }) } : {};
   return {
     ...{ subject, dead, service, schema, store },

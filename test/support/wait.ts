@@ -1,17 +1,15 @@
-/** How long a fact may take to come true, and what to call it when it does not. */
 export interface WaitOptions {
-  /** What is waited for, as it reads after "gave up waiting for". */
+  /** Completes the error message "gave up waiting for …". */
   readonly what?: string;
   /** Unit: milliseconds. @defaultValue 10000 */
   readonly timeoutMs?: number;
-  /** Pause between two looks, in milliseconds. @defaultValue 20 */
+  /** The polling interval, in milliseconds. @defaultValue 20 */
   readonly intervalMs?: number;
 }
 
 /**
- * Looks again and again until `check` holds, and returns what it returned. "Not yet" is a throw (or a rejection) or the
- * value `false`; everything else, `undefined` too, counts as holding, so that a bare `expect(…)` works as a check.
- * When it never holds, the error says what was waited for and ends with the last failure.
+ * Polls until `check` passes, and returns its result. A throw, a rejection or `false` means "not yet". Any other value
+ * passes, including `undefined`, so a bare `expect(…)` works. On timeout, the error includes the last failure.
  */
 export async function eventually<T>(
   check: () => T | false | Promise<T | false>,
@@ -39,7 +37,7 @@ async function look<T>(check: () => T | false | Promise<T | false>): Promise<Loo
   }
 }
 
-/** A promise that a test opens by hand: for "the handler is running now" and "now let it finish". */
+/** A promise that the test resolves explicitly, for example to let a handler finish. */
 export interface Latch<T = void> {
   readonly promise: Promise<T>;
   readonly isOpen: () => boolean;
@@ -48,7 +46,7 @@ export interface Latch<T = void> {
   wait(options?: Omit<WaitOptions, 'intervalMs'>): Promise<T>;
 }
 
-/** Makes a {@link Latch}; opening it twice changes nothing. */
+/** Opening it a second time has no effect. */
 export function latch<T = void>(): Latch<T> {
   let opened = false;
   let resolve!: (value: T) => void;
@@ -64,7 +62,7 @@ export function latch<T = void>(): Latch<T> {
   };
 }
 
-/** The promise's own outcome, or a readable failure when it takes longer than `timeoutMs` (10 000). */
+/** Settles like the promise, or rejects with a readable error after `timeoutMs` (10 000). */
 export async function withDeadline<T>(
   promise: Promise<T>,
   { what = 'a latch', timeoutMs = 10_000 }: Omit<WaitOptions, 'intervalMs'> = {},
@@ -88,7 +86,7 @@ export async function quietFor(ms: number): Promise<void> {
   await pause(ms);
 }
 
-/** Gives up the thread once, so that what has already been read from a socket is handled. */
+/** Yields to the event loop once, so that data already read from sockets is processed. */
 export function nextTurn(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }

@@ -1,7 +1,7 @@
 import type { TicketUpdated } from '../../shared/ticket-events.js';
 import { TooEarlyError } from './too-early.error.js';
 
-/** What the demos publish: the `version`th state of a ticket, an order or a payment. */
+/** A demo event: one version of a ticket, an order or a payment. */
 export type DemoEvent = Pick<TicketUpdated, 'id' | 'version' | 'price'>;
 
 /** What happened to the published events. */
@@ -11,33 +11,33 @@ export interface Tally {
   readonly applied: number;
   /** Events that were never written. */
   readonly lost: number;
-  /** Times that an event was written although it had been written before. */
+  /** Duplicate writes. */
   readonly doubled: number;
   /** Times that an event was written after a later one of the same ticket. */
   readonly outOfOrder: number;
 }
 
 /**
- * What was written, in its order: by all listeners of a run, into memory, or into a real database that is read again
- * for each look, see demo-database.ts.
+ * The writes of all listeners in a run, in order. They are kept in memory, or reloaded from a database (see
+ * demo-database.ts).
  */
 export class Books {
   private written: DemoEvent[] = [];
   private readonly versions = new Map<string, number>();
 
-  /** Writes every event, as a first listener does: the last write wins. */
+  /** Writes every event, as a naive listener does: the last write wins. */
   write(event: DemoEvent): void {
     this.written.push(event);
   }
 
-  /** Takes over what was written elsewhere. */
+  /** Replaces the recorded writes, for example with those of a database. */
   replaceAll(written: readonly DemoEvent[]): void {
     this.written = [...written];
   }
 
   /**
-   * By hand: writes the event if its version is the next one of its ticket, and ignores older versions.
-   * Check and write are one step; with a database they would be one transaction.
+   * The manual solution: writes the event if it is the next version of its ticket, and ignores older versions. With a
+   * database, the check and the write would be one transaction.
    * @throws TooEarlyError if an earlier version is missing
    */
   writeNext(event: DemoEvent): void {
@@ -48,7 +48,6 @@ export class Books {
     this.write(event);
   }
 
-  /** How often something was written. */
   get writtenCount(): number {
     return this.written.length;
   }

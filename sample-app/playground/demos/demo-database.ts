@@ -8,7 +8,7 @@ import { startKeptPostgres } from '../shop/kept-postgres.js';
 import type { KeptPostgres } from '../shop/kept-postgres.js';
 import type { Books, DemoEvent } from './books.js';
 
-/** A Postgres for one run. Event and effect are one transaction in it. */
+/** A Postgres for one run, in which an event and its effect commit in one transaction. */
 export class DemoDatabase {
   readonly store: PostgresEventStore;
 
@@ -35,7 +35,7 @@ export class DemoDatabase {
     await transaction.query('INSERT INTO written (id, version, price) VALUES ($1, $2, $3)', [id, version, price]);
   }
 
-  /** Copies what is committed into the books. */
+  /** Copies the committed writes into the ledger. */
   async readInto(books: Books): Promise<void> {
     const { rows } = await this.database.query<DemoEvent>('SELECT id, version, price FROM written ORDER BY nr');
     books.replaceAll(rows);

@@ -16,7 +16,7 @@ export const defaultHeartbeats: Heartbeats = { intervalMs: 30_000, timeoutMs: 10
 /** The course's choice: `-hbi 5s -hbt 5s -hbf 2`. */
 export const tunedHeartbeats: Heartbeats = { intervalMs: 5_000, timeoutMs: 5_000, failCount: 2 };
 
-/** A client that the server has closed without being asked to. */
+/** A client that the server has dropped. */
 export interface NoticedDeath {
   /** By the server's clock. */
   readonly atMs: number;
@@ -32,7 +32,7 @@ export interface DemoServer {
   readonly hasVirtualClock: boolean;
   /** The ack wait of the demos: 30 s as in the course if the clock can be moved, or else 2 s. */
   readonly ackWaitMs: number;
-  /** A channel of this run alone. */
+  /** Returns a channel name that is unique to this run. */
   channel(subject: string): string;
   /** The server's clock, in milliseconds since the start of the demo. */
   now(): number;

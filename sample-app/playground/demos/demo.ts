@@ -1,32 +1,28 @@
 import type { Tally } from './books.js';
 
-/**
- * Ways to listen: naively, on node-nats-streaming; on the same client with the solution written by hand; and with
- * nestjs-stan.
- */
+/** The variants: naive and hand-written on node-nats-streaming, and with nestjs-stan. */
 export const ways = ['naive', 'by hand', 'with the library'] as const;
 
-/** One of them. */
 export type Way = (typeof ways)[number];
 
-/** One listener, and what it led to. */
+/** The result of running one listener. */
 export interface Outcome {
   readonly title: string;
   readonly tally: Tally;
-  /** Facts of this demo alone, as further rows of its table. */
+  /** Extra table rows for this demo. */
   readonly facts?: Readonly<Record<string, string>>;
 }
 
-/** An outcome, with the way to listen that it shows. All but the naive ones have to be clean. */
+/** An outcome and its variant. All except the naive ones must be clean. */
 export interface Variant extends Outcome {
   readonly way: Way;
 }
 
-/** One way to listen, in a demo. */
+/** One variant of a demo. */
 export interface Listeners {
-  /** What goes wrong and why, or what helps: one line for each. */
+  /** Lines that explain the problem or the solution. */
   readonly text: readonly string[];
-  /** Runs that show it, one after the other. */
+  /** Executed sequentially. */
   readonly runs: readonly (() => Promise<Outcome>)[];
 }
 
@@ -37,7 +33,7 @@ export interface Demo {
   readonly listeners: Readonly<Record<Way, Listeners>>;
 }
 
-/** Nothing lost, nothing doubled, nothing out of order. */
+/** True if no event was lost, duplicated or reordered. */
 export function isClean({ lost, doubled, outOfOrder }: Tally): boolean {
   return lost === 0 && doubled === 0 && outOfOrder === 0;
 }

@@ -132,7 +132,7 @@ function clientIdOf(workMs: number): string {
   return `orders-${workMs === 0 ? 'fast' : 'slow'}`;
 }
 
-/** Version 0 of all tickets, then version 1 of all, and so on; the price tells the version. */
+/** Version 0 of all tickets, then version 1, and so on. The price encodes the version. */
 function updates(): DemoEvent[] {
   const events: DemoEvent[] = [];
   for (let version = 0; version < versionCount; version += 1) {

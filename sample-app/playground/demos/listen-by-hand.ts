@@ -6,7 +6,6 @@ import { eventOf, listenNaively } from './listen-naively.js';
 import type { Listener } from './listen-naively.js';
 import { TooEarlyError } from './too-early.error.js';
 
-/** Options of a listener written by hand. */
 export interface ListenerByHandOptions {
   readonly server: Pick<DemoServer, 'url' | 'clusterId' | 'ackWaitMs'>;
   readonly channel: string;

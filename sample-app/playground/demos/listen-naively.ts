@@ -9,7 +9,6 @@ export interface Listener {
   close(): Promise<void>;
 }
 
-/** Options of a naive listener. */
 export interface NaiveListenerOptions {
   readonly server: Pick<DemoServer, 'url' | 'clusterId'>;
   readonly channel: string;

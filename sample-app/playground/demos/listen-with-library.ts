@@ -7,22 +7,21 @@ import type { DemoEvent } from './books.js';
 import type { DemoServer } from './demo-server.js';
 import type { Listener } from './listen-naively.js';
 
-/** Options of a listener with the library. */
 export interface ListenerOptions {
   readonly server: Pick<DemoServer, 'url' | 'clusterId' | 'ackWaitMs'>;
   readonly channel: string;
   readonly clientId: string;
-  /** Over the server's options. */
+  /** Overrides the server's subscription options. */
   readonly subscription?: StanSubscriptionOptions;
   /** For the option `version`. */
   readonly store?: StanEventStore;
   /** The event is acked when this has finished. If it throws, the event is delivered again. */
   readonly handle: (event: DemoEvent, context: StanContext) => unknown;
-  /** Called when an event has been handled, or was found to have counted before. */
+  /** Called when an event has been handled, or skipped as already applied. */
   readonly onDone?: () => void;
 }
 
-/** The option that makes every version of every id count once, in order. */
+/** Applies each version of each id exactly once, in order. */
 export const countedByVersion = {
   version: {
     stream: 'demo',

@@ -3,7 +3,6 @@ import type { Demo, Variant, Way } from './demo.js';
 import { isClean, ways } from './demo.js';
 import { bold, tableOf } from './table.js';
 
-/** What a demo has shown. */
 export interface ShownDemo {
   readonly variants: readonly Variant[];
   /** False if a variant other than the naive one is not clean, or the demo was interrupted. */

@@ -23,7 +23,7 @@ export function tableOf(variants: readonly Variant[]): string {
   return draw(rowsOf(variants), 2);
 }
 
-/** What each way to listen did in each demo, in one table. */
+/** One table with the results of every variant in every demo. */
 export function summaryOf(demos: readonly (readonly [name: string, variants: readonly Variant[]])[]): string {
   const head: Row = { label: '', cells: ways, paint: () => bold };
   const rows = demos.map(([label, variants]): Row => {

@@ -48,7 +48,7 @@ export const twice: Demo = {
   },
 };
 
-/** What the handlers share: the books, and the moment in which some of them get stuck. */
+/** The handlers' shared ledger, which can also make some of them hang. */
 class Payments extends Books {
   private readonly stuck: (() => void)[] = [];
   private readonly slow = new Set<string>();
@@ -145,7 +145,7 @@ async function run(
   const listeners = [await listen(server, channel, 0), await listen(server, channel, 1)];
   try {
     const events = newTickets(eventCount);
-    // None that is published again: its second run would wait for the hanging transaction, and block the demo.
+    // Not a republished event: its second run would wait for the hanging transaction, and block the demo.
     payments.makeSlow(events.slice(0, tooSlow));
     await publishAll(server, channel, [...events, ...events.slice(-publishedTwice)]);
     const quickCount = eventCount + publishedTwice - tooSlow;

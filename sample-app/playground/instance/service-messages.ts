@@ -24,7 +24,7 @@ export interface FlowEntry {
   readonly at: number;
 }
 
-/** What goes wrong on purpose in one instance. */
+/** The faults injected into one instance. */
 export interface Faults {
   /** Every event waits this long before it is handled. Unit: milliseconds; 0 is off. */
   readonly slowMs: number;
@@ -36,7 +36,6 @@ export interface Faults {
   readonly twice: boolean;
 }
 
-/** Nothing goes wrong. */
 export const noFaults: Faults = { slowMs: 0, failNext: 0, poison: false, twice: false };
 
 /** A message from an instance to its supervisor. */

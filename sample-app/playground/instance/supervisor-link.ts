@@ -14,7 +14,7 @@ export class SupervisorLink {
     process.once('disconnect', () => void this.stop());
   }
 
-  /** What goes wrong on purpose at the moment. */
+  /** The currently injected faults. */
   get faults(): Faults {
     return this.current;
   }

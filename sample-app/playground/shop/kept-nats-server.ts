@@ -1,7 +1,7 @@
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 
-/** A nats-server that another process keeps, see nats-keeper.ts. */
+/** A nats-server that runs under a supervisor process, see nats-keeper.ts. */
 export interface KeptNatsServer {
   readonly url: string;
   /** Stops it and waits until it is gone. Idempotent. */

@@ -3,7 +3,7 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import type { EmbeddedPostgresOptions } from '../../database/embedded-postgres.js';
 
-/** An embedded Postgres that another process keeps, see postgres-keeper.ts. */
+/** An embedded Postgres that runs under a supervisor process, see postgres-keeper.ts. */
 export interface KeptPostgres {
   readonly url: string;
   /** Where its data is. */

@@ -1,6 +1,6 @@
 /**
- * A process of its own that holds nats-server, as postgres-keeper.ts holds Postgres: Ctrl-C reaches the terminal's whole
- * process group, and the event bus must outlive the services that drain. It stops when the one that started it is gone.
+ * Supervises nats-server in a separate process, as postgres-keeper.ts does for Postgres: Ctrl-C reaches the terminal's
+ * whole process group, and the event bus must outlive the draining services. It stops when its parent exits.
  */
 import { startNatsServer } from './nats-server.js';
 

@@ -1,6 +1,6 @@
 /**
- * A process of its own that holds the embedded Postgres. When the one that started it is gone, even by `kill -9`, the
- * channel between them closes and the database is stopped: nothing is left behind.
+ * Supervises the embedded Postgres in a separate process. When the parent exits, even by `kill -9`, the IPC channel
+ * closes and the database is stopped.
  */
 import { EmbeddedPostgres } from '../../database/embedded-postgres.js';
 

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
 /**
- * The folder of the project. Looked for upwards, because the compiled files are one folder deeper than their sources.
+ * The project root. It is searched upwards, because the compiled files are one folder deeper than their sources.
  * @throws Error if the page's files are not found
  */
 export function projectFolder(): string {

@@ -1,6 +1,5 @@
 import pg from 'pg';
 
-/** How the databases of the services are made ready. */
 export interface ServiceDatabasesOptions {
   /** Any database of the Postgres server that may create others. */
   readonly url: string;

@@ -6,7 +6,7 @@ import type { Shop } from './shop.js';
 import { startShop } from './shop.js';
 import { describeShop, say, sayFor } from './terminal.js';
 
-/** What `npm start` is: the shop and its page, from the first line in the terminal to Ctrl-C. */
+/** The process behind `npm start`: runs the shop and its page until Ctrl-C. */
 export class ShopProcess {
   private shop: Shop | undefined;
   private page: INestApplication | undefined;

@@ -1,4 +1,4 @@
-// Starts what was built, on a port where nobody listens: it has to get as far as connecting.
+// Starts the built app against a closed port. It must get as far as connecting.
 const { spawn } = require('node:child_process');
 
 const child = spawn(process.execPath, [process.argv[2]], { env: { ...process.env, NATS_URL: 'nats://127.0.0.1:1' } });

@@ -1,6 +1,6 @@
-// The health indicator of the packed package in the app's own Terminus, over HTTP: live and ready while the app keeps up,
-// ready but degraded while it lags, not ready while it lags too much, neither without the server. The argument is what this
-// Terminus shows of an indicator that is degraded.
+// Checks the packed health indicator with the app's own Terminus, over HTTP: live and ready while the app keeps up,
+// degraded while it lags, not ready while it lags too much, and neither without the server. The argument is the status
+// that this Terminus version shows for a degraded indicator.
 import 'reflect-metadata';
 import assert from 'node:assert/strict';
 import type { AddressInfo } from 'node:net';

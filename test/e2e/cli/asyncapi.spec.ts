@@ -18,7 +18,7 @@ function asyncapi(...args: readonly string[]): Promise<{ code: number; out: stri
       const code = error === null ? 0 : typeof error.code === 'number' ? error.code : -1;
       resolve({ code, out, err });
     });
-    // For a command that does not end by itself: then the test's own limit has ended the test.
+    // Kills a command that is still running when the test times out.
     cleanUpAfterTest(() => void child.kill('SIGKILL'));
   });
 }
@@ -39,13 +39,13 @@ const startsItself = `
 `;
 
 describe('nestjs-stan asyncapi', () => {
-  it("prints the sample's document as it is checked in, without a broker or a database [C19, C20]", async () => {
+  it("prints the sample's committed document without a broker or a database", async () => {
     const printed = await asyncapi('print', shop, '--export', 'Shop', '--title', 'Ticket shop', '--strict');
     expect(printed.code).toBe(0);
     expect(printed.out).toBe(readFileSync(checkedIn, 'utf8'));
   });
 
-  it('ends although the file also starts the app, with everything printed', async () => {
+  it('prints the whole document and exits, even if the file also starts the app', async () => {
     const title = 'shop '.repeat(20_000);
     const file = fileWith(startsItself, 'app.mjs');
     symlinkSync(join(project, 'node_modules'), join(dirname(file), 'node_modules'));

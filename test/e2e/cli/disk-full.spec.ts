@@ -14,7 +14,7 @@ import { eventually } from '../../support/wait.js';
 const main = fileURLToPath(new URL('../../../dist/lib/cli/main.js', import.meta.url));
 const payload = Buffer.alloc(4_000, 'x');
 
-/** A server whose files cannot grow past 2 MiB: to the store that is a disk that is full. */
+/** Simulates a full disk with a file size limit of 2 MiB. */
 async function startOnSmallDisk(directory: string) {
   const port = await freePort();
   const command = `trap '' XFSZ; ulimit -f 2048; exec "$0" "$@"`;
@@ -30,29 +30,33 @@ async function startOnSmallDisk(directory: string) {
 }
 
 describe.skipIf(process.platform === 'win32')('a server whose disk is full', () => {
-  it('refuses what it cannot store, goes on, and holds what it acknowledged', { timeout: 30_000 }, async () => {
-    const directory = mkdtempSync(join(tmpdir(), 'nestjs-stan-full-'));
-    cleanUpAfterTest(() => rmSync(directory, { recursive: true, force: true }));
-    const server = await startOnSmallDisk(directory);
-    const client = await connectRawClient({ url: server.url, clusterId: 'test-cluster' });
-    const outcomes = [];
-    for (let event = 0; event < 1_000; event += 1) {
-      outcomes.push(client.publish('orders', payload).then(() => 'stored', () => 'refused')); // prettier-ignore
-      if (event % 50 === 49) await Promise.all(outcomes);
-    }
-    const seen = await Promise.all(outcomes);
-    const stored = seen.filter((outcome) => outcome === 'stored').length;
-    expect(stored).toBeGreaterThan(0);
-    expect(seen).toContain('refused');
-    expect(server.said()).toContain('cannot be written');
-    expect(server.child.exitCode).toBeNull();
+  it(
+    'rejects events that it cannot store, keeps running, and retains all acknowledged events',
+    { timeout: 30_000 },
+    async () => {
+      const directory = mkdtempSync(join(tmpdir(), 'nestjs-stan-full-'));
+      cleanUpAfterTest(() => rmSync(directory, { recursive: true, force: true }));
+      const server = await startOnSmallDisk(directory);
+      const client = await connectRawClient({ url: server.url, clusterId: 'test-cluster' });
+      const outcomes = [];
+      for (let event = 0; event < 1_000; event += 1) {
+        outcomes.push(client.publish('orders', payload).then(() => 'stored', () => 'refused')); // prettier-ignore
+        if (event % 50 === 49) await Promise.all(outcomes);
+      }
+      const seen = await Promise.all(outcomes);
+      const stored = seen.filter((outcome) => outcome === 'stored').length;
+      expect(stored).toBeGreaterThan(0);
+      expect(seen).toContain('refused');
+      expect(server.said()).toContain('cannot be written');
+      expect(server.child.exitCode).toBeNull();
 
-    server.child.kill('SIGTERM');
-    await once(server.child, 'exit');
-    expect(server.said()).not.toContain('UnhandledPromiseRejection');
-    const store = new LmdbStore({ directory });
-    cleanUpAfterTest(() => store.close());
-    const state = await store.open();
-    expect(state?.channels.map(({ store }) => store.messages.count)).toEqual([stored]);
-  });
+      server.child.kill('SIGTERM');
+      await once(server.child, 'exit');
+      expect(server.said()).not.toContain('UnhandledPromiseRejection');
+      const store = new LmdbStore({ directory });
+      cleanUpAfterTest(() => store.close());
+      const state = await store.open();
+      expect(state?.channels.map(({ store }) => store.messages.count)).toEqual([stored]);
+    },
+  );
 });

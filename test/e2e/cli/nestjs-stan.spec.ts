@@ -16,7 +16,7 @@ interface Outcome {
   readonly err: string;
 }
 
-/** Runs the built command as a process of its own, which has to end by itself. */
+/** Runs the built command in a child process, which must exit by itself. */
 function run(argv: readonly string[], env: Record<string, string> = {}): Promise<Outcome> {
   return new Promise((resolve, reject) => {
     const options = { env: { ...process.env, ...env }, timeout: 60_000 };
@@ -44,7 +44,7 @@ describe('the built nestjs-stan command', () => {
     });
   });
 
-  it('ends with 2 where there is no such command, and with 1 where the server stays away', async () => {
+  it('exits with 2 for an unknown command, and with 1 if the server is unreachable', async () => {
     expect(await run(['nonsense'])).toMatchObject({ exitCode: 2, out: '' });
     const away = await run([
       'dead-letters',
@@ -61,7 +61,7 @@ describe('the built nestjs-stan command', () => {
   });
 
   it.each([[['--help']], [['dead-letters', '--help']]])(
-    'ends in silence when nobody reads on, as with `| head`: %j',
+    'exits silently when stdout is closed, as with `| head`: %j',
     async (argv) => {
       const child = spawn(process.execPath, [main, ...argv], { stdio: ['ignore', 'pipe', 'pipe'] });
       child.stdout.destroy();
@@ -72,7 +72,7 @@ describe('the built nestjs-stan command', () => {
     },
   );
 
-  it('drops a dead letter, and ends by itself with 0', async () => {
+  it('drops a dead letter and exits with 0', async () => {
     const dead = fresh('dead');
     const client = await connectRawClient(broker);
     const letter = {

@@ -15,7 +15,7 @@ const project = join(import.meta.dirname, '../../..');
 const page = readFileSync(join(project, 'docs/tutorial.md'), 'utf8');
 
 describe('docs/tutorial.md', () => {
-  it('shows what its commands do when they are typed from the first to the last', { timeout: 900_000 }, async () => {
+  it('shows the actual output of its commands when they are run in order', { timeout: 900_000 }, async () => {
     const settings = await settingsOfThisMachine();
     const terminals = new Map<string, Terminal>();
     const terminalOf = (name: string): Terminal => {
@@ -59,7 +59,7 @@ describe('docs/tutorial.md', () => {
   });
 });
 
-/** Each line appears in one of the terminals, whichever, and in no other. */
+/** Expects each line in exactly one of the terminals. */
 async function seeEachLineOnce({ steps }: Block, terminals: readonly Terminal[]): Promise<void> {
   for (const shown of steps.flatMap((step) => step.shows)) {
     const found: string[] = [];
@@ -74,7 +74,7 @@ async function seeEachLineOnce({ steps }: Block, terminals: readonly Terminal[])
   }
 }
 
-/** The page's ports and folders may be taken here: it is run on free ones. */
+/** Substitutes free ports and temporary folders for those in the tutorial. */
 async function settingsOfThisMachine(): Promise<TerminalSettings> {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-course-'));
   cleanUpAfterTest(() => rmSync(folder, { recursive: true, force: true }));
@@ -91,7 +91,7 @@ async function settingsOfThisMachine(): Promise<TerminalSettings> {
   return {
     folder: project,
     localise: (text) => text.replaceAll(/\b(4222|8222|3000)\b/g, (port) => own[port]!),
-    // The shop and the demos bring a server of their own where nobody names one.
+    // The shop and the demos start their own server unless one is configured.
     environmentOf: (command) =>
       /^npm (start|run demo)/.test(command) ? environment : { ...environment, NATS_URL: `nats://127.0.0.1:${clients}` },
   };

@@ -2,21 +2,21 @@ import { describe, expect, it } from 'vitest';
 import { outputMatches } from './match-output.js';
 import { readPage } from './read-page.js';
 
-describe('the output that a page shows', () => {
-  it('is matched line by line, … standing for any text', () => {
+describe('matching the output in the tutorial', () => {
+  it('compares line by line, with … matching any text', () => {
     expect(outputMatches(['#1  {"id":"…"}', 'done'], ['#1  {"id":"7"}', 'done'])).toBe(true);
     expect(outputMatches(['#1  {"id":"…"}'], ['#2  {"id":"7"}'])).toBe(false);
     expect(outputMatches(['a.b'], ['axb'])).toBe(false);
   });
 
-  it('is all of the output: a line more or less does not match', () => {
+  it('fails on an extra or missing line', () => {
     expect(outputMatches(['one'], ['one', 'two'])).toBe(false);
     expect(outputMatches(['one', 'two'], ['one'])).toBe(false);
     expect(outputMatches([], [])).toBe(true);
     expect(outputMatches([], ['one'])).toBe(false);
   });
 
-  it('may leave out any number of lines where it says so', () => {
+  it('lets a line of only … match any number of lines', () => {
     expect(outputMatches(['…', 'end'], ['end'])).toBe(true);
     expect(outputMatches(['…', 'end'], ['a', 'b', 'end'])).toBe(true);
     expect(outputMatches(['begin', '…'], ['begin', 'a'])).toBe(true);
@@ -24,8 +24,8 @@ describe('the output that a page shows', () => {
   });
 });
 
-describe('reading a page', () => {
-  it('finds the steps of every terminal, in their order', () => {
+describe('parsing the tutorial', () => {
+  it('returns the steps of every terminal in order', () => {
     const page = [
       'text',
       '```console',
@@ -53,7 +53,7 @@ describe('reading a page', () => {
     ]);
   });
 
-  it('refuses a block that names no terminal', () => {
+  it('rejects a block that names no terminal', () => {
     expect(() => readPage('```console\n$ command\n```')).toThrow('line 2');
   });
 });

@@ -1,12 +1,12 @@
 const anything = '…';
 
-/** Whether a line is the shown one, in which `…` stands for any text. Space at its end does not count. */
+/** In `shown`, `…` matches any text. Trailing whitespace is ignored. */
 export function lineMatches(shown: string, line: string): boolean {
   const pattern = shown.trimEnd().split(anything).map(escapeForRegExp).join('.*');
   return new RegExp(`^${pattern}$`).test(line.trimEnd());
 }
 
-/** Whether the lines are the shown ones, all of them and no others; a shown line of `…` alone stands for any number. */
+/** Compares the whole output. A line of only `…` matches any number of lines. */
 export function outputMatches(shown: readonly string[], lines: readonly string[]): boolean {
   const [first, ...rest] = shown;
   if (first === undefined) return lines.length === 0;

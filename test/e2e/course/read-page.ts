@@ -1,19 +1,19 @@
-/** What is typed, or has to be seen, in one terminal. */
+/** An input or an expected output in one terminal. */
 export type Step =
   | { readonly type: 'command'; readonly text: string; readonly line: number; readonly shows: readonly string[] }
   | { readonly type: 'input'; readonly text: string; readonly line: number; readonly shows: readonly string[] }
   | { readonly type: 'interrupt'; readonly line: number; readonly shows: readonly string[] }
   | { readonly type: 'output'; readonly line: number; readonly shows: readonly string[] };
 
-/** One block of the page: its steps, and the terminal (or the terminals, of which one shows each line) they are for. */
+/** A code block and its terminal. With several terminals, each line must appear in one of them. */
 export interface Block {
   readonly terminals: readonly string[];
   readonly steps: readonly Step[];
 }
 
 /**
- * Reads the ```console blocks of a page. Their first line names the terminal; `$`, `>` and `^C` begin a step, and what
- * follows is what it has to show.
+ * Parses the ```console blocks of a page. The first line names the terminal. `$`, `>` and `^C` begin a step, and the
+ * following lines are its expected output.
  */
 export function readPage(markdown: string): Block[] {
   const blocks: Block[] = [];

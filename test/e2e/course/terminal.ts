@@ -5,16 +5,14 @@ import { eventually } from '../../support/wait.js';
 import { outputMatches } from './match-output.js';
 import type { Step } from './read-page.js';
 
-/** What the page's terminals have in common. */
 export interface TerminalSettings {
   readonly folder: string;
-  /** Environment of a command. */
   environmentOf(command: string): NodeJS.ProcessEnv;
-  /** Puts this machine's ports in the place of the page's. */
+  /** Replaces the tutorial's ports with the ones in use. */
   localise(text: string): string;
 }
 
-/** What npm and the shell add to the output of a program: not shown on the page. */
+/** Output of npm and the shell, which the tutorial omits. */
 const notShown = /^\s*$|^> |^npm |^Building/;
 
 /** A terminal in which the page's commands are typed, one program at a time. */
@@ -33,7 +31,7 @@ export class Terminal {
     this.folder = settings.folder;
   }
 
-  /** Does the step and waits until exactly what it shows can be seen. */
+  /** Runs the step and waits for exactly its expected output. */
   async take(step: Step): Promise<void> {
     const shows = step.shows.map((line) => this.settings.localise(line));
     if (step.type === 'command') return this.run(step.text, shows, step.line);
@@ -42,19 +40,19 @@ export class Terminal {
     return this.see(shows, step.line);
   }
 
-  /** Takes the lines for which `isWanted` holds out of what can be seen. */
+  /** Removes the matching lines from the unread output. */
   takeLines(isWanted: (line: string) => boolean): string[] {
     const taken = this.lines.filter(isWanted);
     this.lines = this.lines.filter((line) => !isWanted(line));
     return taken;
   }
 
-  /** What has been seen and not been asked for, for messages. */
+  /** The unread output, for error messages. */
   describe(): string {
     return `--- terminal ${this.name}\n${this.lines.join('\n')}`;
   }
 
-  /** Ends what still runs. */
+  /** Kills the running program. */
   async close(): Promise<void> {
     this.signal('SIGKILL');
     await this.ended;
@@ -66,7 +64,7 @@ export class Terminal {
       return;
     }
     const command = this.settings.localise(text);
-    // What another program does takes a moment to be seen; a reader would look again.
+    // The effect of another program takes a moment, so read-only commands are retried.
     const looksOnly = command.startsWith('curl ') && !command.includes(' -X ');
     const deadline = performance.now() + 15_000;
     for (;;) {
@@ -82,11 +80,11 @@ export class Terminal {
     }
   }
 
-  /** Resolves when exactly these lines can be seen; fails early when the program has ended and they cannot come any more. */
+  /** Waits for exactly these lines. Fails early if the program has exited without printing them. */
   private async see(shows: readonly string[], line: number): Promise<void> {
     const seen = () => outputMatches(readyFirst(shows), readyFirst(this.lines));
     const outcome = await eventually(() => seen() || (this.child === undefined && 'ended'), {
-      what: `line ${line} of the page to come true in terminal ${this.name}`,
+      what: `the output of line ${line} in terminal ${this.name}`,
       timeoutMs: 180_000,
     }).catch(() => 'missing');
     if (outcome !== true && !seen()) {
@@ -101,7 +99,7 @@ export class Terminal {
     const child = spawn('bash', ['-c', command], {
       cwd: this.folder,
       env: this.settings.environmentOf(command),
-      // A process group of its own, as a shell makes one: Ctrl-C reaches all that the command has started.
+      // A separate process group, as in a shell, so that Ctrl-C reaches all children of the command.
       detached: true,
       stdio: ['pipe', 'pipe', 'pipe'],
     });
@@ -127,12 +125,12 @@ export class Terminal {
   private async interrupt(): Promise<void> {
     this.signal('SIGINT');
     await eventually(() => this.child === undefined, {
-      what: `Ctrl-C to end what runs in ${this.name}`,
+      what: `Ctrl-C to stop the program in ${this.name}`,
       timeoutMs: 30_000,
     });
   }
 
-  /** A prompt is only there when the last command has ended. */
+  /** Waits until the previous command has exited. */
   private async idle(line: number): Promise<void> {
     await eventually(() => this.child === undefined, {
       what: `terminal ${this.name} to be free for line ${line}; is a ^C missing before it?`,
@@ -145,12 +143,12 @@ export class Terminal {
     try {
       process.kill(-this.child.pid, signal);
     } catch {
-      // It has just ended by itself.
+      // It has already exited.
     }
   }
 }
 
-/** A listener's first event and its word that it listens may overtake each other. */
+/** A listener's first event may overtake its ready message. */
 function readyFirst(lines: readonly string[]): string[] {
   const isReady = (line: string) => / listens( |$)/.test(line);
   return [...lines.filter(isReady), ...lines.filter((line) => !isReady(line))];

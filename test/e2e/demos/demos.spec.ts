@@ -5,7 +5,7 @@ import { runDemo } from './run-demo.js';
 describe('npm run demo', () => {
   demosOn('the embedded broker', () => Promise.resolve({}));
 
-  it('says what there is when it is asked for something else', async () => {
+  it('lists the demos when given an unknown name', async () => {
     const unknown = await runDemo(['thrice']);
     expect(unknown.code).toBe(2);
     expect(unknown.output).toContain("no demo 'thrice'");

@@ -3,7 +3,7 @@ import { cellsOf, columnsOf, runDemo } from './run-demo.js';
 
 const names = ['dead-client', 'fast-listener', 'twice', 'failing'] as const;
 
-/** The row of the table in which the naive listener of a demo shows its harm. */
+/** The table row that shows the failure of each demo's naive listener. */
 const harm: Readonly<Record<string, string>> = {
   'dead-client': 'lost',
   'fast-listener': 'out of order',
@@ -11,10 +11,10 @@ const harm: Readonly<Record<string, string>> = {
   failing: 'lost',
 };
 
-/** All demos against one server; `start` gives the environment that names it. */
+/** Runs all demos against one server. `start` returns the environment that selects it. */
 export function demosOn(server: string, start: () => Promise<NodeJS.ProcessEnv>, isMissing = false): void {
   it.skipIf(isMissing)(
-    `shows four times the harm, then what helps, by hand and with the library: on ${server}`,
+    `shows all four problems and their fixes, with and without the library, on ${server}`,
     { timeout: 600_000 },
     async () => {
       const { code, output } = await runDemo(['all'], await start());

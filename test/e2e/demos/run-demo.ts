@@ -35,7 +35,7 @@ export function columnsOf(text: string): Column[] {
   return ways.map((way, index) => ({ way, row: (label) => lines.find(([first]) => first === label)?.[index + 1] }));
 }
 
-/** The cells of each line of a table: they stand at least three spaces apart. */
+/** Splits each line into cells, which are at least three spaces apart. */
 export function cellsOf(text: string): string[][] {
   const lines = text.split('\n').map((line) => line.trim().split(/\s{3,}/));
   return lines.filter((cells) => cells.length > 1);

@@ -14,7 +14,7 @@ function demoWith(naive: Tally, others: Tally): Demo {
   };
 }
 
-describe('showing a demo', () => {
+describe('showDemo()', () => {
   beforeEach(() => {
     vi.spyOn(console, 'log').mockImplementation(() => undefined);
     vi.spyOn(console, 'error').mockImplementation(() => undefined);
@@ -23,15 +23,18 @@ describe('showing a demo', () => {
     vi.restoreAllMocks();
   });
 
-  it('succeeds when all but the naive listener are clean, whatever that one did', async () => {
+  it('succeeds if all variants except the naive one are clean', async () => {
     expect(await showDemo(demoWith({ ...clean, lost: 2 }, clean))).toMatchObject({ succeeded: true });
   });
 
-  it.each([{ lost: 1 }, { doubled: 1 }, { outOfOrder: 1 }])('fails when one of the others has %o', async (flaw) => {
-    expect(await showDemo(demoWith(clean, { ...clean, ...flaw }))).toMatchObject({ succeeded: false });
-  });
+  it.each([{ lost: 1 }, { doubled: 1 }, { outOfOrder: 1 }])(
+    'fails if a variant other than the naive one has %o',
+    async (flaw) => {
+      expect(await showDemo(demoWith(clean, { ...clean, ...flaw }))).toMatchObject({ succeeded: false });
+    },
+  );
 
-  it('fails when the demo breaks off', async () => {
+  it('fails if the demo throws', async () => {
     const broken = demoWith(clean, clean);
     const runs = [() => Promise.reject(new Error('no server'))];
     const listeners = { ...broken.listeners, 'with the library': { text: [], runs } };

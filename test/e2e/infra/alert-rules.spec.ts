@@ -15,12 +15,14 @@ const session = 'stan_session_up{job="orders",instance="orders-0",client="server
 const published = 'stan_published_total{job="tickets",subject="ticket:created",outcome="failed"}';
 const parked = 'stan_oldest_parked_seconds{job="orders",stream="ticket"}';
 
-/** By alert: the series of a state that it is about, and of one that is near it; a value a minute, in promtool's notation. */
+/**
+ * For each alert, series that must fire it and similar ones that must not. One value per minute, in promtool notation.
+ */
 const states = {
   StanSessionDown: { fires: { [session]: '1 0x40' }, silent: { [session]: '1x38 0 1x4' } },
   StanLagGrows: {
     fires: { [`stan_lag_events${subscription}`]: '0+200x40' },
-    // Much to do, but less every minute.
+    // A large but shrinking backlog.
     silent: { [`stan_lag_events${subscription}`]: '9000-100x40' },
   },
   StanDurableOffline: {
@@ -59,8 +61,8 @@ const states = {
   },
 };
 
-describe.skipIf(!hasPromtool())('the alert rules (with promtool of the package prometheus)', () => {
-  it.each(Object.entries(states))('%s fires in the state that it is about, and not near it', (alert, state) => {
+describe.skipIf(!hasPromtool())('the alert rules (needs promtool, from the prometheus package)', () => {
+  it.each(Object.entries(states))('%s fires on its condition, and stays silent on a similar one', (alert, state) => {
     expect(problemOf(alert, state.fires, { fires: true })).toBe('');
     if (state.firesAtStart !== undefined) expect(problemOf(alert, state.firesAtStart, { fires: true })).toBe('');
     expect(problemOf(alert, state.silent, { fires: false })).toBe('');
@@ -68,7 +70,7 @@ describe.skipIf(!hasPromtool())('the alert rules (with promtool of the package p
 });
 
 describe('the alert rules', () => {
-  it('have a state for each alert', () => {
+  it('each have a test case', () => {
     expect(Object.keys(states).sort()).toEqual(alerts.map(({ alert }) => alert).sort());
   });
 });
@@ -85,7 +87,7 @@ function hasPromtool() {
   }
 }
 
-/** What promtool says if the alert is not as expected after 40 minutes of these series. */
+/** Returns promtool's error if the alert is not in the expected state after 40 minutes of these series. */
 function problemOf(alert, series, { fires }) {
   const folder = mkdtempSync(join(tmpdir(), 'alert-rules-'));
   const expr = `count(ALERTS{alertname="${alert}",alertstate="firing"})`;

@@ -17,14 +17,14 @@ const project = join(import.meta.dirname, '../../..');
 const serverProgram = findRealServer();
 if (!serverProgram && process.env['CI'] === 'true') throw new Error('no real nats-streaming-server in CI');
 
-/** What the command lines of the containers do, outside of a container: only ports and folders are this machine's. */
+/** Runs the containers' command lines without containers. Only ports and folders are substituted. */
 describe.skipIf(!serverProgram)('the command lines of infra/, on the real server', () => {
   const postgres = usePostgres();
 
   it.each([
     ['infra/k8s/nats-streaming.yaml', () => containerOf('nats-streaming').args ?? []],
     ['infra/docker-compose.yml', () => String(readCompose().services['nats-streaming']?.command).split(' ')],
-  ])('%s starts a server with a file store, whose probes answer', async (_file, args) => {
+  ])('%s starts a server with a file store that passes its probes', async (_file, args) => {
     const server = await startServer(args());
     const { startupProbe, readinessProbe, livenessProbe } = containerOf('nats-streaming');
     for (const probe of [startupProbe, readinessProbe, livenessProbe]) {
@@ -33,11 +33,11 @@ describe.skipIf(!serverProgram)('the command lines of infra/, on the real server
     expect(await server.ask('serverz')).toMatchObject({ cluster_id: 'ticketing', version: '0.25.6' });
     expect(await server.ask('storez')).toMatchObject({ type: 'FILE', limits: { max_channels: 500 } });
     server.kill('SIGTERM');
-    // 128 + 15: it has closed its store and says by which signal it ended.
+    // 128 + 15: the server has closed its store after SIGTERM.
     expect(await server.ended()).toBe(143);
   });
 
-  it('those of the cluster start three servers; the probe tells the leader from followers, and sees the next one', async () => {
+  it('the cluster starts three servers, and its probe identifies the leader before and after a failover', async () => {
     const { args = [], readinessProbe } = containerOf('nats-streaming-cluster');
     const ports = await Promise.all([0, 1, 2].map(() => freePort()));
     const routes = ports.map((port) => `nats://127.0.0.1:${port}`).join();
@@ -73,7 +73,7 @@ describe.skipIf(!serverProgram)('the command lines of infra/, on the real server
     );
   });
 
-  it('the probe of the cluster tells the active server of a fault tolerance group from a standby', async () => {
+  it('the cluster probe distinguishes the active server of a fault tolerance group from a standby', async () => {
     const { readinessProbe } = containerOf('nats-streaming-cluster');
     const [port, folder] = [await freePort(), await mkdtemp(join(tmpdir(), 'nestjs-stan-infra-'))];
     cleanUpAfterTest(() => rm(folder, { recursive: true, force: true }));
@@ -88,7 +88,7 @@ describe.skipIf(!serverProgram)('the command lines of infra/, on the real server
     expect(await probe(readinessProbe, second.monitoringPort)).toEqual({ code: 1, says: 'standby' });
   });
 
-  it('both services start beside it, are ready, are known by the names of their pods, and end in time', async () => {
+  it('both services become ready, use their pod names as client ids, and exit within the grace period', async () => {
     const server = await startServer(containerOf('nats-streaming').args ?? []);
     const databases = await createServiceDatabases(services, { url: postgres.url, fresh: true });
     const started = await Promise.all(
@@ -126,7 +126,7 @@ describe.skipIf(!serverProgram)('the command lines of infra/, on the real server
 
 interface Started {
   kill(signal: NodeJS.Signals): void;
-  /** Its exit code or signal; fails where it takes longer than Kubernetes would wait. */
+  /** Its exit code or signal. Fails after the Kubernetes grace period. */
   ended(): Promise<number | NodeJS.Signals | null>;
 }
 
@@ -146,11 +146,11 @@ function start(program: string, args: readonly string[], environment: NodeJS.Pro
   showWhenTestFails(() => `--- ${program} ${args.join(' ')}\n${output}`);
   return {
     kill: (signal) => void child.kill(signal),
-    ended: () => withDeadline(exit, { what: `${args.join(' ')} to end`, timeoutMs: 30_000 }),
+    ended: () => withDeadline(exit, { what: `${args.join(' ')} to exit`, timeoutMs: 30_000 }),
   };
 }
 
-/** Starts the real server with these arguments; ports and folder are exchanged for some of this machine. */
+/** Starts the real server with these arguments, on free ports and in a temporary folder. */
 async function startServer(args: readonly string[], others: Readonly<Record<string, string>> = {}) {
   const folder = await mkdtemp(join(tmpdir(), 'nestjs-stan-infra-'));
   cleanUpAfterTest(() => rm(folder, { recursive: true, force: true }));

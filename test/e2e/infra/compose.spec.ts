@@ -10,11 +10,11 @@ import { containerOf, readCompose, readInfra } from './manifests.js';
 const project = join(import.meta.dirname, '../../..');
 
 describe('infra/docker-compose.yml', () => {
-  it('fits the schema of the Compose specification', () => {
+  it('conforms to the Compose schema', () => {
     expect(violationsOf(readCompose())).toEqual([]);
   });
 
-  it('is checked: an unknown key, a wrong type and a misspelt option are found', () => {
+  it('fails validation with an unknown key, a wrong type or a misspelt option', () => {
     const compose = readCompose();
     const withOrders = (change: object) => ({
       ...compose,
@@ -36,7 +36,7 @@ describe('infra/docker-compose.yml', () => {
     }
   });
 
-  it.each(services)('gives %s what it reads: its own database, the server, its cluster id', (name) => {
+  it.each(services)('configures %s with its own database, the server and the cluster id', (name) => {
     const { environment = {}, stop_grace_period = '0s' } = readCompose().services[name]!;
     expect(readServiceEnvironment(name, environment)).toMatchObject({
       clientId: `${name}-0`,
@@ -47,7 +47,7 @@ describe('infra/docker-compose.yml', () => {
     expect(parseInt(stop_grace_period)).toBeGreaterThan(10);
   });
 
-  it('makes the two databases, as Kubernetes does, and mounts files that exist', () => {
+  it('creates both databases as Kubernetes does, and mounts only existing files', () => {
     const sql = readInfra('postgres/create-databases.sql');
     for (const name of services) {
       expect(sql).toContain(`CREATE DATABASE ${name};`);
@@ -62,7 +62,7 @@ describe('infra/docker-compose.yml', () => {
 });
 
 function violationsOf(compose: unknown): string[] {
-  // The schema names its draft and its parts in an older way ("id"), which ajv refuses in a strict reading.
+  // The schema uses the old "id" keyword, which ajv rejects in strict mode.
   const schema = JSON.parse(JSON.stringify(composeSchema).replaceAll('"id":', '"$comment":')) as object;
   const validate = new Ajv2019({ strict: false, allErrors: true, validateFormats: false }).compile({
     ...schema,

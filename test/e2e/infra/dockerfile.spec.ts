@@ -9,7 +9,7 @@ const instructions = lines.filter((line) => /^[A-Z]+ /.test(line)).map((line) =>
 const packageJson = 'package.json';
 
 describe('infra/Dockerfile', () => {
-  it('copies files that exist and that .dockerignore lets through', () => {
+  it('copies only files that exist and are not in .dockerignore', () => {
     const ignore = readInfra('Dockerfile.dockerignore').split('\n');
     const sources = instructions
       .filter(([name, first]) => name === 'COPY' && !first?.startsWith('--from'))
@@ -23,13 +23,13 @@ describe('infra/Dockerfile', () => {
     expect(ignore).toContain('**/node_modules');
   });
 
-  it('runs as a user without rights, and by default a service that the build makes', () => {
+  it('runs as an unprivileged user, and defaults to a service that the build produces', () => {
     expect(instructions.find(([name]) => name === 'USER')).toEqual(['USER', 'node']);
     const [, command = ''] = /^CMD \["(.+)"\]$/m.exec(lines.join('\n')) ?? [];
     expect(containerOf('tickets').args).toEqual([command]);
   });
 
-  it.each(['tickets', 'orders'])('has the program of %s', (name) => {
+  it.each(['tickets', 'orders'])('contains the entry point of %s', (name) => {
     const program = containerOf(name).args?.[0] ?? '';
     expect(program).toMatch(/^dist\//);
     expect(existsSync(join(project, program.replace(/^dist\//, '').replace(/\.js$/, '.ts')))).toBe(true);

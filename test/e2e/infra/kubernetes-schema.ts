@@ -3,8 +3,8 @@ import ts from 'typescript';
 import type { Manifest } from './manifests.js';
 
 /**
- * Kubernetes' own schema as TypeScript types (generated from its OpenAPI description): an object literal of such a type
- * may have no field that is unknown or of another type, at any depth, and must have those that are required.
+ * The Kubernetes schema as TypeScript types, generated from its OpenAPI description. The compiler rejects unknown,
+ * mistyped and missing fields in an object literal at any depth.
  */
 const typesOf: Readonly<Record<string, string>> = {
   'v1 ConfigMap': 'core/v1',
@@ -15,10 +15,10 @@ const typesOf: Readonly<Record<string, string>> = {
   'policy/v1 PodDisruptionBudget': 'policy/v1',
 };
 
-/** Of an operator, whose schema is none of Kubernetes'. */
+/** Custom resources, which the Kubernetes schema does not cover. */
 const ofOthers = new Set(['keda.sh/v1alpha1 ScaledObject']);
 
-/** What the schema has against the manifests: one line each, none when they are right. */
+/** Returns one line per schema violation. */
 export function violationsOf(manifests: readonly Manifest[]): string[] {
   const program = ts.createProgram({
     rootNames: [fileName],
@@ -57,7 +57,7 @@ function sourceOf(manifests: readonly Manifest[]): string {
   return lines.join('\n');
 }
 
-/** Kubernetes' types and JavaScript's own, which each call needs. */
+/** Caches the Kubernetes and built-in type declarations between calls. */
 const parsed = new Map<string, ts.SourceFile | undefined>();
 
 function hostWith(source: string): ts.CompilerHost {

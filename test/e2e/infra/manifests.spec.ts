@@ -9,7 +9,7 @@ const workloads = ['nats-streaming', 'nats-streaming-cluster', 'postgres', ...se
 const podOf = (name: string): PodSpec => statefulSet(name).spec?.template.spec ?? { containers: [] };
 
 describe('the manifests of infra/k8s', () => {
-  it('fit the schema of Kubernetes', () => {
+  it('conform to the Kubernetes schema', () => {
     expect(violationsOf(readManifests())).toEqual([]);
   });
 
@@ -18,7 +18,7 @@ describe('the manifests of infra/k8s', () => {
     ['a value of the wrong type', 'replicas: 2', "replicas: '2'"],
     ['a required field that is missing', 'serviceName: tickets', ''],
     ['a misspelt kind', 'kind: StatefulSet', 'kind: StatefullSet'],
-  ])('are checked: %s is found', (_what, right, wrong) => {
+  ])('fail validation with %s', (_what, right, wrong) => {
     const text = readInfra('k8s/tickets.yaml');
     expect(text).toContain(right);
     expect(violationsOf(parseManifests('tickets.yaml', text))).toEqual([]);
@@ -33,7 +33,7 @@ describe('the manifests of infra/k8s', () => {
   describe.each(workloads)('%s', (name) => {
     const container = () => containerOf(name);
 
-    it('is selected by its own labels, and by the service of its name', () => {
+    it('is matched by its own selector and by the service of the same name', () => {
       const set = statefulSet(name);
       const labels = set.spec?.template.metadata?.labels ?? {};
       const service = readManifests().find(
@@ -44,7 +44,7 @@ describe('the manifests of infra/k8s', () => {
       expect(set.spec?.serviceName).toBe(name);
     });
 
-    it('is reached at the ports that its container names', () => {
+    it('is exposed on the ports that its container declares', () => {
       const named = container().ports?.map((port) => port.name);
       const service = readManifests().find(
         (manifest) => manifest.kind === 'Service' && manifest.metadata.name === name,
@@ -53,7 +53,7 @@ describe('the manifests of infra/k8s', () => {
       for (const port of probePortsOf(container())) expect(named).toContain(port);
     });
 
-    it('has the three probes, requests, a memory limit, and a process without rights', () => {
+    it('has all three probes, resource requests, a memory limit, and an unprivileged user', () => {
       const { startupProbe, readinessProbe, livenessProbe, resources, securityContext } = container();
       for (const probe of [startupProbe, readinessProbe, livenessProbe]) expect(probe).toBeDefined();
       expect(resources).toMatchObject({
@@ -81,7 +81,7 @@ describe('the manifests of infra/k8s', () => {
     });
   });
 
-  it('scale a service by the lag that the exporter tells of it', () => {
+  it('scale a service by the lag that the exporter reports', () => {
     const exporter = readManifests().find(
       ({ kind, metadata }) => kind === 'Service' && metadata.name === 'stan-exporter',
     );
@@ -111,7 +111,7 @@ describe('the manifests of infra/k8s', () => {
     expect(flag('--dir')?.startsWith(`${volumeMounts?.[0]?.mountPath ?? '?'}/`)).toBe(true);
   });
 
-  it('run three of the cluster on three machines, of which one at a time may be taken away', () => {
+  it('spread the cluster over three machines, and allow one disruption at a time', () => {
     const name = 'nats-streaming-cluster';
     const { replicas, podManagementPolicy } = statefulSet(name).spec ?? {};
     expect([replicas, podManagementPolicy]).toEqual([3, 'Parallel']);
@@ -132,7 +132,7 @@ describe('the manifests of infra/k8s', () => {
   });
 
   describe.each(services)('the service %s', (name) => {
-    it('takes its client id from the name of the pod, and everything else that it reads is there', () => {
+    it('uses the pod name as its client id, and has all required variables', () => {
       const env = containerOf(name).env ?? [];
       expect(env.find((variable) => variable.name === 'NATS_CLIENT_ID')?.valueFrom).toEqual({
         fieldRef: { fieldPath: 'metadata.name' },
@@ -148,7 +148,7 @@ describe('the manifests of infra/k8s', () => {
       expect(read.clusterId).toBe(serverArgs[serverArgs.indexOf('-cid') + 1]);
     });
 
-    it('is given more time to end than the drain takes', () => {
+    it('has a termination grace period longer than the drain timeout', () => {
       const { terminationGracePeriodSeconds = 0 } = podOf(name);
       const preStopSeconds = Number(containerOf(name).lifecycle?.preStop?.exec?.command?.[1] ?? 0);
       expect(terminationGracePeriodSeconds).toBeGreaterThan(preStopSeconds + 10);
@@ -156,7 +156,7 @@ describe('the manifests of infra/k8s', () => {
   });
 });
 
-/** The environment of a pod of a service, its references followed. */
+/** The environment of a service's pod, with references resolved. */
 function environmentOf(name: string, podName: string): Record<string, string> {
   const secrets = readManifests().filter(({ kind }) => kind === 'Secret') as unknown as Secret[];
   const entries = (containerOf(name).env ?? []).map(({ name: variable, value, valueFrom }): [string, string] => {

@@ -6,7 +6,6 @@ import { parse, parseAllDocuments } from 'yaml';
 
 const infra = join(import.meta.dirname, '../../../infra');
 
-/** One Kubernetes object as it stands in a file. */
 export interface Manifest {
   readonly file: string;
   readonly apiVersion: string;
@@ -22,7 +21,7 @@ export function readManifests(): Manifest[] {
     .flatMap((file) => parseManifests(file, readFileSync(join(infra, 'k8s', file), 'utf8')));
 }
 
-/** The objects of one file; a key that is given twice is an error. */
+/** Parses one file. A duplicate key is an error. */
 export function parseManifests(file: string, text: string): Manifest[] {
   return parseAllDocuments(text).map((document) => {
     if (document.errors[0]) throw document.errors[0];
@@ -30,7 +29,6 @@ export function parseManifests(file: string, text: string): Manifest[] {
   });
 }
 
-/** The stateful set of this name. */
 export function statefulSet(name: string): StatefulSet {
   const found = readManifests().find((manifest) => manifest.kind === 'StatefulSet' && manifest.metadata.name === name);
   if (!found) throw new Error(`there is no StatefulSet ${name} in infra/k8s`);
@@ -54,7 +52,7 @@ export interface ComposeService {
   readonly depends_on?: Readonly<Record<string, unknown>>;
 }
 
-/** `infra/docker-compose.yml`, its anchors followed. */
+/** Parses `infra/docker-compose.yml`, with anchors resolved. */
 export function readCompose(): { readonly services: Readonly<Record<string, ComposeService>> } {
   return parse(readFileSync(join(infra, 'docker-compose.yml'), 'utf8'), { merge: true }) as ReturnType<
     typeof readCompose

@@ -20,25 +20,22 @@ const queries = [
   ...rules.map(({ alert, expr }) => [alert, expr] as const),
 ];
 
-describe('the board and the alert rules of infra/observability', () => {
-  it.each(queries)(
-    '%s: the query parses, and asks for metrics that there are, by labels that they have',
-    (_, query) => {
-      const { metrics } = readQuery(query);
-      const real = realMetrics();
-      expect(metrics.length).toBeGreaterThan(0);
-      for (const { name, labels } of metrics) {
-        expect([...real.keys()]).toContain(name);
-        for (const label of labels) expect([...(real.get(name) ?? []), ...fromPrometheus]).toContain(label);
-      }
-      for (const label of groupingsOf(query)) {
-        const known = metrics.flatMap(({ name }) => real.get(name) ?? []);
-        expect([...known, ...fromPrometheus]).toContain(label);
-      }
-    },
-  );
+describe('the Grafana dashboard and alert rules of infra/observability', () => {
+  it.each(queries)('%s: the query parses, and uses only existing metrics and labels', (_, query) => {
+    const { metrics } = readQuery(query);
+    const real = realMetrics();
+    expect(metrics.length).toBeGreaterThan(0);
+    for (const { name, labels } of metrics) {
+      expect([...real.keys()]).toContain(name);
+      for (const label of labels) expect([...(real.get(name) ?? []), ...fromPrometheus]).toContain(label);
+    }
+    for (const label of groupingsOf(query)) {
+      const known = metrics.flatMap(({ name }) => real.get(name) ?? []);
+      expect([...known, ...fromPrometheus]).toContain(label);
+    }
+  });
 
-  it('show every metric somewhere, and have each panel and alert once', () => {
+  it('cover every metric, and have no duplicate panel or alert', () => {
     const shown = new Set(queries.flatMap(([, query]) => readQuery(query).metrics.map(({ name }) => name)));
     const missing = [...realMetrics().keys()].filter((name) => !shown.has(name) && !/_(sum|count)$/.test(name));
     expect(missing).toEqual([]);
@@ -47,7 +44,7 @@ describe('the board and the alert rules of infra/observability', () => {
   });
 
   it.each(['sum by (job (stan_session_up)', 'sum(stan_session_up{a=})', 'nosuch(stan_session_up)'])(
-    'are checked: %s does not parse',
+    'fail validation with the invalid query %s',
     (query) => {
       expect(() => readQuery(query)).toThrow();
     },
@@ -57,7 +54,7 @@ describe('the board and the alert rules of infra/observability', () => {
 /** Labels that Prometheus itself adds. */
 const fromPrometheus = ['job', 'instance', 'le'];
 
-/** The series that a registry really has, with the labels of each. */
+/** The series of a real registry, with their labels. */
 function realMetrics(): Map<string, readonly string[]> {
   const registry = new Registry();
   const metrics = new StanMetrics({ registry });
@@ -75,9 +72,9 @@ function groupingsOf(query: string): string[] {
   return [...query.matchAll(/by \(([^)]*)\)/g)].flatMap(([, labels = '']) => labels.split(',').map((it) => it.trim()));
 }
 
-/** The metrics in a query, with the labels that it asks for. @throws Error if it does not parse */
+/** The metrics and labels that a query uses. @throws Error if it does not parse */
 function readQuery(query) {
-  // The board's variable stands where a duration does.
+  // The Grafana variable stands for a duration.
   const text = query.replaceAll('$__rate_interval', '5m');
   const metrics = [];
   parser.parse(text).iterate({
@@ -85,7 +82,7 @@ function readQuery(query) {
       const part = text.slice(from, to);
       if (type.isError) throw new Error(`${query}: unexpected "${part}" at ${from}`);
       if (type.name === 'Identifier') metrics.push({ name: part, labels: [] });
-      // The labels of `by (…)` stand before any metric of theirs.
+      // The labels of `by (…)` come before their metric.
       if (type.name === 'UnquotedLabelMatcher') metrics.at(-1).labels.push(/^\w+/.exec(part)[0]);
     },
   });

@@ -5,7 +5,7 @@ import { usePostgres } from './database.js';
 const postgres = usePostgres();
 
 describeBrokers(
-  'events that come early, or again',
+  'early and duplicate events',
   (row) => countingSuite(row, postgres),
   brokers.filter(({ name }) => name === 'real'),
 );

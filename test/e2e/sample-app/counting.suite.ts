@@ -10,7 +10,7 @@ import type { TestPostgres } from './database.js';
 import { startTestShop } from './test-shop.js';
 import type { TestShop } from './test-shop.js';
 
-/** What the shop makes of events that come early, or again, on one broker. */
+/** Tests how the shop handles early and duplicate events on one broker. */
 export function countingSuite(row: BrokerRow, postgres: TestPostgres): void {
   let shop: TestShop;
   let client: ClientStan;
@@ -37,10 +37,10 @@ export function countingSuite(row: BrokerRow, postgres: TestPostgres): void {
     return (body as { id: string }).id;
   };
 
-  it('takes the events about a ticket in their order, though they are of different orders', async () => {
+  it('applies the events of a ticket in order, even across different orders', async () => {
     const ticketId = await newTicket();
     const [first, second] = [randomUUID(), randomUUID()];
-    // By the versions of the orders alone, the second one would be next.
+    // Judged by order versions alone, the second order would be next.
     await publish('order:created', { id: second, version: 0, ticketId, turn: 2, price: 20 });
     await comesTo('order:created', 1, ['parked']);
     expect(await ticket(ticketId)).toMatchObject({ orderId: null, version: 0 });
@@ -50,11 +50,11 @@ export function countingSuite(row: BrokerRow, postgres: TestPostgres): void {
     await comesTo('order:created', 1, ['parked', 'counted']);
     // The flow reports a handler before its transaction commits.
     await eventually(async () => expect(await ticket(ticketId)).toMatchObject({ orderId: second, version: 3 }));
-    // And what its handlers wrote into the outbox came to the other service.
+    // The events that its handlers added to the outbox have reached the other service.
     await comesTo('ticket:updated', 3, ['counted']);
   });
 
-  it('runs nothing for an event that has counted before, and shows it as stale', async () => {
+  it('skips an event that was already applied, and shows it as stale', async () => {
     const ticketId = await newTicket();
     const order = { id: randomUUID(), version: 0, ticketId, turn: 0, price: 20 };
     await publish('order:created', order);

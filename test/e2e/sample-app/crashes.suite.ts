@@ -12,14 +12,14 @@ const updatesPerTicket = 100;
 const orderTicketCount = 6;
 const ordersPerTicket = 5;
 
-/** After so many updates the next instance is killed; three instances of two services, so each dies several times. */
+/** One instance is killed per this many updates, so each of the six dies several times. */
 const updatesPerKill = 110;
-/** After so many updates the server is killed and started again. */
+/** The update counts at which the server is killed and restarted. */
 const restartsAt = [600, 1_400];
 
-/** The whole shop under fire, on one broker. */
+/** Runs the whole shop under repeated kills on one broker. */
 export function crashSuite(row: BrokerRow, postgres: TestPostgres): void {
-  it('agrees on every ticket and loses or doubles no order while instances and the server are killed', async () => {
+  it('keeps all tickets consistent, and loses or duplicates no order, while instances and the server are killed', async () => {
     const broker = await row.start({
       clock: 'real',
       persistent: true,
@@ -50,7 +50,7 @@ export function crashSuite(row: BrokerRow, postgres: TestPostgres): void {
   }, 600_000);
 }
 
-/** Kills instances in turn, and the server now and then, as the work goes on. */
+/** Kills the instances in turn, and occasionally the server, as the work progresses. */
 class CrossFire {
   kills = 0;
   private updates = 0;
@@ -85,7 +85,7 @@ async function createTickets(shop: TestShop, count: number): Promise<string[]> {
   return ids;
 }
 
-/** Each update names the version that it builds on: sent again after it had been carried out, it changes nothing. */
+/** Each update names its base version, so a retry of a successful one changes nothing. */
 async function updateManyTimes(shop: TestShop, id: string, done: () => void): Promise<void> {
   for (let version = 0; version < updatesPerTicket; version += 1) {
     const { status } = await shop.ask('tickets', 'PATCH', `/tickets/${id}`, { price: 10 + version, version });
@@ -102,7 +102,7 @@ interface PlacedOrder {
   readonly cancelled: boolean;
 }
 
-/** Orders one ticket again and again; the last order stands. */
+/** Orders and cancels one ticket repeatedly, and keeps the last order. */
 async function orderAndCancel(shop: TestShop, ticketId: string): Promise<PlacedOrder[]> {
   const orders: PlacedOrder[] = [];
   for (let turn = 1; turn <= ordersPerTicket; turn += 1) {
@@ -148,7 +148,7 @@ async function versionsOf(database: Database, ids: readonly string[]): Promise<n
   return ids.map((id) => byId.get(id) ?? -1);
 }
 
-/** Each order is there once, reserved its ticket once, and released it once where it was cancelled. */
+/** Checks that each order exists once, reserved its ticket once, and released it once if it was cancelled. */
 async function ordersAreExactly({ databases }: TestShop, placed: readonly PlacedOrder[]): Promise<void> {
   const stored = await databases.orders.query('SELECT id, ticket_id AS "ticketId", version FROM orders ORDER BY id');
   const expected = placed.map(({ id, ticketId, cancelled }) => ({ id, ticketId, version: cancelled ? 1 : 0 }));

@@ -7,7 +7,7 @@ import { startPostgres } from '../../support/postgres/use-postgres.js';
 
 /** The Postgres of a test file. */
 export interface TestPostgres {
-  /** Where it is; known once `beforeAll` has run. */
+  /** Set in `beforeAll`. */
   readonly url: string;
   /** An empty database with the tables of a service, closed when the file is over. */
   emptyDatabase(service: ServiceName, tables: string): Promise<Database>;
@@ -22,7 +22,7 @@ export function usePostgres(): TestPostgres {
     if (url === '') ({ url, stop } = await startPostgres());
   });
   afterAll(async () => {
-    // Not one after the other: a test that failed may have left a transaction open, which only the server's end ends.
+    // Concurrently: a failed test may have left a transaction open, which only stopping the server ends.
     const closed = Promise.all(opened.map((database) => database.onApplicationShutdown()));
     await stop();
     await closed;

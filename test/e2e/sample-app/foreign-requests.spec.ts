@@ -17,7 +17,7 @@ const form = {
   body: 'ticketId=1',
 } as const;
 
-describe('the sample on a machine where other web pages are open', () => {
+describe("the sample's cross-site request protection", () => {
   it.each<[string, Sent]>([
     ['a Host that was pointed at loopback', { headers: { host: 'evil.example' } }],
     ['a Host with a port', { headers: { host: 'evil.example:3000' } }],
@@ -33,7 +33,7 @@ describe('the sample on a machine where other web pages are open', () => {
     ['a form of a neighbour', { ...form, headers: { ...form.headers, 'sec-fetch-site': 'same-site' } }],
     ['a form as plain text', { method: 'POST', headers: { 'content-type': 'text/plain' }, body: '{"ticketId":"1"}' }],
     ['a body without a type', { method: 'POST', body: '{"ticketId":"1"}' }],
-  ])('refuses %s', async (_what, sent) => {
+  ])('rejects %s', async (_what, sent) => {
     const { status, reached } = await send('127.0.0.1', sent);
     expect([403, 415]).toContain(status);
     expect(reached).toBe(0);
@@ -45,17 +45,17 @@ describe('the sample on a machine where other web pages are open', () => {
     ['curl -d', form],
     ['a request without a body', { method: 'DELETE' }],
     ['localhost', { headers: { host: 'localhost:3000', origin: 'http://localhost:3000' } }],
-  ])('takes requests of %s', async (_what, sent) => {
+  ])('accepts requests from %s', async (_what, sent) => {
     expect(await send('127.0.0.1', sent)).toEqual({ status: 200, reached: 1 });
   });
 
-  it('answers under any name where it listens for others, as behind an ingress, and still refuses a foreign origin', async () => {
+  it('accepts any host when not bound to loopback, as behind an ingress, but still rejects a foreign origin', async () => {
     const behindIngress = { host: 'tickets.shop', origin: 'https://tickets.shop' };
     expect((await send('0.0.0.0', { headers: behindIngress })).status).toBe(200);
     expect((await send('0.0.0.0', { headers: { ...behindIngress, origin: 'https://evil.example' } })).status).toBe(403);
   });
 
-  it('shows no credentials of a server URL', () => {
+  it('hides the credentials of a server URL', () => {
     expect(withoutCredentials('nats://user:p%40ss@one:4222,token@two:4222,nats://three:4222')).toBe(
       'nats://***@one:4222,***@two:4222,nats://three:4222',
     );
@@ -65,7 +65,7 @@ describe('the sample on a machine where other web pages are open', () => {
   });
 });
 
-/** Sends one request to a server that is bound to `boundTo`, as far as it knows. */
+/** Sends one request to a server that believes it is bound to `boundTo`. */
 async function send(
   boundTo: string,
   { method = 'GET', headers, body }: Sent,

@@ -7,7 +7,7 @@ import { startTestShop } from './test-shop.js';
 describe('GET /health', () => {
   const postgres = usePostgres();
 
-  it('says 503 and what is missing while the event bus is away, and 200 again once it is back', async () => {
+  it('returns 503 with the reason while the event bus is down, and 200 once it is back', async () => {
     const broker = await brokers[0]!.start({ clock: 'real' });
     const shop = await startTestShop(broker, postgres.url, 1);
     const [url] = shop.instances.urlsOf('orders');
@@ -18,9 +18,9 @@ describe('GET /health', () => {
     };
     await answers(200, 'up');
     await broker.kill();
-    await eventually(() => answers(503, 'down'), { what: 'the loss to be told', timeoutMs: 30_000 });
+    await eventually(() => answers(503, 'down'), { what: 'the outage to be reported', timeoutMs: 30_000 });
     await broker.restart();
-    await eventually(() => answers(200, 'up'), { what: 'the return to be told', timeoutMs: 30_000 });
+    await eventually(() => answers(200, 'up'), { what: 'the recovery to be reported', timeoutMs: 30_000 });
   });
 
   it('stays ready and accepts requests while the event bus is down, and publishes their events afterwards', async () => {
@@ -45,11 +45,11 @@ describe('GET /health', () => {
     );
   });
 
-  it('says 503 when the database is away, though the event bus is there', async () => {
+  it('returns 503 when only the database is down', async () => {
     const broker = await brokers[0]!.start({ clock: 'real' });
     const shop = await startTestShop(broker, postgres.url, 1);
     const [url] = shop.instances.urlsOf('tickets');
-    // The instance may not come back to it, the test's own connection is let alone.
+    // Blocks the instance from reconnecting, but keeps the test's own connection.
     await shop.databases.orders.query('ALTER DATABASE sample_tickets ALLOW_CONNECTIONS false');
     await shop.databases.orders.query(
       "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'sample_tickets'",

@@ -7,13 +7,13 @@ import { usePostgres } from './database.js';
 import { startShopProcess } from './npm-start.js';
 import type { RunningShop } from './npm-start.js';
 
-// Not describeBrokers(): this file runs beside those for the real STAN server.
+// Not describeBrokers(): this file runs in the project for the real STAN server.
 const row = brokers.find(({ name }) => name === 'jetstream')!;
 const { missing } = row;
 if (missing && process.env['CI'] === 'true') throw new Error(`${row.title} is missing in CI: ${missing}`);
 const skipped = missing ? ` (skipped: ${missing})` : '';
 
-describe.skipIf(missing)(`events that come early, or again | ${row.title}${skipped}`, () => {
+describe.skipIf(missing)(`early and duplicate events | ${row.title}${skipped}`, () => {
   const postgres = usePostgres();
   countingSuite(row, postgres);
 });

@@ -20,7 +20,7 @@ const run = promisify(execFile);
 const instancesOf = async (shop: RunningShop) =>
   (await (await fetch(`${shop.url}/api/instances`)).json()) as InstanceView[];
 
-/** Every process that the shop has started, whoever started it in between. */
+/** All descendants of the shop's process. */
 async function familyOf(pid: number): Promise<number[]> {
   const all = existsSync('/proc/self/stat') ? await parentsFromProc() : await parentsFromPs();
   const childrenOf = (parent: number): number[] =>
@@ -62,7 +62,7 @@ function isAlive(pid: number): boolean {
 }
 
 describe('npm start', () => {
-  it('knows how far the services are behind on a server that was there before, by its monitoring port', async () => {
+  it('reports the lag on an existing server through its monitoring port', async () => {
     const broker = await StanBroker.start({ port: 0, monitoringPort: 0 });
     cleanUpAfterTest(() => broker.close());
     const shop = await startShopProcess([], {
@@ -74,7 +74,7 @@ describe('npm start', () => {
     expect(lag).toEqual({ tickets: 0, orders: 0 });
   });
 
-  it('says what runs where and what to try, and ends with nothing left behind on Ctrl-C', async () => {
+  it('prints its addresses and next steps, and leaves no process behind on Ctrl-C', async () => {
     const shop = await startShopProcess(['--instances', '2']);
     for (const { name, url, pid } of await instancesOf(shop)) {
       expect(shop.printed()).toMatch(new RegExp(`${name} +${url!} +pid ${pid!}`));
@@ -92,7 +92,7 @@ describe('npm start', () => {
     await areGone(family);
   });
 
-  it('ends at once on a second Ctrl-C, and leaves nothing behind', async () => {
+  it('exits immediately on a second Ctrl-C, and leaves no process behind', async () => {
     const shop = await startShopProcess();
     const family = await familyOf(shop.pid);
     shop.signal('SIGINT');
@@ -102,7 +102,7 @@ describe('npm start', () => {
     await areGone(family);
   });
 
-  it('starts an instance again that was killed with -9, and leaves nothing behind when it is killed itself', async () => {
+  it('restarts an instance after kill -9, and leaves no process behind when it is killed itself', async () => {
     const shop = await startShopProcess();
     const [before] = await instancesOf(shop);
     process.kill(before!.pid!, 'SIGKILL');
@@ -112,7 +112,7 @@ describe('npm start', () => {
         expect(now).toMatchObject({ name: before!.name, url: before!.url, state: 'running', restarts: 1 });
         expect(now!.pid).not.toBe(before!.pid);
       },
-      { what: 'the instance to run again, under its name and at its address', timeoutMs: 30_000 },
+      { what: 'the instance to restart with the same name and address', timeoutMs: 30_000 },
     );
 
     const family = await familyOf(shop.pid);
@@ -121,7 +121,7 @@ describe('npm start', () => {
     await areGone(family);
   });
 
-  it('tells in one sentence which option is wrong', async () => {
+  it('names an invalid option in one sentence', async () => {
     const failing = run(process.execPath, [join(programs, 'playground', 'main.js'), '--instances', 'many']);
     await expect(failing).rejects.toMatchObject({
       code: 1,
@@ -129,7 +129,7 @@ describe('npm start', () => {
     });
   });
 
-  it('says at once that its port is in use, and starts nothing', async () => {
+  it('fails immediately if its port is in use, and starts nothing', async () => {
     const taken = createServer().listen(0, '127.0.0.1');
     await once(taken, 'listening');
     cleanUpAfterTest(() => taken.close());

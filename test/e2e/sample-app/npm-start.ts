@@ -8,9 +8,9 @@ import { createDataDirectory } from '../../support/postgres/data-directory.js';
 import { eventually, withDeadline } from '../../support/wait.js';
 import { programs } from './test-shop.js';
 
-/** The shop as somebody runs it in a terminal. */
+/** The shop as a user runs it in a terminal. */
 export interface RunningShop {
-  /** Where the page is. */
+  /** The URL of the page. */
   readonly url: string;
   readonly pid: number;
   /** Everything printed so far. */
@@ -18,22 +18,22 @@ export interface RunningShop {
   signal(signal: NodeJS.Signals): void;
   /** The exit code, once the process has ended. */
   ended(): Promise<number | null>;
-  /** Ends it and removes its folder. */
+  /** Stops it and removes its folder. */
   remove(): Promise<void>;
 }
 
 /**
- * What `npm start` runs, on free ports and with a data folder of its own. When the test ends it is stopped and removed;
- * outside of a test its starter does so. `env` names what it is to use instead of what it would start.
+ * Runs what `npm start` runs, on free ports and with its own data folder. It is cleaned up when the test ends; outside
+ * a test the caller must do that. `env` can point it at existing servers.
  */
 export async function startShopProcess(
   args: readonly string[] = [],
   env: Readonly<Record<string, string>> = {},
 ): Promise<RunningShop> {
   const folder = await mkdtemp(join(tmpdir(), 'nestjs-stan-shop-'));
-  // For root, whose Postgres runs as another user.
+  // Under root, Postgres runs as another user.
   await chmod(folder, 0o755);
-  // The course begins without one.
+  // The tutorial starts without a data directory.
   await createDataDirectory(join(folder, 'postgres'));
   const child = spawn(process.execPath, [join(programs, 'playground', 'main.js'), '--port', '0', ...args], {
     env: { ...process.env, DATA_DIR: folder, NATS_URL: '', DATABASE_URL: '', ...env },
@@ -55,7 +55,7 @@ export async function startShopProcess(
   const url = findUrl();
   if (url === undefined)
     throw new Error(`the shop did not start (exit code ${String(child.exitCode)}):\n${printed().slice(-2_000)}`);
-  const ended = () => withDeadline(exited, { what: 'the shop to end', timeoutMs: 30_000 });
+  const ended = () => withDeadline(exited, { what: 'the shop to exit', timeoutMs: 30_000 });
   return { url, pid: child.pid ?? 0, printed, signal: (signal) => void child.kill(signal), ended, remove };
 }
 

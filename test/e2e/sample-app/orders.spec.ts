@@ -9,7 +9,7 @@ import { TicketCopiesRepository } from '../../../sample-app/orders/ticket-copies
 import { usePostgres } from './database.js';
 import { openOutbox, readOutbox } from './open-outbox.js';
 
-describe('the service orders', () => {
+describe('the orders service', () => {
   const postgres = usePostgres();
   const copies = new TicketCopiesRepository();
   let database: Database;
@@ -30,7 +30,7 @@ describe('the service orders', () => {
     return rows.map(({ subject, event }) => `${event.turn} ${subject}`);
   };
 
-  it('sells a ticket once, whoever asks at the same moment', async () => {
+  it('sells a ticket once under concurrent requests', async () => {
     const ticketId = await knownTicket();
     const outcomes = await Promise.allSettled(Array.from({ length: 6 }, () => orders.place({ ticketId })));
     expect(outcomes.filter(({ status }) => status === 'fulfilled')).toHaveLength(1);
@@ -38,21 +38,21 @@ describe('the service orders', () => {
     for (const reason of reasons) expect(reason).toBeInstanceOf(ConflictException);
   });
 
-  it('answers a repeated request with the order that the first one made', async () => {
+  it('returns the original order for a repeated request', async () => {
     const [id, ticketId] = [randomUUID(), await knownTicket()];
     const first = await orders.place({ id, ticketId });
     expect(await orders.place({ id, ticketId })).toEqual(first);
     expect(await outboxOf(ticketId)).toEqual(['0 order:created']);
   });
 
-  it('keeps the price of the moment in which the order was placed', async () => {
+  it('keeps the price at which the order was placed', async () => {
     const ticketId = await knownTicket();
     const { id } = await orders.place({ ticketId });
     await copies.replace(database, { id: ticketId, version: 1, title: 'concert', price: 90, orderId: null });
     expect(await orders.find(id)).toMatchObject({ price: 20 });
   });
 
-  it('cancels an order once, and frees its ticket for another one', async () => {
+  it('cancels an order once, and frees its ticket for another order', async () => {
     const ticketId = await knownTicket();
     const { id } = await orders.place({ ticketId });
     const outcomes = await Promise.all([orders.cancel(id), orders.cancel(id), orders.cancel(id)]);
@@ -61,7 +61,7 @@ describe('the service orders', () => {
     expect(await orders.place({ ticketId })).toMatchObject({ status: 'created' });
   });
 
-  it('counts the events about one ticket through, whichever order they are of', async () => {
+  it('numbers the events of a ticket consecutively across orders', async () => {
     const ticketId = await knownTicket();
     const { id } = await orders.place({ ticketId });
     await orders.cancel(id);
@@ -99,7 +99,7 @@ describe('the service orders', () => {
     expect(await outboxOf(ticketId)).toEqual(['0 order:created']);
   });
 
-  it('refuses an order for a ticket whose event has not arrived', async () => {
+  it('rejects an order for a ticket whose event has not arrived', async () => {
     await expect(orders.place({ ticketId: randomUUID() })).rejects.toThrow(NotFoundException);
   });
 });

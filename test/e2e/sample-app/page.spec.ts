@@ -8,7 +8,7 @@ import { startShopProcess } from './npm-start.js';
 
 describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
   let browser: Browser;
-  /** What all cases use that need no shop of their own. */
+  /** Shared by the tests that need no shop of their own. */
   let shop: RunningShop;
 
   beforeAll(async () => {
@@ -18,7 +18,7 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
 
   const openPage = (at = shop) => openPageOf(browser, at);
 
-  it('creates, reprices and orders a ticket, and shows each event at the instance that it went through', async () => {
+  it('creates, reprices and orders a ticket, and shows each event at the instance that processed it', async () => {
     const page = await openPage();
     await create(page, 'Concert', 20);
     const ticket = page.locator('#tickets tbody tr', { hasText: 'Concert' });
@@ -41,7 +41,7 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
     expect(await page.locator('#problem').isVisible()).toBe(false);
   });
 
-  it('shows a failing handler, a duplicate and a killed instance, and that nothing is lost by them', async () => {
+  it('shows a failing handler, a duplicate and a killed instance, and loses no event', async () => {
     const page = await openPage();
     await create(page, 'Opera', 80);
     const ticket = page.locator('#tickets tbody tr', { hasText: 'Opera' });
@@ -126,7 +126,7 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
     await shows(page.locator('#tickets tbody tr', { hasText: 'Theater' }), /v0 v0/);
   });
 
-  it('parks early events where one of two instances is slow, and shows stale ones where every event comes twice', async () => {
+  it('parks early events when one of two instances is slow, and shows stale ones when every event is duplicated', async () => {
     const page = await openPage(await startShopProcess(['--instances', '2']));
     await create(page, 'Ballet', 50);
     const ticket = page.locator('#tickets tbody tr', { hasText: 'Ballet' });
@@ -182,7 +182,7 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
     await shows(trace.locator('#entries'), /orders-1 \S+ v0 applied/);
   });
 
-  it('cuts nothing off on a laptop and on a phone, and greys what it can no longer vouch for', async () => {
+  it('fits laptop and phone screens, and greys out stale data', async () => {
     const own = await startShopProcess();
     const page = await openPage(own);
     await create(page, 'A concert with a name that is much longer than most names of concerts are', 9_999_999_999.99);
@@ -199,14 +199,14 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
     expect(await page.evaluate('getComputedStyle(document.querySelector("main")).filter')).toBe('grayscale(1)');
   });
 
-  it('says what is wrong with a request, in words', async () => {
+  it('shows a readable error for an invalid request', async () => {
     const page = await openPage();
     await page.route('**/api/tickets', (route) =>
       route.request().method() === 'POST' ? route.continue({ postData: '{"title":"","price":-1}' }) : route.continue(),
     );
     await create(page, 'Nothing', 1);
     await shows(page.getByRole('alert'), /give the ticket a title.*price must not be less than 0/);
-    // It stays, though the page reads the lag again and again meanwhile, and goes with the next thing that works.
+    // The error survives the lag polling, and is cleared by the next successful action.
     await Promise.all([1, 2].map(() => page.waitForResponse('**/api/lag')));
     await shows(page.getByRole('alert'), /give the ticket a title/);
     await page.getByRole('button', { name: 'Slow' }).first().click();
@@ -214,7 +214,7 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
   });
 });
 
-/** In the browser: what ends right of the window, or right of the box that it can be scrolled in. */
+/** Runs in the browser: finds elements that overflow the window or their scroll container. */
 const cutOff = `[...document.querySelectorAll('button, input, .chip, .version, .badge, .scroll')]
   .filter((part) => {
     const { right, width } = part.getBoundingClientRect();

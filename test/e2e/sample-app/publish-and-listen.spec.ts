@@ -15,7 +15,7 @@ interface Program {
   ended(): Promise<number | string>;
 }
 
-/** Runs one of the course's programs, or what `npm run listen` runs to watch over it; killed when the test ends. */
+/** Runs a tutorial program, or the watcher of `npm run listen`, until the test ends. */
 function run(file: string, broker: TestBroker, args: readonly string[] = []): Program {
   const environment = { ...process.env, NATS_URL: broker.url, NATS_CLUSTER_ID: broker.clusterId };
   const child = spawn(process.execPath, [file, ...args], { env: environment });
@@ -25,7 +25,7 @@ function run(file: string, broker: TestBroker, args: readonly string[] = []): Pr
   let text = '';
   for (const stream of [child.stdout, child.stderr])
     stream.setEncoding('utf8').on('data', (chunk: string) => (text += chunk));
-  const ended = () => withDeadline(exited, { what: `${file} to end`, timeoutMs: 20_000 });
+  const ended = () => withDeadline(exited, { what: `${file} to exit`, timeoutMs: 20_000 });
   cleanUpAfterTest(() => {
     child.kill('SIGTERM');
     return ended().finally(() => child.kill('SIGKILL'));
@@ -39,15 +39,15 @@ const publish = join(programs, 'playground', 'cli', 'publish.js');
 
 const listens = (program: Program, times = 1) =>
   eventually(() => program.printed().match(/listens to ticket:created/g)?.length === times, {
-    what: `the listener to listen for the ${times}. time`,
+    what: `start number ${times} of the listener`,
     timeoutMs: 60_000,
   });
 const titlesAt = (program: Program) => [...program.printed().matchAll(/"title":"([^"]+)"/g)].map((match) => match[1]!);
 
-describe('the programs of the course', () => {
+describe('the tutorial programs', () => {
   const start = () => brokers[0]!.start({ clock: 'real' });
 
-  it('share the events among two listeners, each of which has a client id of its own', async () => {
+  it('share the events between two listeners with different client ids', async () => {
     const broker = await start();
     const listeners = [run(listen, broker), run(listen, broker)];
     await Promise.all(listeners.map((listener) => listens(listener)));
@@ -64,7 +64,7 @@ describe('the programs of the course', () => {
     expect(clientIds.filter((id) => id.startsWith('listener-'))).toHaveLength(2);
   });
 
-  it('close the subscription on SIGINT, so that the durable waits and the next listener gets what was missed', async () => {
+  it('close the subscription on SIGINT, so that the next listener gets the missed events', async () => {
     const broker = await start();
     const first = run(listen, broker);
     await listens(first);
@@ -79,13 +79,13 @@ describe('the programs of the course', () => {
     });
   });
 
-  it('refuse what is no ticket, in words', async () => {
+  it('reject an invalid ticket with a readable message', async () => {
     const publisher = run(publish, await start(), ['concert']);
     expect(await publisher.ended()).toBe(1);
     expect(publisher.printed()).toContain('give a title and a price');
   });
 
-  it('start again when somebody types rs, and end on SIGINT', async () => {
+  it('restart when the user types rs, and exit on SIGINT', async () => {
     const broker = await start();
     const watch = run(join(programs, '..', '..', 'sample-app', 'playground', 'watch.mjs'), broker, ['listen']);
     await listens(watch);

@@ -7,11 +7,11 @@ import { eventually } from '../../support/wait.js';
 import { usePostgres } from './database.js';
 import { startTestShop } from './test-shop.js';
 
-describeBrokers('the shop seen from outside', (row) => {
+describeBrokers('observability of the shop', (row) => {
   const postgres = usePostgres();
 
-  describe('a ticket that is made and ordered', () => {
-    it('is one trace per request over both services, in /metrics of each, and at the collector', async () => {
+  describe('creating and ordering a ticket', () => {
+    it('exports one trace per request across both services, and shows in the /metrics of each', async () => {
       const collector = await startCollector();
       process.env['OTEL_EXPORTER_OTLP_ENDPOINT'] = collector.url;
       cleanUpAfterTest(() => delete process.env['OTEL_EXPORTER_OTLP_ENDPOINT']);
@@ -37,7 +37,7 @@ describeBrokers('the shop seen from outside', (row) => {
       );
       expect(handled).toContain('stan_session_up{client="server"} 1');
 
-      // The last spans leave when the processes end.
+      // The last spans are flushed when the processes exit.
       await shop.instances.stop();
       await eventually(() => collector.bodies.length > 0, { what: 'spans at the collector', timeoutMs: 20_000 });
       const spans = collector.bodies.join('\n');
@@ -52,7 +52,7 @@ async function metricsOf(url: string | undefined): Promise<string> {
   return (await fetch(`${String(url)}/metrics`)).text();
 }
 
-/** Takes what an OTLP exporter sends, as JSON. */
+/** Receives the JSON of an OTLP exporter. */
 async function startCollector() {
   const bodies: string[] = [];
   const server = createServer((request, response) => {

@@ -2,10 +2,10 @@ import { describe, expect, it } from 'vitest';
 import { readShopOptions } from '../../../sample-app/playground/shop/shop-options.js';
 import { readServiceEnvironment } from '../../../sample-app/service/service-environment.js';
 
-describe('the variables of the sample', () => {
+describe("the sample's environment variables", () => {
   const databaseUrl = 'postgres://shop@db/orders';
 
-  it('are read as env files keep them', () => {
+  it('are read without the quotes and whitespace of env files', () => {
     const env = {
       DATABASE_URL: `"${databaseUrl}"`,
       NATS_CLUSTER_ID: 'shop\r',
@@ -22,7 +22,7 @@ describe('the variables of the sample', () => {
   it.each([
     [{ DATABASE_URL: ' ' }, /DATABASE_URL is missing/],
     [{ DATABASE_URL: databaseUrl, PORT: '0x10' }, /PORT must be/],
-  ])('are refused by name: %j', (env, message) => {
+  ])("are rejected with the variable's name if invalid: %j", (env, message) => {
     expect(() => readServiceEnvironment('orders', env)).toThrow(message);
   });
 

@@ -18,34 +18,32 @@ export const programs = join(
   'sample-app',
 );
 
-/** The same folder with the instances alone, which start sooner from there. */
+/** The instances bundled into a few files, so that they start faster. */
 const bundledPrograms = async () =>
   join(await bundleProgram(join(programs, 'playground', 'instance', 'main.js')), '../../..');
 
-/** Both services in several processes on a broker, and a look into their databases. */
+/** Several instances of both services on a broker, with access to their databases. */
 export interface TestShop {
   readonly instances: Instances;
   readonly databases: Readonly<Record<ServiceName, Database>>;
-  /** Everything that instances have told about events, oldest first. */
+  /** Everything that the instances have reported about events, oldest first. */
   readonly flow: readonly FlowEntry[];
   /** Every line that instances have printed. */
   readonly said: readonly string[];
   /**
-   * Asks an instance of a service, another one each time, until one has given an answer. A request that was cut off is
-   * sent again, so it must be one that may be repeated.
+   * Tries the instances of a service in turn until one responds. An interrupted request is retried, so it must be
+   * idempotent.
    */
   ask(service: ServiceName, method: string, path: string, body?: object): Promise<Answer>;
 }
 
-/** What a service answered. */
 export interface Answer {
   readonly status: number;
   readonly body: unknown;
 }
 
 /**
- * Starts `count` instances of each service with empty databases, or with what `fill` puts there; all is stopped when the
- * test ends.
+ * Starts `count` instances of each service, on databases that `fill` may populate. Everything stops when the test ends.
  */
 export async function startTestShop(
   broker: Pick<TestBroker, 'url' | 'clusterId' | 'name'>,
@@ -76,7 +74,7 @@ export async function startTestShop(
   await instances.start();
   const ask = (service: ServiceName, method: string, path: string, body?: object) =>
     eventually(() => askOnce(instances.urlsOf(service)[0], method, path, body), {
-      what: `an answer of ${service} to ${method} ${path}`,
+      what: `a response from ${service} to ${method} ${path}`,
       timeoutMs: 60_000,
     });
   return { instances, databases, flow, said, ask };

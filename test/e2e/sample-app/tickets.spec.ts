@@ -9,7 +9,7 @@ import { eventually } from '../../support/wait.js';
 import { usePostgres } from './database.js';
 import { openOutbox, readOutbox } from './open-outbox.js';
 
-describe('the service tickets', () => {
+describe('the tickets service', () => {
   const postgres = usePostgres();
   let database: Database;
   let tickets: TicketsService;
@@ -31,14 +31,14 @@ describe('the service tickets', () => {
     expect(await outboxOf(id)).toEqual(['ticket:created v0', 'ticket:updated v1']);
   });
 
-  it('makes one ticket of two requests with the same id', async () => {
+  it('creates one ticket for two requests with the same id', async () => {
     const id = randomUUID();
     await tickets.create({ id, title: 'opera', price: 80 });
     expect(await tickets.create({ id, title: 'opera', price: 80 })).toMatchObject({ id, version: 0 });
     expect(await outboxOf(id)).toEqual(['ticket:created v0']);
   });
 
-  it('loses no update when twenty are made at the same moment', async () => {
+  it('loses none of twenty concurrent updates', async () => {
     const { id } = await create();
     const prices = Array.from({ length: 20 }, (_, index) => index + 1);
     await Promise.all(prices.map((price) => tickets.reprice(id, { price })));
@@ -46,7 +46,7 @@ describe('the service tickets', () => {
     expect(await outboxOf(id)).toEqual(['ticket:created v0', ...prices.map((version) => `ticket:updated v${version}`)]);
   });
 
-  it('lets exactly one of several callers change the version that all of them have seen', async () => {
+  it('lets exactly one of several callers update the same version', async () => {
     const { id } = await create();
     const outcomes = await Promise.allSettled([1, 2, 3, 4].map((price) => tickets.reprice(id, { price, version: 0 })));
     expect(outcomes.filter(({ status }) => status === 'fulfilled')).toHaveLength(1);
@@ -55,7 +55,7 @@ describe('the service tickets', () => {
     expect(await tickets.find(id)).toMatchObject({ version: 1 });
   });
 
-  it('gives a ticket to one order at a time, and takes it back from that order only', async () => {
+  it('reserves a ticket for one order at a time, and lets only that order release it', async () => {
     const { id } = await create();
     const [first, second] = [randomUUID(), randomUUID()];
     const reserve = (order: string) => database.transaction((on) => tickets.reserve(on, id, order));
@@ -69,7 +69,7 @@ describe('the service tickets', () => {
     expect(await tickets.find(id)).toMatchObject({ orderId: second, version: 3 });
   });
 
-  it('reserves a ticket whose price is being changed at the same moment, at the version after that', async () => {
+  it('reserves a ticket at the next version during a concurrent price change', async () => {
     const { id } = await create();
     const order = randomUUID();
     const reserve = () => database.transaction((on) => tickets.reserve(on, id, order));
@@ -84,7 +84,7 @@ describe('the service tickets', () => {
     );
   });
 
-  it('refuses to reprice a ticket that is reserved, and one that does not exist', async () => {
+  it('refuses to reprice a reserved or unknown ticket', async () => {
     const { id } = await create();
     await database.transaction((on) => tickets.reserve(on, id, randomUUID()));
     await expect(tickets.reprice(id, { price: 1 })).rejects.toThrow('is reserved');

@@ -8,7 +8,7 @@ import { unpackStore } from '../../released/file-store/unpack.js';
 const main = fileURLToPath(new URL('../../../dist/lib/cli/main.js', import.meta.url));
 
 it.skipIf(process.platform === 'win32')(
-  'a migration that finds no room on the disk says so, frees what it took, and leaves the old store',
+  'a migration on a full disk reports it, removes its partial files, and keeps the old store',
   async () => {
     const { directory, file } = unpackStore('1/closed');
     const old = readFileSync(file);
@@ -22,7 +22,7 @@ it.skipIf(process.platform === 'win32')(
   },
 );
 
-/** A server whose files cannot grow past some KiB: to the store that is a full disk. */
+/** Simulates a full disk with a file size limit. */
 async function startServer(directory: string, kibibytes: number): Promise<{ code: number | null; said: string }> {
   const command = `trap '' XFSZ; ulimit -f ${kibibytes}; exec "$0" "$@"`;
   const flags = [main, 'server', '-p', '0', '-st', 'FILE', '--dir', directory];

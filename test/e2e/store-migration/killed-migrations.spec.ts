@@ -8,11 +8,11 @@ import { Random } from '../../contract/differential/random.js';
 import { stateOf } from '../../released/file-store/state-of.mjs';
 import { unpackStore } from '../../released/file-store/unpack.js';
 
-/** Steps tried besides those at which files change their names; or `all`. */
+/** How many steps to try in addition to the renames, or `all`. */
 const kills = process.env['MIGRATION_KILLS'] ?? '3';
 const seed = Number(process.env['MIGRATION_SEED'] ?? 1);
 
-it(`a store of layout 1 is whole after kill -9 at any step of its migration (${kills} more, seed ${seed})`, async () => {
+it(`a layout 1 store is intact after kill -9 at any step of its migration (${kills} more, seed ${seed})`, async () => {
   const { output } = await migrate(unpackStore('1/killed').directory);
   const names = JSON.parse(output) as string[];
   const random = new Random(seed);

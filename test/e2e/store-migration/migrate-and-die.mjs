@@ -1,6 +1,6 @@
 /**
- * node migrate-and-die.mjs DIRECTORY [STEP]: opens the store there, and kills this process at a step of it: before or after
- * a call that changes files. Without a step it tells the names of all steps, in their order.
+ * `node migrate-and-die.mjs DIRECTORY [STEP]` opens the store, and kills this process at a step: before or after a call
+ * that changes files. Without a step it prints the names of all steps in order.
  */
 import files from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
@@ -13,7 +13,7 @@ function pass(name) {
   if (steps.length === Number(killAt)) process.kill(process.pid, 'SIGKILL');
 }
 
-/** After the call has begun is a step too: what it writes may then be there by half. */
+/** The middle of a call is also a step, since its write may be partial. */
 function withSteps(object, name) {
   const call = object[name];
   object[name] = async (...args) => {

@@ -27,7 +27,7 @@ interface Stop {
   readonly afterMs: number;
 }
 
-/** Runs `nestjs-stan migrate …` of the built package (`npm run build` first), and stops it halfway if that is wanted. */
+/** Runs `nestjs-stan migrate …` of the built package (`npm run build` first), and optionally interrupts it. */
 async function migrate(scene: MigrationScene, args: readonly string[], stop?: Stop): Promise<Ended> {
   const { clusterId, monitoringUrl = '' } = scene.stan;
   const flags = ['--servers', scene.stanUrl, '--cluster', clusterId, '--monitoring', monitoringUrl];
@@ -44,9 +44,9 @@ async function migrate(scene: MigrationScene, args: readonly string[], stop?: St
   return withDeadline(ended, { what: `migrate ${args.join(' ')}`, timeoutMs: 60_000 });
 }
 
-describe('the commands that move a service', () => {
+describe('the commands that migrate a service', () => {
   it.each(seeds)(
-    'lose and repeat nothing if they are killed or interrupted, there and back (seed %s)',
+    'lose and repeat no event when killed or interrupted, in both directions (seed %s)',
     async (seed) => {
       const random = seededRandom(seed);
       const scene = await MigrationScene.start('real');
@@ -57,7 +57,7 @@ describe('the commands that move a service', () => {
       const run = async (command: 'service' | 'back') => {
         await scene.untilLevel(channel);
         const startedAt = performance.now();
-        // Says how long a run takes here, and moves nothing.
+        // Measures how long a run takes on this machine, without moving anything.
         await migrate(scene, [command, fresh('nobody')]);
         const startMs = performance.now() - startedAt;
         for (let stops = between(random, 1, 4); stops > 0; stops -= 1)
@@ -80,7 +80,7 @@ describe('the commands that move a service', () => {
     180_000,
   );
 
-  it('reach servers that want TLS and a user each', async () => {
+  it('connect to servers that require TLS and separate credentials', async () => {
     const scene = await MigrationScene.start('real', { isSecured: true });
     const [channel, name] = [fresh('ticket:created'), fresh('orders')];
     await publish(await scene.stanDriver(fresh('publisher')), channel, 50);
@@ -104,7 +104,7 @@ it.each([
   ['open', ['open']],
   ['finish', ['finish']],
   ['verify', ['verify']],
-])('"migrate %s" that is interrupted says how to go on', async (command, next) => {
+])('an interrupted "migrate %s" prints how to resume', async (command, next) => {
   const scene = await MigrationScene.start('embedded');
   const publisher = await scene.stanDriver(fresh('publisher'));
   await publish(publisher, fresh('ticket:created'), 1);
@@ -118,7 +118,7 @@ it.each([
   expect(io.out()).toBe('');
 });
 
-it('a second copier is refused at once, however long a server may be away', async () => {
+it('a second copier is rejected immediately, regardless of the outage timeout', async () => {
   const scene = await MigrationScene.start('embedded');
   const channel = fresh('ticket:created');
   await publish(await scene.stanDriver(fresh('publisher')), channel, 1);

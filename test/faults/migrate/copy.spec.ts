@@ -37,8 +37,8 @@ async function verified(scene: MigrationScene): Promise<VerifiedChannel[]> {
   return channels;
 }
 
-describe('the copy of a channel', () => {
-  it('keeps sequences, payloads and headers, and goes on where it stopped', async () => {
+describe('copying a channel', () => {
+  it('keeps sequences, payloads and headers, and resumes where it stopped', async () => {
     const scene = await MigrationScene.start('embedded');
     const channel = fresh('ticket:created');
     const client = await startStanClient(scene.stan);
@@ -57,7 +57,7 @@ describe('the copy of a channel', () => {
     await driver.close();
   });
 
-  it('can be written by nobody else, whatever another channel is called', async () => {
+  it('keeps publishers of other channels out of the copy, whatever their subjects', async () => {
     const scene = await MigrationScene.start('embedded');
     const channel = fresh('ticket:created');
     const others = ['m', 'gap', 'fence'].map((kind) => `_migrate.${toStreamName(channel)}.${kind}`);
@@ -66,7 +66,7 @@ describe('the copy of a channel', () => {
     expect(await copyOnce(scene)).toMatchObject({ copied: 20, problems: [] });
     await scene.run(async (sides) => {
       const { connection } = sides.jetstream;
-      // Its publisher was restarted too early.
+      // A publisher that was switched to JetStream too early.
       for (const name of others) await expect(connection.request(name, '')).rejects.toThrow('no responders');
       await openCaughtUpStreams(sides);
       for (const name of [channel, ...others])
@@ -74,7 +74,7 @@ describe('the copy of a channel', () => {
     });
   });
 
-  it('goes on if an older version has begun it', async () => {
+  it('resumes a copy that an older version started', async () => {
     const scene = await MigrationScene.start('embedded');
     const channel = fresh('ticket:created');
     const driver = await scene.stanDriver(fresh('publisher'));
@@ -94,7 +94,7 @@ describe('the copy of a channel', () => {
     expect(await streamOf(scene, channel)).toMatchObject({ stage: 'open', copiedTo: 10 });
   });
 
-  it('keeps the headers of events that come while JetStream is restarted', async () => {
+  it('keeps the headers of events that arrive during a JetStream restart', async () => {
     const scene = await MigrationScene.start('embedded');
     const channel = fresh('ticket:created');
     const client = await startStanClient(scene.stan);
@@ -113,7 +113,7 @@ describe('the copy of a channel', () => {
     expect(Buffer.from(message.hdrs, 'base64').toString()).toMatch(/Stan-Headers: [^]*Stan-Timestamp: /);
   });
 
-  it('uses up the numbers of events that STAN has dropped before they were copied', async () => {
+  it('skips the sequences of events that STAN dropped before they were copied', async () => {
     const scene = await MigrationScene.start('real', { args: ['-mm', '100'] });
     const channel = fresh('ticket:created');
     const driver = await scene.stanDriver(fresh('publisher'));
@@ -128,7 +128,7 @@ describe('the copy of a channel', () => {
     await driver.close();
   });
 
-  it('lets the events of an expiring channel go when they would have gone on STAN', async () => {
+  it('expires the copied events when they would have expired on STAN', async () => {
     const scene = await MigrationScene.start('real', { args: ['-ma', '4s'] });
     const channel = fresh('ticket:created');
     const driver = await scene.stanDriver(fresh('publisher'));
@@ -142,7 +142,7 @@ describe('the copy of a channel', () => {
     await driver.close();
   });
 
-  it('is level although all that was missing has expired on STAN', async () => {
+  it('catches up if all missing events have expired on STAN', async () => {
     const scene = await MigrationScene.start('real', { args: ['-ma', '2s'] });
     const channel = fresh('ticket:created');
     const driver = await scene.stanDriver(fresh('publisher'));
@@ -155,7 +155,7 @@ describe('the copy of a channel', () => {
     await driver.close();
   });
 
-  it('keeps events for as long as STAN does, whatever the time is on the machine of the copier', async () => {
+  it("keeps events as long as STAN does, even if the copier's clock is wrong", async () => {
     const scene = await MigrationScene.start('real', { args: ['-ma', '30m'] });
     const channel = fresh('ticket:created');
     const driver = await scene.stanDriver(fresh('publisher'));
@@ -168,7 +168,7 @@ describe('the copy of a channel', () => {
     await driver.close();
   });
 
-  it('stops at an event that is larger than the nats-server takes, and the other channels go on', async () => {
+  it('stops at an event that is too large for nats-server, and continues with other channels', async () => {
     const natsConfig = 'max_payload: 10KB';
     const scene = await MigrationScene.start('embedded', { natsConfig });
     const [channel, other] = [fresh('ticket:created'), fresh('ticket:updated')];
@@ -186,7 +186,7 @@ describe('the copy of a channel', () => {
     expect(warnings).toContainEqual(expect.stringContaining('is 10240 bytes on the nats-server and 1048576 on STAN'));
   });
 
-  it('loses nothing in a stream that is full, and goes on once it has room', async () => {
+  it('loses nothing when the stream is full, and resumes once it has room', async () => {
     const scene = await MigrationScene.start('real', { args: ['-mm', '0', '-mb', '0'] });
     const channel = fresh('ticket:created');
     const publisher = await scene.stanDriver(fresh('publisher'));
@@ -208,7 +208,7 @@ describe('the copy of a channel', () => {
     expect(stream).toMatchObject({ firstSequence: 1, messages: 60 });
   });
 
-  it('follows a busy channel whose oldest event goes with each new one', async () => {
+  it('keeps up with a full channel that drops its oldest event on every publish', async () => {
     const scene = await MigrationScene.start('real', { args: ['-mm', '2000'] });
     const channel = fresh('ticket:created');
     const driver = await scene.stanDriver(fresh('publisher'));
@@ -222,12 +222,12 @@ describe('the copy of a channel', () => {
     publishers.isOver = true;
     await publishing;
     await scene.untilLevel(channel);
-    // Everything that it once had in hand, not only what is left at the end.
+    // Checks every event that the copier received, not only those that remain.
     expect((await streamOf(scene, channel))?.messages).toBeGreaterThan(2_000);
     await driver.close();
   });
 
-  it('is made for 100 channels at once, one of them empty', async () => {
+  it('handles 100 channels at once, including an empty one', async () => {
     const scene = await MigrationScene.start('embedded');
     const driver = await scene.stanDriver(fresh('publisher'));
     const channels = Array.from({ length: 99 }, (_, index) => `c${index}.${fresh('many')}`);
@@ -243,7 +243,7 @@ describe('the copy of a channel', () => {
     await driver.close();
   });
 
-  it('is compared without leaving a consumer behind, also if STAN fails', async () => {
+  it('leaves no consumer behind after a comparison, even if STAN fails', async () => {
     const scene = await MigrationScene.start('embedded');
     const channel = fresh('ticket:created');
     const publisher = await scene.stanDriver(fresh('publisher'));
@@ -276,7 +276,7 @@ describe('the copy of a channel', () => {
     await publisher.close();
   });
 
-  it('is read from a time by when STAN had stored the events, not by when they were copied', async () => {
+  it('resolves a start time by the original STAN timestamps, not by the time of the copy', async () => {
     const scene = await MigrationScene.start('embedded');
     const channel = fresh('ticket:created');
     const publisher = await scene.stanDriver(fresh('publisher'));
@@ -296,7 +296,7 @@ describe('the copy of a channel', () => {
     await Promise.all([publisher.close(), reader.close()]);
   });
 
-  it('is refused if somebody else has made the stream, and the other channels are copied', async () => {
+  it('is rejected if the stream was created by another client, and the other channels are copied', async () => {
     const scene = await MigrationScene.start('embedded');
     const driver = await scene.stanDriver(fresh('publisher'));
     const [taken, free] = [fresh('taken'), fresh('free')];

@@ -13,7 +13,7 @@ import { TrackedService } from './tracked-service.js';
 it.each([
   ['events', ['-mm', '100'], { max_msgs: 100 }],
   ['bytes', ['-mb', '3000', '-mm', '0'], { max_bytes: 3_000 + 300 * 128 }],
-])('a stream gets the limit of %s of its channel only when it drops nothing unread', async (_, args, limits) => {
+])("a stream gets its channel's limit of %s only if that drops no unread event", async (_, args, limits) => {
   const scene = await MigrationScene.start('real', { args });
   const [channel, name] = [fresh('ticket:created'), fresh('orders')];
   await scene.startCopying();
@@ -35,7 +35,7 @@ it.each([
   expect(stream?.config).toMatchObject({ ...limits, duplicate_window: 120e9 });
 });
 
-it('events that new ones have pushed out of a finished stream are not missing', async () => {
+it('events that newer ones have evicted from a finished stream are not reported as missing', async () => {
   const scene = await MigrationScene.start('real', { args: ['-mm', '100'] });
   const channel = fresh('ticket:created');
   await scene.startCopying();
@@ -53,13 +53,13 @@ it('events that new ones have pushed out of a finished stream are not missing', 
   };
   await publish(moved, channel, 60);
   expect(await verified()).toMatchObject([{ equal: 40, missingCount: 0, droppedCount: 30 }]);
-  // JetStream knows the first of them by their ids.
+  // JetStream deduplicates the first of them by id.
   await publish(moved, channel, 120);
   expect(await verified()).toMatchObject([{ equal: 0, missingCount: 0, droppedCount: 70 }]);
   await moved.close();
 });
 
-it('streams go without a limit of bytes if JetStream cannot reserve it for all of them', async () => {
+it('streams get no byte limit if JetStream cannot reserve it for all of them', async () => {
   const natsConfig = 'jetstream { max_file_store: 1500MB }';
   const scene = await MigrationScene.start('real', { args: ['-mb', '1000000000'], natsConfig });
   const channels = [fresh('orders'), fresh('mail')];
@@ -84,7 +84,7 @@ it.each([
   ['the limits of its channel', ['-mm', '100', '-mb', '3000'], 'old', { max_msgs: 100, max_bytes: 15_800 }, true],
   ['its max_bytes if the channel has no limit', ['-mm', '0', '-mb', '0'], 'new', { max_bytes: 1_000_000 }, true],
   ['its max_bytes if there is no room for more', ['-mb', '9000000'], 'new', { max_bytes: 1_000_000 }, false],
-])('a stream of an account that wants max_bytes ends with %s', async (_, args, discard, limits, hasMaxBytes) => {
+])('in an account that requires max_bytes, a stream ends up with %s', async (_, args, discard, limits, hasMaxBytes) => {
   const scene = await MigrationScene.start('real', { args, natsConfig: wantsMaxBytes('max_file: 8MB') });
   const channel = fresh('ticket:created');
   const publisher = await scene.stanDriver(fresh('publisher'));

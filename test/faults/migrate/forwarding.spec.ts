@@ -11,7 +11,7 @@ import { fresh } from '../../support/fresh.js';
 import { eventually, latch, quietFor } from '../../support/wait.js';
 import { MigrationScene, publish } from './scene.js';
 
-/** Runs a copier, and returns what stops it. */
+/** Starts a copier, and returns a function that stops it. */
 function copy(scene: MigrationScene): () => Promise<unknown> {
   const stopped = new AbortController();
   const ignore = () => undefined;
@@ -26,7 +26,7 @@ function copy(scene: MigrationScene): () => Promise<unknown> {
 }
 
 it.each(['real', 'embedded'] as const)(
-  'a copier that was away for longer than JetStream knows an id stores no event twice (%s)',
+  'a copier that was down for longer than the duplicate window stores no event twice (%s)',
   async (source) => {
     const scene = await MigrationScene.start(source);
     const channel = fresh('ticket:created');
@@ -37,7 +37,7 @@ it.each(['real', 'embedded'] as const)(
     await scene.run(openStreams);
     await stop();
 
-    // One that is killed has forwarded two of three events, and acked none.
+    // Simulates a killed copier that forwarded two of three events and acked none.
     const killed = await scene.stanDriver(copierClientId);
     const allCame = latch();
     let cameCount = 0;
@@ -70,7 +70,7 @@ it.each(['real', 'embedded'] as const)(
   },
 );
 
-it('an opening that was killed halfway is finished by the next run, while STAN gets more events', async () => {
+it('the next run completes an interrupted "open" while STAN receives more events', async () => {
   const scene = await MigrationScene.start('real');
   const channel = fresh('ticket:created');
   const publisher = await scene.stanDriver(fresh('publisher'));
@@ -91,7 +91,7 @@ it('an opening that was killed halfway is finished by the next run, while STAN g
   );
 });
 
-it('an opening that JetStream refuses in the end leaves a copy that goes on', async () => {
+it('copying continues if JetStream rejects the last step of "open"', async () => {
   const scene = await MigrationScene.start('embedded');
   const channel = fresh('ticket:created');
   const publisher = await scene.stanDriver(fresh('publisher'));
@@ -113,7 +113,7 @@ it('an opening that JetStream refuses in the end leaves a copy that goes on', as
   expect(stream).toMatchObject({ stage: 'open', copiedTo: 8, messages: 8 });
 });
 
-it('no event that waits in the server while its stream is opened gets another name', async () => {
+it('an event that is queued in the server while its stream is opened keeps its subject', async () => {
   const scene = await MigrationScene.start('real', { natsConfig: 'jetstream { sync_interval: always }' });
   const channel = fresh('ticket:created');
   const publisher = await scene.stanDriver(fresh('publisher'));
@@ -141,7 +141,7 @@ it('no event that waits in the server while its stream is opened gets another na
   await eventually(async () => expect(await names()).toMatchObject({ subjects: { [channel]: 2_005 } }));
 });
 
-it('opens a stream although the server limits how long ids are known', async () => {
+it('a stream is opened even if the server limits the duplicate window', async () => {
   const natsConfig = 'jetstream { limits { duplicate_window: "1m" } }';
   const scene = await MigrationScene.start('embedded', { natsConfig });
   const [channel, later] = [fresh('ticket:created'), fresh('later')];

@@ -6,7 +6,7 @@ import { seededRandom } from '../nemesis/random.js';
 import { MigrationScene, publish } from './scene.js';
 import { TrackedService } from './tracked-service.js';
 
-it('a service is sent what it has not handled, and nothing else, if JetStream is killed as soon as it has moved', async () => {
+it('a service receives exactly its unhandled events if JetStream is killed right after its migration', async () => {
   const scene = await MigrationScene.start('real');
   const publisher = await scene.stanDriver(fresh('publisher'));
   await scene.startCopying();
@@ -32,7 +32,7 @@ it('a service is sent what it has not handled, and nothing else, if JetStream is
   }
 }, 200_000);
 
-it('a step fails as it does without an answer if the connection to JetStream is lost in the middle', async () => {
+it('a step fails like a timeout if the JetStream connection is lost midway', async () => {
   const scene = await MigrationScene.start('embedded');
   const step = scene.run(async ({ jetstream }) => {
     await scene.nats.kill();

@@ -9,7 +9,7 @@ import { seededRandom } from '../nemesis/random.js';
 
 const ignore = () => undefined;
 
-it('commands on JetStream know a channel that is still being copied, and its service', async () => {
+it('JetStream commands find a channel that is still being copied, and its service', async () => {
   const scene = await MigrationScene.start('real');
   await scene.startCopying();
   const [channel, name] = [fresh('ticket:created'), fresh('orders')];

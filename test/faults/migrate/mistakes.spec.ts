@@ -20,7 +20,7 @@ interface Servers {
   readonly stan: { readonly clusterId: string; readonly monitoringUrl: string | undefined };
 }
 
-/** Runs `nestjs-stan migrate …` and resolves with its exit code and all that it printed. */
+/** Runs `nestjs-stan migrate …` and resolves with its exit code and output. */
 async function migrate(servers: Servers, ...args: string[]): Promise<{ code: number; output: string }> {
   const { stanUrl, natsUrl, stan } = servers;
   const io = testIo();
@@ -29,9 +29,9 @@ async function migrate(servers: Servers, ...args: string[]): Promise<{ code: num
   return { code, output: io.out() + io.err() };
 }
 
-describe('a channel whose stream a moved service has made', () => {
-  it('is joined by "open --channel", and nothing of either side is lost', async () => {
-    // The stream has no such limit, and refuses an event that has one of its own.
+describe('a channel whose stream was created by a migrated service', () => {
+  it('is merged by "open --channel" without losing events from either broker', async () => {
+    // The stream has no age limit, and rejects an event with its own TTL.
     const scene = await MigrationScene.start('real', { args: ['-ma', '24h'] });
     const [other, dead] = [fresh('ticket:created'), fresh('orders:dead')];
     const onStan = await scene.stanDriver(fresh('mail'));
@@ -42,7 +42,7 @@ describe('a channel whose stream a moved service has made', () => {
     await publish(onStan, dead, 3);
     const later = fresh('later');
     await publish(onStan, later, 1);
-    // The copier has found both then, and has been refused the first.
+    // By then the copier has found both channels, and the first has been rejected.
     await scene.untilLevel(later);
     expect(await migrate(scene, 'plan')).toMatchObject({ output: expect.stringContaining(`a stream for ${dead}`) });
     const next = `migrate open --channel ${dead}`;
@@ -59,7 +59,7 @@ describe('a channel whose stream a moved service has made', () => {
   });
 });
 
-it('a channel whose stream somebody else has made can be opened although a service on STAN reads it', async () => {
+it('a channel whose stream another client created can be opened while a STAN service reads it', async () => {
   const scene = await MigrationScene.start('embedded');
   const [dead, name] = [fresh('orders:dead'), fresh('ops')];
   await publish(await scene.jetStreamDriver(fresh('orders')), dead, 1);
@@ -72,7 +72,7 @@ it('a channel whose stream somebody else has made can be opened although a servi
   expect(await migrate(scene, 'open')).toMatchObject({ code: 0 });
 });
 
-it('a service that was started with STAN again after its move keeps its channel closed until it is moved again', async () => {
+it('a migrated service that restarts on STAN keeps its channel closed until it is migrated again', async () => {
   const scene = await MigrationScene.start('real');
   const [channel, name] = [fresh('ticket:created'), fresh('orders')];
   const publisher = await scene.stanDriver(fresh('publisher'));
@@ -102,7 +102,7 @@ it('a service that was started with STAN again after its move keeps its channel 
   expect(service.repeated).toEqual([]);
 });
 
-it('a service can write to its control channel as soon as it has moved, and hears what is written on STAN', async () => {
+it('a migrated service can publish to its control channel immediately, and receives what is published on STAN', async () => {
   const scene = await MigrationScene.start('embedded');
   const [channel, name] = [fresh('ticket:created'), fresh('orders')];
   const control = `${name}:control`;
@@ -123,7 +123,7 @@ it('a service can write to its control channel as soon as it has moved, and hear
   });
 });
 
-it('a reader without a durable keeps a channel closed, unless the operator leaves it on STAN by name', async () => {
+it('a non-durable subscriber keeps a channel closed, unless the operator explicitly leaves it on STAN', async () => {
   const scene = await MigrationScene.start('embedded');
   const channel = fresh('ticket:created');
   const publisher = await scene.stanDriver(fresh('publisher'));
@@ -148,15 +148,15 @@ it('a reader without a durable keeps a channel closed, unless the operator leave
   expect(await migrate(scene, 'finish', '--leave', 'monitor')).toMatchObject({ code: 0 });
 });
 
-describe('a mistake on the command line', () => {
-  it('is told with the channel that may be meant', async () => {
+describe('a command-line mistake', () => {
+  it('is reported with a suggestion for the channel name', async () => {
     const scene = await MigrationScene.start('embedded');
     await publish(await scene.stanDriver(fresh('publisher')), 'orders:dead', 1);
     const { code, output } = await migrate(scene, 'open', '--channel', 'ordes:dead');
     expect({ code, output }).toEqual({ code: 1, output: expect.stringContaining('did you mean "orders:dead"?') });
   });
 
-  it('is refused by every command if the monitoring endpoint is that of another cluster', async () => {
+  it('is rejected by every command if the monitoring endpoint belongs to another cluster', async () => {
     const scene = await MigrationScene.start('embedded');
     const other = await StanBroker.start({ clusterId: 'staging', port: 0, monitoringPort: 0 });
     cleanUpAfterTest(() => other.close());
@@ -172,7 +172,7 @@ describe('a mistake on the command line', () => {
   });
 });
 
-it('no step is done with another STAN of the same name, whose channels have the same names', async () => {
+it('no step runs against a different STAN server with the same cluster id and channel names', async () => {
   const scene = await MigrationScene.start('embedded');
   const [channel, name] = ['ticket:created', 'orders'];
   const { clusterId } = scene.stan;
@@ -192,7 +192,7 @@ it('no step is done with another STAN of the same name, whose channels have the 
   expect(await migrate(scene, 'verify')).toMatchObject({ output: expect.stringContaining('20 events equal') });
 });
 
-it('an event that STAN gets after the end of the move is missed, and "migrate copy" fetches it', async () => {
+it('an event that STAN receives after the migration is reported as missing, and "migrate copy" copies it', async () => {
   const scene = await MigrationScene.start('embedded');
   const [channel, name] = [fresh('ticket:created'), fresh('orders')];
   const send = async () => {
@@ -215,7 +215,7 @@ it('an event that STAN gets after the end of the move is missed, and "migrate co
   expect(await migrate(scene, 'verify')).toEqual({ code: 0, output: expect.stringContaining('turn STAN off') });
 });
 
-it('the copier names a subject that its user must not publish to', async () => {
+it('the copier names the subject that its user may not publish to', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'migrate-'));
   cleanUpAfterTest(() => rmSync(folder, { recursive: true, force: true }));
   const config = join(folder, 'nats.conf');

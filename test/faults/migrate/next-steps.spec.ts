@@ -9,11 +9,11 @@ import { TrackedService } from './tracked-service.js';
 
 interface Ran {
   readonly output: string;
-  /** What it names to be run next, with the remark behind it left out; `undefined` if that is no command. */
+  /** The suggested next command without its trailing remark, or `undefined` if there is none. */
   readonly next: string | undefined;
 }
 
-/** Types a command into a shell, as it was printed. */
+/** Runs a command in a shell, exactly as it was printed. */
 async function type(command: string): Promise<Ran> {
   const words = execFileSync('sh', ['-c', `printf '%s\\n' ${command}`], { encoding: 'utf8' }).split('\n');
   const [program, group, ...args] = words.slice(0, -1);
@@ -21,14 +21,14 @@ async function type(command: string): Promise<Ran> {
   const io = testIo();
   cleanUpAfterTest(io.stop);
   const ended = runMigrate(args, io);
-  // It runs until the end of the move.
+  // The copier runs until the migration ends.
   if (args[0] === 'copy') cleanUpAfterTest(() => ended);
   else await ended;
   const output = io.out() + io.err();
   return { output, next: /^next: (nestjs-stan .*?)(?: \(.*)?$/m.exec(output)?.[1] };
 }
 
-/** Runs what each command names as the next one; what it is for the operator to do between them, `status` says. */
+/** Runs each suggested next command. `status` reports what the operator has to do in between. */
 async function follow(first: string, flags: string): Promise<string[]> {
   const names: string[] = [];
   for (let command: string | undefined = first; command !== undefined && names.length < 30;) {
@@ -42,7 +42,7 @@ async function follow(first: string, flags: string): Promise<string[]> {
   return names;
 }
 
-it('each command names the next one as it has to be typed, from the plan to the end', async () => {
+it('each command prints the next one ready to run, from "plan" to the end', async () => {
   const natsConfig = `
     accounts { shop { jetstream: { max_bytes_required: true }, users: [{ user: mover, password: secret }] } }
     no_auth_user: mover`;
@@ -52,7 +52,7 @@ it('each command names the next one as it has to be typed, from the plan to the 
   await publish(publisher, channel, 5);
   for (const queueGroup of [name, undefined])
     await new TrackedService(scene, { channel, durableName: 'all', queueGroup, clientId }).runToEnd('stan', 1, 5);
-  // It also listens where nothing has been published.
+  // The service also subscribes to an empty channel.
   const silent = { channel: fresh('silent'), durableName: 'all', queueGroup: name };
   await new TrackedService(scene, silent).runToEnd('stan', 1, 0);
   await publisher.close();

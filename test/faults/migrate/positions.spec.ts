@@ -14,22 +14,25 @@ const onlySeed = process.env['POSITION_SEED'];
 const seeds = onlySeed === undefined ? Array.from({ length: seedCount }, (_, index) => index + 1) : [Number(onlySeed)];
 const atATime = 4;
 
-describe.each(['real', 'embedded'] as const)('the position of a service that leaves a %s STAN server', (source) => {
-  it(
-    `is the same on the other side, there and back and under kills, for ${seeds.length} random services`,
-    async () => {
-      const scene = await MigrationScene.start(source);
-      await scene.startCopying();
-      const publisher = await scene.stanDriver(fresh('publisher'));
-      await inParallel(seeds, atATime, (seed) => new RandomMove(scene, publisher, seed).run());
-    },
-    60_000 + seeds.length * 60_000,
-  );
-});
+describe.each(['real', 'embedded'] as const)(
+  'the position of a service that migrates from a %s STAN server',
+  (source) => {
+    it(
+      `survives migration, rollback and kills, for ${seeds.length} random services`,
+      async () => {
+        const scene = await MigrationScene.start(source);
+        await scene.startCopying();
+        const publisher = await scene.stanDriver(fresh('publisher'));
+        await inParallel(seeds, atATime, (seed) => new RandomMove(scene, publisher, seed).run());
+      },
+      60_000 + seeds.length * 60_000,
+    );
+  },
+);
 
 type Step = (sides: Endpoints) => Promise<unknown>;
 
-/** A service that is stopped in the middle of its work again and again, and goes on elsewhere. */
+/** A service that is repeatedly stopped mid-work and resumed on the other broker. */
 class RandomMove {
   private readonly random = seededRandom(this.seed);
   private readonly channel = fresh('ticket:created');
@@ -76,7 +79,7 @@ class RandomMove {
     await this.service.runMidway('jetstream', this.random);
   }
 
-  /** STAN sends again what was handled on JetStream, and nothing is repeated after that, wherever the service goes on. */
+  /** STAN redelivers what was handled on JetStream. After that nothing is repeated, on either broker. */
   private async startByMistake(toJetStream: Step): Promise<void> {
     const { random, service } = this;
     await this.publishSome();

@@ -36,7 +36,7 @@ async function start(natsConfig: string): Promise<{ scene: MigrationScene; chann
   return { scene, channel, service };
 }
 
-describe('what the nats-server would refuse later', () => {
+describe('the preflight check', () => {
   it.each([
     ['fewer streams than channels', account('max_streams: 1'), 'at most 1 streams, and 2 more are needed'],
     ['less storage than the events take', account('max_file: 100'), 'has 100 bytes of storage left'],
@@ -46,7 +46,7 @@ describe('what the nats-server would refuse later', () => {
       account('', publishing('$JS.API.INFO', '$JS.API.STREAM.LIST', '$JS.API.CONSUMER.>')),
       'STREAM.CREATE',
     ],
-  ])('is shown by "plan" and keeps "copy" from beginning: %s', async (_, config, reason) => {
+  ])('makes "plan" report a problem and "copy" refuse to start: %s', async (_, config, reason) => {
     const { scene } = await start(config);
     expect(await migrate(scene, 'plan')).toEqual({
       code: 0,
@@ -57,7 +57,7 @@ describe('what the nats-server would refuse later', () => {
     expect(streams).toBe(0);
   });
 
-  it('is shown for a user who must not even look', async () => {
+  it('reports a user without read permissions', async () => {
     const { scene, channel } = await start(account('', publishing('$JS.API.INFO')));
     const { code, output } = await migrate(scene, 'plan');
     expect(code).toBe(1);
@@ -68,7 +68,7 @@ describe('what the nats-server would refuse later', () => {
   it.each([
     ['100', 'too small'],
     ['2GB', 'reserve 4096MB with --max-bytes, and the account has 3072MB left'],
-  ])('is shown for streams of the size that is wanted: %s', async (size, reason) => {
+  ])('reports that the requested stream size does not fit: %s', async (size, reason) => {
     const { scene } = await start(account('max_bytes_required: true, max_file: 3GB'));
     const output = expect.stringContaining(reason);
     expect(await migrate(scene, 'plan', '--max-bytes', size)).toMatchObject({ output });
@@ -76,7 +76,7 @@ describe('what the nats-server would refuse later', () => {
     expect(await migrate(scene, 'copy', '--once', '--max-bytes', '1GB')).toMatchObject({ code: 0 });
   });
 
-  it('is shown for services that would get fewer events at a time', async () => {
+  it('reports services whose maxInFlight would be lowered', async () => {
     const limits = 'jetstream { limits { max_ack_pending: 10 } }';
     const { scene, channel, service } = await start(`${limits}\n${account('max_ack_pending: 20')}`);
     const clientId = fresh('billing');
@@ -90,13 +90,13 @@ describe('what the nats-server would refuse later', () => {
     expect(output).toEqual(willGet(20));
     expect(output).not.toContain(`${service} gets up to`);
     expect(await migrate(scene, 'copy', '--once')).toMatchObject({ code: 0 });
-    // The server tells its own limit once there is a stream.
+    // The server reports its limit only once a stream exists.
     expect(await migrate(scene, 'plan')).toMatchObject({ output: willGet(10) });
     expect(await migrate(scene, 'service', '--client-id', clientId)).toMatchObject({ code: 0 });
     expect(await migrate(scene, 'plan')).toMatchObject({ output: expect.not.stringContaining('at a time') });
   });
 
-  it('is shown for the replicas that are wanted', async () => {
+  it('reports that the requested replicas are not available', async () => {
     const { scene } = await start('');
     const output = expect.stringContaining('3 replicas need as many servers, and there is 1');
     expect(await migrate(scene, 'plan', '--replicas', '3')).toMatchObject({ output });
@@ -110,7 +110,7 @@ describe('what the nats-server would refuse later', () => {
       account('', publishing('$JS.API.INFO', '$JS.API.STREAM.>', '$JS.API.CONSUMER.INFO.>', '$JS.ACK.>', '_migrate.>')),
       'CONSUMER.DELETE',
     ],
-  ])('is shown before a service is touched: %s', async (_, config, reason) => {
+  ])('reports a problem before a service is changed: %s', async (_, config, reason) => {
     const { scene, service } = await start(config);
     expect(await migrate(scene, 'plan')).toMatchObject({
       output: expect.stringMatching(new RegExp(`migrate service would fail: .*${reason}`)),
@@ -121,7 +121,7 @@ describe('what the nats-server would refuse later', () => {
     expect(consumers).toBe(0);
   });
 
-  it('is shown for a channel of STAN that takes no more subscriptions', async () => {
+  it('reports a STAN channel that has reached its subscription limit', async () => {
     const scene = await MigrationScene.start('real', { args: ['-msu', '1'] });
     const [channel, service] = [fresh('ticket:created'), fresh('orders')];
     await publish(await scene.stanDriver(fresh('publisher')), channel, 1);
@@ -137,7 +137,7 @@ describe('what the nats-server would refuse later', () => {
     );
   });
 
-  it('is looked for without a trace in the streams', async () => {
+  it('leaves nothing behind in the streams', async () => {
     const { scene, channel, service } = await start('');
     expect(await migrate(scene, 'copy', '--once')).toMatchObject({ code: 0 });
     expect(await migrate(scene, 'service', service)).toMatchObject({ code: 0 });
@@ -147,7 +147,7 @@ describe('what the nats-server would refuse later', () => {
     expect(stream).toMatchObject({ messages: 20, stage: 'open' });
   });
 
-  it('is looked for without an ack: the first event stays unacked', async () => {
+  it('acks nothing, so the first event stays pending', async () => {
     const { scene, channel } = await start('');
     const service = fresh('mail');
     const reader = await scene.stanDriver(fresh('member'));
@@ -174,19 +174,19 @@ describe('what the nats-server would refuse later', () => {
     expect(found.num_ack_pending).toBe(5);
   });
 
-  it('is shown before a channel is opened: a user who must not write to it', async () => {
+  it('reports a user without publish permission before the channel is opened', async () => {
     const { scene, channel, service } = await start(account('', publishing('$JS.API.>', '$JS.ACK.>', '_migrate.>')));
     const output = expect.stringContaining(`is not allowed to publish to "${channel}", and the same for 1 more`);
     expect(await migrate(scene, 'plan')).toMatchObject({ output });
     expect(await migrate(scene, 'copy', '--once')).toMatchObject({ code: 0 });
     expect(await migrate(scene, 'service', service)).toMatchObject({ code: 0 });
     expect(await migrate(scene, 'open')).toEqual({ code: 1, output });
-    // The copy goes on.
+    // Copying still works.
     expect(await migrate(scene, 'copy', '--once')).toMatchObject({ code: 0 });
   });
 });
 
-it('a user who may do exactly what "plan" asks for can move everything', async () => {
+it('a user with exactly the permissions that "plan" lists can run the whole migration', async () => {
   const [channel, service] = ['ticket:created', 'orders'];
   const startAs = async (...allowed: string[]) => {
     const scene = await MigrationScene.start('embedded', {

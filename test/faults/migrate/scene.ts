@@ -20,41 +20,40 @@ import { closeTopology, startTopology } from '../../support/topologies.js';
 import type { Topology } from '../../support/topologies.js';
 import { eventually, latch, quietFor } from '../../support/wait.js';
 
-/** How the servers are started. */
 export interface SceneOptions {
   /** More flags for the real STAN server. */
   readonly args?: readonly string[];
-  /** Both servers want TLS, and a user each. @defaultValue false */
+  /** Both servers require TLS and separate credentials. @defaultValue false */
   readonly isSecured?: boolean;
-  /** More for the configuration file of the nats-server, such as `jetstream { limits { … } }`. */
+  /** Extra nats-server configuration, such as `jetstream { limits { … } }`. */
   readonly natsConfig?: string;
 }
 
-/** Which server is left; `cluster`: three of them. */
+/** The server to migrate from; `cluster` has three nodes. */
 export type Source = 'real' | 'embedded' | 'cluster';
 
 interface StanServer {
   readonly url: string;
   readonly monitoringUrl: string | undefined;
   readonly clusterId: string;
-  /** Of a cluster. */
+  /** Only for a cluster. */
   readonly topology?: Topology;
   close(): Promise<void>;
 }
 
 const [stanUser, natsUser, password] = ['stan-user', 'nats-user', 'secret'];
 
-/** The vendor's client, as far as this needs it. */
+/** The part of the vendor client that is used here. */
 interface NativeClient {
   readonly nc: { readonly stream?: { destroy(): void } };
 }
 
-/** A STAN server, and a nats-server with JetStream to move to. */
+/** A STAN server, and the nats-server to migrate to. */
 export class MigrationScene {
   private constructor(
     readonly stan: StanServer,
     readonly nats: RealServer,
-    /** What the certificates of both servers are checked against, if they have some. */
+    /** The CA of both servers, if they use TLS. */
     readonly caFile: string | undefined,
   ) {}
 
@@ -80,12 +79,12 @@ export class MigrationScene {
     return scene;
   }
 
-  /** Between servers that somebody else has started, and ends. */
+  /** Uses existing servers, which the caller closes. */
   static between({ url, monitoringUrl, clusterId }: RealServer, nats: RealServer): MigrationScene {
     return new MigrationScene({ url, monitoringUrl, clusterId, close: () => Promise.resolve() }, nats, undefined);
   }
 
-  /** With user and password, if it wants them. */
+  /** Includes the credentials, if the server requires them. */
   get stanUrl(): string {
     return this.withLogin(this.stan.url, stanUser);
   }
@@ -98,7 +97,7 @@ export class MigrationScene {
     await Promise.all([this.stan.close(), this.nats.close()]);
   }
 
-  /** Runs one step as a command does: with connections of its own. */
+  /** Runs one step on new connections, as a command does. */
   run<Result>(work: (sides: Endpoints) => Promise<Result>): Promise<Result> {
     const { clusterId: cluster, monitoringUrl: monitoring = '' } = this.stan;
     const { stanUrl: servers, natsUrl: to, connection } = this;
@@ -106,7 +105,7 @@ export class MigrationScene {
     return withEndpoints({ ...options, connection, toConnection: connection }, work);
   }
 
-  /** Has all channels copied, new ones too, until the test ends. */
+  /** Copies all channels, including new ones, until the test ends. */
   async startCopying({ maxBytes }: { readonly maxBytes?: number } = {}): Promise<void> {
     const stopped = new AbortController();
     const ignore = () => undefined;
@@ -125,7 +124,7 @@ export class MigrationScene {
     });
   }
 
-  /** Waits until the copy has all that a channel has now. */
+  /** Waits until the copy has caught up with the channel. */
   async untilLevel(channel: string): Promise<void> {
     await this.run(({ stan, jetstream }) =>
       eventually(
@@ -138,7 +137,7 @@ export class MigrationScene {
     );
   }
 
-  /** Runs one step and ends it after a time as `kill -9` would: its connections break off, and nobody says goodbye. */
+  /** Runs one step, and after a delay drops its connections without closing them, as `kill -9` would. */
   async runKilled(work: (sides: Endpoints) => Promise<unknown>, afterMs: number): Promise<'killed' | 'done'> {
     const killed = latch();
     const running = this.run(async ({ stan, jetstream }) => {
@@ -157,7 +156,7 @@ export class MigrationScene {
       await done.catch(() => undefined);
       return outcome;
     });
-    // Without connections it can do nothing more, whether it notices that or not.
+    // Without connections the step has no further effect, even if it keeps running.
     return Promise.race([running, killed.promise.then(() => quietFor(10_000)).then(() => 'killed' as const)]);
   }
 
@@ -209,13 +208,13 @@ function writeConfig(text: string): string {
   return join(folder, 'nats.conf');
 }
 
-/** Ends a client as `kill -9` would: the server is not told, and holds its session to be alive. */
+/** Drops a client's connection as `kill -9` would, so the server still considers its session alive. */
 export async function breakConnection(driver: Driver): Promise<void> {
   (driver.native() as NativeClient | undefined)?.nc.stream?.destroy();
   await driver.close();
 }
 
-/** Publishes events one after the other; their data is their number. */
+/** Publishes numbered events sequentially. */
 export async function publish(driver: Driver, subject: string, count: number): Promise<void> {
   const publishOne = (id: number): Promise<void> =>
     new Promise((resolve, reject) => {

@@ -11,7 +11,7 @@ import { TrackedService } from './tracked-service.js';
 
 const ignore = () => undefined;
 
-/** A channel with events, and what the commands do with its service. */
+/** A channel with events, and the migration steps for its service. */
 async function startService(count: number, options: SceneOptions = {}) {
   const scene = await MigrationScene.start('real', options);
   await scene.startCopying();
@@ -27,7 +27,7 @@ async function startService(count: number, options: SceneOptions = {}) {
   return { scene, channel, name, publisher, service, move, back };
 }
 
-/** Subscribes with room for some events and leaves all of them unacked. */
+/** Subscribes with a limited window, and acks nothing. */
 async function hold(driver: Driver, channel: string, name: string, count: number): Promise<void> {
   const limits = { maxInFlight: count, ackWaitMs: 30_000, manualAck: true };
   let cameCount = 0;
@@ -42,8 +42,8 @@ async function hold(driver: Driver, channel: string, name: string, count: number
   });
 }
 
-describe('moving a service', () => {
-  it('refuses one that runs, naming its client ids, and moves one that was killed at once', async () => {
+describe('migrating a service', () => {
+  it('rejects a running service and names its client ids, but migrates a killed one immediately', async () => {
     const { scene, channel, name, service, move } = await startService(20);
     const members = [await scene.stanDriver('orders-0'), await scene.stanDriver('orders-1')];
     for (const member of members) await hold(member, channel, name, 3);
@@ -68,7 +68,7 @@ describe('moving a service', () => {
     expect(service).toMatchObject({ repeated: [], outOfOrder: [], handledCount: 20 });
   });
 
-  it('loses no event that the server sends because all unacked ones are gone', async () => {
+  it('loses no event that the server sends after all unacked events were dropped', async () => {
     const { scene, channel, name, publisher, service, move } = await startService(20, { args: ['-mm', '20'] });
     const member = await scene.stanDriver('orders-0');
     await hold(member, channel, name, 10);
@@ -79,7 +79,7 @@ describe('moving a service', () => {
     expect(service).toMatchObject({ repeated: [], outOfOrder: [] });
   });
 
-  it('goes back only if STAN still has all that the service has not handled, or the loss is accepted', async () => {
+  it('rolls back only if STAN still has all unhandled events, or the loss is accepted', async () => {
     const { scene, channel, name, publisher, service, move, back } = await startService(20, { args: ['-mm', '20'] });
     const member = await scene.stanDriver('orders-0');
     await hold(member, channel, name, 10);
@@ -87,14 +87,14 @@ describe('moving a service', () => {
     await move();
     await publish(publisher, channel, 5);
     await expect(back()).rejects.toMatchObject({ problem: 'would-lose' });
-    // It can still go on where it is.
+    // The service can still run on JetStream.
     await service.runMidway('jetstream', seededRandom(1));
     expect(await back(true)).toMatchObject([{ wasDone: false }]);
     await service.runToEnd('stan', 6, 25);
     expect(service.repeated).toEqual([]);
   });
 
-  it('moves no channel back if one of them cannot go', async () => {
+  it('rolls back no channel if one of them cannot be rolled back', async () => {
     const { scene, channel, name, publisher, service, back } = await startService(20, { args: ['-mm', '20'] });
     const other = new TrackedService(scene, { ...service.subscription, channel: fresh('ticket:updated') });
     await publish(publisher, other.subscription.channel, 5);
@@ -119,7 +119,7 @@ describe('moving a service', () => {
     ]);
   });
 
-  it('can still run on JetStream if its client id is taken on STAN when it is to go back', async () => {
+  it('leaves it working on JetStream if the rollback finds its client id taken on STAN', async () => {
     const { scene, publisher } = await startService(1);
     const [name, clientId] = [fresh('billing'), fresh('billing')];
     const services = [fresh('ticket'), fresh('order')].map(
@@ -137,7 +137,7 @@ describe('moving a service', () => {
     expect(services.flatMap(({ repeated }) => repeated)).toEqual([]);
   });
 
-  it('goes back although it is paused on JetStream, and stays paused if it cannot', async () => {
+  it('rolls back a service that is paused on JetStream, and leaves it paused if that fails', async () => {
     const { scene, channel, publisher, service, move, back } = await startService(300, { args: ['-mm', '400'] });
     const random = seededRandom(5);
     await service.runMidway('stan', random);
@@ -148,7 +148,7 @@ describe('moving a service', () => {
     await back();
     const isPaused = async () =>
       (await scene.run(({ jetstream }) => jetstream.api.consumerInfo(stream, consumer))).paused;
-    // Now for good: nobody is to read there.
+    // The pause is now permanent, so that nothing consumes from JetStream.
     expect(await isPaused()).toBe(true);
     await service.runMidway('stan', random);
     await move();
@@ -163,7 +163,7 @@ describe('moving a service', () => {
     expect(service).toMatchObject({ repeated: [], outOfOrder: [] });
   });
 
-  it('gets no more events at a time than the server allows', async () => {
+  it('limits its maxInFlight to what the server allows', async () => {
     const natsConfig = 'jetstream { limits { max_ack_pending: 10 } }';
     const scene = await MigrationScene.start('embedded', { natsConfig });
     const [channel, clientId] = [fresh('ticket:created'), fresh('billing')];
@@ -177,7 +177,7 @@ describe('moving a service', () => {
     expect(service).toMatchObject({ repeated: [], outOfOrder: [] });
   });
 
-  it('moves it once: a service that has read on JetStream is not set back', async () => {
+  it('does not reset the position of a service that has already consumed from JetStream', async () => {
     const { service, move, back } = await startService(50);
     await service.runMidway('stan', seededRandom(3));
     const [first] = await move();
@@ -190,7 +190,7 @@ describe('moving a service', () => {
     expect(service).toMatchObject({ repeated: [], outOfOrder: [] });
   });
 
-  it.each(['a group', 'a durable of one client'])('does not take %s back while it runs on JetStream', async (kind) => {
+  it.each(['a group', 'a durable of one client'])('does not roll back %s while it runs on JetStream', async (kind) => {
     const { scene, channel, publisher } = await startService(1);
     const [name, clientId] = [fresh('billing'), fresh('billing')];
     const queueGroup = kind === 'a group' ? name : undefined;
@@ -211,7 +211,7 @@ describe('moving a service', () => {
     expect(service.repeated).toEqual([]);
   });
 
-  it('moves it again if it went on with STAN after its move', async () => {
+  it('migrates it again if it resumed on STAN after its migration', async () => {
     const { service, move } = await startService(50);
     await service.runMidway('stan', seededRandom(3));
     await move();
@@ -221,7 +221,7 @@ describe('moving a service', () => {
     expect(service).toMatchObject({ repeated: [], outOfOrder: [] });
   });
 
-  it('moves it again after it went on with STAN although it had handled events on JetStream', async () => {
+  it('migrates it again if it resumed on STAN after handling events on JetStream', async () => {
     const { scene, name, channel, publisher, service, move } = await startService(50);
     await service.runMidway('stan', seededRandom(3));
     await move();
@@ -234,7 +234,7 @@ describe('moving a service', () => {
     };
     expect(await placeNow()).toEqual(['moved']);
     await service.runToEnd('stan', 1, 100);
-    // STAN cannot know what was handled elsewhere.
+    // STAN does not know what was handled on JetStream.
     service.repeated.length = 0;
     expect(await placeNow()).toEqual(['stan']);
     expect(await move()).toMatchObject([{ lastSent: 100, unacked: 0, wasDone: false }]);
@@ -246,7 +246,7 @@ describe('moving a service', () => {
     expect(service).toMatchObject({ repeated: [], outOfOrder: [] });
   });
 
-  it('moves all its channels, or those that are named', async () => {
+  it('migrates all its channels, or only the named ones', async () => {
     const { scene, name, publisher } = await startService(1);
     const channels = Array.from({ length: 12 }, () => fresh('ticket'));
     const services = channels.map(
@@ -268,7 +268,7 @@ describe('moving a service', () => {
     expect(services.flatMap(({ repeated, outOfOrder }) => [...repeated, ...outOfOrder])).toEqual([]);
   });
 
-  it('names a service that may be meant', async () => {
+  it('suggests a similar service name', async () => {
     const { scene, service, move } = await startService(5);
     await service.runMidway('stan', seededRandom(1));
     const { name } = { name: service.subscription.durableName };

@@ -18,8 +18,8 @@ async function migrate(scene: MigrationScene, monitoring: string, ...args: strin
   return { code, output: io.out() + io.err() };
 }
 
-describe('the move from a raft cluster', () => {
-  it('asks its leader, and moves no service by what a follower or a server that is cut off says', async () => {
+describe('migrating from a Raft cluster', () => {
+  it('queries the leader, and never relies on a follower or a partitioned server', async () => {
     const scene = await MigrationScene.start('cluster');
     const { topology, monitoringUrl: all = '' } = scene.stan;
     const leader = await topology?.leader();
@@ -47,7 +47,7 @@ describe('the move from a raft cluster', () => {
   });
 });
 
-it('the channels of all servers move if they share them, and none stays behind unseen', async () => {
+it('the channels of all partitioned servers are migrated, and none is silently skipped', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'migrate-'));
   cleanUpAfterTest(() => rmSync(folder, { recursive: true, force: true }));
   const partOf = (channel: string) => {

@@ -10,7 +10,7 @@ import { eventually } from '../../support/wait.js';
 import { MigrationScene, publish } from './scene.js';
 import { TrackedService } from './tracked-service.js';
 
-it('a STAN that is restarted without its events is another one: its new events are copied, and forwarded', async () => {
+it('a STAN server that restarts empty counts as a new source, whose events are copied and forwarded', async () => {
   const stan = await startRealServer();
   const scene = MigrationScene.between(stan, await startRealServer({ kind: 'jetstream' }));
   const [channel, name] = [fresh('ticket:created'), fresh('orders')];
@@ -29,7 +29,7 @@ it('a STAN that is restarted without its events is another one: its new events a
   await untilStored(5);
 
   await stan.restart({ state: 'lost' });
-  // More than before, so that the numbers alone do not tell.
+  // More events than before, so that the sequences alone do not reveal the restart.
   await publishSome(7);
   await untilStored(12);
   const service = new TrackedService(scene, { channel, durableName: name, queueGroup: name });

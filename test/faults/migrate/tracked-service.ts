@@ -5,23 +5,22 @@ import { between } from '../nemesis/random.js';
 import type { Random } from '../nemesis/random.js';
 import type { MigrationScene } from './scene.js';
 
-/** What a service subscribes with. */
 export interface ServiceSubscription {
   readonly channel: string;
   readonly durableName: string;
   readonly queueGroup: string | undefined;
-  /** Of a durable without a group. */
+  /** For a durable without a queue group. */
   readonly clientId?: string;
   /** @defaultValue 1 */
   readonly members?: number;
 }
 
-/** A service that counts what it has handled, on whichever side it runs. */
+/** A service that tracks what it has handled, on either broker. */
 export class TrackedService {
   private readonly handled = new Set<number>();
-  /** Events that came although they were handled. */
+  /** Events that were redelivered after they had been handled. */
   readonly repeated: number[] = [];
-  /** Events that came before an earlier one that was not handled, to a service with one member. */
+  /** Events that overtook an unhandled one. Only tracked for a service with one member. */
   readonly outOfOrder: string[] = [];
 
   constructor(
@@ -50,7 +49,7 @@ export class TrackedService {
         return cameCount <= stopAfter && random() < ackShare && message.ack();
       },
       async () => {
-        // With all it can hold unacked, it gets nothing more.
+        // Once its window is full, the service receives nothing more.
         await untilQuiet(() => (cameCount >= stopAfter ? undefined : cameCount));
       },
     );
@@ -105,7 +104,7 @@ export class TrackedService {
   }
 }
 
-/** Waits until a count stands still for a moment, or is `undefined`. */
+/** Waits until the count is stable or `undefined`. */
 async function untilQuiet(count: () => number | undefined): Promise<void> {
   let before: number | undefined = -1;
   await eventually(

@@ -24,25 +24,26 @@ const seeds =
 
 const layouts: readonly Layout[] = ['cluster', 'real', 'embedded', 'real'];
 
-/** STAN refuses two that differ in upper and lower case alone. */
+/** STAN rejects two channel names that differ only in case. */
 const channelNames = ['ticket:created', 'Ticket.created', 'квиток', '注文.作成', 'a\u00a0b', 'a_b', '%20'];
 const serviceNames = ['orders', 'Orders', 'mail room', 'склад', 'a.b', 'a_b'];
 
 const hourMs = 3_600_000;
 
-/** Built first, as everything in this folder: `npm run build`. */
+/** Needs `npm run build`, like the other tests in this folder. */
 it.each(seeds.map((seed) => ({ seed, layout: layouts[seed % layouts.length] ?? 'real' })))(
-  'a whole move loses no event and repeats none, with seed $seed ($layout)',
+  'a full migration loses and repeats no event, with seed $seed ($layout)',
   async ({ seed, layout }) => {
     const random = seededRandom(seed);
     const channels = some(random, channelNames, between(random, 2, 4));
-    // The channels drop old events all the time, but keep each for much longer than a service or the copier is away.
+    // The channels keep dropping old events, but retain each for much longer than any outage of a service or the
+    // copier.
     const limits = pick(random, [[], ['-mm', '500'], ['-max_age', '15m']]);
     const servers = await MoveServers.start(layout, limits);
     const commands = new KilledCommands(servers.scene, random, pick(random, [0, hourMs, -hourMs]));
     const services = some(random, serviceNames, 3).map((name, index) => {
       const hasGroup = index > 0;
-      // In a cluster, the leader's death can make STAN forget what another member had [STAN-FO-5].
+      // In a cluster, killing the leader can make STAN forget another member's pending events [STAN-FO-5].
       const instances = hasGroup && layout !== 'cluster' ? between(random, 1, 2) : 1;
       const own = some(random, channels, between(random, 1, channels.length));
       return new Service(name, { channels: own, instances, hasGroup, clientId: `service-${index}` }, servers);
@@ -85,7 +86,7 @@ it.each(seeds.map((seed) => ({ seed, layout: layouts[seed % layouts.length] ?? '
     for (const service of services) {
       const { name } = service;
       const isComplete = () => service.missing(published).length === 0;
-      await eventually(isComplete, { what: `${name} to handle all`, timeoutMs: 30_000 }).catch(() => undefined);
+      await eventually(isComplete, { what: `${name} to handle all events`, timeoutMs: 30_000 }).catch(() => undefined);
       expect({ name, lost: service.missing(published) }).toEqual({ name, lost: [] });
       expect({ name, twice: service.repeated(published) }).toEqual({ name, twice: [] });
     }
@@ -107,7 +108,7 @@ interface KillOptions {
   readonly note: (text: string) => void;
 }
 
-/** Kills one server after the other at random moments, until it is told to stop. */
+/** Kills one server at a time, at random moments, until it is stopped. */
 async function killServers(servers: MoveServers, random: Random, { signal, note }: KillOptions): Promise<void> {
   const sides = (['stan', 'jetstream'] as const).filter((side) => servers.canKill(side));
   for (;;) {
@@ -120,7 +121,7 @@ async function killServers(servers: MoveServers, random: Random, { signal, note 
   }
 }
 
-/** So many of them, in their order. */
+/** A random subset, in the original order. */
 function some<T>(random: Random, items: readonly T[], count: number): T[] {
   const left = [...items];
   while (left.length > count) left.splice(between(random, 0, left.length - 1), 1);

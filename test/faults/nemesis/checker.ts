@@ -6,13 +6,13 @@ import { consumers } from './history.js';
 import type { Run } from './runs.js';
 import { auditKey, groupBy, messageKey, processMessageKey, readRuns, subscriptionKey } from './runs.js';
 
-/** One thing that must hold, with everything that speaks against it. */
+/** An invariant and its violations. */
 export interface Check {
   readonly name: string;
   readonly violations: readonly string[];
 }
 
-/** What a run has seen. */
+/** The totals of a run. */
 export interface HistoryCounts {
   readonly publishes: {
     readonly tried: number;
@@ -29,9 +29,9 @@ export interface HistoryCounts {
     readonly failed: number;
     readonly excused: number;
   };
-  /** How often each kind of fault struck. */
+  /** How often each kind of fault was injected. */
   readonly faults: ReadonlyMap<string, number>;
-  /** What the metrics of each consumer said at its end. */
+  /** The final metrics of each consumer. */
   readonly counted: readonly CountersRecord[];
   readonly links: number;
   readonly servers: number;
@@ -40,22 +40,22 @@ export interface HistoryCounts {
 
 type RecordOf<Type extends HistoryRecord['type']> = Extract<HistoryRecord, { readonly type: Type }>;
 
-/** How long before and after it a fault still explains that an ack did not count. Unit: milliseconds. */
+/** How long before and after a fault it can explain a lost ack. Unit: milliseconds. */
 const reach = {
-  /** An ack is on its way for a moment; a server that is killed also forgets acks that it had not written yet. */
+  /** An ack may be in flight, and a killed server also forgets acks that it had not yet written. */
   before: 2_000,
   beforeRestart: 15_000,
-  /** A process that goes on after a stop works off what it had received, until it learns that its session is dead. */
+  /** A process that resumes after a SIGSTOP handles its buffered events until it notices that its session is dead. */
   after: 6_000,
 } as const;
 
-/** What a broker promises beyond the others. */
+/** Guarantees that only some brokers give. */
 export interface BrokerRules {
-  /** It knows an event that is sent again, and stores it once. */
+  /** The broker deduplicates a retried publish. */
   readonly storesOnce?: boolean;
 }
 
-/** Judges the history of a finished run; `stalls` are the reasons for which it did not come to its end. */
+/** Checks the history of a finished run. `stalls` are the reasons why it did not complete. */
 export function checkHistory(
   history: readonly HistoryRecord[],
   stalls: readonly string[],
@@ -147,7 +147,7 @@ function checkCopies(resolved: readonly RecordOf<'resolved'>[], runs: readonly R
     );
 }
 
-/** A server that has lost its state does not know what it had stored, so each of its lives is looked at by itself. */
+/** Each epoch is checked separately, because a server that has lost its state cannot deduplicate. */
 function checkSingleCopies(runs: readonly Run[]): string[] {
   return [...copiesOf(runs, ({ id, epoch }) => `${String(id)} in epoch ${String(epoch)}`)]
     .filter(([, places]) => places.size > 1)
@@ -205,20 +205,20 @@ function checkDuplicates(runs: readonly Run[], faults: readonly RecordOf<'fault'
   );
 }
 
-/** Whether the server may well not know by now that this run has handled the event. */
+/** Whether the server may have missed the ack of this run. */
 function mayComeAgain(run: Run, again: Run, faults: readonly RecordOf<'fault'>[]): boolean {
   if (run.failedAt !== undefined) return true;
-  // The same process knows by itself; that is another check.
+  // Repeats within one process have their own check.
   if (run.process === again.process && run.incarnation === again.incarnation) return true;
   const ackedAt = run.doneAt ?? again.startedAt;
   return faults.some(({ kind, targets, at, until }) => {
-    // An orderly stop acks what it has handled: it explains nothing.
+    // A graceful shutdown acks everything that it has handled, so it explains no redelivery.
     if (kind === 'SIGTERM') return false;
     const before = kind.startsWith('restart') ? reach.beforeRestart : reach.before;
     const hidAck = at - before <= ackedAt && run.startedAt <= until + reach.after;
     const heldUp = at <= again.startedAt && again.startedAt <= until + reach.after;
     if (targets.includes('server')) return hidAck || heldUp;
-    // The second may be the older delivery, which a fault has kept from its process until now.
+    // The second run may be the older delivery, delayed by a fault.
     return (hidAck && targets.includes(run.process)) || (heldUp && targets.includes(again.process));
   });
 }

@@ -5,10 +5,10 @@ import { eventually } from '../../support/wait.js';
 import type { openHistory } from './history.js';
 import type { ChildScene } from './scene.js';
 
-/** One of the processes under test, run after run. */
+/** A process under test, across its restarts. */
 export class Child {
   incarnation = 0;
-  /** The last lines that it wrote, for a failure. */
+  /** Its last lines of output, shown on failure. */
   readonly output: string[] = [];
   private child: ChildProcess | undefined;
   private exit: Promise<void> = Promise.resolve();
@@ -23,7 +23,7 @@ export class Child {
     return this.scene.process;
   }
 
-  /** Starts it; `ready` comes later. */
+  /** Starts the process without waiting for `ready`. */
   start(): void {
     this.incarnation += 1;
     const { incarnation } = this;
@@ -48,15 +48,15 @@ export class Child {
     this.child?.kill(signal);
   }
 
-  /** Says something to it; what it had said to it before is forgotten where the answer is awaited next. */
+  /** Sends a command, and discards any earlier reply of the kind that is awaited next. */
   command(text: string): void {
     this.said.clear();
     this.child?.stdin?.write(`${text}\n`);
   }
 
-  /** Waits until it has said `what`. */
+  /** Waits until the process has printed `what`. */
   async whenSaid(what: string, timeoutMs: number): Promise<void> {
-    await eventually(() => this.said.has(what), { what: `${this.name} to say ${what}`, timeoutMs });
+    await eventually(() => this.said.has(what), { what: `${this.name} to print ${what}`, timeoutMs });
   }
 
   async exited(): Promise<void> {

@@ -1,5 +1,5 @@
-// A consuming process of the nemesis: a member of the durable queue group, and two subscriptions of its own,
-// one durable and one not.
+// A consumer process of the nemesis: a member of the durable queue group, plus one durable and one non-durable
+// subscription.
 import 'reflect-metadata';
 import { Controller, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
@@ -68,7 +68,7 @@ const strategy = new ServerStan({
   driver: driverOf(scene),
   drainTimeoutMs: 3_000,
 });
-// Acks of the other broker leave by another client.
+// JetStream acks go through a different client library.
 if (scene.broker === 'stan')
   watchAcks(
     Number(new URL(scene.url).port),
@@ -85,7 +85,7 @@ strategy.on('serverSilent', newLink);
 strategy.on('serverAnswered', newLink);
 strategy.on('sessionLost', newLink);
 strategy.on('sessionRestored', newLink);
-// Failing handlers are part of the plan and would fill the log; the end of the connection is not.
+// Handlers fail on purpose and would flood the log, so only a permanent disconnect is printed.
 strategy.on('gaveUp', ({ error }) => void process.stderr.write(`gave up: ${error.message}\n`));
 
 const registry = new Registry();

@@ -1,6 +1,6 @@
 import type { CountersRecord, HistoryRecord } from './history.js';
 
-/** The metrics of each process that came to its end, against the runs that it wrote down itself. */
+/** Compares the metrics of each process that exited cleanly with the runs that it recorded. */
 export function checkCounters(history: readonly HistoryRecord[]): string[] {
   const counters = history.filter((record) => record.type === 'counters');
   return counters.flatMap((record) => differences(record, history));

@@ -1,12 +1,9 @@
 import type { HistoryRecord } from './history.js';
 
-/**
- * The lives of the server's state. A restart without state begins the next epoch: sequences start over, and what was
- * stored and not handled is gone.
- */
+/** A restart without state begins a new epoch: sequences start over, and unhandled events are lost. */
 export class Epochs {
   private readonly ofServer = new Map<string, number>();
-  /** From when on a message is of the epoch after; the server was gone at that moment. */
+  /** The start of each later epoch. The server was down at these times. */
   private readonly boundaries: number[] = [];
   private readonly drains: { readonly epoch: number; readonly at: number }[] = [];
 
@@ -35,19 +32,19 @@ export class Epochs {
     return this.ofServer.get(server);
   }
 
-  /** The epoch of a message, by the server's own time stamp. */
+  /** The epoch of a message, by the server's timestamp. */
   storedIn(storedAt: number): number {
     return this.boundaries.findLastIndex((boundary) => storedAt > boundary);
   }
 
-  /** The moments of an epoch at which the server confirmed that everything was delivered and acked. */
+  /** The times in an epoch at which the server confirmed that everything was delivered and acked. */
   drainsOf(epoch: number): readonly number[] {
     return this.drains.filter((drain) => drain.epoch === epoch).map(({ at }) => at);
   }
 
   /**
-   * Whether an event that `server` had acknowledged at this moment may be gone with that server's state: it was lost
-   * later on, and the server had not confirmed in between that everything was handled.
+   * Whether an event that `server` acknowledged at this time may have been lost with its state, because no drain was
+   * confirmed in between.
    */
   mayBeLost(server: string, resolvedAt: number): boolean {
     const epoch = this.servedBy(server);

@@ -1,19 +1,19 @@
-// What a cluster does at a change of its leader, which no client can know or undo, and which the checker of one server takes
-// for a fault of ours. Excused is only what the servers' own record proves, violation by violation.
+// On a leader change a cluster can lose or reorder events, which no client can detect or undo. Such a violation is
+// excused only if the server traces prove it.
 import type { Check } from './checker.js';
 import type { HistoryRecord } from './history.js';
 import type { Sent, ServerRecord } from './server-record.js';
 import { keyOfAck } from './sent-acks.js';
 
-/** A violation that the servers' record explains. */
+/** A violation that the server traces explain. */
 export interface Excuse {
   readonly violation: string;
   readonly proof: string;
-  /** Whether it is an event that a subscription did not handle, and not one that came out of order. */
+  /** True for an unhandled event, false for one out of order. */
   readonly isLoss: boolean;
 }
 
-/** Where a violation says that a subscription did not handle something, or that something came out of order. */
+/** The details of a loss or reordering. */
 interface Claim {
   readonly violation: string;
   readonly key: string;
@@ -22,7 +22,7 @@ interface Claim {
   readonly outOfOrder?: Disorder;
 }
 
-/** The first delivery of `sequence` came at this moment, after that of `after`. */
+/** The first delivery of `sequence` arrived at this time, after that of `after`. */
 interface Disorder {
   readonly sequence: number;
   readonly after: number;
@@ -34,7 +34,7 @@ const leftOut = /^(watch of [^#]+)#\d+: event \d+:(\d+) was left out$/;
 const cameAfter =
   /^(group|audit of \S+|watch of [^#]+)(?:#\d+)? in \S+, stretch \d+, epoch \d+: (\d+) came first after (\d+) at (\d+)$/;
 
-/** Takes out of the checks what is proven to be the servers' doing. `read` is asked once, for the sequences in question. */
+/** Removes the violations that the servers provably caused. `read` is called once, with the sequences in question. */
 export async function excuseServers(
   checks: readonly Check[],
   history: readonly HistoryRecord[],
@@ -73,7 +73,7 @@ function readClaims(violations: readonly string[], history: readonly HistoryReco
   });
 }
 
-/** As what the events of the first kind of violation were stored, by what any subscription saw of them. */
+/** The sequences under which any subscription saw the missing events. */
 function sequencesOf(history: readonly HistoryRecord[], violations: readonly string[]): Map<number, Set<number>> {
   const ids = violations.flatMap((violation) => neverHandled.exec(violation)?.[1] ?? []);
   const found = new Map(ids.map((id) => [Number(id), new Set<number>()]));
@@ -89,9 +89,9 @@ function proofOf(claim: Claim, record: ServerRecord, acks: ReadonlySet<string>):
 }
 
 /**
- * Forgotten by the servers [STAN-FO-5, STAN-FO-6]: a leader sent it to this subscription, none took an ack for it, none left
- * us, and a later leader served the subscription without sending it, to the end, where none waits for an ack any more.
- * Or [STAN-FO-9]: a leader sent it to a member during its promotion, removed that member, and gave the event to no other.
+ * Lost by the servers [STAN-FO-5, STAN-FO-6]: a leader sent the event to this subscription, no ack was sent or
+ * received, and a later leader served the subscription to the end without resending it. Or [STAN-FO-9]: a leader sent
+ * it to a member during its promotion, removed that member, and did not reassign the event.
  */
 function proofOfForgetting(
   key: string,
@@ -116,8 +116,8 @@ function proofOfForgetting(
 }
 
 /**
- * One leader sends in order; the next one sends again, as first deliveries, what the one before had sent [STAN-FO-4]: to the
- * same subscription at the server, so the same member where it is a group, and before the event came.
+ * Each leader sends in order, but a new one resends the old leader's messages as first deliveries [STAN-FO-4]. The
+ * earlier delivery must have gone to the same subscription (in a group, the same member) before the event arrived.
  */
 function proofOfTwoReigns(key: string, { sequence, after, at }: Disorder, record: ServerRecord): string | undefined {
   const firstOf = (one: number): readonly Sent[] =>

@@ -6,11 +6,11 @@ import type { Random } from './random.js';
 import { between, pick } from './random.js';
 import type { ChildName, World } from './world.js';
 
-/** One fault with everything drawn beforehand, so that the seed alone decides. */
+/** A fault. All its random values are drawn up front, so that it depends only on the seed. */
 export interface Fault {
   readonly kind: string;
   readonly targets: readonly FaultTarget[];
-  /** Makes it, waits it out and mends it. */
+  /** Injects the fault, waits, and repairs it. */
   strike(world: World): Promise<void>;
 }
 
@@ -118,7 +118,7 @@ const spoilNetwork =
     };
   };
 
-/** Kills the one that serves; it comes back while, or after, another has taken over. */
+/** Kills the leader, and restarts it during or after the failover. */
 const killLeader =
   (kind: string): MakeFault =>
   (random) => {
@@ -162,7 +162,7 @@ const partitionNode: MakeFault = (random) => {
   };
 };
 
-/** As an orderly upgrade does it: one node after the other, each when the one before is back. */
+/** A rolling restart, one node at a time. */
 const restartAll: MakeFault = (random) => {
   const awayMs = between(random, 0, 1_000);
   return {
@@ -177,14 +177,14 @@ const restartAll: MakeFault = (random) => {
 const ofChildren = [killChild, killChild, stopChild, stopChild, deployConsumer] as const;
 const ofNetworks = [cutNetwork, spoilNetwork('refuse'), spoilNetwork('swallow'), spoilNetwork('delay')] as const;
 
-/** What happens how often; the restart without state is rare, since it makes all sessions start over. */
+/** The weighted faults. A restart without state is rare, since it resets all sessions. */
 const makersOfSingle: readonly MakeFault[] = [
   ...ofChildren,
   ...[restartServer('kept'), restartServer('kept'), restartServer('lost'), freezeServer],
   ...ofNetworks,
 ];
 
-/** Where servers replace each other, what befalls them is more than half of it. */
+/** With replicated servers, more than half of the faults hit the servers. */
 const makersOfSeveral = (kill: MakeFault): readonly MakeFault[] => [
   ...ofChildren,
   ...[kill, kill, kill, kill, freezeLeader, freezeLeader],
@@ -194,19 +194,19 @@ const makersOfSeveral = (kill: MakeFault): readonly MakeFault[] => [
 
 const makersOf: Readonly<Record<TopologyName, readonly MakeFault[]>> = {
   single: makersOfSingle,
-  // What the nodes of a cluster know of acks they have from each other, and not from a file that is written late.
+  // Cluster nodes replicate acks, so they do not depend on a file that is flushed late.
   cluster: makersOfSeveral(killLeader('SIGKILL of the leader')),
   ft: makersOfSeveral(killLeader('restart of the killed server')),
   'behind-nats': makersOfSeveral(killLeader('restart of the killed server')),
 };
 
-/** The next fault, or two at a time that strike different targets. */
+/** The next fault, or two concurrent faults with different targets. */
 export function nextFaults(random: Random, topology: TopologyName): readonly Fault[] {
   const makers = makersOf[topology];
   const first = pick(random, makers)(random);
   const second = pick(random, makers)(random);
   const together = random() < 0.3 && !second.targets.some((target) => first.targets.includes(target));
-  // A drain needs everything else to be well.
+  // A drain cannot overlap with another fault.
   const [one, other] = [first, second].map(({ kind }) => kind === 'restart without state');
   return together && !one && !other ? [first, second] : [first];
 }

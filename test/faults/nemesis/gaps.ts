@@ -6,9 +6,9 @@ import { groupBy, subscriptionKey } from './runs.js';
 type Exit = Pick<Extract<HistoryRecord, { readonly type: 'exit' }>, 'at' | 'process' | 'incarnation'>;
 
 /**
- * Where a subscription without a durable has left out an event although its process lived on: the server had confirmed
- * that all was delivered and acked, later than the subscription saw an event with a higher sequence. A process that has
- * seen the state before must see the new one from its first event on.
+ * Finds events that a non-durable subscription skipped while its process was alive: the server confirmed a drain after
+ * the subscription saw a higher sequence. A process that saw the previous epoch must see the new one from its first
+ * event.
  */
 export function checkGaps(runs: readonly Run[], epochs: Epochs, exits: readonly Exit[]): string[] {
   const watches = groupBy(
@@ -28,13 +28,13 @@ export function checkGaps(runs: readonly Run[], epochs: Epochs, exits: readonly 
   });
 }
 
-/** When this run of the process was over; what it had not handled by then is nobody's. */
+/** When this incarnation of the process exited. It is not responsible for later events. */
 function endOf([run]: readonly Run[], exits: readonly Exit[]): number {
   const exit = exits.find(({ process, incarnation }) => process === run?.process && incarnation === run.incarnation);
   return exit?.at ?? Infinity;
 }
 
-/** What is not handled between the lowest and the highest sequence; from 1 on where the subscription was there before. */
+/** The gaps between the lowest and highest sequence, starting at 1 if the subscription predates the epoch. */
 function missingIn(runs: readonly Run[], fromTheFirst: boolean): number[] {
   if (runs.length === 0) return [];
   const handled = new Set(runs.filter(({ doneAt }) => doneAt !== undefined).map(({ sequence }) => sequence));

@@ -1,7 +1,7 @@
 import { createReadStream, existsSync, openSync, writeSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 
-/** The two consuming processes: members of one durable queue group, and each with a durable of its own. */
+/** The two consumer processes share a durable queue group, and each has its own durable. */
 export const consumers = ['consumer-1', 'consumer-2'] as const;
 export type Consumer = (typeof consumers)[number];
 
@@ -11,23 +11,22 @@ export type Consumer = (typeof consumers)[number];
  */
 export type SubscriptionName = 'group' | 'audit' | 'watch';
 
-/** What a fault struck. */
 export type FaultTarget = 'server' | 'publisher' | Consumer;
 
-/** One line of a history. Times are milliseconds since 1970 by the machine's one clock. */
+/** One line of a history. Times are Unix milliseconds. */
 export type HistoryRecord = { readonly at: number } & (
   | { readonly type: 'publish'; readonly id: number }
-  /** `server`: the server process that acknowledged it, by its own id. */
+  /** `server` is the id of the server process that acknowledged the event. */
   | { readonly type: 'resolved'; readonly id: number; readonly attempts: number; readonly server: string }
   | { readonly type: 'rejected'; readonly id: number; readonly code: string; readonly mayBeStored: boolean }
   | HandlerRecord
   | AckRecord
-  /** A connection was lost or made again: deliveries before and after it are not of one stretch. */
+  /** A connection was lost or restored, so order is not guaranteed across this record. */
   | ({ readonly type: 'link' } & ProcessName)
   | { readonly type: 'server'; readonly server: string; readonly state: 'kept' | 'lost' }
-  /** The server process is gone for certain. */
+  /** The server process has exited. */
   | { readonly type: 'serverGone' }
-  /** What the metrics of a consumer say at its end. */
+  /** The final metrics of a consumer. */
   | CountersRecord
   /** The server confirmed that everything stored before this moment was delivered to every subscription and acked. */
   | { readonly type: 'drained' }
@@ -35,10 +34,10 @@ export type HistoryRecord = { readonly at: number } & (
   | { readonly type: 'exit'; readonly process: string; readonly incarnation: number; readonly how: string }
 );
 
-/** Which run of which process wrote a record. */
+/** The process and incarnation that wrote a record. */
 export interface ProcessName {
   readonly process: Consumer;
-  /** Counts its starts. */
+  /** The number of starts. */
   readonly incarnation: number;
 }
 
@@ -50,30 +49,30 @@ export interface CountersRecord extends ProcessName {
   readonly running: number;
 }
 
-/** A run of a handler begins, has finished, or has failed on purpose. */
+/** A handler has started, finished, or failed on purpose. */
 export interface HandlerRecord extends ProcessName {
   readonly type: 'start' | 'done' | 'failed';
   readonly subscription: SubscriptionName;
   readonly id: number;
   readonly sequence: number;
-  /** When the server stored it; tells apart equal sequences of a server that lost its state. */
+  /** The server's timestamp, which distinguishes equal sequences of different epochs. */
   readonly storedAt: number;
   readonly redelivered: boolean;
-  /** Counts the stretches of connection of this process. */
+  /** Increases with each reconnect of this process. */
   readonly link: number;
 }
 
-/** An ack has left its process. */
+/** A consumer has sent an ack. */
 export interface AckRecord extends ProcessName {
   readonly type: 'ack';
   readonly subscription: SubscriptionName;
   readonly sequence: number;
 }
 
-/** What a writer is given: the time is added. */
+/** A record without its time, which the writer adds. */
 export type HistoryFact = HistoryRecord extends infer R ? (R extends { at: number } ? Omit<R, 'at'> : never) : never;
 
-/** Appends to the file that all processes share; each line is with the kernel before the call returns. */
+/** Appends synchronously to the file that all processes share. */
 export function openHistory(path: string): (fact: HistoryFact, at?: number) => void {
   const file = openSync(path, 'a');
   return (fact, at = Date.now()) => {
@@ -85,7 +84,7 @@ export function openHistory(path: string): (fact: HistoryFact, at?: number) => v
 export async function readHistory(path: string): Promise<HistoryRecord[]> {
   if (!existsSync(path)) return [];
   const history: HistoryRecord[] = [];
-  // Line by line: ten minutes are longer than a string may be.
+  // Line by line, because a ten-minute history exceeds the maximum string length.
   for await (const line of createInterface({ input: createReadStream(path), crlfDelay: Infinity })) {
     if (line.startsWith('{') && line.endsWith('}')) history.push(JSON.parse(line) as HistoryRecord);
   }

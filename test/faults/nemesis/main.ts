@@ -1,7 +1,7 @@
-// The nemesis: a publisher and two consumers in processes of their own, a real server, and a seeded sequence of faults;
-// then a checker that reads what all of them wrote down. `npm run test:nemesis -- --minutes 10 --seed 42`; with
-// `--topology cluster|ft|behind-nats` several servers instead of one; with `--broker jetstream` nats-server instead of STAN,
-// where a cluster keeps the stream three times.
+// The nemesis runs a publisher and two consumers as processes against a real server, injects a seeded sequence of
+// faults, and checks the recorded history: `npm run test:nemesis -- --minutes 10 --seed 42`. `--topology
+// cluster|ft|behind-nats` uses several servers. `--broker jetstream` uses nats-server, with three replicas in a
+// cluster.
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -66,7 +66,7 @@ try {
 }
 
 const changes = await readLeaderChanges(serverRecordFile);
-// By the servers' own logs, and with the same reach as the faults of the run.
+// Leaderless periods come from the server logs, and count like injected faults.
 const leaderless: HistoryRecord[] = changes.map((change) => ({
   ...change,
   ...{ type: 'fault', kind: 'change of the leader', targets: ['server'] },
@@ -119,7 +119,7 @@ function sayFirst(lines: readonly string[]): void {
 async function torment(name: TopologyName): Promise<void> {
   const random = seededRandom(seed);
   while (Date.now() - startedAt < minutes * 60_000) {
-    // Long rests too: what comes twice in one has no fault to be blamed on.
+    // Some rests are long, so that a duplicate during one cannot be attributed to a fault.
     await quietFor(random() < 0.15 ? 12_000 : between(random, 300, 3_000));
     const faults = nextFaults(random, name);
     say(`${sinceStart()}  ${faults.map(({ kind, targets }) => `${kind} ${targets.join()}`).join(' + ')}`);

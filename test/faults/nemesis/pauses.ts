@@ -1,21 +1,21 @@
 import type { HistoryRecord } from './history.js';
 
-/** A time in which the publisher waited for an ack of its oldest publish, and no ack came. */
+/** A period in which the publisher had a pending publish and received no ack. */
 export interface Pause {
   readonly from: number;
   readonly until: number;
-  /** The kinds of the faults that struck in it, or shortly before. */
+  /** The kinds of the faults during the pause or shortly before it. */
   readonly faults: readonly string[];
 }
 
 type Fault = Extract<HistoryRecord, { readonly type: 'fault' }>;
 
-/** How long before a pause the end of a fault may lie that still belongs to it. Unit: milliseconds. */
+/** A fault that ended this long before a pause still counts for it. */
 const aftermathMs = 1_000;
 
 /**
- * The longest pause of publishing: of all, and of those in which nothing befell the publisher itself (its process was
- * not stopped or killed, its own network not spoilt), so that the servers alone are measured.
+ * The longest publishing pause, both overall and excluding faults of the publisher's own process or network. The latter
+ * measures only the servers.
  */
 export function longestPauses(history: readonly HistoryRecord[]): {
   readonly any: Pause | undefined;
@@ -37,7 +37,7 @@ function touches(fault: Fault, { from, until }: Pick<Pause, 'from' | 'until'>): 
   return fault.at <= until && fault.until + aftermathMs >= from;
 }
 
-/** From one ack to the next while something waits; what is rejected meanwhile ends no pause. */
+/** A pause runs from one ack to the next while a publish is pending. A rejection does not end it. */
 function readPauses(history: readonly HistoryRecord[]): Pick<Pause, 'from' | 'until'>[] {
   const pauses: Pick<Pause, 'from' | 'until'>[] = [];
   const open = new Set<number>();

@@ -1,4 +1,4 @@
-// The publishing process of the nemesis: numbers, one after the other, many at a time, until it is told to pause or end.
+// The publisher process of the nemesis: publishes consecutive numbers concurrently until it is paused or stopped.
 import 'reflect-metadata';
 import { ClientStan } from '../../../lib/index.js';
 import { quietFor } from '../../support/wait.js';
@@ -6,7 +6,7 @@ import { openHistory } from './history.js';
 import { between, seededRandom } from './random.js';
 import { driverOf, onCommand, publishTimeoutMs, readScene, sessionOptions, tell, untilConnected } from './scene.js';
 
-/** Publishes that are open at a time. */
+/** Concurrent publishes. */
 const width = 20;
 
 const scene = readScene();
@@ -35,7 +35,7 @@ async function publish(id: number): Promise<void> {
   }
 }
 
-/** The NATS client, or STAN's around one. */
+/** The NATS client, or the STAN client that wraps it. */
 type Native = Nats | { readonly nc: Nats };
 interface Nats {
   readonly info: { readonly server_id: string };
@@ -43,13 +43,13 @@ interface Nats {
 
 let lastServerId = '';
 
-/** Acks come over the connection that is open right now, and `info` is what its server said of itself. */
+/** The id of the currently connected server, which has sent the ack. */
 function serverId(): string {
   try {
     const native = client.unwrap<Native>();
     lastServerId = ('nc' in native ? native.nc : native).info.server_id;
   } catch {
-    // The session died in the very turn that brought the ack; so it came over the connection known last.
+    // The session died in the same tick as the ack, so the last known server sent it.
   }
   return lastServerId;
 }
@@ -58,7 +58,7 @@ function publishMore(): void {
   while (!paused && open < width) {
     open += 1;
     nextId += 1;
-    // Each place rests before it is taken again: the faults are what is tested, not the disk that keeps the history.
+    // Each slot rests between publishes, so that writing the history is not the bottleneck.
     void publish(nextId)
       .then(() => quietFor(between(random, 20, 60)))
       .finally(() => {

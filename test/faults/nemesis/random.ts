@@ -1,4 +1,4 @@
-/** Numbers from 0 to 1 that follow from the seed alone (mulberry32). */
+/** A seeded generator of numbers from 0 to 1 (mulberry32). */
 export type Random = () => number;
 
 /** The same seed gives the same sequence on every machine. */
@@ -16,7 +16,7 @@ export function seededRandom(seed: number): Random {
 export const between = (random: Random, min: number, max: number): number =>
   min + Math.floor(random() * (max - min + 1));
 
-/** One of the items; none may be missing. */
+/** `items` must not be empty. */
 export function pick<T>(random: Random, items: readonly T[]): T {
   const item = items[Math.floor(random() * items.length)];
   if (item === undefined) throw new Error('nothing to pick from');

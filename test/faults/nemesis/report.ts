@@ -2,7 +2,7 @@ import type { HistoryCounts } from './checker.js';
 import type { Excuse } from './excuses.js';
 import type { longestPauses, Pause } from './pauses.js';
 
-/** The counts of a run, one fact a line. */
+/** The totals of a run, one per line. */
 export function describeCounts(counts: HistoryCounts): string[] {
   const { publishes, deliveries, faults } = counts;
   const kinds = [...faults].sort(([a], [b]) => a.localeCompare(b)).map(([kind, count]) => `${kind} ${String(count)}`);
@@ -21,16 +21,16 @@ export function describeCounts(counts: HistoryCounts): string[] {
   ];
 }
 
-/** What the docs show of a run. */
+/** The results of a run, as the docs show them. */
 export interface Outcome {
   readonly run: string;
   readonly counts: HistoryCounts;
   readonly pauses: ReturnType<typeof longestPauses>;
-  /** Violations that the servers' own record explains. */
+  /** Violations that the server traces explain. */
   readonly excuses: readonly Excuse[];
 }
 
-/** The same in one row, for the docs. */
+/** Formats the results as a table row for the docs. */
 export function describeOutcome({ run, counts, pauses, excuses }: Outcome): string[] {
   const { publishes, deliveries } = counts;
   const cells: readonly (readonly [string, string | number])[] = [

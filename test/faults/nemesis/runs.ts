@@ -34,7 +34,9 @@ export function readRuns(history: readonly HistoryRecord[], epochs: Epochs): Run
   return runs;
 }
 
-/** One subscription at the server: the group as a whole, each consumer's own durable, and what dies with its process. */
+/**
+ * Identifies a server-side subscription: the whole group, a consumer's durable, or a non-durable one of an incarnation.
+ */
 export function subscriptionKey(run: Pick<Run, 'subscription' | 'process' | 'incarnation'>): string {
   if (run.subscription === 'group') return 'group';
   return run.subscription === 'audit' ? auditKey(run.process) : `watch of ${run.process}#${String(run.incarnation)}`;

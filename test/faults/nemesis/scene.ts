@@ -4,12 +4,12 @@ import type { StanDriverChoice } from '../../../lib/index.js';
 import { jetstream } from '../../../lib/jetstream/index.js';
 import type { Consumer } from './history.js';
 
-/** What a child process is told, as JSON in its first argument. */
+/** The settings of a child process, passed as JSON in its first argument. */
 export interface ChildScene {
   readonly url: string;
   readonly clusterId: string;
   readonly broker: BrokerName;
-  /** On how many servers JetStream keeps the stream. */
+  /** The stream's replica count on JetStream. */
   readonly replicas: 1 | 3;
   readonly subject: string;
   readonly historyFile: string;
@@ -21,7 +21,6 @@ export interface ChildScene {
 export const brokerNames = ['stan', 'jetstream'] as const;
 export type BrokerName = (typeof brokerNames)[number];
 
-/** What a child passes as its option `driver`. */
 export function driverOf({ broker, replicas }: ChildScene): StanDriverChoice | undefined {
   return broker === 'jetstream' ? jetstream({ stream: { replicas } }) : undefined;
 }
@@ -37,7 +36,6 @@ export const sessionOptions = {
 export const ackWaitMs = 5_000;
 export const publishTimeoutMs = 6_000;
 
-/** Reads the scene of a child process. */
 export function readScene(): ChildScene {
   return JSON.parse(process.argv[2] ?? '{}') as ChildScene;
 }
@@ -48,12 +46,12 @@ export function onCommand(onLine: (line: string) => void): void {
   process.stdin.unref();
 }
 
-/** Tells the parent that something has come true. */
+/** Reports a state to the parent process. */
 export function tell(what: string): void {
   process.stdout.write(`@${what}\n`);
 }
 
-/** A process that closes between two sessions cannot unregister, and the server would keep its lost session for a while. */
+/** A process that closes while disconnected cannot unregister, and the server would keep its session for a while. */
 export async function untilConnected({ status }: { readonly status: Observable<string> }): Promise<void> {
   await firstValueFrom(status.pipe(filter((current) => current === 'connected')));
 }

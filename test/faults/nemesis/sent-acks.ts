@@ -1,4 +1,4 @@
-// Every ack that leaves a consumer, seen in the bytes that are handed to the socket and not where the library decides.
+// Observes acks in the bytes written to the socket, independently of the library's own bookkeeping.
 import { Socket } from 'node:net';
 import { discoverySubject } from '../../../lib/core/group-members.js';
 import type { Check } from './checker.js';
@@ -6,7 +6,7 @@ import { Epochs } from './epochs.js';
 import type { AckRecord, HistoryRecord, ProcessName, SubscriptionName } from './history.js';
 import { subscriptionKey } from './runs.js';
 
-/** What is read of the vendor's client: its subscriptions, each with the subject that takes its acks. */
+/** The part of the vendor client that is used here: its subscriptions and their ack inboxes. */
 interface VendorClient {
   readonly subMap: Readonly<Record<string, VendorSubscription>>;
 }
@@ -45,7 +45,7 @@ export function watchAcks(
   };
 }
 
-/** The subjects and payloads of the `PUB <subject> [<reply>] <length>` in a piece of what is written; commands are whole in it. */
+/** Parses each `PUB <subject> [<reply>] <length>` in a written chunk. Commands never span chunks. */
 export function* publishesIn(bytes: Buffer): Generator<readonly [subject: string, payload: Buffer]> {
   for (let at = 0; at < bytes.length;) {
     const lineEnd = bytes.indexOf('\r\n', at);
@@ -71,8 +71,8 @@ function sequenceIn(ack: Buffer): number {
 }
 
 /**
- * No event is acked before its handler has finished, in the same process: what is acked is never sent again. A subscription
- * without a durable may be sent, in a later session, what came before it began: that is passed over, and acked.
+ * Checks that no event is acked before its handler has finished in the same process. The exception: after a reconnect,
+ * a non-durable subscription acks and skips events that predate it.
  */
 export function checkAcks(history: readonly HistoryRecord[]): Check {
   const epochs = new Epochs(history);
@@ -86,12 +86,12 @@ export function checkAcks(history: readonly HistoryRecord[]): Check {
     if (record.subscription === 'watch' && record.sequence < beganAt) continue;
     violations.push(`${keyOf(record)} was acked at ${String(record.at)}, and its handler had not finished`);
   }
-  // The watch sees what the library and the vendor's client write: where they write otherwise, it would find nothing wrong.
+  // If the clients changed how they write acks, none would be observed and the check would pass vacuously.
   if (finished.size > 0 && countAcks(history) === 0) violations.push('no ack was seen of all that was handled');
   return { name: 'no ack leaves before the handler has finished', violations };
 }
 
-/** The lowest sequence that each process handled without a durable, of each life of the server's state. */
+/** The lowest sequence that each process handled on its non-durable subscription, per epoch. */
 function firstSequences(history: readonly HistoryRecord[], epochs: Epochs): Map<string, number> {
   const first = new Map<string, number>();
   for (const record of history) {
@@ -110,7 +110,7 @@ export function countAcks(history: readonly HistoryRecord[]): number {
   return history.filter(({ type }) => type === 'ack').length;
 }
 
-/** The subscription at the server by the checker's key, a `watch` without its incarnation, and the sequence. */
+/** The checker's subscription key (a `watch` without its incarnation) and the sequence. */
 export function keyOfAck(ack: AckRecord): string {
   return `${subscriptionKey(ack).replace(/#\d+$/, '')} ${String(ack.sequence)}`;
 }

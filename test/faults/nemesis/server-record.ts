@@ -1,43 +1,43 @@
-// What the servers of a cluster themselves wrote down of each delivery and each ack, by their trace: the ground on which a
-// loss or a disorder is blamed on them.
+// Parses the deliveries and acks in the traces of a cluster's servers: the evidence for blaming a loss or reordering on
+// them.
 import { createReadStream, openSync, writeSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 
-/** Has a server trace what it sends and what is acked. */
+/** Makes a server trace its deliveries and acks. */
 export const traceFlags = ['-SD', '-SV'] as const;
 
-/** Opens the file for the traces of all servers; the answer is false for lines that are no trace. */
+/** Opens the trace file of all servers. The returned function returns false for lines that are not traces. */
 export function openServerRecord(path: string): (line: string, node: number) => boolean {
   const file = openSync(path, 'a');
   return (line, node) => {
     const isTrace = line.includes('[TRC] STREAM: ');
-    // Of the debug lines only those that say whose subscription a number is.
+    // Of the debug lines, keep only those that map a subscription id to its client.
     if (isTrace ? line.includes(' seq=') : /subid=|leader (promotion|stepdown) actions/.test(line))
       writeSync(file, `${String(node)} ${line}\n`);
     return isTrace || line.includes('[DBG] STREAM: ');
   };
 }
 
-/** A delivery that a server put on its way. */
+/** A delivery that a server has sent. */
 export interface Sent {
   readonly at: number;
-  /** The server's number of the subscription: of a member where it is a group, of a session where there is no durable. */
+  /** The server's subscription id: one per group member, and one per session for a non-durable subscription. */
   readonly subId: string;
   readonly isFirst: boolean;
-  /** In which time of leadership, of all servers together, in their order. */
+  /** The leadership term, counted across all servers. */
   readonly reign: number;
   /** Whether the server had been elected, but had not finished its promotion. */
   readonly isDuringPromotion: boolean;
 }
 
-/** What the servers say of some sequences. Subscriptions by the checker's keys; a `watch` without its incarnation. */
+/** The traces of selected sequences. Subscriptions use the checker's keys, a `watch` without its incarnation. */
 export class ServerRecord {
   private readonly sent = new Map<string, Sent[]>();
   private readonly acked = new Set<string>();
   private readonly lastReign = new Map<string, number>();
   private readonly removedMembers = new Set<string>();
 
-  /** Reads the lines about these sequences, and of all others only when each subscription was served last. */
+  /** Reads the lines about these sequences, and the last term in which each subscription was served. */
   static async read(path: string, sequences: ReadonlySet<number>): Promise<ServerRecord> {
     const record = new ServerRecord();
     const keys = await readSubscriptions(path);
@@ -70,12 +70,12 @@ export class ServerRecord {
     return this.sent.get(`${key} ${String(sequence)}`) ?? [];
   }
 
-  /** Whether a server has taken an ack for it, from any member where it is a group. */
+  /** Whether a server has received an ack for the sequence, from any member of a group. */
   hasAck(key: string, sequence: number): boolean {
     return this.acked.has(`${key} ${String(sequence)}`);
   }
 
-  /** The last time of leadership in which this subscription was sent anything. */
+  /** The last term in which this subscription received anything. */
   lastReignFor(key: string): number {
     return this.lastReign.get(key) ?? 0;
   }
@@ -101,8 +101,8 @@ const removedMember = /Removed member from durable queue subscription, .* subid=
 const subscription = /\[Client:(\S+)\] .*subscription, subject=\S+, inbox=\S+,( durable=| queue=)?.* subid=(\d+)/;
 
 /**
- * The times without a leader: from the moment one gave it up, where it could still say so, until the next one served. Not all
- * are of the run's making: on a loaded machine a leader loses its office without any fault of ours.
+ * The periods without a leader, from one stepping down (if it logged that) until the next one served. On a loaded
+ * machine a leader can also step down without an injected fault.
  */
 export async function readLeaderChanges(path: string): Promise<{ readonly at: number; readonly until: number }[]> {
   const changes: { at: number; until: number }[] = [];
@@ -166,7 +166,7 @@ const memberChange =
 const leadership =
   /^\d+ \[\d+\] (\S+ \S+) \[INF\] STREAM: (server lost leadership|server became leader|finished leader promotion)/;
 
-/** Whose subscription each number is; the servers of a cluster have the same numbers. */
+/** Maps subscription ids to their owners. The ids are the same on all servers of a cluster. */
 async function readSubscriptions(path: string): Promise<Map<string, string>> {
   const keys = new Map<string, string>();
   for await (const line of linesOf(path)) {

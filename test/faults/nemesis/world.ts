@@ -18,7 +18,6 @@ const childNames: readonly ChildName[] = [...consumers, 'publisher'];
 
 const subject = 'orders';
 
-/** Where a run is written down, and what it is made of. */
 export interface WorldOptions {
   readonly historyFile: string;
   /** For the traces of a cluster's servers. */
@@ -28,10 +27,10 @@ export interface WorldOptions {
   readonly broker: BrokerName;
 }
 
-/** Everything that a run is made of: servers, and for each process a proxy of its own in front of them. */
+/** The servers and processes of a run. Each process connects through its own proxy. */
 export class World {
   readonly facts: BrokerMonitor;
-  /** How many nodes did not end when they were asked to, and were killed. */
+  /** How many nodes ignored SIGTERM and had to be killed. */
   unfinishedStops = 0;
   private leader: RealServer;
 
@@ -47,7 +46,7 @@ export class World {
     this.facts = facts ?? createStanMonitor(() => this.leader.monitoringUrl);
   }
 
-  /** The servers and their proxies; no other process yet. */
+  /** Starts only the servers and proxies. */
   static async create(options: WorldOptions): Promise<World> {
     const { historyFile, serverRecordFile, seed, topology: name, broker } = options;
     const record = openHistory(historyFile);
@@ -81,7 +80,7 @@ export class World {
   async start(): Promise<void> {
     for (const [index, entrance] of this.topology.entrances.entries())
       await this.tellServer(index === 0 ? 'lost' : 'kept', entrance);
-    // The publisher last: its events are for durables that exist.
+    // The publisher starts last, so that the durables exist before its first event.
     for (const name of childNames) await this.startChild(name);
   }
 
@@ -98,7 +97,7 @@ export class World {
     await this.child(name).whenSaid('ready', 40_000);
   }
 
-  /** Ends the server without a goodbye, leaves it away for as long as `away` takes, and starts it again. */
+  /** Kills the server, and restarts it once `away` has resolved. */
   async restartServer(state: 'kept' | 'lost', away: () => Promise<void>): Promise<void> {
     await this.server.kill();
     this.record({ type: 'serverGone' });
@@ -107,9 +106,9 @@ export class World {
     await this.tellServer(state, this.server);
   }
 
-  /** Ends one node of several, leaves it away for as long as `away` takes, and starts it again with its state. */
+  /** Stops one node, and restarts it with its state once `away` has resolved. */
   async restartNode(node: RealServer, how: 'kill' | 'stop', away: () => Promise<void>): Promise<void> {
-    // A node of a cluster may never come to the end of its shutdown [STAN-FO-7]; elsewhere that would be a finding.
+    // A cluster node may hang during shutdown [STAN-FO-7]. In other topologies that is a failure.
     const patience = this.topology.name === 'cluster' ? { killAfterMs: 10_000 } : {};
     if (how === 'kill') await node.kill();
     else if (!(await node.stop(patience))) this.unfinishedStops += 1;
@@ -119,10 +118,7 @@ export class World {
     await this.topology.leader();
   }
 
-  /**
-   * Has the publisher pause until the server confirms that everything was delivered to every subscription and acked, and
-   * writes that down.
-   */
+  /** Pauses the publisher until the server confirms that everything was delivered and acked, and records that. */
   async drain(): Promise<void> {
     this.child('publisher').command('pause');
     await this.child('publisher').whenSaid('paused', 30_000);
@@ -130,7 +126,7 @@ export class World {
     this.child('publisher').command('resume');
   }
 
-  /** Ends everything in order; what does not end by itself is an error. */
+  /** Shuts everything down gracefully, and fails if a process does not exit. */
   async end(): Promise<void> {
     this.child('publisher').command('end');
     await this.child('publisher').whenSaid('closed', 30_000);
@@ -140,14 +136,15 @@ export class World {
       await this.child(name).whenSaid('closed', 30_000);
     }
     await Promise.all(childNames.map((name) => this.child(name).exited()));
-    // A close that met no leader is not confirmed, and says so: the server lets go of that client once heartbeats fail.
+    // A close without a leader is reported as unconfirmed. The server drops that client once its heartbeats fail.
     const isUnconfirmed = childNames.some((name) =>
       this.child(name).output.some((line) => line.includes('did not confirm the close of the session')),
     );
-    // A cluster once still knew a publisher that had reported no such close. Why is not known: heartbeats decide there too.
+    // For unknown reasons, a cluster once kept a publisher that had reported no unconfirmed close. Heartbeats remove it
+    // too.
     const mayLinger = isUnconfirmed || this.topology.name === 'cluster';
     await eventually(() => this.checkNoClientLeft(), {
-      what: 'the server to know no client after all have closed',
+      what: 'the server to drop all closed clients',
       timeoutMs: mayLinger ? 30_000 : 100,
       intervalMs: 100,
     });
@@ -172,7 +169,7 @@ export class World {
     for (const proxy of this.proxies.values()) await proxy.close();
   }
 
-  /** For the end of this process, where nothing can be awaited any more: no child outlives it. */
+  /** Synchronous, for the exit handler, so that no child outlives this process. */
   killNow(): void {
     for (const child of this.children.values()) child.signal('SIGKILL');
   }
@@ -189,7 +186,7 @@ export class World {
     this.leader = await this.topology.leader();
     const at = Date.now();
     const channel = await this.facts.channel(subject);
-    // JetStream keeps for a while what a killed process has read with no durable; nobody will read on.
+    // JetStream keeps the ephemeral consumer of a killed process for a while, but nothing reads from it.
     const subscriptions = (channel?.subscriptions ?? []).filter((one) => one.is_durable || !one.is_offline);
     const group = subscriptions.filter(({ queue_name }) => queue_name);
     const ofOne = subscriptions.filter(({ queue_name }) => !queue_name);
@@ -215,7 +212,7 @@ function present<T>(value: T | undefined): T {
   return value;
 }
 
-/** Each process goes to another NATS server, and to the next one while that is away. */
+/** Each process uses a different NATS server, and falls back to the next one while that is down. */
 function entranceFor(place: number, entrances: readonly RealServer[]): RealServer {
   const inOrder = entrances.map((_, index) => entrances[(place + index) % entrances.length]);
   return present(inOrder.find((entrance) => entrance?.isRunning()) ?? inOrder[0]);

@@ -1,4 +1,4 @@
-/** What is known about one channel, from the outside: what clients were told. */
+/** What clients have observed of one channel. */
 export class CrashLedger {
   /** Payloads whose publish was acknowledged. */
   readonly acknowledged = new Set<string>();
@@ -8,7 +8,7 @@ export class CrashLedger {
 
   constructor(readonly channel: string) {}
 
-  /** A message was read: the same sequence has to carry the same payload for ever, whoever reads it. */
+  /** Records a read. A sequence must always have the same payload, for every reader. */
   read(sequence: number, payload: string): void {
     const before = this.seen.get(sequence);
     if (before !== undefined && before !== payload) {
@@ -21,7 +21,7 @@ export class CrashLedger {
     return Math.max(0, ...this.seen.keys());
   }
 
-  /** What is wrong once everything stored has been read. */
+  /** Call this once the whole channel has been read. */
   findLosses(): string[] {
     const payloads = new Set(this.seen.values());
     const lost = [...this.acknowledged].filter((payload) => !payloads.has(payload));
@@ -43,7 +43,7 @@ export class CrashLedger {
 /** What is known about one durable subscription of a channel. */
 export class DurableLedger {
   private readonly delivered = new Set<number>();
-  /** Acked, and something that was sent after the ack has been acknowledged as stored. */
+  /** Acks that are known to be stored, because the server acknowledged a later publish. */
   private readonly settled = new Set<number>();
   private readonly acked = new Set<number>();
   readonly violations: string[] = [];
@@ -61,12 +61,12 @@ export class DurableLedger {
     this.acked.add(sequence);
   }
 
-  /** The server died: whether it had read the acks that nothing proves, nobody knows. */
+  /** After a kill, it is unknown whether the server had stored the unproven acks. */
   forgetUnproven(): void {
     this.acked.clear();
   }
 
-  /** The acks that a later answer of the server proves to be stored. */
+  /** The acks that the next publish ack will prove to be stored. */
   unproven(): readonly number[] {
     return [...this.acked].filter((sequence) => !this.settled.has(sequence));
   }

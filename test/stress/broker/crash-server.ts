@@ -6,7 +6,7 @@ import { eventually } from '../../support/wait.js';
 const builtCli = join(import.meta.dirname, '..', '..', '..', 'dist', 'lib', 'cli', 'main.js');
 const cli = process.env['CRASH_CLI'] ?? builtCli;
 
-/** `nestjs-stan server` with the file store, in a process of its own that can be killed at any moment. */
+/** `nestjs-stan server` with the file store, in a child process that can be killed at any moment. */
 export class CrashServer {
   private child: ChildProcess | undefined;
   private exited: Promise<void> = Promise.resolve();
@@ -31,7 +31,7 @@ export class CrashServer {
         if (child.exitCode !== null) throw new Error(`the server ended with ${child.exitCode}:\n${this.output}`);
         return this.output.includes('Ready.');
       },
-      { what: 'the server to serve', timeoutMs: 20_000, intervalMs: 5 },
+      { what: 'the server to be ready', timeoutMs: 20_000, intervalMs: 5 },
     );
   }
 

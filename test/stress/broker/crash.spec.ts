@@ -11,10 +11,7 @@ import { eventually, quietFor } from '../../support/wait.js';
 import { CrashLedger, DurableLedger } from './crash-ledger.js';
 import { CrashServer } from './crash-server.js';
 
-/**
- * CRASH_KILLS  how often the server is killed
- * CRASH_SEED   of the moments of the kills; printed
- */
+/** `CRASH_KILLS` is the number of kills. `CRASH_SEED` determines their timing, and is printed. */
 const kills = Number(process.env['CRASH_KILLS'] ?? 5);
 const seed = Number(process.env['CRASH_SEED'] ?? Date.now() % 1_000_000);
 const CHANNEL = 'orders';
@@ -43,7 +40,7 @@ it(
       await readEverything(server.port, channel);
       expect(losses(), `after kill ${round} of seed ${seed}`).toEqual([]);
       const load = life.publishUntilDead();
-      await quietFor(random.integer(0, 400)); // the load runs on: this only picks the moment of the kill
+      await quietFor(random.integer(0, 400)); // Only picks the moment of the kill; the load continues.
       await server.kill();
       await load;
       await life.end();
@@ -68,7 +65,7 @@ it(
   },
 );
 
-/** The clients of one life of the server. */
+/** The clients of one server process. */
 class Life {
   private readonly clients: StanClient[] = [];
   private publisher: StanClient | undefined;
@@ -113,7 +110,7 @@ class Life {
     await Promise.all(Array.from({ length: inFlight }, worker));
   }
 
-  /** Acks that the server has read; what it acknowledges after this stands on a flush that has them too. */
+  /** The acks that the server has read. The flush behind any later publish ack includes them. */
   private async ackedSoFar(): Promise<(readonly number[])[]> {
     const unproven = this.durables.map((ledger) => ledger.unproven());
     try {
@@ -168,10 +165,10 @@ async function connected(port: number, clientId: string): Promise<StanClient> {
   return client;
 }
 
-/** Reads the channel from its first message to its last, as a client that has never been there. */
+/** Reads the whole channel as a new client. */
 async function readEverything(port: number, ledger: CrashLedger): Promise<void> {
   const client = await connected(port, 'auditor');
-  // Whatever was published before it is stored before it.
+  // All earlier publishes are stored before the marker.
   const marker = `marker ${performance.now()}`;
   const error = await client.publish(CHANNEL, Buffer.from(marker));
   if (error !== '') throw new Error(`the marker was refused: ${error}`);

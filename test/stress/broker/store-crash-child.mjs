@@ -1,5 +1,5 @@
-// Appends messages to a file store and prints each one that a flush has settled for, until it is killed. Now and then it
-// closes the store and opens it again: a kill must do no harm in the middle of that either.
+// Appends messages to a file store and prints each flushed one, until it is killed. It also reopens the store
+// occasionally, since a kill must be safe then too.
 import { LmdbStore } from '../../../dist/lib/broker/index.js';
 
 const kept = 150;
@@ -15,7 +15,7 @@ for (;;) {
   const batch = 1 + Math.floor(Math.random() * 4);
   for (let count = 0; count < batch; count += 1) {
     const sequence = messages.lastSequence + 1;
-    // Large enough to fill the write-ahead log many times in a life.
+    // Large enough to fill the write-ahead log many times between kills.
     const payload = Buffer.alloc(Math.random() < 0.5 ? 200 : 60_000, sequence % 251);
     payload.writeUInt32BE(sequence);
     messages.append(sequence, BigInt(sequence), payload);

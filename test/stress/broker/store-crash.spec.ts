@@ -14,7 +14,7 @@ const seed = Number(process.env['CRASH_SEED'] ?? Date.now() % 1_000_000);
 const child = join(import.meta.dirname, 'store-crash-child.mjs');
 
 it(
-  `a file store loses nothing that it has flushed in ${kills} kills, checkpoints of its log included (seed ${seed})`,
+  `a file store loses no flushed message in ${kills} kills, even during checkpoints (seed ${seed})`,
   { timeout: 1_200_000 },
   async () => {
     const directory = mkdtempSync(join(tmpdir(), 'nestjs-stan-store-crash-'));
@@ -30,7 +30,7 @@ it(
   },
 );
 
-/** Returns the last message that the store had told of as stored. */
+/** Returns the last message that the store reported as flushed. */
 async function storedUntilKilled(directory: string, life: () => Promise<void>): Promise<number> {
   const writer = spawn(process.execPath, [child, directory], { stdio: ['ignore', 'pipe', 'inherit'] });
   const exited = new Promise((resolve) => writer.once('exit', resolve));
@@ -50,7 +50,7 @@ async function storedUntilKilled(directory: string, life: () => Promise<void>): 
   return Number(told.at(-1)?.[1] ?? 0);
 }
 
-/** Returns the last message that is there. */
+/** Returns the last stored message. */
 async function expectWhole(directory: string, settled: number, when: string): Promise<number> {
   const store = new LmdbStore({ directory });
   const state = await store.open();

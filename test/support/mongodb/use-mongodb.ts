@@ -72,7 +72,7 @@ process.on('exit', () => {
 });
 
 export interface MongoServerOptions {
-  /** `standalone` has no transactions; a `notInitiated` set has none yet. @defaultValue 'primary' */
+  /** `standalone` and `notInitiated` do not support transactions. @defaultValue 'primary' */
   readonly as?: 'primary' | 'standalone' | 'notInitiated';
   readonly args?: readonly string[];
 }
@@ -129,7 +129,7 @@ export class MongoServer {
     await isReady;
   }
 
-  /** Ends it at once (SIGKILL) and waits until it is gone. */
+  /** Sends SIGKILL and waits for the exit. */
   async kill(): Promise<void> {
     const { child } = this;
     if (child === undefined) return;
@@ -140,7 +140,7 @@ export class MongoServer {
     await isGone;
   }
 
-  /** Kills it where it still runs, and starts it again; resolves once it takes writes. */
+  /** Kills it if it is running and starts it again. Resolves once it accepts writes. */
   async restart(): Promise<void> {
     await this.kill();
     await this.start();
@@ -153,13 +153,13 @@ export class MongoServer {
     rmSync(this.folder, { recursive: true, force: true, maxRetries: 5 });
   }
 
-  /** For the end of the process, when nothing can be awaited any more. */
+  /** Synchronous, for exit handlers. */
   killNow(): void {
     this.child?.kill('SIGKILL');
     rmSync(this.folder, { recursive: true, force: true });
   }
 
-  /** Makes a replica set of this one server. */
+  /** Initiates a single-node replica set. */
   private async initiate(): Promise<void> {
     const members = [{ _id: 0, host: `127.0.0.1:${this.port}` }];
     await this.becomePrimary((admin) => admin.command({ replSetInitiate: { _id: 'rs0', members } }));

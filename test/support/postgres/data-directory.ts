@@ -12,8 +12,8 @@ import { retryStart } from '../start-retries.js';
 const run = promisify(execFile);
 
 /**
- * Puts the data of a Postgres that nobody has used into `folder`, which must not exist. To make them takes a second of
- * processor time, so they are made once, in .cache, and copied.
+ * Creates a fresh Postgres data directory at `folder`, which must not exist. initdb takes a second of CPU time, so its
+ * result is cached in .cache and copied.
  */
 export async function createDataDirectory(folder: string): Promise<void> {
   const { initdb } = await findPostgresBinaries();
@@ -26,7 +26,7 @@ export async function createDataDirectory(folder: string): Promise<void> {
 
 async function make(wanted: string): Promise<void> {
   const folder = await mkdtemp(join(tmpdir(), 'nestjs-stan-postgres-'));
-  // For root, whose Postgres runs as another user.
+  // Under root, Postgres runs as another user.
   await chmod(folder, 0o755);
   const postgres = await retryStart('Postgres', async () =>
     EmbeddedPostgres.start({ folder: join(folder, 'data'), port: await freePort() }),
@@ -40,7 +40,7 @@ async function make(wanted: string): Promise<void> {
   await rm(folder, { recursive: true, force: true });
 }
 
-/** Unlike Node's own copy, this one keeps the owner, whom Postgres asks for. */
+/** Unlike `fs.cp()`, this preserves the owner, which Postgres checks. */
 async function copy(from: string, to: string): Promise<void> {
   await run('cp', ['-a', from, to]);
 }

@@ -3,7 +3,7 @@ export interface PrismaTransaction {
   $executeRawUnsafe(text: string, ...values: unknown[]): Promise<number>;
 }
 
-/** `PrismaClient`, as an app without models has it. */
+/** The `PrismaClient` of an app without models. */
 export interface Prisma {
   $transaction<T>(
     work: (tx: PrismaTransaction) => Promise<T>,
@@ -12,5 +12,5 @@ export interface Prisma {
   $disconnect(): Promise<void>;
 }
 
-/** A real Prisma client; disconnecting it is the caller's. */
+/** A real Prisma client, which the caller must disconnect. */
 export function createPrismaClient(urlOrPool: string | object): Prisma;

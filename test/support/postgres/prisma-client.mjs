@@ -2,8 +2,8 @@ import { PrismaPg } from '@prisma/adapter-pg';
 import { getPrismaClient } from '@prisma/client/runtime/client';
 
 /**
- * What `prisma generate` 7.10 writes for a schema without models, as far as raw statements need it. The client and its query
- * compiler are the real ones, from npm. The command that generates would download an engine; it is not needed for this.
+ * The output of `prisma generate` 7.10 for a schema without models, reduced to what raw statements need. The client and
+ * its query compiler are the real ones. Generating it would download an engine.
  */
 const PrismaClient = getPrismaClient({
   previewFeatures: [],

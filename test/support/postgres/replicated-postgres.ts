@@ -14,7 +14,7 @@ import { createDataDirectory } from './data-directory.js';
 export async function startReplicatedPostgres() {
   const folder = await mkdtemp(join(tmpdir(), 'nestjs-stan-postgres-'));
   cleanUpAfterTest(() => rm(folder, { recursive: true, force: true }));
-  // For root, whose Postgres runs as another user.
+  // Under root, Postgres runs as another user.
   await chmod(folder, 0o755);
   // Two copies of a cluster that was shut down cleanly need no base backup.
   const [primaryData, standbyData] = [join(folder, 'primary'), join(folder, 'standby')];

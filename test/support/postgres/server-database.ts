@@ -2,7 +2,7 @@ import pg from 'pg';
 import { fresh } from '../fresh.js';
 import { sqlStoreTables } from './sql-store-tables.js';
 
-/** Where the servers of a run keep what they store, given by `TEST_STORE=sql`: in Postgres. */
+/** The Postgres in which the servers store their data with `TEST_STORE=sql`. */
 export const sqlStoreUrl = (): string | undefined => process.env['SQL_STORE_URL'];
 
 /** The database of a `nats-streaming-server`, with the tables of its SQL store. */
@@ -12,14 +12,14 @@ export class ServerDatabase {
     private readonly name: string,
   ) {}
 
-  /** An empty one. */
+  /** Creates an empty database. */
   static async create(adminUrl: string): Promise<ServerDatabase> {
     const database = new ServerDatabase(adminUrl, fresh('stan').replaceAll('-', '_'));
     await database.fill();
     return database;
   }
 
-  /** What the server is started with. */
+  /** The server flags that select this database. */
   get flags(): string[] {
     const source = new URL(this.url);
     source.searchParams.set('sslmode', 'disable');
@@ -27,7 +27,7 @@ export class ServerDatabase {
     return ['-st', 'SQL', '--sql_driver', 'postgres', '--sql_source', source.toString(), ...connections];
   }
 
-  /** Forgets all that is stored; its server must be gone. */
+  /** Deletes all data. The server must be stopped. */
   async clear(): Promise<void> {
     await this.drop();
     await this.fill();

@@ -1,7 +1,7 @@
-// Once per run of Vitest, before its workers start: a Postgres for the real servers, where the run asks for their SQL store.
+// Global setup: starts one Postgres for the real servers if the run uses their SQL store.
 import { sqlStoreUrl } from './server-database.js';
 
-/** Starts it where `TEST_STORE=sql`; the answer stops it. */
+/** Starts Postgres if `TEST_STORE=sql`, and returns the teardown. */
 export default async function setUp(): Promise<(() => Promise<void>) | undefined> {
   // Each project of the run calls this.
   if (process.env['TEST_STORE'] !== 'sql' || sqlStoreUrl() !== undefined) return undefined;

@@ -12,7 +12,7 @@ import { createDataDirectory } from './data-directory.js';
 /** A database of its own for each test that asks for one. */
 export interface UsedPostgres {
   readonly url: string;
-  /** A pool on the database of this file; its end is ours. */
+  /** A pool on this file's database, closed automatically. */
   readonly pool: pg.Pool;
   /** A schema name that no other test uses. */
   schema(): string;
@@ -47,7 +47,7 @@ export function usePostgres(): UsedPostgres {
 /** A Postgres in a temporary folder. */
 export async function startPostgres(): Promise<{ url: string; stop: () => Promise<void> }> {
   const folder = await mkdtemp(join(tmpdir(), 'nestjs-stan-postgres-'));
-  // For root, whose Postgres runs as another user.
+  // Under root, Postgres runs as another user.
   await chmod(folder, 0o755);
   await createDataDirectory(join(folder, 'data'));
   const postgres = await retryStart('Postgres', async () =>

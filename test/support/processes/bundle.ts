@@ -5,12 +5,12 @@ import { dirname, join, parse, relative } from 'node:path';
 
 const root = join(import.meta.dirname, '../../..');
 
-/** What Nest loads only if an app has it, and what is no JavaScript. */
+/** Nest's optional packages, and native code. */
 const external = /^(@grpc\/|@mikro-orm\/|@nestjs\/websockets|@prisma\/|(lmdb|mongoose|sequelize|typeorm)$)/;
 
 /**
- * The same program with its packages in a few files instead of nearly two thousand, which take most of the time of a start:
- * tests start hundreds of processes. Made once for each build; its path ends as the given one does.
+ * Bundles a program and its packages into a few files. Loading nearly two thousand files dominates the start time, and
+ * the tests start hundreds of processes. Cached per build; the result keeps the end of the given path.
  */
 export function bundleProgram(program: string): Promise<string> {
   const bundle = bundlesHere.get(program) ?? makeBundle(program);
@@ -18,7 +18,7 @@ export function bundleProgram(program: string): Promise<string> {
   return bundle;
 }
 
-/** Those that this worker has asked for: two tests that begin at once share one. */
+/** Lets concurrent tests of this worker share a bundle. */
 const bundlesHere = new Map<string, Promise<string>>();
 
 async function makeBundle(program: string): Promise<string> {
@@ -46,7 +46,7 @@ async function scriptsIn(folder: string): Promise<string[]> {
   return names.filter((name) => /\.c?js$/.test(name)).map((name) => join(folder, name));
 }
 
-/** Another one after each build. */
+/** Changes with each build. */
 async function stampOf(files: readonly string[]): Promise<string> {
   const stats = await Promise.all(files.map((file) => stat(file)));
   return hashOf(stats.map(({ mtimeMs, size }, index) => `${files[index]!} ${mtimeMs} ${size}`));

@@ -1,5 +1,5 @@
-// A Nest service in a process of its own, from the built package: `node consumer.mjs '{"url":…,"subject":…}'`.
-// Prints one JSON line per fact: {"ready":true}, {"started":id}, {"done":id}, {"failed":id}. Closes itself at the line "close" on stdin.
+// A Nest service on the built package: `node consumer.mjs '{"url":…,"subject":…}'`. Prints JSON lines: {"ready":true},
+// {"started":id}, {"done":id}, {"failed":id}. Closes when it reads "close" on stdin.
 import 'reflect-metadata';
 import { createInterface } from 'node:readline';
 import { Controller, Module } from '@nestjs/common';
@@ -21,7 +21,7 @@ const {
   ...more
 } = JSON.parse(process.argv[2]);
 const driver = more.broker === 'jetstream' ? (await import('nestjs-stan/jetstream')).jetstream() : undefined;
-// By the machine's clock, which all processes share.
+// Uses wall time, so that processes can be compared.
 const tell = (fact) =>
   process.stdout.write(`${JSON.stringify({ ...fact, atMs: Number(process.hrtime.bigint()) / 1e6 })}\n`);
 

@@ -54,7 +54,7 @@ client.on('connect', () => {
   });
 });
 
-// Closing tells the server to send nothing more to this client.
+// Closing stops the server from sending to this client.
 client.on('close', () => process.exit());
 process.on('SIGINT', () => client.close());
 process.on('SIGTERM', () => client.close());

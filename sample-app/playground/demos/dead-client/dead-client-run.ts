@@ -10,7 +10,7 @@ import { ListenerChild } from './listener-child.js';
 /** The longest wait, in server time: longer than the default heartbeats take to notice a dead client. */
 const patienceMs = 480_000;
 
-/** One variant of the demo: a server, listeners in processes of their own, and the times at which events came through. */
+/** One variant of the demo: a server, listener processes, and the times at which events were handled. */
 export class DeadClientRun {
   private readonly books = new Books();
   private readonly published: DemoEvent[] = [];
@@ -33,7 +33,7 @@ export class DeadClientRun {
     return this.published.length - this.books.countOf(this.published);
   }
 
-  /** Starts a listener in a child process. The books are kept here, so they survive it. */
+  /** Starts a listener in a child process. The ledger stays in this process, so it survives a kill. */
   async listen(way: Way, clientId = ''): Promise<ListenerChild> {
     const { url, clusterId, ackWaitMs } = this.server;
     const settings = { way, url, clusterId, ackWaitMs, clientId, channel: this.channel };
@@ -68,7 +68,7 @@ export class DeadClientRun {
   async passUntil(check: () => boolean): Promise<void> {
     const untilMs = this.server.now() + (this.server.hasVirtualClock ? patienceMs : 60_000);
     while (!check() && this.server.now() < untilMs) {
-      // The listeners are other processes: what they have handled comes over a pipe.
+      // The listeners report their handled events over a pipe.
       await sleep(5);
       if (!check()) await this.server.pass(1_000);
     }
@@ -83,7 +83,7 @@ export class DeadClientRun {
     return this.books.tally(this.published);
   }
 
-  /** What is special to this demo, as rows of its table. */
+  /** This demo's extra table rows. */
   facts(): Record<string, string> {
     return {
       ...this.factsOfDeath(),

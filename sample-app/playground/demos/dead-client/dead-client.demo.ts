@@ -85,7 +85,7 @@ async function group(way: Way, title: string, heartbeats?: Heartbeats, comesBack
   }
 }
 
-/** As the server's flags say it: `-hbi`, `-hbt`, `-hbf`. */
+/** Formats the heartbeats as the server flags `-hbi`, `-hbt` and `-hbf`. */
 function factsOf(heartbeats: Heartbeats | undefined): Record<string, string> {
   if (!heartbeats) return {};
   const { intervalMs, timeoutMs, failCount } = heartbeats;

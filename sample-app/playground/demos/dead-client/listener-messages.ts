@@ -1,7 +1,6 @@
 import type { DemoEvent } from '../books.js';
 import type { Way } from '../demo.js';
 
-/** How the listener in the process listens. */
 export interface ListenerSettings {
   readonly way: Way;
   readonly url: string;
@@ -12,8 +11,8 @@ export interface ListenerSettings {
   readonly clientId: string;
 }
 
-/** What the process tells the demo. */
+/** A message from the listener process to the demo. */
 export type MessageFromListener =
   | { readonly type: 'ready'; readonly clientId: string }
-  /** An event has arrived and its work is done: write it down. */
+  /** An event has been handled. */
   | { readonly type: 'handled'; readonly event: DemoEvent };

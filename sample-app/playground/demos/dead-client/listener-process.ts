@@ -23,7 +23,7 @@ const listener = await listeners[settings.way]();
 tell({ type: 'ready', clientId: listener.clientId });
 process.once('disconnect', () => {
   void listener.close().then(() => process.exit());
-  // The demo may have died together with its server, which then cannot answer.
+  // The server may have died with the demo, and then cannot confirm the close.
   setTimeout(() => process.exit(), 5_000);
 });
 

@@ -77,7 +77,7 @@ const environmentOf = ({ stanUrl, clusterId, monitoringUrl, natsUrl }: RealServe
   NATS_TO_URL: natsUrl,
 });
 
-/** @throws Error if the command refuses */
+/** @throws Error if the command fails */
 async function run(servers: RealServers, ...words: string[]): Promise<void> {
   console.log(`\n  ${bold(`$ nestjs-stan migrate ${words.join(' ')}`)}`);
   const child = spawn(process.execPath, commandOf(words), { env: environmentOf(servers) });
@@ -87,7 +87,7 @@ async function run(servers: RealServers, ...words: string[]): Promise<void> {
   if (code !== 0) throw new Error(`migrate ${words[0] ?? ''} ended with ${String(code)}`);
 }
 
-/** `migrate copy`, which runs through the whole move; here it is killed again and again. */
+/** Runs `migrate copy` throughout the migration, and kills it repeatedly. */
 class Copier {
   private child: ChildProcess | undefined;
 

@@ -75,7 +75,7 @@ function start(name: string, flags: readonly string[]): StartedServer {
   };
 }
 
-/** All at the same time, so that they differ. */
+/** Reserves the ports at the same time, so that they differ. */
 async function freePorts(count: number): Promise<number[]> {
   const probes = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'));
   await Promise.all(probes.map((probe) => new Promise((resolve) => probe.once('listening', resolve))));

@@ -7,11 +7,11 @@ import { ClientStan, durableQueue, RetryLaterException, ServerStan, StanEventPat
 import { jetstream } from 'nestjs-stan/jetstream';
 import type { RealServers } from './real-servers.js';
 
-/** Which server a service or a publisher talks to. */
+/** The broker that a service or a publisher uses. */
 export type Side = 'stan' | 'jetstream';
 
 const channel = 'ticket:created';
-/** One in this many events cannot be handled at first. It stays unacked while its service moves. */
+/** One in this many events fails at first, and stays unacked while its service is migrated. */
 const troubledEvery = 50;
 const troubleLastsMs = 5_000;
 
@@ -68,9 +68,9 @@ export class Publisher {
   }
 }
 
-/** A service with some instances, and what it has handled. */
+/** A service with several instances, which tracks what it has handled. */
 export class Service {
-  /** How often each event was handled to its end. */
+  /** How often each event was handled successfully. */
   readonly handled = new Map<string, number>();
   /** The longest time without an event. */
   longestPauseMs = 0;

@@ -10,16 +10,16 @@ import type { MigrationScene } from '../scene.js';
 
 const program = join(import.meta.dirname, '..', '..', '..', '..', 'bin', 'nestjs-stan.js');
 
-/** A busy machine may take as long. */
+/** A busy machine may need this many. */
 const mostTries = 60;
 
-/** Has a process take it to be another time, as on a machine whose clock is wrong. */
+/** Skews the clock of a process. */
 const clockWrongBy = (ms: number): string =>
   `--import=data:text/javascript,${encodeURIComponent(`const { now } = Date;
     globalThis.Date = class extends Date { constructor(...all) { super(...(all.length > 0 ? all : [Date.now()])); } };
     Date.now = () => now() + ${ms};`)}`;
 
-/** What the commands of a move do, killed at random moments and run again until each has come to its end. */
+/** Runs the migration commands, kills them at random moments, and reruns each until it completes. */
 export class KilledCommands {
   private readonly output: string[] = [];
   private copier: ChildProcess | undefined;
@@ -29,7 +29,7 @@ export class KilledCommands {
   constructor(
     private readonly scene: MigrationScene,
     private readonly random: Random,
-    /** What the clock of the copier's machine is ahead. */
+    /** The clock skew of the copier's machine. */
     private readonly copierAheadMs: number,
   ) {
     showWhenTestFails(() => this.output.slice(-400).join(''));
@@ -39,7 +39,7 @@ export class KilledCommands {
     });
   }
 
-  /** Runs `migrate copy` for good, and kills it again and again: some time after it has said that it is at work. */
+  /** Keeps `migrate copy` running, and repeatedly kills it shortly after it has started work. */
   keepCopying(): void {
     if (this.isOver) return;
     const { stan, nats } = this.scene;
@@ -64,13 +64,13 @@ export class KilledCommands {
       });
     copier.stderr.once('data', () => setTimeout(() => copier.kill('SIGKILL'), between(this.random, 10, 30_000)));
     copier.once('close', (code) => {
-      // It ends by itself if a server stays away for long, and says so.
+      // The copier exits with an error message after a long server outage.
       if ((code ?? 0) !== 0 && !/^(error|next): /m.test(said)) this.crash.open(said);
       else this.keepCopying();
     });
   }
 
-  /** `work` is killed once or not at all; then it may be refused for as long as a server is away, or a copy behind. */
+  /** `work` is killed at most once, and then retried while a server is down or a copy lags. */
   async run(name: string, work: (sides: Endpoints) => Promise<unknown>): Promise<void> {
     this.note(name);
     if (this.random() < 0.5) {
@@ -90,12 +90,12 @@ export class KilledCommands {
     }
   }
 
-  /** Rejects if the copier has crashed: no step would come to its end then. */
+  /** Rejects if the copier has crashed, since no step could complete then. */
   private async crashed(): Promise<never> {
     throw new Error(`"migrate copy" has crashed; is it built? ${await this.crash.promise}`);
   }
 
-  /** For the log of a test that fails. */
+  /** Logged if the test fails. */
   note(text: string): void {
     this.output.push(`${(performance.now() / 1_000).toFixed(1)} ${text}\n`);
   }

@@ -1,8 +1,7 @@
-// What the servers themselves send again to a service that has handled it, move or not. Everything else that is handled
-// twice is a fault.
+// Identifies the duplicates that the servers cause, with or without a migration. Any other duplicate is a bug.
 import type { Kill, Side } from './servers.js';
 
-/** One run of a handler that has come to its end; times as `performance.now()` counts. */
+/** A completed handler run. Times are from `performance.now()`. */
 export interface Handling {
   readonly side: Side;
   readonly at: number;
@@ -15,16 +14,13 @@ export interface Stored {
   readonly ackedAt: number;
 }
 
-/** On a busy machine an ack is read so long after it was sent, and an event handled so long after it has come. */
+/** How far acks and handlers may lag on a busy machine. */
 const busyForMs = 3_000;
-/**
- * A leader tells the others once a second what was acked [STAN-FO-4]. A server with JetStream writes the acks of a consumer
- * to its file every 100 ms.
- */
+/** A STAN leader replicates acks once a second [STAN-FO-4]. JetStream writes a consumer's acks to disk every 100 ms. */
 const acksToldAfterMs = 1_000 + busyForMs;
 
 /**
- * Whether a service had to get an event again that it had handled: its server was killed before the ack was stored.
+ * Whether a redelivery was unavoidable, because the server was killed before it had stored the ack.
  * @param stored - the events of the channel
  */
 export function isSentAgainByServer(

@@ -10,13 +10,13 @@ import type { Topology } from '../../../support/topologies.js';
 import { quietFor } from '../../../support/wait.js';
 import { MigrationScene } from '../scene.js';
 
-/** Which server a service or a publisher talks to. */
+/** The broker that a service or a publisher uses. */
 export type Side = 'stan' | 'jetstream';
 
-/** What both sides consist of; `cluster`: three servers each. */
+/** The servers of both brokers; `cluster` has three each. */
 export type Layout = 'real' | 'embedded' | 'cluster';
 
-/** A server that was killed, and started again; times as `performance.now()` counts. */
+/** A kill and restart of a server. Times are from `performance.now()`. */
 export interface Kill {
   readonly side: Side;
   readonly at: number;
@@ -28,15 +28,15 @@ export interface Kill {
 interface ServerGroup {
   readonly urls: readonly string[];
   readonly monitoringUrls: readonly string[];
-  /** The one whose death is felt most; none can be killed in a process of ours. */
+  /** Returns the server to kill. An embedded broker has none, since it runs in this process. */
   readonly leader: (() => Promise<RealServer>) | undefined;
   readonly clusterId: string;
 }
 
-/** STAN, and the servers with JetStream that are moved to. */
+/** The source and target servers of a migration. */
 export class MoveServers {
   readonly kills: Kill[] = [];
-  /** One at a time: a cluster lives without one server, and not without two. */
+  /** Kills are serialized, because a cluster survives the loss of only one server. */
   private lastKill: Promise<void> = Promise.resolve();
 
   private constructor(private readonly groups: Readonly<Record<Side, ServerGroup>>) {}
@@ -50,7 +50,7 @@ export class MoveServers {
     return new MoveServers({ stan, jetstream });
   }
 
-  /** Where the steps of a move run. */
+  /** Runs the migration steps. */
   get scene(): MigrationScene {
     const [stan, nats] = (['stan', 'jetstream'] as const).map((side) => {
       const { clusterId, urls, monitoringUrls } = this.groups[side];
@@ -70,7 +70,7 @@ export class MoveServers {
     return this.groups[side].leader !== undefined;
   }
 
-  /** Kills the server, or the leader of several, and starts it again after a time. */
+  /** Kills the server, or the cluster's leader, and restarts it after a delay. */
   kill(side: Side, awayMs: number): Promise<void> {
     this.lastKill = this.lastKill.then(() => this.killNow(side, awayMs));
     return this.lastKill;

@@ -10,14 +10,14 @@ import type { Handling, Stored } from './repetitions.js';
 import { isSentAgainByServer } from './repetitions.js';
 import type { MoveServers, Side } from './servers.js';
 
-/** One in this many events cannot be handled at first. It stays unacked while its service moves. */
+/** One in this many events fails at first, and stays unacked while its service is migrated. */
 const troubledEvery = 10;
 const troubleLastsMs = 4_000;
-/** Longer than a busy machine keeps an event waiting, so that no other instance gets it too. */
+/** Long enough that a busy machine causes no redelivery to another instance. */
 const ackWaitMs = 6_000;
 /** Events that a publisher sends before it slows down. */
 const historyCount = 200;
-/** No event fails because a server is away. */
+/** Long enough to outlast every outage. */
 const publishTimeoutMs = 120_000;
 
 interface Ticket {
@@ -25,10 +25,10 @@ interface Ticket {
   readonly number: number;
 }
 
-/** An event that a publisher has an ack for. */
+/** An event whose publish was acked. */
 interface Published extends Stored {
   readonly channel: string;
-  /** True if the publisher had to send it again, so that the server may have it twice [STAN-PUB-3]. */
+  /** True if the publish was retried, so the server may have stored it twice [STAN-PUB-3]. */
   readonly isSentAgain: boolean;
 }
 
@@ -82,17 +82,16 @@ export class Publisher {
   }
 }
 
-/** What a service is, beside its name. */
 export interface ServiceKind {
   readonly channels: readonly string[];
-  /** More than one for a queue group; without one the durable belongs to the client id. */
+  /** More than one means a queue group. Otherwise the durable belongs to the client id. */
   readonly instances: number;
   readonly hasGroup: boolean;
   /** Each instance adds its number. */
   readonly clientId: string;
 }
 
-/** A service with some instances, and what it has handled. */
+/** A service with several instances, which tracks what it has handled. */
 export class Service {
   private readonly handled = new Map<string, Handling[]>();
   private readonly troubledUntil = new Map<string, number>();
@@ -106,7 +105,7 @@ export class Service {
     cleanUpAfterTest(() => this.stop());
   }
 
-  /** As `migrate service` is told of it. */
+  /** The arguments for `migrate service`. */
   get selection(): ServiceSelection {
     return this.kind.hasGroup ? { name: this.name } : { clientId: `${this.kind.clientId}-0` };
   }
@@ -121,13 +120,13 @@ export class Service {
     await Promise.all(this.apps.splice(0).map((app) => app.close()));
   }
 
-  /** Which of these it has not handled, though it listens to their channel. */
+  /** The events on its channels that it has not handled. */
   missing(published: ReadonlyMap<string, Published>): string[] {
     const meant = [...published].filter(([, { channel }]) => this.kind.channels.includes(channel));
     return meant.flatMap(([id]) => (this.handled.has(id) ? [] : [id]));
   }
 
-  /** Which events it has handled twice without a reason that lies with a server. */
+  /** The events that it has handled twice, excluding unavoidable redeliveries. */
   repeated(published: ReadonlyMap<string, Published>): string[] {
     const stored = [...published.values()];
     return [...this.handled].flatMap(([id, handlings]) => {

@@ -10,7 +10,7 @@ class Checked {
   readonly id!: number;
 }
 
-/** class-transformer is not installed here: a contract with a class says so where it is defined. */
+/** class-transformer is not installed here, so defining a contract with a class must report that. */
 function classesNeedClassTransformer(): void {
   try {
     defineEvents({ 'order:created': Checked });
