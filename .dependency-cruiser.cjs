@@ -9,8 +9,8 @@ const eventStore = '^lib/core/(event|outbox)-store\\.ts$';
 const channelFacts = '^lib/core/channel-info\\.ts$';
 /** How groups of options are declared: also used by the broker and the command. */
 const optionRules = '^lib/core/options/rules\\.ts$';
-/** Subject matching and time units, which the broker shares with the clients. */
-const natsBasics = '^lib/core/(clock|options/subject-patterns)\\.ts$';
+/** Subject matching, time units and the mutex, which the broker shares with the clients. */
+const natsBasics = '^lib/core/(clock|synchronization|options/subject-patterns)\\.ts$';
 /** `StanModule.forRoot()`, which also builds the lag monitor and loads the JetStream driver. */
 const stanModule = '^lib/nest/(module/|stan\\.module\\.ts$)';
 const only = (name, from, to, comment) => ({

@@ -1,5 +1,6 @@
 import type { Duplex } from 'node:stream';
 
+import { Mutex } from '../core/synchronization.js';
 import type { Clock } from './clock/clock.js';
 import { durationToMs, VirtualClock } from './clock/virtual-clock.js';
 import type { Duration } from './clock/virtual-clock.js';
@@ -46,7 +47,7 @@ export class StanBroker {
   private frozen = false;
   private isClosed = false;
   /** Serializes starts, stops and restarts. */
-  private lastOperation: Promise<void> = Promise.resolve();
+  private readonly lifecycle = new Mutex();
 
   private constructor(private readonly options: ResolvedBrokerOptions) {
     const onFailure = (thrown: unknown): void => options.logger.error(asError(thrown).stack ?? 'something failed');
@@ -73,7 +74,7 @@ export class StanBroker {
   static async start(options: StanBrokerOptions = {}): Promise<StanBroker> {
     const broker = new StanBroker(resolveBrokerOptions(options));
     try {
-      await broker.serialize(() => broker.open());
+      await broker.lifecycle.run(() => broker.open());
       await broker.openMonitoring();
     } catch (error) {
       await broker.close();
@@ -143,7 +144,7 @@ export class StanBroker {
    * again.
    */
   async stop(): Promise<void> {
-    await this.serialize(() => this.shut());
+    await this.lifecycle.run(() => this.shut());
   }
 
   /**
@@ -151,7 +152,7 @@ export class StanBroker {
    * @throws BrokerStartError (STAN_BROKER_START_FAILED) after `close()`, or if the port was taken meanwhile.
    */
   async restart(how: { readonly state: 'keep' | 'lose' } = { state: 'keep' }): Promise<void> {
-    await this.serialize(async () => {
+    await this.lifecycle.run(async () => {
       if (this.isClosed) throw new BrokerStartError('the broker was closed; start a new one');
       await this.shut();
       if (how.state === 'lose') {
@@ -166,7 +167,7 @@ export class StanBroker {
 
   /** Permanently closes the connections, the ports and the store. Idempotent. */
   async close(): Promise<void> {
-    await this.serialize(async () => {
+    await this.lifecycle.run(async () => {
       this.isClosed = true;
       await this.shut();
       await this.monitoring?.close();
@@ -267,12 +268,6 @@ export class StanBroker {
   private thaw(): void {
     this.frozen = false;
     this.clock.resume();
-  }
-
-  private async serialize(task: () => Promise<void>): Promise<void> {
-    const result = this.lastOperation.then(task);
-    this.lastOperation = result.catch(() => undefined); // the caller gets the failure; the next operation only waits
-    await result;
   }
 }
 

@@ -10,6 +10,7 @@ import type {
   VersionedEntity,
 } from '../core/event-store.js';
 import type { OutboxStore } from '../core/outbox-store.js';
+import { Mutex } from '../core/synchronization.js';
 import { MemoryOutbox } from './memory-outbox.js';
 
 /**
@@ -24,7 +25,7 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
   /** By entity, sorted by version. */
   private readonly parked = new Map<string, readonly ParkedEvent[]>();
   private readonly begin: NonNullable<MemoryEventStoreOptions<Tx>['transaction']>;
-  private last: Promise<unknown> = Promise.resolve();
+  private readonly transactions = new Mutex();
   /** The undo log of the running transaction, applied in reverse order. */
   private undo: (() => void)[] = [];
   /** The running transaction, and the changes to the outbox that its commit applies. */
@@ -39,9 +40,7 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
   }
 
   override transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T> {
-    const outcome = this.last.then(() => this.runAlone(work));
-    this.last = outcome.catch(() => undefined);
-    return outcome;
+    return this.transactions.run(() => this.runAlone(work));
   }
 
   override recordInbox(_tx: Tx, consumer: string, id: string, now: number): Promise<boolean> {

@@ -7,6 +7,7 @@ import type { StanError } from '../errors/base.js';
 import type { ResolvedPublishOptions } from '../options/publish.js';
 import { subjectProblem } from '../options/subscription.js';
 import type { EncodedData } from '../encoded-data.js';
+import { IdleSignal } from '../synchronization.js';
 import { OrderedPublishes } from './ordered-publishes.js';
 import type { OrderedPublishesHost, PublishDriver } from './ordered-publishes.js';
 import { PublishEntry, closedError, notConnected, tooLarge } from './publish-queue.js';
@@ -68,7 +69,7 @@ export class PublishLedger {
   private fatalError: StanError | undefined;
   /** Why the last connection attempt failed. */
   private disconnectCause: StanError | undefined;
-  private whenEmpty: (() => void)[] = [];
+  private readonly empty = new IdleSignal(() => this.count === 0);
 
   constructor({ driver, options, clock = systemClock, isRepeated = false }: PublishLedgerSetup) {
     this.driver = driver;
@@ -144,8 +145,7 @@ export class PublishLedger {
 
   /** Resolves once nothing is pending: at most `publishTimeoutMs` after the last publish. */
   drain(): Promise<void> {
-    if (this.count === 0) return Promise.resolve();
-    return new Promise((resolve) => this.whenEmpty.push(resolve));
+    return this.empty.wait();
   }
 
   /** Fails all pending publishes, oldest first, and rejects later ones. Idempotent. */
@@ -250,8 +250,7 @@ export class PublishLedger {
     this.bytes -= getBufferedBytes(subject, data, headerText);
     this.count -= 1;
     if (attempts > 0) this.sentCount -= 1;
-    if (this.count > 0) return;
-    for (const resolve of this.whenEmpty.splice(0)) resolve();
+    this.empty.check();
   }
 
   private forget(publishes: OrderedPublishes): void {

@@ -4,6 +4,7 @@ import { isDoneWithin } from '../../core/clock.js';
 import type { HandlerDelivery } from '../../core/delivery/delivery.js';
 import { hasBrand } from '../../core/errors/base.js';
 import { UnfinishedHandlerError } from '../../core/errors/delivery.js';
+import { IdleSignal } from '../../core/synchronization.js';
 import { patchMethod } from './patch-method.js';
 
 /**
@@ -105,7 +106,8 @@ interface RunContext {
 /** The calls of a method for one event; an interceptor may call it more than once. */
 class MethodCalls {
   private running = 0;
-  private waiters: (() => void)[] = [];
+  /** Created on demand, since most events have no waiter. */
+  private idle: IdleSignal | undefined;
 
   run(next: () => Promise<unknown>, context: RunContext): Promise<unknown> {
     this.running += 1;
@@ -122,13 +124,14 @@ class MethodCalls {
 
   /** Undefined if the method is not running. */
   whenEnded(): Promise<void> | undefined {
-    return this.running === 0 ? undefined : new Promise((resolve) => this.waiters.push(resolve));
+    if (this.running === 0) return undefined;
+    this.idle ??= new IdleSignal(() => this.running === 0);
+    return this.idle.wait();
   }
 
   private ended(): void {
     this.running -= 1;
-    if (this.running > 0) return;
-    for (const wake of this.waiters.splice(0)) wake();
+    this.idle?.check();
   }
 }
 
