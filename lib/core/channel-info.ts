@@ -166,3 +166,8 @@ export async function findListedChannel(
   const view = name.includes('@') ? await source.view?.(name, onUnavailable) : undefined;
   return view ?? source.channel(name, onUnavailable);
 }
+
+/** Whether a subscription is known to have acked a sequence. STAN only shows that if it has nothing unacked. */
+export function isAcked({ lastSent, unacked, handledUpTo = 0 }: SubscriptionFacts, sequence: number): boolean {
+  return sequence <= lastSent && (unacked === 0 || sequence <= handledUpTo);
+}

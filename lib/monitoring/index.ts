@@ -1,9 +1,8 @@
 export type { StanMonitoringOptions } from './monitoring-options.js';
-export { StanLag, StanLagOptions, type LagServer } from './stan-lag.js';
+export { MissingLag, StanLag, StanLagOptions, type LagServer } from './stan-lag.js';
 export { StanMonitoring, type PageQuery, type RowQuery } from './stan-monitoring.js';
 export type { LagOf, SubscriptionLag } from '../core/channel-info.js';
 export { MonitoredChannels } from './monitored-channels.js';
-export { MissingLag } from './missing-lag.js';
 export type {
   ChannelLimits,
   Channelsz,

@@ -2,6 +2,7 @@ import { findListedChannel, findSubscription } from '../core/channel-info.js';
 import { systemClock } from '../core/clock.js';
 import type { ChannelInfo, ChannelSource, LagOf, SubscriptionFacts, SubscriptionLag } from '../core/channel-info.js';
 import type { Driver } from '../core/driver/driver.js';
+import { MonitoringNotSetError } from '../core/errors/stores-and-tools.js';
 import { StanConnectionOptions, uniqueClientId } from '../core/options/connection.js';
 import { resolveConnectionOptions } from '../core/options/resolve-server.js';
 import {
@@ -193,3 +194,15 @@ function toLag(info: SubscriptionFacts): SubscriptionLag {
     lastSent,
   };
 }
+
+/** Stands in if the STAN monitoring port is not configured: each call fails and names the option to set. */
+export class MissingLag extends StanLag {
+  constructor() {
+    super({ server: { channelSource: () => unknownChannels } });
+  }
+}
+
+const unknownChannels: ChannelSource = {
+  channel: () => Promise.reject(new MonitoringNotSetError()),
+  channels: () => ({ [Symbol.asyncIterator]: () => ({ next: () => Promise.reject(new MonitoringNotSetError()) }) }),
+};

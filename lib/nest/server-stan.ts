@@ -17,7 +17,6 @@ import { waitForPrepare } from '../core/store-timeout.js';
 import { brokerNamesOf, driverFor } from '../drivers/choose-driver.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
 import { Diagnostics } from './diagnostics/diagnostics.js';
-import { receiveSameEvents } from './diagnostics/duplicate-server.js';
 import { checkListener, serverEventNames } from './events/event-hub.js';
 import type { StanServerEvents } from './events/event-hub.js';
 import { ServerEvents } from './events/server-events.js';
@@ -376,4 +375,21 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
       ? undefined
       : { transportId: this.transportId, start, end };
   }
+}
+
+/**
+ * Whether two servers with the same handlers both receive every event: they use the same broker, but different
+ * consumers.
+ */
+function receiveSameEvents(one: ResolvedServerOptions, other: ResolvedServerOptions): boolean {
+  return toBrokerKey(one) === toBrokerKey(other) && toConsumerKey(one) !== toConsumerKey(other);
+}
+
+function toBrokerKey({ connection }: ResolvedServerOptions): string {
+  return [brokerNamesOf(connection).broker, connection.clusterId, ...connection.servers].join(' ');
+}
+
+function toConsumerKey({ service, subscription }: ResolvedServerOptions): string {
+  const { queueGroup = service, durableName = service } = subscription;
+  return JSON.stringify([queueGroup, durableName]);
 }

@@ -11,7 +11,6 @@ import type { StanEventStore } from '../core/event-store.js';
 import { assertObjectIfSet, isObject } from '../core/options/rules.js';
 import { isEventStore } from '../core/options/server-and-client.js';
 import type { NewOutboxEvent, OutboxCallQueue, OutboxStats, OutboxStore } from '../core/outbox-store.js';
-import { DatabaseClock } from '../core/outbox/database-clock.js';
 import { OutboxMonitor } from '../core/outbox/outbox-monitor.js';
 import { OutboxRelay } from '../core/outbox/relay.js';
 import type { StanEmitOptions } from '../core/payload/headers.js';
@@ -385,4 +384,28 @@ function assertIndexable(subject: string, name: 'id' | 'key', value: string): vo
     );
   if (value.includes('\0'))
     throw new InvalidHeadersError(subject, `"${name}" contains a NUL character, which the outbox cannot store`);
+}
+
+/** The time by a database's clock, so that instances whose own clocks are wrong agree on when an event is due. */
+class DatabaseClock {
+  private measuredSkewMs: number | undefined;
+
+  get isSynchronized(): boolean {
+    return this.measuredSkewMs !== undefined;
+  }
+
+  /** How far the database's clock is ahead of this process's. */
+  get skewMs(): number {
+    return this.measuredSkewMs ?? 0;
+  }
+
+  /**
+   * The database reads its clock at some point during the call, which gives a range for the skew. The estimate moves only as far
+   * as needed to be in that range, so a slow response does not disturb it.
+   */
+  async synchronize(readClock: () => Promise<number>): Promise<void> {
+    const sentAtMs = Date.now();
+    const databaseMs = await readClock();
+    this.measuredSkewMs = Math.min(databaseMs - sentAtMs, Math.max(databaseMs - Date.now(), this.skewMs));
+  }
 }

@@ -1,6 +1,5 @@
 import { clearTimeout, performance, setTimeout } from '../broker/base/real-timers.js';
 import { covers } from '../core/options/subject-patterns.js';
-import { FactMissingError } from './fact-missing.error.js';
 import type { FactKind, FactPredicate, HarnessFact } from './harness-fact.js';
 import { describeFact, renderTimeline } from './timeline.js';
 import type { TimelineEntry } from './timeline.js';
@@ -94,4 +93,23 @@ export interface Expectation {
   readonly predicate: FactPredicate<never> | undefined;
   readonly times: number;
   readonly timeoutMs: number;
+}
+
+/**
+ * A fact that a test waited for did not occur. The message ends with the timeline. It is a failed test expectation, so
+ * it does not extend `StanError`.
+ * @publicApi
+ */
+export class FactMissingError extends Error {
+  override readonly name = 'FactMissingError';
+
+  constructor(
+    /** A description of the expected fact. */
+    readonly expectation: string,
+    readonly timeoutMs: number,
+    /** What happened instead, one line per entry. */
+    readonly timeline: string,
+  ) {
+    super(`${expectation} did not happen within ${timeoutMs} ms. What happened:\n${timeline}`);
+  }
 }

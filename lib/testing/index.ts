@@ -1,4 +1,5 @@
 /* The entry point nestjs-stan/testing: an app and a broker for one test. */
+export { FactMissingError } from './fact-log.js';
 export { StanTestHarness } from './stan-test-harness.js';
 export { harnessDefaults } from './harness-options.js';
 export type {
@@ -13,7 +14,6 @@ export type {
 } from './harness-options.js';
 export { factKinds } from './harness-fact.js';
 export type { FactKind, FactPredicate, HarnessFact } from './harness-fact.js';
-export { FactMissingError } from './fact-missing.error.js';
 export { MemoryEventStore } from './memory-event-store.js';
 export type { MemoryEventStoreOptions, MemoryTransaction } from './memory-event-store.js';
 export { eventStoreContract } from './event-store-contract.js';

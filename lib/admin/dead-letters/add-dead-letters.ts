@@ -1,4 +1,4 @@
-import { getServiceName } from '../../core/channel-info.js';
+import { getServiceName, isAcked } from '../../core/channel-info.js';
 import type { ChannelSource } from '../../core/channel-info.js';
 import { maxDeadLetterRequests, withRequests } from '../../core/delivery/dead-letter-requests.js';
 import type { DeadLetterRequest } from '../../core/delivery/dead-letter-requests.js';
@@ -15,7 +15,6 @@ import { readConcurrency, readFirst, readLast } from '../shared/channel-reader.j
 import type { StoredMessage } from '../shared/channel-reader.js';
 import { currentUser } from '../shared/context.js';
 import type { AdminContext } from '../shared/context.js';
-import { isAcked } from '../shared/is-acked.js';
 import { ignoreUnavailable, requireChannel } from '../shared/session.js';
 
 /** Asks a service to dead-letter events at their next delivery, without running their handler. */

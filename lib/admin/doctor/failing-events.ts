@@ -1,4 +1,4 @@
-import { getServiceName } from '../../core/channel-info.js';
+import { getServiceName, isAcked } from '../../core/channel-info.js';
 import type { SubscriptionFacts } from '../../core/channel-info.js';
 import { deadLetterCommand, formatShellOption } from '../../core/errors/shell-command.js';
 import { longFailureMs, maxReportedPerHandler } from '../../core/failing-events.js';
@@ -6,7 +6,6 @@ import type { FailingEvent } from '../../core/failing-events.js';
 import { getControlSubject } from '../../core/options/service.js';
 import { findControl } from '../pauses/control-channel.js';
 import { formatAge, plural } from '../shared/format.js';
-import { isAcked } from '../shared/is-acked.js';
 import type { Observation, Snapshot } from './snapshot.js';
 
 /** Events that are past `maxDeliveries` and still unacked. */

@@ -1,4 +1,4 @@
-import { getServiceName, ownSubscriptions } from '../../core/channel-info.js';
+import { getServiceName, isAcked, ownSubscriptions } from '../../core/channel-info.js';
 import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-info.js';
 import {
   isFromSubscription,
@@ -24,7 +24,6 @@ import type { AdminContext } from '../shared/context.js';
 import type { Deadline } from '../shared/deadline.js';
 import type { Failures } from '../shared/failures.js';
 import { isToolReader } from '../shared/internal-subscriptions.js';
-import { isAcked } from '../shared/is-acked.js';
 import { ignoreUnavailable, readChannels, requireChannel } from '../shared/session.js';
 
 interface TraceSetup {

@@ -1,7 +1,7 @@
 import { covers, overlaps } from '../../core/options/subject-patterns.js';
 import { nsPerMs } from '../../core/clock.js';
-import type { ClockTimer } from '../clock/clock.js';
-import { toBrokerTime } from './client-times.js';
+import type { Clock, ClockTimer } from '../clock/clock.js';
+import { VirtualClock } from '../clock/virtual-clock.js';
 import { Consumer } from './consumer.js';
 import type { ConsumerHost } from './consumer.js';
 import { resolveConsumerConfig, getFilters } from './consumer-config.js';
@@ -486,4 +486,12 @@ export function formatTimestamp(message: StoredMessage | undefined): string {
   const { timeNs } = message;
   const seconds = new Date(toMs(timeNs)).toISOString().slice(0, -'.000Z'.length);
   return `${seconds}.${String(timeNs % 1_000_000_000n).padStart(9, '0')}Z`;
+}
+
+/**
+ * Converts a client's time to the broker's clock. Clients use the system clock, and a virtual clock may be far from it: an
+ * event that is delayed by 15 minutes has to be due after 15 virtual minutes.
+ */
+function toBrokerTime(timeMs: number, clock: Clock): number {
+  return clock instanceof VirtualClock ? timeMs - Date.now() + clock.nowMs() : timeMs;
 }

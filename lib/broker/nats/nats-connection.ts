@@ -1,10 +1,10 @@
 import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { TLSSocket } from 'node:tls';
+import { timingSafeEqual, createHash } from 'node:crypto';
 
 import type { BrokerAuth } from '../options/stan-broker.options.js';
 import type { Clock, ClockTimer } from '../clock/clock.js';
-import { isAuthorized } from './authorization.js';
 import type { Bus, BusClient, BusMessage } from './bus.js';
 import { parseConnectOptions, unconnectedOptions } from './connect-options.js';
 import type { ConnectOptions } from './connect-options.js';
@@ -329,3 +329,17 @@ const violationTexts: Readonly<Record<Violation, string | undefined>> = {
   badArguments: undefined,
   headersNotSupported: undefined,
 };
+
+/** Whether the client presented the required credentials. */
+function isAuthorized(auth: BrokerAuth, shown: Pick<ConnectOptions, 'user' | 'pass' | 'token'>): boolean {
+  if ('token' in auth) return isSame(auth.token, shown.token);
+  // Both are always compared, so that the time taken reveals nothing.
+  const user = isSame(auth.user, shown.user);
+  const pass = isSame(auth.pass, shown.pass);
+  return user && pass;
+}
+
+function isSame(expected: string, shown: string): boolean {
+  const digest = (text: string): Buffer => createHash('sha256').update(text).digest();
+  return timingSafeEqual(digest(expected), digest(shown));
+}

@@ -3,7 +3,6 @@ import type { CopiedStream } from '../endpoints/copied-stream.js';
 import { getPrivateSubjects } from '../endpoints/private-subjects.js';
 import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
 import { findForbidden } from './forbidden-subjects.js';
-import type { ConsumerScope, PreflightFailure, Step } from './step.js';
 
 /** A channel, and its copy if there is one. */
 interface ChannelScope {
@@ -76,3 +75,20 @@ const consumerSubjects = ({ stream, channel, consumer }: ConsumerScope): readonl
   // A consumer processes even a trace-only ack, so ack sequence 0, which no stream has.
   `$JS.ACK.${stream}.${consumer}.1.0.0.0.0`,
 ];
+
+/** A command that needs permissions on JetStream. */
+export type Step = 'copy' | 'service' | 'open' | 'finish' | 'verify';
+
+export const allSteps: readonly Step[] = ['copy', 'service', 'open', 'finish', 'verify'];
+
+export interface ConsumerScope {
+  readonly stream: string;
+  readonly channel: string;
+  readonly consumer: string;
+}
+
+/** A reason why a step would fail, with the remedy. */
+export interface PreflightFailure {
+  readonly step: Step;
+  readonly text: string;
+}

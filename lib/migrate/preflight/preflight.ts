@@ -8,8 +8,8 @@ import type { Account } from './account.js';
 import { getUsage } from './account.js';
 import { maxBytesProblems } from './max-bytes.js';
 import { permissionProblems } from './permissions.js';
-import type { ConsumerScope, PreflightFailure, Step } from './step.js';
 import { isOlder } from '../../drivers/jetstream/connection/server-version.js';
+import type { ConsumerScope, PreflightFailure, Step } from './permissions.js';
 
 /** The channels and consumers that a step affects. */
 interface StepScope extends NewStreams {

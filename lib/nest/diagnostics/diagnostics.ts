@@ -1,7 +1,8 @@
 import { Transport } from '@nestjs/microservices';
 
 import type { Driver } from '../../core/driver/driver.js';
-import { checkTransactionLimit } from '../../core/inbox/transaction-limit.js';
+import type { StanEventStore } from '../../core/event-store.js';
+import type { GatedHandler } from '../../core/inbox/gated-handler.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import type { CheckedHandlers } from '../handlers/handlers.js';
 import { nestPatches } from '../patches/patch-table.js';
@@ -143,3 +144,23 @@ const unpatchedNest =
   'this app runs on another copy of @nestjs/microservices than nestjs-stan: a failure of a handler arrives as "Internal ' +
   'server error", so NonRetriableException and RetryLaterException have no effect; install nestjs-stan in the folder ' +
   'of this app, or use one version of Nest throughout';
+
+/**
+ * Returns a startup warning if a handler's ack wait exceeds the database's transaction limit. Never rejects: an
+ * unreachable database is reported once events arrive.
+ */
+export async function checkTransactionLimit(
+  store: StanEventStore,
+  handlers: readonly Pick<GatedHandler, 'name' | 'options'>[],
+): Promise<string | undefined> {
+  const limit = await Promise.resolve(store.transactionLimit?.()).catch(() => undefined);
+  if (limit === undefined) return undefined;
+  const slow = handlers.filter(({ options }) => options.ackWaitMs > limit.ms);
+  const [first] = slow;
+  if (first === undefined) return undefined;
+  const others = slow.length === 1 ? '' : ` and ${slow.length - 1} more`;
+  return (
+    `${first.name}${others} may run for ${first.options.ackWaitMs / 1_000} s (ackWaitMs), but the database ends a transaction after ` +
+    `${limit.value} (${limit.setting}): a handler that takes longer fails each time`
+  );
+}

@@ -10,9 +10,11 @@ import {
 import type {
   Attributes,
   Context,
+  MeterProvider,
   Span,
   SpanOptions,
   TextMapGetter,
+  TextMapPropagator,
   TextMapSetter,
   Tracer,
   TracerProvider,
@@ -22,7 +24,6 @@ import { describeError } from '../../core/errors/describe.js';
 import type { HandleAbout, HandleOutcome, PublishAbout, StanTelemetry } from '../../core/options/server-and-client.js';
 import { isPromise } from '../../core/payload/codec.js';
 import { errorType, handleAttributes, publishAttributes } from './event-attributes.js';
-import type { OpenTelemetryOptions } from './open-telemetry-options.js';
 
 /** Spans around publishes and runs of handlers. */
 export class EventTracing implements StanTelemetry {
@@ -181,4 +182,27 @@ function recordFailure(span: Span, failure: { readonly error: unknown } | undefi
   span.setAttribute('error.type', errorType(failure.error));
   span.setStatus({ code: SpanStatusCode.ERROR, message: described.message });
   span.recordException({ ...described });
+}
+
+/**
+ * How events are traced.
+ * @publicApi
+ */
+export interface OpenTelemetryOptions {
+  /**
+   * How a handler's span relates to the span of the publish. `'parent'` puts both in one trace, from the HTTP request
+   * to the last service. `'link'` starts a trace per handler run and links it to the publish, which is the default of
+   * the semantic conventions.
+   * @defaultValue 'parent'
+   */
+  readonly link?: 'parent' | 'link';
+  /** @defaultValue the global one */
+  readonly tracerProvider?: TracerProvider;
+  /** Metrics are recorded only if this is set. */
+  readonly meterProvider?: MeterProvider;
+  /**
+   * Injects the context into the headers and extracts it. Header names are lower case.
+   * @defaultValue the global propagator, which writes nothing without an SDK
+   */
+  readonly propagator?: Pick<TextMapPropagator<unknown>, 'inject' | 'extract'>;
 }

@@ -2,7 +2,7 @@ import type { StanTelemetry } from '../../core/options/server-and-client.js';
 import { assertObjectIfSet } from '../../core/options/rules.js';
 import { EventMetrics } from './event-metrics.js';
 import { EventTracing } from './event-tracing.js';
-import type { OpenTelemetryOptions } from './open-telemetry-options.js';
+import type { OpenTelemetryOptions } from './event-tracing.js';
 
 /**
  * OpenTelemetry tracing for the option `telemetry` of `ServerStan` and `ClientStan`. Creates a span `publish {subject}`

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { checkTransactionLimit } from '../../../../lib/core/inbox/transaction-limit.js';
+import { checkTransactionLimit } from '../../../../lib/nest/diagnostics/diagnostics.js';
 import { resolveSubscriptionOptions } from '../../../../lib/core/options/resolve-subscription.js';
 import { MemoryEventStore } from '../../../../lib/testing/memory-event-store.js';
 
