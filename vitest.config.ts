@@ -194,7 +194,7 @@ export default defineConfig({
         include: [
           'test/e2e/**/*.real.spec.ts',
           'test/e2e/service-processes.spec.ts',
-          'test/e2e/sample-app/seen-from-outside.spec.ts',
+          'test/e2e/sample-app/observability.spec.ts',
         ],
         exclude: longRuns,
         env: { TEST_BROKERS: 'real' },

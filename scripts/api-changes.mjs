@@ -48,7 +48,7 @@ function readEntryPoints(text) {
       const [name, ...lines] = part.trimEnd().split('\n');
       const exports = new Map();
       let last;
-      for (const line of lines.filter((one) => one !== '')) {
+      for (const line of lines.filter((item) => item !== '')) {
         if (line.startsWith('  ')) {
           add(last.members, nameOfMember(line.trim()), line.trim());
           continue;
@@ -130,8 +130,8 @@ function findNarrowed(changed, now, file, options) {
   if (changed.length === 0) return [];
   const declare = (side, lines) =>
     `interface ${side} { ${[...new Set(lines)].map((line, at) => line.replace(/^['"]?[\w$]+['"]?/, `it${at}`)).join('; ')} }`;
-  const declarations = changed.map((one, at) => {
-    const parts = [...one.generics.map(declareParameter), declare('Before', one.before), declare('Now', one.now)];
+  const declarations = changed.map((item, at) => {
+    const parts = [...item.generics.map(declareParameter), declare('Before', item.before), declare('Now', item.now)];
     return `namespace Change${at} { ${parts.join('\n')} }`;
   });
   const types = [...now.exports]
@@ -155,14 +155,16 @@ function findNarrowed(changed, now, file, options) {
   const changes = source.statements.filter(ts.isModuleDeclaration).map(({ body }) => body.statements);
   const typesOf = (at, side) =>
     changes[at].find(({ name }) => name.text === side).members.map((member) => checker.getTypeAtLocation(member));
-  return changed.flatMap((one, at) => {
+  return changed.flatMap((item, at) => {
     const after = typesOf(at, 'Now');
     const isKept = typesOf(at, 'Before').every((type) =>
-      after.some((current) => fits(checker, type, current, one.isTaken)),
+      after.some((current) => fits(checker, type, current, item.isTaken)),
     );
     return isKept
       ? []
-      : [`${one.where} takes or gives something else\n    was ${one.before.join('; ')}\n    is  ${one.now.join('; ')}`];
+      : [
+          `${item.where} takes or gives something else\n    was ${item.before.join('; ')}\n    is  ${item.now.join('; ')}`,
+        ];
   });
 }
 
@@ -181,9 +183,9 @@ function declareParameter({ name, default: given, constraint }) {
 function declareHidden(name, program) {
   for (const { fileName, statements } of program.getSourceFiles()) {
     if (fileName.includes('/node_modules/')) continue;
-    const parameter = statements.flatMap((one) => one.typeParameters ?? []).find((one) => one.name.text === name);
+    const parameter = statements.flatMap((item) => item.typeParameters ?? []).find((item) => item.name.text === name);
     if (parameter?.default !== undefined) return `type ${name} = ${parameter.default.getText()};`;
-    const found = statements.find((one) => one.name?.text === name);
+    const found = statements.find((item) => item.name?.text === name);
     if (found?.modifiers?.some(({ kind }) => kind === ts.SyntaxKind.ExportKeyword))
       return `import type { ${name} } from ${JSON.stringify(fileName.replace(/\.d\.ts$/, '.js'))};`;
     if (found !== undefined) return found.getText();
@@ -219,7 +221,7 @@ function fits(checker, before, now, isTaken = false) {
     return checker.isTypeAssignableTo(now, before) || canBeCalledAs(checker, old, current);
   if (checker.isTypeAssignableTo(before, now)) return true;
   if (before.isUnion() && now.isUnion())
-    return before.types.every((type) => now.types.some((one) => fits(checker, type, one, isTaken)));
+    return before.types.every((type) => now.types.some((item) => fits(checker, type, item, isTaken)));
   if (checker.isArrayLikeType(before) && checker.isArrayLikeType(now)) {
     const [a, b] = [before, now].map((type) => checker.getIndexTypeOfType(type, ts.IndexKind.Number));
     return fits(checker, a, b, isTaken);

@@ -173,7 +173,7 @@ function refusePackages(chunks) {
     for (const file of files) for (const id of byFile.get(file)?.imports ?? []) files.add(id);
     const found = [...files].filter(external);
     if (found.length > 0)
-      throw new Error(`${fileName} loads ${found.join(', ')}: what is in it has to do without packages`);
+      throw new Error(`${fileName} loads ${found.join(', ')}: this chunk must not load any package`);
   }
 }
 

@@ -134,8 +134,8 @@ function withImports(text) {
   };
   visit(source);
   const lines = [...used]
-    .filter((one) => known.has(one) && !declared.has(one))
-    .map((one) => `import { ${one} } from '${known.get(one)}';`);
+    .filter((identifier) => known.has(identifier) && !declared.has(identifier))
+    .map((identifier) => `import { ${identifier} } from '${known.get(identifier)}';`);
   return `${lines.length > 0 ? `${lines.join(' ')}\n` : ''}${text}\nexport {};\n`;
 }
 

@@ -125,14 +125,14 @@ async function saveEveryScreen(page, url) {
     await page.goto(`${url}#/${hash}`);
     await sleep(3_000);
     if (name === 'replay') await page.getByRole('button', { name: /^Replay \d/ }).click();
-    for (const [look, width, colorScheme] of [
+    for (const [variant, width, colorScheme] of [
       ['dark', 1360, 'dark'],
       ['phone', 375, 'light'],
       ['light', 1360, 'light'],
     ]) {
       await page.setViewportSize({ width, height: 600 });
       await page.emulateMedia({ colorScheme });
-      await save(page, join(folder, `${name}-${look}.png`));
+      await save(page, join(folder, `${name}-${variant}.png`));
     }
   }
 }

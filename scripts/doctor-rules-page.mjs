@@ -31,7 +31,7 @@ const rules = table.initializer.properties
       throw new Error(`the rule "${name.text}" needs a severity and a description as string literals`);
     return { name: name.text, severity, description };
   })
-  .sort((one, other) => one.name.localeCompare(other.name, 'en'));
+  .sort((left, right) => left.name.localeCompare(right.name, 'en'));
 
 const text = await prettier.format(
   [

@@ -1,4 +1,4 @@
-// Lists every answer of the servers to their clients, as their sources have them, for the tests of lib/drivers/**/answers.ts.
+// Extracts every error that the servers send to clients from their sources, for nats-errors.spec.ts.
 //
 //   node scripts/list-server-answers.mjs              prints the versions that this project runs its tests with
 //   node scripts/list-server-answers.mjs v2.16.0      the same with another nats-server; `latest` works, too
@@ -21,7 +21,7 @@ const answers = {
     errors: unique([...natsErrors(nats)]),
     apiErrors: JSON.parse(nats.read('server/errors.json'))
       .map(({ error_code: code }) => code)
-      .sort((one, other) => one - other),
+      .sort((left, right) => left - right),
     pullStatuses: unique([...pullStatuses(nats)]),
   },
   stan: {

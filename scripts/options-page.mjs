@@ -84,7 +84,7 @@ function describe(heading, typeName, prefix) {
 
 function option(prefix, property) {
   const tags = property.getJsDocTags(checker);
-  const tag = (name) => ts.displayPartsToString(tags.find((one) => one.name === name)?.text).trim();
+  const tag = (name) => ts.displayPartsToString(tags.find((candidate) => candidate.name === name)?.text).trim();
   const type = checker.typeToString(
     checker.getNonNullableType(checker.getTypeOfSymbol(property)),
     undefined,

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 
 const root = join(import.meta.dirname, '..');
 const version = process.argv[2];
-if (!/^\d+\.\d+\.\d+(-[\w.]+)?$/.test(version ?? '')) fail('a version such as 0.2.0 is wanted');
+if (!/^\d+\.\d+\.\d+(-[\w.]+)?$/.test(version ?? '')) fail('expected a version such as 0.2.0');
 if (git('status', '--porcelain') !== '') fail('there are changes that are not committed');
 
 const changelog = join(root, 'CHANGELOG.md');

@@ -180,8 +180,8 @@ function start(file, args, cwd, env) {
   const title = [file.split('/').at(-1), ...args].join(' ');
   let output = '';
   const waiting = new Set();
-  const look = () => [...waiting].forEach((check) => check());
-  for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => ((output += chunk), look()));
+  const runChecks = () => [...waiting].forEach((check) => check());
+  for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => ((output += chunk), runChecks()));
   children.add(child);
   const exited = new Promise((resolve) => {
     child.once('error', (error) => resolve(error.message));

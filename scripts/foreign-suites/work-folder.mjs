@@ -28,8 +28,8 @@ export function clonedSources(name, suiteDir, why) {
   const folder = suiteDir && join(suiteDir, name);
   if (folder && existsSync(folder)) return folder;
   const clone = `git clone https://github.com/nats-io/${name}`;
-  const place = suiteDir ? `in ${suiteDir}` : 'in a folder of your own, and name the folder with --suite-dir';
-  throw new NotHereError(`${why}: ${clone} ${place}`);
+  const location = suiteDir ? `in ${suiteDir}` : 'in a folder of your own, and name the folder with --suite-dir';
+  throw new NotHereError(`${why}: ${clone} ${location}`);
 }
 
 /** Runs a command with its output in `log`, and throws on an unexpected exit status. */

@@ -100,14 +100,14 @@ describe('event store tables from an earlier release', () => {
     for (const migrate of ['check', 'auto'] as const) {
       const store = new PostgresEventStore(database.sql, { migrate });
       await store.prepare();
-      const look = async () => [
+      const readParked = async () => [
         await store.gaps(['orders'], sinceMs),
         await store.dueParked(['orders'], Date.now(), 10),
       ];
-      expect(await look()).toEqual([[gap], []]);
+      expect(await readParked()).toEqual([[gap], []]);
       expect(await store.parkedByStream(['orders'])).toEqual([{ stream: 'ticket', parked: 1, sinceMs }]);
       await countVersion(2);
-      expect(await look()).toEqual([[], [ticket]]);
+      expect(await readParked()).toEqual([[], [ticket]]);
       await countVersion(1);
     }
     const { rows } = await database.query('SELECT due FROM nestjs_stan.parked');

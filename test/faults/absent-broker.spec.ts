@@ -88,7 +88,7 @@ contract(
       await eventually(() => expect(handlesBeyond(before)).toEqual({}), { what: 'all handles to close' });
     });
 
-    t.only('clusterIds', 'F47 fails the start at a server of another cluster, and leaves nothing open', () =>
+    t.only('clusterIds', 'F47 fails the start if the server has another cluster id, and leaks no handles', () =>
       failsTheStart(() => undefined, { clusterId: 'another-cluster' }),
     );
 

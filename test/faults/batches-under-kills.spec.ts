@@ -16,7 +16,7 @@ import { eventually } from '../support/wait.js';
 /** `BATCH_ROUNDS=10` repeats the faults ten times, with a second member that keeps running. */
 const rounds = Number(process.env['BATCH_ROUNDS'] ?? 1);
 const eventsPerFault = 300;
-const patience = { timeoutMs: 240_000, intervalMs: 100 };
+const timeouts = { timeoutMs: 240_000, intervalMs: 100 };
 const timeout = 300_000 * rounds;
 
 const killBeforeAck = { step: 'commit', signal: 'SIGKILL' };
@@ -82,7 +82,7 @@ async function run(t: Contract, effects: Effects, plan: readonly { signal: strin
   await startMember({ ...settings, clientId: group });
   const isDrained = async () =>
     (await effects.histories()).length === events && (await t.broker.facts.pendingCount(subject)) === 0;
-  await eventually(isDrained, { ...patience, what: 'every event to be written and acked' });
+  await eventually(isDrained, { ...timeouts, what: 'every event to be written and acked' });
   const histories = await effects.histories();
   const rows = histories.flat().length;
   return { faults: plan.length, events, rows, lost: events - histories.length, repeated: rows - histories.length };
@@ -102,7 +102,7 @@ async function startMember(settings: object) {
   child.stdin.on('error', () => undefined);
   const hasExited = () => isClosed;
   const untilPrinted = async (word: string) => {
-    await eventually(() => output.includes(word) || hasExited(), { ...patience, intervalMs: 20, what: `"${word}"` });
+    await eventually(() => output.includes(word) || hasExited(), { ...timeouts, intervalMs: 20, what: `"${word}"` });
     expect(output).toContain(word);
   };
   await untilPrinted('ready');

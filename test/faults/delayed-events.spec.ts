@@ -28,7 +28,7 @@ contract(
         await eventually(() => expect(new Set(seen.data).size).toBe(150), { timeoutMs: 60_000 });
         await quietFor(1_000);
         await annotate(`100 waited, ${seen.data.filter((id) => id < 1_000).length} came`);
-        expect(seen.data.toSorted((one, other) => one - other)).toEqual([
+        expect(seen.data.toSorted((left, right) => left - right)).toEqual([
           ...upTo(100),
           ...upTo(50).map((id) => id + 1_000),
         ]);
@@ -75,7 +75,7 @@ contract(
       const lastMs = Math.max(...second.facts.map(({ lateMs = 0 }) => lateMs));
       await annotate(`${count} events, at most ${lastMs} ms late`);
       expect(first.done).toEqual([]);
-      expect(second.done.toSorted((one, other) => one - other)).toEqual(upTo(count));
+      expect(second.done.toSorted((left, right) => left - right)).toEqual(upTo(count));
     });
   },
   { clock: 'real' },

@@ -19,7 +19,7 @@ const quick = {
 };
 
 /** A STAN server behind an external NATS server, and a non-durable subscriber that has handled ten events. */
-async function startScene() {
+async function startFixture() {
   const nats = await startRealServer({ store: 'memory' });
   const stan = await startRealServer({ store: 'memory', args: ['-ns', nats.url] });
   const { clusterId } = stan;
@@ -41,13 +41,13 @@ async function startScene() {
 }
 
 /** Restarts STAN without its state, and stores new events before the subscriber reconnects. */
-async function beginAnew({
+async function restartWithoutState({
   stan,
   proxy,
   handled,
   publish,
   watch,
-}: Awaited<ReturnType<typeof startScene>>): Promise<void> {
+}: Awaited<ReturnType<typeof startFixture>>): Promise<void> {
   proxy.refuse();
   await stan.restart({ state: 'lost' });
   await publish([10, 11]);
@@ -61,14 +61,14 @@ describeBrokers(
   'a STAN server that loses its state while its external NATS server stays up',
   () => {
     it('F46 delivers all new events if the server reports an unknown client', async () => {
-      const scene = await startScene();
-      await beginAnew(scene);
-      expect(scene.handled).toEqual(upTo(13));
+      const fixture = await startFixture();
+      await restartWithoutState(fixture);
+      expect(fixture.handled).toEqual(upTo(13));
     });
 
     it('F46 delivers all new events if the outage outlasts the session', async () => {
-      const scene = await startScene();
-      const { stan, watch } = scene;
+      const fixture = await startFixture();
+      const { stan, watch } = fixture;
       await stan.kill();
       await eventually(
         () =>
@@ -81,8 +81,8 @@ describeBrokers(
           timeoutMs: 20_000,
         },
       );
-      await beginAnew(scene);
-      expect(scene.handled).toEqual(upTo(13));
+      await restartWithoutState(fixture);
+      expect(fixture.handled).toEqual(upTo(13));
     });
   },
   brokers.filter(({ name }) => name === 'real'),

@@ -31,14 +31,14 @@ async function killLeader(topology: Topology): Promise<RealServer> {
 describe.skipIf(!hasServer).each(topologyNames)('%s, whose leader is killed under load', (name) => {
   it('rejects no publish, loses no acked event, and reruns no event that the redelivery guard knows', async () => {
     const topology = await startTopology(name);
-    const scene = await FailOverWorkload.start(topology);
-    scene.load(4);
-    await eventually(() => expect(scene.acknowledgedCount).toBeGreaterThan(200), { timeoutMs: 60_000 });
+    const workload = await FailOverWorkload.start(topology);
+    workload.load(4);
+    await eventually(() => expect(workload.acknowledgedCount).toBeGreaterThan(200), { timeoutMs: 60_000 });
     await killLeader(topology);
     await topology.leader();
-    await Promise.all(nodeRoles.map((role) => scene.published(role)));
-    const counts = await scene.end();
-    expect(scene.rejections).toEqual([]);
+    await Promise.all(nodeRoles.map((role) => workload.published(role)));
+    const counts = await workload.end();
+    expect(workload.rejections).toEqual([]);
     expect(counts).toMatchObject({ acknowledged: counts.published, handledTwiceBySequence: 0 });
     expect(counts.sentAgain).toBeGreaterThan(0);
   });
@@ -109,12 +109,12 @@ describe.skipIf(!hasServer)('a frozen STAN server behind a healthy NATS server',
     pings.reset();
     expect(await silent).toEqual({ pings: 2, status: 'reconnecting', health: 'down' });
 
-    const answered = nextEvent(client, 'serverAnswered', () => ({ pings: pings.count(), ...seen(client, health) }));
+    const recovered = nextEvent(client, 'serverAnswered', () => ({ pings: pings.count(), ...seen(client, health) }));
     topology.nodes[0]?.thaw();
     pings.reset();
-    const { pings: pingsUntilAnswer, ...state } = await answered;
+    const { pings: pingsUntilRecovery, ...state } = await recovered;
     expect(state).toEqual({ status: 'connected', health: 'up' });
-    expect(pingsUntilAnswer).toBeLessThanOrEqual(2);
+    expect(pingsUntilRecovery).toBeLessThanOrEqual(2);
     health.close();
   });
 });
@@ -134,9 +134,9 @@ function countPings(raw: RawClient, client: ClientStan): { count(): number; rese
   return { count: () => count, reset: () => void (count = 0) };
 }
 
-/** Resolves with the result of `look` right after the next event of this type. */
-function nextEvent<T>(client: ClientStan, type: 'serverSilent' | 'serverAnswered', look: () => T): Promise<T> {
-  return new Promise((resolve) => client.on(type, () => setImmediate(() => resolve(look()))));
+/** Resolves with the result of `read` right after the next event of this type. */
+function nextEvent<T>(client: ClientStan, type: 'serverSilent' | 'serverAnswered', read: () => T): Promise<T> {
+  return new Promise((resolve) => client.on(type, () => setImmediate(() => resolve(read()))));
 }
 
 function seen(client: ClientStan, health: StanHealthIndicator): { status: string; health: string } {

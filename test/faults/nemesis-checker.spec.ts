@@ -65,8 +65,8 @@ describe('the nemesis checker', () => {
       how: 'SIGKILL',
     });
     expect(confirmed(killed)).not.toContain(name);
-    const anew = watched(history(), 2).restartedWithoutState().rest(10);
-    expect(confirmed(watched(anew, 2))).toContain(name);
+    const restarted = watched(history(), 2).restartedWithoutState().rest(10);
+    expect(confirmed(watched(restarted, 2))).toContain(name);
   });
 
   it('detects a rejected event that was delivered', () => {
@@ -99,7 +99,7 @@ describe('the nemesis checker', () => {
   });
 
   it('detects a process that handles an event again, or twice concurrently', () => {
-    const name = 'no process handles an event again that it has handled, or runs it twice at a time';
+    const name = 'no process handles an event twice, in sequence or concurrently';
     const sequence = { sequence: 3, storedAt: 9_000, redelivered: true };
     const base = () => history().published(3).handledByAll(3, sequence);
     expect(base().handled(3, sequence).failures()).toEqual([name]);
@@ -110,7 +110,7 @@ describe('the nemesis checker', () => {
   });
 
   it('detects a redelivery to another process that no fault explains', () => {
-    const name = 'acked is final: what comes twice is explained by a fault';
+    const name = 'every redelivery of a handled event is explained by a fault';
     const again = { process: consumers[1], sequence: 2, redelivered: true };
     const fault = (target: 'server' | (typeof consumers)[number], kind = 'cut') =>
       history()
@@ -134,9 +134,9 @@ describe('the nemesis checker', () => {
       history().add({ type: 'exit', process: consumers[0], incarnation: 1, how }).failures();
     expect(exit('code 0')).toEqual([]);
     expect(exit('SIGKILL')).toEqual([]);
-    expect(exit('code 1')).toEqual(['processes end only when and as they are told to']);
+    expect(exit('code 1')).toEqual(['no process exits unexpectedly']);
     expect(history().failures(['gave up'])).toEqual([
-      'the run comes to its end: all handled, all closed, no client left to the server',
+      'the run completes: all events handled, all clients closed and unregistered',
     ]);
   });
 });

@@ -158,9 +158,12 @@ describe('an event that a subscription never handled', () => {
     ['was sent again by the last leader', forgotten().delivers(3, 1, 'Redelivering')],
     ['was acked at a server', forgotten().takesAck(3)],
     ['was acked at a server, by the leader before', new TraceWriter().delivers(3).takesAck(3).leads(7_002).delivers(4)],
-    ['is of a subscription that no later leader served', new TraceWriter().delivers(3).leads(7_002).delivers(4, 2)],
     [
-      'is of a subscription that later leaders only took acks of',
+      'belongs to a subscription that no later leader served',
+      new TraceWriter().delivers(3).leads(7_002).delivers(4, 2),
+    ],
+    [
+      'belongs to a subscription from which later leaders only received acks',
       new TraceWriter().delivers(3).leads(7_002).takesAck(2),
     ],
     ['was sent to another subscription only', new TraceWriter().delivers(3, 2).leads(7_002).delivers(4)],
@@ -238,7 +241,7 @@ describe('first deliveries out of order', () => {
       new TraceWriter().delivers(3).delivers(4).leads(7_002).delivers(3, 4),
     ],
     [
-      'the later leader sent it when it had come already',
+      'the later leader sent it after it had arrived',
       new TraceWriter().delivers(3).delivers(4).leads(7_002).at(30_000).delivers(3),
     ],
   ])('are not excused if %s', async (_, trace) => {
@@ -261,7 +264,7 @@ describe('the excuses for a cluster', () => {
 
   it('count a leader change from the old leader stepping down until the new one serves', async () => {
     const path = new TraceWriter().stepsDown().leads(7_002).save();
-    const at = (place: number) => begin + place;
+    const at = (offset: number) => begin + offset;
     expect(await readLeaderChanges(path)).toEqual([
       { at: at(5), until: at(6) },
       { at: at(7), until: at(10) },

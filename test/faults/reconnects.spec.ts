@@ -85,7 +85,7 @@ contract(
       process.off('warning', keep);
       expect(warnings).toEqual([]);
     };
-    const title = 'F50 leaves listeners, timers, handles and heap as they were, each after';
+    const title = 'leak no listeners, timers, handles or memory, each after';
     it(`${title} a lost connection`, () => leavesNothing('transportRestored'));
     t.only('sessions', `${title} a lost session`, () => leavesNothing('sessionRestored'));
   },

@@ -53,7 +53,7 @@ contract(
   'requests that time out',
   (t) => {
     it.each([
-      ['a durable of its own', (name: string) => ({ durableName: name, startAt: 'first' as const })],
+      ['a durable without a group', (name: string) => ({ durableName: name, startAt: 'first' as const })],
       ['a durable queue group', (name: string) => durableQueue(name)],
       ['no durable', () => ({ startAt: 'first' as const })],
     ])('retries a timed-out subscription once, with %s', async (_, optionsFor) => {

@@ -64,7 +64,7 @@ contract(
       await behind.regainSession();
       await emitAll(client, subject, [13]);
       // Order is guaranteed only if deliveries belong to a session.
-      const inOrder = () => (t.broker.features.sessions ? handled : handled.toSorted((one, other) => one - other));
+      const inOrder = () => (t.broker.features.sessions ? handled : handled.toSorted((left, right) => left - right));
       await eventually(() => expect(inOrder()).toEqual(upTo(14)));
     });
 

@@ -17,7 +17,7 @@ const quick = {
   reconnect: { initialDelayMs: 50, maxDelayMs: 200, giveUpAfterMs: 60_000 },
 };
 
-interface Scene {
+interface Fixture {
   readonly t: Contract;
   readonly proxy: TcpProxy;
   readonly watch: ConnectionWatch;
@@ -30,11 +30,11 @@ const until = (watch: ConnectionWatch, type: Parameters<ConnectionWatch['count']
 const lossOf = (t: Contract) => (t.broker.features.sessions ? 'sessionLost' : 'transportLost');
 
 /** A fault and the events that must report it. The status always goes to `reconnecting`, then `connected`. */
-type Fault = readonly [string, (scene: Scene) => Promise<unknown>, readonly string[]];
+type Fault = readonly [string, (fixture: Fixture) => Promise<unknown>, readonly string[]];
 const faults: readonly Fault[] = [
   ['a connection that is cut', async ({ proxy }) => proxy.cut(), ['transportLost', 'transportRestored']],
   [
-    'a network that swallows everything until the pings run out',
+    'a network that drops all traffic until the pings time out',
     async ({ t, proxy, watch }) => {
       proxy.swallow();
       await until(watch, lossOf(t));
@@ -60,14 +60,14 @@ const forgotten: Fault = [
 ];
 
 /** Without sessions, only the disconnect and the reconnect are reported. */
-const expectedOf = (t: Contract, events: readonly string[]) =>
+const getExpectedEvents = (t: Contract, events: readonly string[]) =>
   t.broker.features.sessions ? events : ['transportLost', 'transportRestored'];
 
 contract(
   'connection status',
   (t) => {
-    const tellsServer = async ([, fault, events]: Fault) => {
-      const expected = expectedOf(t, events);
+    const expectServerReports = async ([, fault, events]: Fault) => {
+      const expected = getExpectedEvents(t, events);
       const proxy = await startTcpProxy(() => t.broker.port);
       const app = await t.app({
         server: { ...quick, servers: proxy.url },
@@ -84,8 +84,8 @@ contract(
       expect(watch.statuses).toEqual(['connected', 'reconnecting', 'connected', 'closed']);
     };
 
-    const tellsClient = async ([, fault, events]: Fault) => {
-      const expected = expectedOf(t, events);
+    const expectClientReports = async ([, fault, events]: Fault) => {
+      const expected = getExpectedEvents(t, events);
       const proxy = await startTcpProxy(() => t.broker.port);
       const clientId = fresh('publisher');
       const client = await t.client({ ...quick, clientId, servers: proxy.url });
@@ -100,11 +100,11 @@ contract(
     };
 
     for (const fault of faults) {
-      it(`a server reports ${fault[0]}`, () => tellsServer(fault));
-      it(`a client reports ${fault[0]}`, () => tellsClient(fault));
+      it(`a server reports ${fault[0]}`, () => expectServerReports(fault));
+      it(`a client reports ${fault[0]}`, () => expectClientReports(fault));
     }
-    t.only('sessions', `F49 tells a server of ${forgotten[0]}`, () => tellsServer(forgotten));
-    t.only('sessions', `F49 tells a client of ${forgotten[0]}`, () => tellsClient(forgotten));
+    t.only('sessions', `a server reports ${forgotten[0]}`, () => expectServerReports(forgotten));
+    t.only('sessions', `a client reports ${forgotten[0]}`, () => expectClientReports(forgotten));
 
     it('a server reports a disconnect between connecting and subscribing', async () => {
       const proxy = await startTcpProxy(() => t.broker.port);

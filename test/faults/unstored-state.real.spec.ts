@@ -27,9 +27,9 @@ it('[STAN-ACK-12] a killed server redelivers an event that was acked after the l
     return received;
   };
   const pendingCount = async () => {
-    const answer = await fetch(`${server.monitoringUrl}/streaming/channelsz?channel=${subject}&subs=1`);
-    const { subscriptions = [] } = (await answer.json()) as { subscriptions?: { pending_count: number }[] };
-    return subscriptions.reduce((sum, one) => sum + one.pending_count, 0);
+    const response = await fetch(`${server.monitoringUrl}/streaming/channelsz?channel=${subject}&subs=1`);
+    const { subscriptions = [] } = (await response.json()) as { subscriptions?: { pending_count: number }[] };
+    return subscriptions.reduce((sum, subscription) => sum + subscription.pending_count, 0);
   };
   const before = await readDurable();
   const publisher = await connectRawClient(server);

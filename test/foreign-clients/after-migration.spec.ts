@@ -1,6 +1,6 @@
 import { beforeAll, describe, expect, it } from 'vitest';
 import { moveService } from '../../lib/migrate/positions/move-service.js';
-import { MigrationScene, publish } from '../faults/migrate/scene.js';
+import { MigrationFixture, publish } from '../faults/migrate/fixture.js';
 import { seededRandom } from '../faults/nemesis/random.js';
 import { TrackedService } from '../faults/migrate/tracked-service.js';
 import { fresh } from '../support/fresh.js';
@@ -15,7 +15,7 @@ describe.skipIf(!isAvailable)(`a service in Go${isAvailable ? '' : ' (skipped: G
   it.each(['a group', 'a durable of one client'])(
     'resumes from its STAN position after the migration: %s',
     async (kind) => {
-      const migration = await MigrationScene.start('real');
+      const migration = await MigrationFixture.start('real');
       await migration.startCopying();
       const [channel, name] = [fresh('ticket:created'), fresh('orders')];
       const clientId = fresh('orders');
@@ -23,7 +23,7 @@ describe.skipIf(!isAvailable)(`a service in Go${isAvailable ? '' : ' (skipped: G
       await publish(await migration.stanDriver(fresh('publisher')), channel, 30);
       const service = new TrackedService(migration, { channel, durableName: name, ...owner });
       await service.runMidway('stan', seededRandom(3));
-      await migration.untilLevel(channel);
+      await migration.waitUntilCaughtUp(channel);
       const [moved] = await migration.run((endpoints) => moveService(endpoints, { name }, () => undefined));
       const { stream = '', consumer = '', unacked = 0 } = moved ?? {};
       const left = Array.from({ length: 30 }, (_, index) => index + 1).filter(

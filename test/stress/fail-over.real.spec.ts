@@ -9,12 +9,12 @@ const kills = Number(process.env['FAIL_OVER_KILLS'] ?? 5);
 
 it.each(topologyNames)('%s: rejects nothing and loses nothing over several kills of its leader', async (name) => {
   const topology = await startTopology(name);
-  const scene = await FailOverWorkload.start(topology, { pingIntervalMs: 5_000, connectTimeoutMs: 2_000 });
+  const workload = await FailOverWorkload.start(topology, { pingIntervalMs: 5_000, connectTimeoutMs: 2_000 });
   const pausesAfterLeaderMs: number[] = [];
-  scene.load(4);
+  workload.load(4);
   for (let kill = 0; kill < kills; kill += 1) {
-    const before = scene.acknowledgedCount;
-    await eventually(() => expect(scene.acknowledgedCount).toBeGreaterThan(before + 500), { timeoutMs: 30_000 });
+    const before = workload.acknowledgedCount;
+    await eventually(() => expect(workload.acknowledgedCount).toBeGreaterThan(before + 500), { timeoutMs: 30_000 });
     const leader = await topology.leader();
     await leader.kill();
     if (topology.nodes.length === 1) {
@@ -23,13 +23,13 @@ it.each(topologyNames)('%s: rejects nothing and loses nothing over several kills
     }
     await topology.leader();
     const ledSince = performance.now();
-    await Promise.all(nodeRoles.map((role) => scene.published(role)));
+    await Promise.all(nodeRoles.map((role) => workload.published(role)));
     pausesAfterLeaderMs.push(Math.round(performance.now() - ledSince));
     if (!leader.isRunning()) await leader.start();
     await quietFor(3_000);
   }
-  const counts = await scene.end();
+  const counts = await workload.end();
   process.stdout.write(`${name}: ${JSON.stringify({ ...counts, pausesAfterLeaderMs })}\n`);
-  expect(scene.rejections).toEqual([]);
+  expect(workload.rejections).toEqual([]);
   expect(counts).toMatchObject({ acknowledged: counts.published, handledTwiceBySequence: 0 });
 });

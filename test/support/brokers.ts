@@ -110,9 +110,9 @@ const missingInJetStream = {
   sessions: 'streams and consumers live on the server, and a connection is all that a client has',
   clientIdIsExclusive: 'a client id is a name in a list of connections; any number may have the same',
   clusterIds: 'a server is found by its address alone',
-  stanWire: "the vendor's class is another one, and an inbox has a name that nobody can guess",
+  stanWire: 'it has another message class, and its inbox names cannot be guessed',
   stanMonitoring: 'its own endpoints are /jsz and /connz',
-  limitsMembers: 'a group is one consumer with one limit, so each member keeps its own by what it asks for',
+  limitsMembers: 'a group is one consumer with one limit, so each member limits its own pull requests',
 } as const satisfies Partial<Record<keyof BrokerFeatures, string>>;
 
 const embedded: BrokerRow = {

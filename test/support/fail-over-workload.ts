@@ -67,7 +67,7 @@ export class FailOverWorkload {
 
   /** Connects all clients and services, each with `options`. */
   static async start(topology: Topology, options: Partial<StanServerOptions> = {}): Promise<FailOverWorkload> {
-    const scene = new FailOverWorkload(topology);
+    const workload = new FailOverWorkload(topology);
     const leader = await topology.leader();
     for (const role of nodeRoles) {
       const servers = urlsFor(role, topology, leader);
@@ -78,16 +78,16 @@ export class FailOverWorkload {
         broker,
         server: { ...common, subscription: { ...durableQueue('orders'), ackWaitMs, maxInFlight: 256 } },
         controllers: [
-          listenerFor(scene.subject, {}, (id: string, context) => {
-            scene.handle(role, id, context.getSequence(), handled);
+          listenerFor(workload.subject, {}, (id: string, context) => {
+            workload.handle(role, id, context.getSequence(), handled);
           }),
         ],
       });
-      scene.members.set(role, { server, watch: watchConnection(server), handled });
+      workload.members.set(role, { server, watch: watchConnection(server), handled });
       const client = await startStanClient(broker, common);
-      scene.publishers.set(role, { client, watch: watchConnection(client) });
+      workload.publishers.set(role, { client, watch: watchConnection(client) });
     }
-    return scene;
+    return workload;
   }
 
   /** Publishes an event every `everyMs`, alternating between the publishers, until {@link end}. */

@@ -80,12 +80,12 @@ export function createJetStreamMonitor(monitoringUrls: () => readonly string[], 
   const ofAll = (path: string) => Promise.all(monitoringUrls().map((url) => get(url, path)));
   const stream = async (subject: string): Promise<StreamDetail | undefined> => {
     const names = (await ofAll('/varz')) as { server_name: string }[];
-    const answers = (await ofAll('/jsz?streams=1&consumers=1&config=1')) as {
+    const responses = (await ofAll('/jsz?streams=1&consumers=1&config=1')) as {
       account_details?: { stream_detail?: StreamDetail[] }[];
     }[];
     const isLed = ({ cluster }: { readonly cluster?: { readonly leader?: string } }, index: number) =>
-      answers.length === 1 || cluster?.leader === names[index]?.server_name;
-    const found = answers.flatMap(({ account_details: accounts = [] }, index) =>
+      responses.length === 1 || cluster?.leader === names[index]?.server_name;
+    const found = responses.flatMap(({ account_details: accounts = [] }, index) =>
       accounts
         .flatMap((one) => one.stream_detail ?? [])
         .filter(({ config }) => config.subjects?.some((pattern) => covers(pattern, subject)))
@@ -102,12 +102,12 @@ export function createJetStreamMonitor(monitoringUrls: () => readonly string[], 
   /** Counts the messages of one subject in a shared stream. */
   const countOf = async (name: string, subject: string): Promise<number> => {
     const connection = await connect({ servers: url?.() ?? [] });
-    const answer = await connection.request(
+    const response = await connection.request(
       `$JS.API.STREAM.INFO.${name}`,
       JSON.stringify({ subjects_filter: subject }),
     );
     await connection.close();
-    return answer.json<{ state: { subjects?: Record<string, number> } }>().state.subjects?.[subject] ?? 0;
+    return response.json<{ state: { subjects?: Record<string, number> } }>().state.subjects?.[subject] ?? 0;
   };
   const channel = async (subject: string): Promise<ChannelInfo | undefined> => {
     const found = await stream(subject);
@@ -124,11 +124,11 @@ export function createJetStreamMonitor(monitoringUrls: () => readonly string[], 
     const found = await stream(subject);
     if (found === undefined || found.config.subjects?.includes(subject)) return listSequences(await channel(subject));
     const connection = await connect({ servers: url?.() ?? [] });
-    const place = `$JS.API.STREAM.MSG.GET.${found.name}`;
+    const apiSubject = `$JS.API.STREAM.MSG.GET.${found.name}`;
     const all: number[] = [];
     for (let seq: number | undefined = 1; seq !== undefined;) {
-      const answer = await connection.request(place, JSON.stringify({ seq, next_by_subj: subject }));
-      const at = answer.json<{ message?: { seq: number } }>().message?.seq;
+      const response = await connection.request(apiSubject, JSON.stringify({ seq, next_by_subj: subject }));
+      const at = response.json<{ message?: { seq: number } }>().message?.seq;
       if (at !== undefined) all.push(at);
       seq = at === undefined ? undefined : at + 1;
     }
@@ -147,8 +147,8 @@ export function createJetStreamMonitor(monitoringUrls: () => readonly string[], 
       return all.length > 0 && all.every((one) => one.is_durable && one.is_offline);
     },
     clientIds: async () => {
-      const answers = (await ofAll('/connz?limit=10000')) as { connections?: { name?: string }[] }[];
-      return answers.flatMap(({ connections = [] }) => connections.map(({ name = '' }) => name));
+      const responses = (await ofAll('/connz?limit=10000')) as { connections?: { name?: string }[] }[];
+      return responses.flatMap(({ connections = [] }) => connections.map(({ name = '' }) => name));
     },
   };
 }

@@ -43,8 +43,8 @@ export async function connectRawJetStreamClient(url: string, clientId: string): 
   };
 }
 
-async function ask<Answer>(nats: NatsConnection, subject: string, body: unknown): Promise<Answer> {
-  return (await nats.request(`$JS.API.${subject}`, JSON.stringify(body))).json<Answer>();
+async function ask<ApiResponse>(nats: NatsConnection, subject: string, body: unknown): Promise<ApiResponse> {
+  return (await nats.request(`$JS.API.${subject}`, JSON.stringify(body))).json<ApiResponse>();
 }
 
 async function streamOf(nats: NatsConnection, subject: string): Promise<string> {

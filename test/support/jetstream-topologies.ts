@@ -75,10 +75,10 @@ async function leaderOf(nodes: readonly RealServer[], subject: string): Promise<
 async function leaderSeenBy(node: RealServer, subject: string): Promise<string | undefined> {
   const url = `${node.monitoringUrl}/jsz?streams=1&config=1`;
   try {
-    const answer = (await (await fetch(url, { signal: AbortSignal.timeout(500) })).json()) as Jsz;
-    const streams = (answer.account_details ?? []).flatMap((account) => account.stream_detail ?? []);
+    const response = (await (await fetch(url, { signal: AbortSignal.timeout(500) })).json()) as Jsz;
+    const streams = (response.account_details ?? []).flatMap((account) => account.stream_detail ?? []);
     const stream = streams.find(({ config }) => config?.subjects?.includes(subject));
-    return stream === undefined ? answer.meta_cluster?.leader : stream.cluster?.leader;
+    return stream === undefined ? response.meta_cluster?.leader : stream.cluster?.leader;
   } catch {
     // The node is starting or frozen.
     return undefined;

@@ -7,7 +7,7 @@ import { BaseSequencer } from 'vitest/node';
 
 /** Files that take over 25 seconds on two cores, the longest first. Each run lists its slowest files. */
 const longest = [
-  'test/faults/counting-under-kills.spec.ts',
+  'test/faults/exactly-once-under-kills.spec.ts',
   'test/e2e/sample-app/crashes.real.spec.ts',
   'test/e2e/sample-app/crashes.spec.ts',
   'test/e2e/sample-app/jetstream.real.spec.ts',
@@ -30,6 +30,6 @@ const rankOf = ({ moduleId }: TestSpecification): number => {
 
 export default class LongestFilesFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    return (await super.sort(files)).sort((one, other) => rankOf(one) - rankOf(other));
+    return (await super.sort(files)).sort((left, right) => rankOf(left) - rankOf(right));
   }
 }

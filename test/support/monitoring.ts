@@ -48,10 +48,11 @@ export function createStanMonitor(monitoringUrl: () => string): BrokerMonitor {
     subscriptions,
     storedCount: async (subject) => (await channel(subject))?.msgs ?? 0,
     sequences: async (subject) => listSequences(await channel(subject)),
-    pendingCount: async (subject) => (await subscriptions(subject)).reduce((sum, one) => sum + one.pending_count, 0),
+    pendingCount: async (subject) =>
+      (await subscriptions(subject)).reduce((sum, subscription) => sum + subscription.pending_count, 0),
     isOffline: async (subject) => {
       const all = await subscriptions(subject);
-      return all.length > 0 && all.every((one) => one.is_durable && one.is_offline);
+      return all.length > 0 && all.every((subscription) => subscription.is_durable && subscription.is_offline);
     },
     clientIds: async () => {
       const page = (await get('/streaming/clientsz?limit=10000')) as { clients?: { id: string }[] };

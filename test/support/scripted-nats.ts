@@ -123,10 +123,10 @@ export class ScriptedNats {
       return;
     }
     this.publishes.push(publish);
-    const answer = this.script(publish);
-    if (answer === undefined || answer === 'lost' || publish.reply === '') return;
-    if (typeof answer['status'] === 'string') this.send(publish.reply, { headers: ` ${answer['status']}` });
-    else this.send(publish.reply, { data: JSON.stringify(answer) });
+    const scripted = this.script(publish);
+    if (scripted === undefined || scripted === 'lost' || publish.reply === '') return;
+    if (typeof scripted['status'] === 'string') this.send(publish.reply, { headers: ` ${scripted['status']}` });
+    else this.send(publish.reply, { data: JSON.stringify(scripted) });
   }
 }
 

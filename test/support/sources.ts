@@ -17,7 +17,7 @@ export interface Source {
   /** The version that its events have. */
   readonly version: number;
   /** Sets up the events, and returns a function that triggers their delivery in order. */
-  prepare(scene: SourceFixture, events: readonly SourceEvent[]): Promise<() => Promise<void>>;
+  prepare(fixture: SourceFixture, events: readonly SourceEvent[]): Promise<() => Promise<void>>;
 }
 
 export interface SourceEvent {
@@ -30,24 +30,24 @@ export const sources: readonly Source[] = [
   {
     title: 'the server delivers',
     version: 0,
-    prepare: async (scene, events) => () => scene.emitAll(scene.subject, events),
+    prepare: async (fixture, events) => () => fixture.emitAll(fixture.subject, events),
   },
   {
     title: 'was parked until its predecessor was applied',
     version: 1,
-    prepare: async (scene, events) => {
-      await scene.emitAll(scene.subject, events);
-      await scene.untilParked(events.length);
+    prepare: async (fixture, events) => {
+      await fixture.emitAll(fixture.subject, events);
+      await fixture.untilParked(events.length);
       const predecessors = events.map((event) => ({ ...event, version: 0 }));
-      return () => scene.emitAll(scene.predecessors, predecessors);
+      return () => fixture.emitAll(fixture.predecessors, predecessors);
     },
   },
   {
     title: 'is replayed from the dead letters',
     version: 0,
-    prepare: async (scene, events) => {
-      const letters = events.map((event, index) => scene.letterOf(event, index + 1));
-      return () => scene.emitAll(replaySubject(scene.dead), letters);
+    prepare: async (fixture, events) => {
+      const deadLetters = events.map((event, index) => fixture.letterOf(event, index + 1));
+      return () => fixture.emitAll(replaySubject(fixture.dead), deadLetters);
     },
   },
 ];
@@ -73,8 +73,8 @@ export class SourceFixture {
     private readonly source: Source,
     postgres: UsedPostgres,
   ) {
-    const isAway = (version: number): boolean => this.isStoreAway && version === source.version;
-    this.store = new StoreThatFails(fromPg<pg.PoolClient>(postgres.pool), isAway, {
+    const isDown = (version: number): boolean => this.isStoreAway && version === source.version;
+    this.store = new StoreThatFails(fromPg<pg.PoolClient>(postgres.pool), isDown, {
       schema: postgres.schema(),
       sweepMs: 100,
     });
@@ -158,7 +158,7 @@ export class SourceFixture {
 class StoreThatFails extends PostgresEventStore<pg.PoolClient> {
   constructor(
     sql: StanSql<pg.PoolClient>,
-    private readonly isAway: (version: number) => boolean,
+    private readonly isDown: (version: number) => boolean,
     options: PostgresEventStoreOptions,
   ) {
     super(sql, options);
@@ -167,7 +167,7 @@ class StoreThatFails extends PostgresEventStore<pg.PoolClient> {
   override advance(
     ...[tx, entity]: Parameters<PostgresEventStore<pg.PoolClient>['advance']>
   ): ReturnType<PostgresEventStore<pg.PoolClient>['advance']> {
-    if (this.isAway(entity.version)) return Promise.reject(new Error('connect ECONNREFUSED'));
+    if (this.isDown(entity.version)) return Promise.reject(new Error('connect ECONNREFUSED'));
     return super.advance(tx, entity);
   }
 }

@@ -233,8 +233,8 @@ async function theOne(
 }
 
 async function serverz(node: RealServer): Promise<{ readonly role?: string } | undefined> {
-  const answer = await get(node, 'serverz');
-  return answer?.ok ? ((await answer.json()) as { role?: string }) : undefined;
+  const response = await get(node, 'serverz');
+  return response?.ok ? ((await response.json()) as { role?: string }) : undefined;
 }
 
 async function isFtActive(node: RealServer): Promise<boolean> {

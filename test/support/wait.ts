@@ -17,7 +17,7 @@ export async function eventually<T>(
 ): Promise<T> {
   const deadline = performance.now() + timeoutMs;
   for (;;) {
-    const outcome = await look(check);
+    const outcome = await runCheck(check);
     if (outcome.holds) return outcome.value;
     if (performance.now() >= deadline) {
       throw new Error(`gave up waiting for ${what} after ${timeoutMs} ms: ${outcome.why}`, { cause: outcome.cause });
@@ -26,9 +26,9 @@ export async function eventually<T>(
   }
 }
 
-type Look<T> = { holds: true; value: T } | { holds: false; why: string; cause?: unknown };
+type CheckResult<T> = { holds: true; value: T } | { holds: false; why: string; cause?: unknown };
 
-async function look<T>(check: () => T | false | Promise<T | false>): Promise<Look<T>> {
+async function runCheck<T>(check: () => T | false | Promise<T | false>): Promise<CheckResult<T>> {
   try {
     const value = await check();
     return value === false ? { holds: false, why: 'it was still false' } : { holds: true, value };

@@ -24,7 +24,7 @@ class UnreliableBooks extends Books {
     this.tried.add(event.id);
     if (isFirstTry && this.tried.size % 3 === 0) {
       this.failures += 1;
-      throw new Error('the database is away');
+      throw new Error('the database is down');
     }
     this.write(event);
   }

@@ -27,7 +27,7 @@ export const fastListener: Demo = {
     naive: {
       text: [
         `Two instances share the updates of ${ticketCount} tickets. One takes ${slowMs} ms longer for each event, so it writes`,
-        'last what it got first: an old price overwrites a newer one, and nobody notices.',
+        'older events last: an old price silently overwrites a newer one.',
       ],
       runs: [naive],
     },
@@ -41,7 +41,7 @@ export const fastListener: Demo = {
     'with the library': {
       text: [
         'The naive handler, with the option version: { stream, key, version }. An early event is stored in the database',
-        'and acked; the instance that counts the version before it runs it next.',
+        'and acked; the instance that applies the version before it runs it next.',
       ],
       runs: [withLibrary],
     },

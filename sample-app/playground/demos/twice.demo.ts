@@ -41,7 +41,7 @@ export const twice: Demo = {
     'with the library': {
       text: [
         'The naive handler, with the option version: { stream, key, version }. It writes in the same transaction that',
-        'records the version; for a version that has already counted it is not called at all.',
+        'records the version; for a version that was already applied it is not called at all.',
       ],
       runs: [withLibrary],
     },
@@ -62,13 +62,13 @@ class Payments extends Books {
     for (const { id } of events) this.slow.add(id);
   }
 
-  /** Returns at once, except in the first run of a slow event, which waits for {@link goOn}. */
+  /** Returns at once, except in the first run of a slow event, which waits for {@link resume}. */
   async slowWork({ id }: DemoEvent): Promise<void> {
     this.runs += 1;
     if (this.slow.delete(id)) await new Promise<void>((resolve) => this.stuck.push(resolve));
   }
 
-  goOn(): void {
+  resume(): void {
     for (const resolve of this.stuck) resolve();
   }
 }
@@ -151,7 +151,7 @@ async function run(
     const quickCount = eventCount + publishedTwice - tooSlow;
     await until('all but the slow handlers to finish', () => payments.done === quickCount);
     await server.pass(server.ackWaitMs + 1_000);
-    payments.goOn();
+    payments.resume();
     await until('the slow handlers to finish', () => payments.done >= quickCount + tooSlow);
     await server.pass(server.ackWaitMs + 1_000);
     // A delivery is over just before its transaction is committed.
@@ -165,7 +165,7 @@ async function run(
       facts: { 'handler runs': `${payments.runs}`, 'booked, 400 is right': `${payments.sum()}` },
     };
   } finally {
-    payments.goOn();
+    payments.resume();
     await Promise.all(listeners.map((listener) => listener.close()));
     await server.close();
   }

@@ -83,7 +83,7 @@ export class FlowReporter implements NestInterceptor {
       // An event that is applied is reported by the interceptor.
       if (outcome === 'stale') this.report({ outcome, subject, sequence, redeliveries: 0, id, version });
     });
-    server.on('deadLettered', () => this.supervisor.tell({ type: 'deadLettered' }));
+    server.on('deadLettered', () => this.supervisor.send({ type: 'deadLettered' }));
   }
 
   private async injectFaults(): Promise<void> {
@@ -94,7 +94,7 @@ export class FlowReporter implements NestInterceptor {
   }
 
   private report(entry: Omit<FlowEntry, 'instance' | 'at'>): void {
-    this.supervisor.tell({ type: 'flow', entry: { ...entry, instance: this.instance, at: Date.now() } });
+    this.supervisor.send({ type: 'flow', entry: { ...entry, instance: this.instance, at: Date.now() } });
   }
 }
 

@@ -35,4 +35,4 @@ const url = await bootstrap(
   },
 );
 if (url === undefined) supervisor.close();
-else supervisor.tell({ type: 'ready', url });
+else supervisor.send({ type: 'ready', url });

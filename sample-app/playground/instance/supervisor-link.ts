@@ -33,7 +33,7 @@ export class SupervisorLink {
     return true;
   }
 
-  tell(message: MessageFromService): void {
+  send(message: MessageFromService): void {
     // If the link breaks at this moment, the callback gets the error. Without a callback it would be thrown.
     if (process.connected) process.send?.(message, undefined, undefined, () => undefined);
   }
@@ -51,6 +51,6 @@ export class SupervisorLink {
 
   private setFaults(faults: Faults): void {
     this.current = faults;
-    this.tell({ type: 'faults', faults });
+    this.send({ type: 'faults', faults });
   }
 }

@@ -36,9 +36,9 @@ export class GatewayController {
   private async forward(service: ServiceName, request: GatewayRequest, response: GatewayResponse): Promise<void> {
     const path = request.originalUrl.slice('/api'.length);
     for (const url of this.instances.urlsOf(service)) {
-      const answer = await tryInstance(url + path, request);
-      if (!answer) continue;
-      response.status(answer.status).type('application/json').send(answer.body);
+      const upstream = await tryInstance(url + path, request);
+      if (!upstream) continue;
+      response.status(upstream.status).type('application/json').send(upstream.body);
       return;
     }
     response
@@ -58,15 +58,15 @@ async function tryInstance(
 ): Promise<{ status: number; body: string } | undefined> {
   const hasBody = method === 'POST' || method === 'PATCH';
   try {
-    const answer = await fetch(url, {
+    const upstream = await fetch(url, {
       method,
       signal: AbortSignal.timeout(10_000),
       ...(hasBody && { body: JSON.stringify(body ?? {}), headers: { 'content-type': 'application/json' } }),
     });
-    return { status: answer.status, body: await answer.text() };
+    return { status: upstream.status, body: await upstream.text() };
   } catch (error) {
     if (method === 'GET' || wasRefused(error)) return undefined;
-    const message = 'the instance went away before it answered: it is not known whether the request was carried out';
+    const message = 'the instance stopped before it responded: the request may or may not have been executed';
     return { status: 502, body: JSON.stringify({ statusCode: 502, message }) };
   }
 }

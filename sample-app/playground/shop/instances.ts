@@ -82,17 +82,17 @@ export class Instances extends EventEmitter<InstancesEvents> {
   async start(): Promise<boolean> {
     for (const instance of this.all) instance.start();
     return new Promise((resolve, reject) => {
-      const look = () => {
+      const check = () => {
         const views = this.views();
         const hopeless = views.find(({ state, restarts }) => state === 'dead' && restarts === 2);
         const stopped = views.some(({ state }) => state === 'stopped');
         if (!hopeless && !stopped && !views.every(({ state }) => state === 'running')) return;
-        this.off('changed', look);
+        this.off('changed', check);
         if (hopeless) reject(new Error(`${hopeless.name} died three times while it was starting`));
         else resolve(!stopped);
       };
-      this.on('changed', look);
-      look();
+      this.on('changed', check);
+      check();
     });
   }
 

@@ -111,20 +111,20 @@ export class ServiceInstance extends EventEmitter<InstanceEvents> {
   }
 
   setFaults(faults: Partial<Faults>): void {
-    this.tell({ type: 'faults', faults });
+    this.send({ type: 'faults', faults });
   }
 
   /** Lets it finish its work and end; kills it if that takes too long. */
   async stop(): Promise<void> {
     clearTimeout(this.restartTimer);
     this.become('stopped');
-    this.tell({ type: 'stop' });
+    this.send({ type: 'stop' });
     const impatience = setTimeout(() => this.kill(), this.options.stopTimeoutMs);
     await this.exited;
     clearTimeout(impatience);
   }
 
-  private tell(message: MessageToService): void {
+  private send(message: MessageToService): void {
     if (this.child?.connected) this.child.send(message, () => undefined);
   }
 

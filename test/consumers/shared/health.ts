@@ -59,9 +59,9 @@ async function main(): Promise<void> {
   await app.listen(0, '127.0.0.1');
   const { port } = app.getHttpServer().address() as AddressInfo;
   const ask = async (path: string): Promise<string> => {
-    const answer = await fetch(`http://127.0.0.1:${port}/${path}`);
-    const { details } = (await answer.json()) as { details: { stan?: { status: string } } };
-    return `${answer.status} ${details.stan?.status ?? 'left out'}`;
+    const response = await fetch(`http://127.0.0.1:${port}/${path}`);
+    const { details } = (await response.json()) as { details: { stan?: { status: string } } };
+    return `${response.status} ${details.stan?.status ?? 'left out'}`;
   };
   const becomes = async (path: string, expected: string): Promise<void> => {
     let last = '';

@@ -75,7 +75,7 @@ describe('the built nestjs-stan command', () => {
   it('drops a dead letter and exits with 0', async () => {
     const dead = fresh('dead');
     const client = await connectRawClient(broker);
-    const letter = {
+    const deadLetter = {
       version: 1,
       subject: 'ticket:created',
       sequence: 1,
@@ -88,7 +88,7 @@ describe('the built nestjs-stan command', () => {
       clientId: 'orders-0',
       payload: encodePayload(Buffer.from('{}')),
     } as const;
-    await client.publish(dead, encodeDeadLetter(letter));
+    await client.publish(dead, encodeDeadLetter(deadLetter));
     const env = { NATS_URL: broker.url, NATS_CLUSTER_ID: broker.clusterId };
     expect(await run(['dead-letters', 'drop', '1', '--subject', dead], env)).toMatchObject({
       exitCode: 0,

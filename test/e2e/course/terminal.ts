@@ -65,7 +65,7 @@ export class Terminal {
     }
     const command = this.settings.localise(text);
     // The effect of another program takes a moment, so read-only commands are retried.
-    const looksOnly = command.startsWith('curl ') && !command.includes(' -X ');
+    const isReadOnly = command.startsWith('curl ') && !command.includes(' -X ');
     const deadline = performance.now() + 15_000;
     for (;;) {
       await this.idle(line);
@@ -74,7 +74,7 @@ export class Terminal {
         await this.see(shows, line);
         return;
       } catch (error) {
-        if (!looksOnly || performance.now() > deadline) throw error;
+        if (!isReadOnly || performance.now() > deadline) throw error;
         this.lines = [];
       }
     }

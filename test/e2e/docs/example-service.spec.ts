@@ -5,7 +5,7 @@ import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { parse } from 'yaml';
 import { StanHealthIndicator, startService } from 'nestjs-stan';
 import { StanTestHarness } from 'nestjs-stan/testing';
-import { violationsOf } from '../infra/kubernetes-schema.js';
+import { findViolations } from '../infra/kubernetes-schema.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
 import { root, writePageFiles } from './page-files.js';
@@ -72,6 +72,6 @@ describe('docs/example-service.md', () => {
 
   it('has a manifest that fits the schema of Kubernetes', () => {
     const [, text] = /```yaml\n(.*?)```/s.exec(page);
-    expect(violationsOf([parse(text)])).toEqual([]);
+    expect(findViolations([parse(text)])).toEqual([]);
   });
 });

@@ -11,7 +11,7 @@ import { findRealServer } from '../../support/real-server.js';
 import { eventually, withDeadline } from '../../support/wait.js';
 import { usePostgres } from '../sample-app/database.js';
 import { createServiceDatabases } from '../../../sample-app/playground/shop/service-databases.js';
-import { containerOf, readCompose } from './manifests.js';
+import { getContainer, readCompose } from './manifests.js';
 
 const project = join(import.meta.dirname, '../../..');
 const serverProgram = findRealServer();
@@ -22,11 +22,11 @@ describe.skipIf(!serverProgram)('the command lines of infra/, on the real server
   const postgres = usePostgres();
 
   it.each([
-    ['infra/k8s/nats-streaming.yaml', () => containerOf('nats-streaming').args ?? []],
+    ['infra/k8s/nats-streaming.yaml', () => getContainer('nats-streaming').args ?? []],
     ['infra/docker-compose.yml', () => String(readCompose().services['nats-streaming']?.command).split(' ')],
   ])('%s starts a server with a file store that passes its probes', async (_file, args) => {
     const server = await startServer(args());
-    const { startupProbe, readinessProbe, livenessProbe } = containerOf('nats-streaming');
+    const { startupProbe, readinessProbe, livenessProbe } = getContainer('nats-streaming');
     for (const probe of [startupProbe, readinessProbe, livenessProbe]) {
       expect(await statusOf(probe, server.monitoringPort)).toBe(200);
     }
@@ -38,7 +38,7 @@ describe.skipIf(!serverProgram)('the command lines of infra/, on the real server
   });
 
   it('the cluster starts three servers, and its probe identifies the leader before and after a failover', async () => {
-    const { args = [], readinessProbe } = containerOf('nats-streaming-cluster');
+    const { args = [], readinessProbe } = getContainer('nats-streaming-cluster');
     const ports = await Promise.all([0, 1, 2].map(() => freePort()));
     const routes = ports.map((port) => `nats://127.0.0.1:${port}`).join();
     const servers = await Promise.all(
@@ -54,10 +54,10 @@ describe.skipIf(!serverProgram)('the command lines of infra/, on the real server
     const roles = () => Promise.all(servers.map((server) => probe(readinessProbe, server.monitoringPort)));
     const ready = await eventually(
       async () => {
-        const told = await roles();
-        expect(told.map(({ says }) => says).sort()).toEqual(['follower', 'follower', 'leader']);
-        expect(told.map(({ code }) => code)).toEqual([0, 0, 0]);
-        return told;
+        const results = await roles();
+        expect(results.map(({ says }) => says).sort()).toEqual(['follower', 'follower', 'leader']);
+        expect(results.map(({ code }) => code)).toEqual([0, 0, 0]);
+        return results;
       },
       { what: 'a leader', timeoutMs: 20_000 },
     );
@@ -65,16 +65,16 @@ describe.skipIf(!serverProgram)('the command lines of infra/, on the real server
     servers[leader]?.kill('SIGKILL');
     await eventually(
       async () => {
-        const told = await roles();
-        expect(told[leader]).toEqual({ code: 1, says: 'no answer' });
-        expect(told.map(({ says }) => says).sort()).toEqual(['follower', 'leader', 'no answer']);
+        const results = await roles();
+        expect(results[leader]).toEqual({ code: 1, says: 'no answer' });
+        expect(results.map(({ says }) => says).sort()).toEqual(['follower', 'leader', 'no answer']);
       },
       { what: 'the next leader', timeoutMs: 30_000 },
     );
   });
 
   it('the cluster probe distinguishes the active server of a fault tolerance group from a standby', async () => {
-    const { readinessProbe } = containerOf('nats-streaming-cluster');
+    const { readinessProbe } = getContainer('nats-streaming-cluster');
     const [port, folder] = [await freePort(), await mkdtemp(join(tmpdir(), 'nestjs-stan-infra-'))];
     cleanUpAfterTest(() => rm(folder, { recursive: true, force: true }));
     const args = ['-p', '', '-m', '', '-cid', 'ticketing', '--ft_group', 'one', '-st', 'FILE', '--dir', ''];
@@ -89,7 +89,7 @@ describe.skipIf(!serverProgram)('the command lines of infra/, on the real server
   });
 
   it('both services become ready, use their pod names as client ids, and exit within the grace period', async () => {
-    const server = await startServer(containerOf('nats-streaming').args ?? []);
+    const server = await startServer(getContainer('nats-streaming').args ?? []);
     const databases = await createServiceDatabases(services, { url: postgres.url, fresh: true });
     const started = await Promise.all(
       services.map(async (name) => {
@@ -101,11 +101,11 @@ describe.skipIf(!serverProgram)('the command lines of infra/, on the real server
           PORT: String(port),
           HOST: '127.0.0.1',
         };
-        return { name, port, process: start(process.execPath, containerOf(name).args ?? [], environment) };
+        return { name, port, process: start(process.execPath, getContainer(name).args ?? [], environment) };
       }),
     );
     for (const { name, port } of started) {
-      const { readinessProbe } = containerOf(name);
+      const { readinessProbe } = getContainer(name);
       await eventually(async () => (await statusOf(readinessProbe, port)) === 200, {
         what: `${name} to be ready`,
         timeoutMs: 60_000,

@@ -5,13 +5,13 @@ import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { readServiceEnvironment } from '../../../sample-app/service/service-environment.js';
 import { services } from '../../../sample-app/service/service-environment.js';
-import { containerOf, readCompose, readInfra } from './manifests.js';
+import { getContainer, readCompose, readInfra } from './manifests.js';
 
 const project = join(import.meta.dirname, '../../..');
 
 describe('infra/docker-compose.yml', () => {
   it('conforms to the Compose schema', () => {
-    expect(violationsOf(readCompose())).toEqual([]);
+    expect(findViolations(readCompose())).toEqual([]);
   });
 
   it('fails validation with an unknown key, a wrong type or a misspelt option', () => {
@@ -20,19 +20,19 @@ describe('infra/docker-compose.yml', () => {
       ...compose,
       services: { ...compose.services, orders: { ...compose.services['orders'], ...change } },
     });
-    expect(violationsOf(withOrders({ enviroment: {} }))).not.toEqual([]);
-    expect(violationsOf(withOrders({ init: 'always' }))).not.toEqual([]);
-    expect(violationsOf(withOrders({ depends_on: { postgres: { conditions: 'service_healthy' } } }))).not.toEqual([]);
+    expect(findViolations(withOrders({ enviroment: {} }))).not.toEqual([]);
+    expect(findViolations(withOrders({ init: 'always' }))).not.toEqual([]);
+    expect(findViolations(withOrders({ depends_on: { postgres: { conditions: 'service_healthy' } } }))).not.toEqual([]);
   });
 
   it('runs the same images with the same flags as Kubernetes does', () => {
     const { 'nats-streaming': server, postgres, ...own } = readCompose().services;
-    expect(server?.image).toBe(containerOf('nats-streaming').image);
-    expect(server?.command).toBe(containerOf('nats-streaming').args?.join(' '));
-    expect(postgres?.image).toBe(containerOf('postgres').image);
+    expect(server?.image).toBe(getContainer('nats-streaming').image);
+    expect(server?.command).toBe(getContainer('nats-streaming').args?.join(' '));
+    expect(postgres?.image).toBe(getContainer('postgres').image);
     expect(Object.keys(own)).toEqual(services);
     for (const name of services) {
-      expect(own[name]).toMatchObject({ image: containerOf(name).image, command: containerOf(name).args });
+      expect(own[name]).toMatchObject({ image: getContainer(name).image, command: getContainer(name).args });
     }
   });
 
@@ -61,7 +61,7 @@ describe('infra/docker-compose.yml', () => {
   });
 });
 
-function violationsOf(compose: unknown): string[] {
+function findViolations(compose: unknown): string[] {
   // The schema uses the old "id" keyword, which ajv rejects in strict mode.
   const schema = JSON.parse(JSON.stringify(composeSchema).replaceAll('"id":', '"$comment":')) as object;
   const validate = new Ajv2019({ strict: false, allErrors: true, validateFormats: false }).compile({

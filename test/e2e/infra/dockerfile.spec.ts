@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { containerOf, readInfra } from './manifests.js';
+import { getContainer, readInfra } from './manifests.js';
 
 const project = join(import.meta.dirname, '../../..');
 const lines = readInfra('Dockerfile').split('\n');
@@ -26,11 +26,11 @@ describe('infra/Dockerfile', () => {
   it('runs as an unprivileged user, and defaults to a service that the build produces', () => {
     expect(instructions.find(([name]) => name === 'USER')).toEqual(['USER', 'node']);
     const [, command = ''] = /^CMD \["(.+)"\]$/m.exec(lines.join('\n')) ?? [];
-    expect(containerOf('tickets').args).toEqual([command]);
+    expect(getContainer('tickets').args).toEqual([command]);
   });
 
   it.each(['tickets', 'orders'])('contains the entry point of %s', (name) => {
-    const program = containerOf(name).args?.[0] ?? '';
+    const program = getContainer(name).args?.[0] ?? '';
     expect(program).toMatch(/^dist\//);
     expect(existsSync(join(project, program.replace(/^dist\//, '').replace(/\.js$/, '.ts')))).toBe(true);
   });

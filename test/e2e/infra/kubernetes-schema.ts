@@ -19,7 +19,7 @@ const typesOf: Readonly<Record<string, string>> = {
 const ofOthers = new Set(['keda.sh/v1alpha1 ScaledObject']);
 
 /** Returns one line per schema violation. */
-export function violationsOf(manifests: readonly Manifest[]): string[] {
+export function findViolations(manifests: readonly Manifest[]): string[] {
   const program = ts.createProgram({
     rootNames: [fileName],
     options: {

@@ -2,15 +2,15 @@ import type { Container, PodSpec, Secret, Service } from 'kubernetes-types/core/
 import { describe, expect, it } from 'vitest';
 import { readServiceEnvironment } from '../../../sample-app/service/service-environment.js';
 import { services } from '../../../sample-app/service/service-environment.js';
-import { violationsOf } from './kubernetes-schema.js';
-import { containerOf, parseManifests, readInfra, readManifests, statefulSet } from './manifests.js';
+import { findViolations } from './kubernetes-schema.js';
+import { getContainer, parseManifests, readInfra, readManifests, statefulSet } from './manifests.js';
 
 const workloads = ['nats-streaming', 'nats-streaming-cluster', 'postgres', ...services] as const;
 const podOf = (name: string): PodSpec => statefulSet(name).spec?.template.spec ?? { containers: [] };
 
 describe('the manifests of infra/k8s', () => {
   it('conform to the Kubernetes schema', () => {
-    expect(violationsOf(readManifests())).toEqual([]);
+    expect(findViolations(readManifests())).toEqual([]);
   });
 
   it.each([
@@ -21,8 +21,8 @@ describe('the manifests of infra/k8s', () => {
   ])('fail validation with %s', (_what, right, wrong) => {
     const text = readInfra('k8s/tickets.yaml');
     expect(text).toContain(right);
-    expect(violationsOf(parseManifests('tickets.yaml', text))).toEqual([]);
-    expect(violationsOf(parseManifests('tickets.yaml', text.replace(right, wrong)))).not.toEqual([]);
+    expect(findViolations(parseManifests('tickets.yaml', text))).toEqual([]);
+    expect(findViolations(parseManifests('tickets.yaml', text.replace(right, wrong)))).not.toEqual([]);
   });
 
   it('have one object of each kind and name', () => {
@@ -31,7 +31,7 @@ describe('the manifests of infra/k8s', () => {
   });
 
   describe.each(workloads)('%s', (name) => {
-    const container = () => containerOf(name);
+    const container = () => getContainer(name);
 
     it('is matched by its own selector and by the service of the same name', () => {
       const set = statefulSet(name);
@@ -102,7 +102,7 @@ describe('the manifests of infra/k8s', () => {
   });
 
   it('run one nats-streaming 0.25.6 with a file store on a volume, ports 4222 and 8222, and the heartbeats of the course', () => {
-    const { image, args = [], ports, volumeMounts } = containerOf('nats-streaming');
+    const { image, args = [], ports, volumeMounts } = getContainer('nats-streaming');
     expect(image).toBe('nats-streaming:0.25.6');
     expect(statefulSet('nats-streaming').spec?.replicas).toBe(1);
     expect(ports?.map((port) => port.containerPort)).toEqual([4222, 8222]);
@@ -124,7 +124,7 @@ describe('the manifests of infra/k8s', () => {
   });
 
   it('name every pod of the cluster as a route and as a peer', () => {
-    const { args = [] } = containerOf('nats-streaming-cluster');
+    const { args = [] } = getContainer('nats-streaming-cluster');
     const list = (flag: string) => args[args.indexOf(flag) + 1]?.split(',');
     const pods = [0, 1, 2].map((index) => `nats-streaming-cluster-${index}`);
     expect(list('--cluster_peers')).toEqual(pods);
@@ -133,7 +133,7 @@ describe('the manifests of infra/k8s', () => {
 
   describe.each(services)('the service %s', (name) => {
     it('uses the pod name as its client id, and has all required variables', () => {
-      const env = containerOf(name).env ?? [];
+      const env = getContainer(name).env ?? [];
       expect(env.find((variable) => variable.name === 'NATS_CLIENT_ID')?.valueFrom).toEqual({
         fieldRef: { fieldPath: 'metadata.name' },
       });
@@ -141,16 +141,16 @@ describe('the manifests of infra/k8s', () => {
       expect(read).toMatchObject({
         clientId: `${name}-0`,
         natsUrls: ['nats://nats-streaming:4222'],
-        port: containerOf(name).ports?.[0]?.containerPort,
+        port: getContainer(name).ports?.[0]?.containerPort,
         databaseUrl: expect.stringMatching(new RegExp(`^postgres://.+@postgres:5432/${name}$`)) as string,
       });
-      const serverArgs = containerOf('nats-streaming').args ?? [];
+      const serverArgs = getContainer('nats-streaming').args ?? [];
       expect(read.clusterId).toBe(serverArgs[serverArgs.indexOf('-cid') + 1]);
     });
 
     it('has a termination grace period longer than the drain timeout', () => {
       const { terminationGracePeriodSeconds = 0 } = podOf(name);
-      const preStopSeconds = Number(containerOf(name).lifecycle?.preStop?.exec?.command?.[1] ?? 0);
+      const preStopSeconds = Number(getContainer(name).lifecycle?.preStop?.exec?.command?.[1] ?? 0);
       expect(terminationGracePeriodSeconds).toBeGreaterThan(preStopSeconds + 10);
     });
   });
@@ -159,7 +159,7 @@ describe('the manifests of infra/k8s', () => {
 /** The environment of a service's pod, with references resolved. */
 function environmentOf(name: string, podName: string): Record<string, string> {
   const secrets = readManifests().filter(({ kind }) => kind === 'Secret') as unknown as Secret[];
-  const entries = (containerOf(name).env ?? []).map(({ name: variable, value, valueFrom }): [string, string] => {
+  const entries = (getContainer(name).env ?? []).map(({ name: variable, value, valueFrom }): [string, string] => {
     if (valueFrom?.fieldRef) return [variable, podName];
     if (valueFrom?.secretKeyRef) {
       const { name: secretName, key } = valueFrom.secretKeyRef;

@@ -36,7 +36,7 @@ export function statefulSet(name: string): StatefulSet {
 }
 
 /** The only container of a stateful set. */
-export function containerOf(name: string): Container {
+export function getContainer(name: string): Container {
   const containers = statefulSet(name).spec?.template.spec?.containers ?? [];
   if (containers.length !== 1) throw new Error(`${name} has ${containers.length} containers`);
   return containers[0]!;

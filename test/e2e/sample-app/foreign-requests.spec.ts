@@ -19,18 +19,18 @@ const form = {
 
 describe("the sample's cross-site request protection", () => {
   it.each<[string, Sent]>([
-    ['a Host that was pointed at loopback', { headers: { host: 'evil.example' } }],
+    ['a foreign Host that resolves to loopback', { headers: { host: 'evil.example' } }],
     ['a Host with a port', { headers: { host: 'evil.example:3000' } }],
     ['a Host that only begins like loopback', { headers: { host: 'localhost.evil.example' } }],
     ['a foreign Origin', { method: 'POST', headers: { origin: 'http://evil.example' } }],
     ['an opaque Origin', { method: 'POST', headers: { origin: 'null' } }],
-    ['a foreign Origin that reads', { headers: { origin: 'http://evil.example' } }],
-    ['a form of another page', { ...form, headers: { ...form.headers, origin: 'http://evil.example' } }],
+    ['a read from a foreign Origin', { headers: { origin: 'http://evil.example' } }],
+    ['a form from another site', { ...form, headers: { ...form.headers, origin: 'http://evil.example' } }],
     [
-      'a form of another page without an Origin',
+      'a form from another site without an Origin',
       { ...form, headers: { ...form.headers, 'sec-fetch-site': 'cross-site' } },
     ],
-    ['a form of a neighbour', { ...form, headers: { ...form.headers, 'sec-fetch-site': 'same-site' } }],
+    ['a form from a neighbouring origin', { ...form, headers: { ...form.headers, 'sec-fetch-site': 'same-site' } }],
     ['a form as plain text', { method: 'POST', headers: { 'content-type': 'text/plain' }, body: '{"ticketId":"1"}' }],
     ['a body without a type', { method: 'POST', body: '{"ticketId":"1"}' }],
   ])('rejects %s', async (_what, sent) => {

@@ -11,16 +11,16 @@ describe('GET /health', () => {
     const broker = await brokers[0]!.start({ clock: 'real' });
     const shop = await startTestShop(broker, postgres.url, 1);
     const [url] = shop.instances.urlsOf('orders');
-    const answers = async (status: number, stan: string) => {
+    const expectHealth = async (status: number, stan: string) => {
       const answer = await fetch(`${url!}/health`);
       expect(answer.status).toBe(status);
       expect(await answer.json()).toMatchObject({ details: { stan: { status: stan }, database: { status: 'up' } } });
     };
-    await answers(200, 'up');
+    await expectHealth(200, 'up');
     await broker.kill();
-    await eventually(() => answers(503, 'down'), { what: 'the outage to be reported', timeoutMs: 30_000 });
+    await eventually(() => expectHealth(503, 'down'), { what: 'the outage to be reported', timeoutMs: 30_000 });
     await broker.restart();
-    await eventually(() => answers(200, 'up'), { what: 'the recovery to be reported', timeoutMs: 30_000 });
+    await eventually(() => expectHealth(200, 'up'), { what: 'the recovery to be reported', timeoutMs: 30_000 });
   });
 
   it('stays ready and accepts requests while the event bus is down, and publishes their events afterwards', async () => {

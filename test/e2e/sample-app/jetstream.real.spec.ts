@@ -46,12 +46,12 @@ describe.for([
 });
 
 async function ask<T>(shop: RunningShop, method: string, path: string, body?: object): Promise<T> {
-  const answer = await fetch(`${shop.url}/api/${path}`, {
+  const response = await fetch(`${shop.url}/api/${path}`, {
     method,
     ...(body && { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }),
   });
-  expect(answer.ok, `${method} ${path}: ${answer.status}`).toBe(true);
-  return (await answer.json()) as T;
+  expect(response.ok, `${method} ${path}: ${response.status}`).toBe(true);
+  return (await response.json()) as T;
 }
 
 function copyShows(shop: RunningShop, copy: object): Promise<unknown> {

@@ -34,10 +34,10 @@ export interface TestShop {
    * Tries the instances of a service in turn until one responds. An interrupted request is retried, so it must be
    * idempotent.
    */
-  ask(service: ServiceName, method: string, path: string, body?: object): Promise<Answer>;
+  ask(service: ServiceName, method: string, path: string, body?: object): Promise<ApiResponse>;
 }
 
-export interface Answer {
+export interface ApiResponse {
   readonly status: number;
   readonly body: unknown;
 }
@@ -80,13 +80,13 @@ export async function startTestShop(
   return { instances, databases, flow, said, ask };
 }
 
-async function askOnce(url: string | undefined, method: string, path: string, body?: object): Promise<Answer> {
+async function askOnce(url: string | undefined, method: string, path: string, body?: object): Promise<ApiResponse> {
   if (url === undefined) throw new Error('no instance is running');
-  const answer = await fetch(url + path, {
+  const response = await fetch(url + path, {
     method,
     signal: AbortSignal.timeout(20_000),
     ...(body && { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }),
   });
-  if (answer.status >= 500) throw new Error(`${answer.status}: ${await answer.text()}`);
-  return { status: answer.status, body: await answer.json() };
+  if (response.status >= 500) throw new Error(`${response.status}: ${await response.text()}`);
+  return { status: response.status, body: await response.json() };
 }

@@ -7,7 +7,7 @@ import { fresh } from '../../support/fresh.js';
 import { testIo } from '../../support/test-io.js';
 import { quietFor, withDeadline } from '../../support/wait.js';
 import { between, pick, seededRandom } from '../nemesis/random.js';
-import { MigrationScene, publish } from './scene.js';
+import { MigrationFixture, publish } from './fixture.js';
 import { TrackedService } from './tracked-service.js';
 
 /** More with `POSITION_KILL_SEEDS=50`. */
@@ -28,10 +28,10 @@ interface Stop {
 }
 
 /** Runs `nestjs-stan migrate …` of the built package (`npm run build` first), and optionally interrupts it. */
-async function migrate(scene: MigrationScene, args: readonly string[], stop?: Stop): Promise<Ended> {
-  const { clusterId, monitoringUrl = '' } = scene.stan;
-  const flags = ['--servers', scene.stanUrl, '--cluster', clusterId, '--monitoring', monitoringUrl];
-  flags.push('--to', scene.natsUrl, ...(scene.caFile === undefined ? [] : ['--tls-ca', scene.caFile]));
+async function migrate(migration: MigrationFixture, args: readonly string[], stop?: Stop): Promise<Ended> {
+  const { clusterId, monitoringUrl = '' } = migration.stan;
+  const flags = ['--servers', migration.stanUrl, '--cluster', clusterId, '--monitoring', monitoringUrl];
+  flags.push('--to', migration.natsUrl, ...(migration.caFile === undefined ? [] : ['--tls-ca', migration.caFile]));
   const child = spawn(process.execPath, [program, 'migrate', ...args, ...flags]);
   cleanUpAfterTest(() => child.kill('SIGKILL'));
   let output = '';
@@ -49,27 +49,30 @@ describe('the commands that migrate a service', () => {
     'lose and repeat no event when killed or interrupted, in both directions (seed %s)',
     async (seed) => {
       const random = seededRandom(seed);
-      const scene = await MigrationScene.start('real');
-      await scene.startCopying();
+      const migration = await MigrationFixture.start('real');
+      await migration.startCopying();
       const [channel, name] = [fresh('ticket:created'), fresh('orders')];
-      const publisher = await scene.stanDriver(fresh('publisher'));
-      const service = new TrackedService(scene, { channel, durableName: name, queueGroup: name, members: 2 });
+      const publisher = await migration.stanDriver(fresh('publisher'));
+      const service = new TrackedService(migration, { channel, durableName: name, queueGroup: name, members: 2 });
       const run = async (command: 'service' | 'back') => {
-        await scene.untilLevel(channel);
+        await migration.waitUntilCaughtUp(channel);
         const startedAt = performance.now();
         // Measures how long a run takes on this machine, without moving anything.
-        await migrate(scene, [command, fresh('nobody')]);
+        await migrate(migration, [command, fresh('nobody')]);
         const startMs = performance.now() - startedAt;
         for (let stops = between(random, 1, 4); stops > 0; stops -= 1)
-          await migrate(scene, [command, name], { signal: pick(random, signals), afterMs: startMs * (0.5 + random()) });
-        const { code, output } = await migrate(scene, [command, name]);
+          await migrate(migration, [command, name], {
+            signal: pick(random, signals),
+            afterMs: startMs * (0.5 + random()),
+          });
+        const { code, output } = await migrate(migration, [command, name]);
         expect(code, output).toBe(0);
       };
       await publish(publisher, channel, 2_000);
       await service.runMidway('stan', random);
       await run('service');
       await publish(publisher, channel, 500);
-      await scene.untilLevel(channel);
+      await migration.waitUntilCaughtUp(channel);
       await service.runMidway('jetstream', random);
       await run('back');
       await service.runMidway('stan', random);
@@ -81,14 +84,14 @@ describe('the commands that migrate a service', () => {
   );
 
   it('connect to servers that require TLS and separate credentials', async () => {
-    const scene = await MigrationScene.start('real', { isSecured: true });
+    const migration = await MigrationFixture.start('real', { isSecured: true });
     const [channel, name] = [fresh('ticket:created'), fresh('orders')];
-    await publish(await scene.stanDriver(fresh('publisher')), channel, 50);
-    const service = new TrackedService(scene, { channel, durableName: name, queueGroup: name });
+    await publish(await migration.stanDriver(fresh('publisher')), channel, 50);
+    const service = new TrackedService(migration, { channel, durableName: name, queueGroup: name });
     await service.runMidway('stan', seededRandom(3));
-    const copied = await migrate(scene, ['copy', '--once']);
+    const copied = await migrate(migration, ['copy', '--once']);
     expect(copied.code, copied.output).toBe(0);
-    const { code, output } = await migrate(scene, ['service', name]);
+    const { code, output } = await migrate(migration, ['service', name]);
     expect(code, output).toBe(0);
     expect(output).not.toContain('secret');
     await service.runToEnd('jetstream', 1, 50);
@@ -105,12 +108,12 @@ it.each([
   ['finish', ['finish']],
   ['verify', ['verify']],
 ])('an interrupted "migrate %s" prints how to resume', async (command, next) => {
-  const scene = await MigrationScene.start('embedded');
-  const publisher = await scene.stanDriver(fresh('publisher'));
+  const migration = await MigrationFixture.start('embedded');
+  const publisher = await migration.stanDriver(fresh('publisher'));
   await publish(publisher, fresh('ticket:created'), 1);
-  const { clusterId, monitoringUrl = '' } = scene.stan;
-  const env = { NATS_URL: scene.stanUrl, NATS_CLUSTER_ID: clusterId, NATS_MONITORING_URL: monitoringUrl };
-  const io = testIo({ env: { ...env, NATS_TO_URL: scene.natsUrl } });
+  const { clusterId, monitoringUrl = '' } = migration.stan;
+  const env = { NATS_URL: migration.stanUrl, NATS_CLUSTER_ID: clusterId, NATS_MONITORING_URL: monitoringUrl };
+  const io = testIo({ env: { ...env, NATS_TO_URL: migration.natsUrl } });
   io.stop();
   expect(await runMigrate(command.split(' '), io)).toBe(143);
   const lines = io.err().trim().split('\n').slice(1);
@@ -119,12 +122,12 @@ it.each([
 });
 
 it('a second copier is rejected immediately, regardless of the outage timeout', async () => {
-  const scene = await MigrationScene.start('embedded');
+  const migration = await MigrationFixture.start('embedded');
   const channel = fresh('ticket:created');
-  await publish(await scene.stanDriver(fresh('publisher')), channel, 1);
-  await scene.startCopying();
-  await scene.untilLevel(channel);
-  const { code, output } = await migrate(scene, ['copy', '--timeout', '600000']);
+  await publish(await migration.stanDriver(fresh('publisher')), channel, 1);
+  await migration.startCopying();
+  await migration.waitUntilCaughtUp(channel);
+  const { code, output } = await migrate(migration, ['copy', '--timeout', '600000']);
   expect({ code, output }).toEqual({
     code: 1,
     output: expect.stringContaining('another "migrate copy" is already running'),

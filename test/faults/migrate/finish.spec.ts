@@ -7,48 +7,48 @@ import { verifyCopy } from '../../../lib/migrate/verify-copy.js';
 import type { VerifiedChannel } from '../../../lib/migrate/verify-copy.js';
 import { fresh } from '../../support/fresh.js';
 import { eventually } from '../../support/wait.js';
-import { MigrationScene, publish } from './scene.js';
+import { MigrationFixture, publish } from './fixture.js';
 import { TrackedService } from './tracked-service.js';
 
 it.each([
   ['events', ['-mm', '100'], { max_msgs: 100 }],
   ['bytes', ['-mb', '3000', '-mm', '0'], { max_bytes: 3_000 + 300 * 128 }],
 ])("a stream gets its channel's limit of %s only if that drops no unread event", async (_, args, limits) => {
-  const scene = await MigrationScene.start('real', { args });
+  const migration = await MigrationFixture.start('real', { args });
   const [channel, name] = [fresh('ticket:created'), fresh('orders')];
-  await scene.startCopying();
-  const publisher = await scene.stanDriver(fresh('publisher'));
-  const service = new TrackedService(scene, { channel, durableName: name, queueGroup: name });
+  await migration.startCopying();
+  const publisher = await migration.stanDriver(fresh('publisher'));
+  const service = new TrackedService(migration, { channel, durableName: name, queueGroup: name });
   await publish(publisher, channel, 1);
   await service.runToEnd('stan', 1, 1);
   for (let events = 1; events < 300; events += 23) {
     await publish(publisher, channel, 23);
-    await scene.untilLevel(channel);
+    await migration.waitUntilCaughtUp(channel);
   }
   await publisher.close();
-  await scene.run((sides) => moveService(sides, { name }, () => undefined));
-  await scene.run(openStreams);
-  expect(await scene.run(finishMove)).toMatchObject({ withoutLimits: [channel] });
+  await migration.run((endpoints) => moveService(endpoints, { name }, () => undefined));
+  await migration.run(openStreams);
+  expect(await migration.run(finishMove)).toMatchObject({ withoutLimits: [channel] });
   await service.runToEnd('jetstream', 2, 300);
-  await eventually(async () => expect(await scene.run(finishMove)).toMatchObject({ withoutLimits: [] }));
-  const stream = await scene.run(({ jetstream }) => findCopiedStream(jetstream, channel));
+  await eventually(async () => expect(await migration.run(finishMove)).toMatchObject({ withoutLimits: [] }));
+  const stream = await migration.run(({ jetstream }) => findCopiedStream(jetstream, channel));
   expect(stream?.config).toMatchObject({ ...limits, duplicate_window: 120e9 });
 });
 
 it('events that newer ones have evicted from a finished stream are not reported as missing', async () => {
-  const scene = await MigrationScene.start('real', { args: ['-mm', '100'] });
+  const migration = await MigrationFixture.start('real', { args: ['-mm', '100'] });
   const channel = fresh('ticket:created');
-  await scene.startCopying();
-  const [old, moved] = [await scene.stanDriver(fresh('old')), await scene.jetStreamDriver(fresh('moved'))];
+  await migration.startCopying();
+  const [old, moved] = [await migration.stanDriver(fresh('old')), await migration.jetStreamDriver(fresh('moved'))];
   await publish(old, channel, 50);
-  await scene.untilLevel(channel);
-  await scene.run(openStreams);
+  await migration.waitUntilCaughtUp(channel);
+  await migration.run(openStreams);
   await publish(old, channel, 20);
   await old.close();
-  await eventually(() => scene.run(finishMove), { timeoutMs: 30_000 });
+  await eventually(() => migration.run(finishMove), { timeoutMs: 30_000 });
   const verified = async () => {
     const channels: VerifiedChannel[] = [];
-    await scene.run((sides) => verifyCopy(sides, (one) => channels.push(one)));
+    await migration.run((endpoints) => verifyCopy(endpoints, (result) => channels.push(result)));
     return channels;
   };
   await publish(moved, channel, 60);
@@ -61,17 +61,17 @@ it('events that newer ones have evicted from a finished stream are not reported 
 
 it('streams get no byte limit if JetStream cannot reserve it for all of them', async () => {
   const natsConfig = 'jetstream { max_file_store: 1500MB }';
-  const scene = await MigrationScene.start('real', { args: ['-mb', '1000000000'], natsConfig });
+  const migration = await MigrationFixture.start('real', { args: ['-mb', '1000000000'], natsConfig });
   const channels = [fresh('orders'), fresh('mail')];
-  const publisher = await scene.stanDriver(fresh('publisher'));
+  const publisher = await migration.stanDriver(fresh('publisher'));
   for (const channel of channels) await publish(publisher, channel, 3);
   await publisher.close();
-  await scene.startCopying();
-  for (const channel of channels) await scene.untilLevel(channel);
-  await scene.run(openStreams);
-  expect(await scene.run(finishMove)).toEqual({ channels: 2, events: 6, withoutLimits: [], hasMaxBytes: false });
+  await migration.startCopying();
+  for (const channel of channels) await migration.waitUntilCaughtUp(channel);
+  await migration.run(openStreams);
+  expect(await migration.run(finishMove)).toEqual({ channels: 2, events: 6, withoutLimits: [], hasMaxBytes: false });
   for (const channel of channels) {
-    const stream = await scene.run(({ jetstream }) => findCopiedStream(jetstream, channel));
+    const stream = await migration.run(({ jetstream }) => findCopiedStream(jetstream, channel));
     expect(stream).toMatchObject({ stage: 'finished', config: { max_msgs: 1_000_000, max_bytes: -1 } });
   }
 });
@@ -85,16 +85,16 @@ it.each([
   ['its max_bytes if the channel has no limit', ['-mm', '0', '-mb', '0'], 'new', { max_bytes: 1_000_000 }, true],
   ['its max_bytes if there is no room for more', ['-mb', '9000000'], 'new', { max_bytes: 1_000_000 }, false],
 ])('in an account that requires max_bytes, a stream ends up with %s', async (_, args, discard, limits, hasMaxBytes) => {
-  const scene = await MigrationScene.start('real', { args, natsConfig: wantsMaxBytes('max_file: 8MB') });
+  const migration = await MigrationFixture.start('real', { args, natsConfig: wantsMaxBytes('max_file: 8MB') });
   const channel = fresh('ticket:created');
-  const publisher = await scene.stanDriver(fresh('publisher'));
+  const publisher = await migration.stanDriver(fresh('publisher'));
   await publish(publisher, channel, 50);
   await publisher.close();
-  await scene.startCopying({ maxBytes: 1_000_000 });
-  await scene.untilLevel(channel);
-  const config = async () => (await scene.run(({ jetstream }) => findCopiedStream(jetstream, channel)))?.config;
+  await migration.startCopying({ maxBytes: 1_000_000 });
+  await migration.waitUntilCaughtUp(channel);
+  const config = async () => (await migration.run(({ jetstream }) => findCopiedStream(jetstream, channel)))?.config;
   expect(await config()).toMatchObject({ max_bytes: 1_000_000, discard });
-  await scene.run(openStreams);
-  expect(await scene.run(finishMove)).toMatchObject({ withoutLimits: [], hasMaxBytes });
+  await migration.run(openStreams);
+  expect(await migration.run(finishMove)).toMatchObject({ withoutLimits: [], hasMaxBytes });
   expect(await config()).toMatchObject({ ...limits, discard: 'old' });
 });

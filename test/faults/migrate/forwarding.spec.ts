@@ -9,14 +9,14 @@ import { copierClientId, forwarderDurable } from '../../../lib/migrate/endpoints
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { fresh } from '../../support/fresh.js';
 import { eventually, latch, quietFor } from '../../support/wait.js';
-import { MigrationScene, publish } from './scene.js';
+import { MigrationFixture, publish } from './fixture.js';
 
 /** Starts a copier, and returns a function that stops it. */
-function copy(scene: MigrationScene): () => Promise<unknown> {
+function copy(migration: MigrationFixture): () => Promise<unknown> {
   const stopped = new AbortController();
   const ignore = () => undefined;
   const options = { once: false, replicas: 1, signal: stopped.signal, onProgress: ignore, onWarning: ignore };
-  const copying = scene.run((sides) => copyChannels(sides, options));
+  const copying = migration.run((endpoints) => copyChannels(endpoints, options));
   const stop = () => {
     stopped.abort();
     return copying;
@@ -28,17 +28,17 @@ function copy(scene: MigrationScene): () => Promise<unknown> {
 it.each(['real', 'embedded'] as const)(
   'a copier that was down for longer than the duplicate window stores no event twice (%s)',
   async (source) => {
-    const scene = await MigrationScene.start(source);
+    const migration = await MigrationFixture.start(source);
     const channel = fresh('ticket:created');
-    const publisher = await scene.stanDriver(fresh('publisher'));
+    const publisher = await migration.stanDriver(fresh('publisher'));
     await publish(publisher, channel, 5);
-    const stop = copy(scene);
-    await scene.untilLevel(channel);
-    await scene.run(openStreams);
+    const stop = copy(migration);
+    await migration.waitUntilCaughtUp(channel);
+    await migration.run(openStreams);
     await stop();
 
     // Simulates a killed copier that forwarded two of three events and acked none.
-    const killed = await scene.stanDriver(copierClientId);
+    const killed = await migration.stanDriver(copierClientId);
     const allCame = latch();
     let cameCount = 0;
     const request = { subject: channel, durableName: forwarderDurable, queueGroup: undefined, manualAck: true };
@@ -51,54 +51,54 @@ it.each(['real', 'embedded'] as const)(
     );
     await publish(publisher, channel, 3);
     await allCame.wait();
-    await scene.run(async ({ jetstream }) => {
+    await migration.run(async ({ jetstream }) => {
       for (const sequence of [6, 7]) {
         const headers = rawHeaders(`NATS/1.0\r\nNats-Msg-Id: stan:${channel}:${sequence}\r\n\r\n`);
         await jetstream.connection.request(channel, String(sequence - 6), { headers, timeout: 2_000 });
       }
     });
     await killed.close();
-    const read = () => scene.run(async (sides) => (await readChannels(sides))[0]);
+    const read = () => migration.run(async (endpoints) => (await readChannels(endpoints))[0]);
     const { stream } = (await read()) ?? {};
     if (stream === undefined) throw new Error('there is no stream');
-    await scene.run(({ jetstream }) => updateCopiedStream(jetstream, stream, { duplicate_window: 100e6 }));
+    await migration.run(({ jetstream }) => updateCopiedStream(jetstream, stream, { duplicate_window: 100e6 }));
     await quietFor(500);
 
-    copy(scene);
+    copy(migration);
     await eventually(async () => expect(await read()).toMatchObject({ behind: 0 }));
     expect((await read())?.stream?.messages).toBe(8);
   },
 );
 
 it('the next run completes an interrupted "open" while STAN receives more events', async () => {
-  const scene = await MigrationScene.start('real');
+  const migration = await MigrationFixture.start('real');
   const channel = fresh('ticket:created');
-  const publisher = await scene.stanDriver(fresh('publisher'));
+  const publisher = await migration.stanDriver(fresh('publisher'));
   await publish(publisher, channel, 5);
-  copy(scene);
-  await scene.untilLevel(channel);
-  const killed = scene.run(({ stan, jetstream }) => {
+  copy(migration);
+  await migration.waitUntilCaughtUp(channel);
+  const killed = migration.run(({ stan, jetstream }) => {
     const request = (subject, ...rest) =>
       subject.startsWith('STREAM.PURGE') ? Promise.reject(new Error('killed')) : jetstream.request(subject, ...rest);
     return openStreams({ stan, jetstream: { ...jetstream, request } });
   });
   await expect(killed).rejects.toThrow('killed');
   await publish(publisher, channel, 3);
-  await scene.run(openStreams);
-  const read = () => scene.run(async (sides) => (await readChannels(sides))[0]);
+  await migration.run(openStreams);
+  const read = () => migration.run(async (endpoints) => (await readChannels(endpoints))[0]);
   await eventually(async () =>
     expect(await read()).toMatchObject({ behind: 0, stream: { stage: 'open', messages: 8 } }),
   );
 });
 
 it('copying continues if JetStream rejects the last step of "open"', async () => {
-  const scene = await MigrationScene.start('embedded');
+  const migration = await MigrationFixture.start('embedded');
   const channel = fresh('ticket:created');
-  const publisher = await scene.stanDriver(fresh('publisher'));
+  const publisher = await migration.stanDriver(fresh('publisher'));
   await publish(publisher, channel, 5);
-  copy(scene);
-  await scene.untilLevel(channel);
-  const refused = scene.run(({ stan, jetstream }) => {
+  copy(migration);
+  await migration.waitUntilCaughtUp(channel);
+  const refused = migration.run(({ stan, jetstream }) => {
     const request = (subject, body) =>
       subject.startsWith('STREAM.UPDATE') && body.subjects.includes(channel)
         ? Promise.reject(new JetStreamApiError('subjects overlap with an existing stream', 400, 10_065))
@@ -107,21 +107,21 @@ it('copying continues if JetStream rejects the last step of "open"', async () =>
   });
   await expect(refused).rejects.toThrow('subjects overlap');
   await publish(publisher, channel, 3);
-  await scene.untilLevel(channel);
-  await scene.run(openStreams);
-  const stream = await scene.run(({ jetstream }) => findCopiedStream(jetstream, channel));
+  await migration.waitUntilCaughtUp(channel);
+  await migration.run(openStreams);
+  const stream = await migration.run(({ jetstream }) => findCopiedStream(jetstream, channel));
   expect(stream).toMatchObject({ stage: 'open', copiedTo: 8, messages: 8 });
 });
 
 it('an event that is queued in the server while its stream is opened keeps its subject', async () => {
-  const scene = await MigrationScene.start('real', { natsConfig: 'jetstream { sync_interval: always }' });
+  const migration = await MigrationFixture.start('real', { natsConfig: 'jetstream { sync_interval: always }' });
   const channel = fresh('ticket:created');
-  const publisher = await scene.stanDriver(fresh('publisher'));
+  const publisher = await migration.stanDriver(fresh('publisher'));
   await publish(publisher, channel, 5);
-  copy(scene);
-  await scene.untilLevel(channel);
+  copy(migration);
+  await migration.waitUntilCaughtUp(channel);
   let publishing: Promise<void> | undefined;
-  await scene.run(({ stan, jetstream }) => {
+  await migration.run(({ stan, jetstream }) => {
     const request = async (subject, ...rest) => {
       if (subject.startsWith('STREAM.UPDATE')) {
         publishing ??= publish(publisher, channel, 2_000);
@@ -133,7 +133,7 @@ it('an event that is queued in the server while its stream is opened keeps its s
   });
   await publishing;
   const names = () =>
-    scene.run(async ({ jetstream }) => {
+    migration.run(async ({ jetstream }) => {
       const name = await jetstream.api.findStreamName(channel);
       const { state } = await jetstream.request<{ state: object }>(`STREAM.INFO.${name}`, { subjects_filter: '>' });
       return state;
@@ -143,15 +143,16 @@ it('an event that is queued in the server while its stream is opened keeps its s
 
 it('a stream is opened even if the server limits the duplicate window', async () => {
   const natsConfig = 'jetstream { limits { duplicate_window: "1m" } }';
-  const scene = await MigrationScene.start('embedded', { natsConfig });
+  const migration = await MigrationFixture.start('embedded', { natsConfig });
   const [channel, later] = [fresh('ticket:created'), fresh('later')];
-  const publisher = await scene.stanDriver(fresh('publisher'));
+  const publisher = await migration.stanDriver(fresh('publisher'));
   await publish(publisher, channel, 5);
-  copy(scene);
-  await scene.untilLevel(channel);
-  expect(await scene.run(openStreams)).toMatchObject({ isForwarding: true });
+  copy(migration);
+  await migration.waitUntilCaughtUp(channel);
+  expect(await migration.run(openStreams)).toMatchObject({ isForwarding: true });
   await publish(publisher, channel, 3);
   await publish(publisher, later, 1);
-  const read = () => scene.run(async (sides) => (await readChannels(sides)).map(({ stream }) => stream?.messages));
+  const read = () =>
+    migration.run(async (endpoints) => (await readChannels(endpoints)).map(({ stream }) => stream?.messages));
   await eventually(async () => expect((await read()).sort()).toEqual([1, 8]));
 });

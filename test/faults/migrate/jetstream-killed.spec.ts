@@ -3,39 +3,39 @@ import { JetStreamApiError } from '../../../lib/drivers/jetstream/jetstream-api.
 import { moveService } from '../../../lib/migrate/positions/move-service.js';
 import { fresh } from '../../support/fresh.js';
 import { seededRandom } from '../nemesis/random.js';
-import { MigrationScene, publish } from './scene.js';
+import { MigrationFixture, publish } from './fixture.js';
 import { TrackedService } from './tracked-service.js';
 
 it('a service receives exactly its unhandled events if JetStream is killed right after its migration', async () => {
-  const scene = await MigrationScene.start('real');
-  const publisher = await scene.stanDriver(fresh('publisher'));
-  await scene.startCopying();
+  const migration = await MigrationFixture.start('real');
+  const publisher = await migration.stanDriver(fresh('publisher'));
+  await migration.startCopying();
   for (const seed of [1, 2, 4]) {
     const [channel, name] = [fresh('ticket:created'), fresh('orders')];
     await publish(publisher, channel, 200);
-    const service = new TrackedService(scene, { channel, durableName: name, queueGroup: name });
+    const service = new TrackedService(migration, { channel, durableName: name, queueGroup: name });
     await service.runMidway('stan', seededRandom(seed));
-    await scene.untilLevel(channel);
-    await scene.run(async (sides) => {
-      const { api } = sides.jetstream;
+    await migration.waitUntilCaughtUp(channel);
+    await migration.run(async (endpoints) => {
+      const { api } = endpoints.jetstream;
       const putConsumer = api.putConsumer.bind(api);
       api.putConsumer = async (stream, config, action) => {
         const found = await putConsumer(stream, config, action);
-        if (config.metadata?.['nestjs-stan.stage'] === 'ready') await scene.nats.kill();
+        if (config.metadata?.['nestjs-stan.stage'] === 'ready') await migration.nats.kill();
         return found;
       };
-      await moveService(sides, { name }, () => undefined);
+      await moveService(endpoints, { name }, () => undefined);
     });
-    await scene.nats.start();
+    await migration.nats.start();
     await service.runToEnd('jetstream', 1, 200);
     expect(service.repeated).toEqual([]);
   }
 }, 200_000);
 
 it('a step fails like a timeout if the JetStream connection is lost midway', async () => {
-  const scene = await MigrationScene.start('embedded');
-  const step = scene.run(async ({ jetstream }) => {
-    await scene.nats.kill();
+  const migration = await MigrationFixture.start('embedded');
+  const step = migration.run(async ({ jetstream }) => {
+    await migration.nats.kill();
     await jetstream.connection.flush();
   });
   await expect(step).rejects.toMatchObject({ constructor: JetStreamApiError, isTransient: true });

@@ -12,7 +12,7 @@ import { listenerFor } from '../../support/contract.js';
 import { startRealServer } from '../../support/real-server.js';
 import { testIo } from '../../support/test-io.js';
 import { eventually, quietFor } from '../../support/wait.js';
-import { MigrationScene, publish } from './scene.js';
+import { MigrationFixture, publish } from './fixture.js';
 
 /** More with `LIVE_MOVES=10`. */
 const runs = Array.from({ length: Number(process.env['LIVE_MOVES'] ?? 1) }, (_, index) => index + 1);
@@ -20,7 +20,7 @@ const runs = Array.from({ length: Number(process.env['LIVE_MOVES'] ?? 1) }, (_, 
 const program = join(import.meta.dirname, '../../../bin/nestjs-stan.js');
 const channels = Array.from({ length: 8 }, (_, index) => `orders-${index}`);
 
-function getFlags({ stan, stanUrl, natsUrl }: MigrationScene, to = natsUrl): string[] {
+function getFlags({ stan, stanUrl, natsUrl }: MigrationFixture, to = natsUrl): string[] {
   return ['--servers', stanUrl, '--cluster', stan.clusterId, '--monitoring', stan.monitoringUrl!, '--to', to];
 }
 
@@ -38,14 +38,14 @@ function startCopier(flags: readonly string[]) {
 }
 
 it.each(runs)('every command succeeds at the first attempt while publishers never pause (run %i)', async () => {
-  const scene = await MigrationScene.start('real');
-  const flags = getFlags(scene);
+  const migration = await MigrationFixture.start('real');
+  const flags = getFlags(migration);
   const succeed = async (...args: string[]) => {
     const { code, output } = await migrate(flags, ...args);
     expect(code, `migrate ${args.join(' ')}: ${output}`).toBe(0);
   };
-  const onStan = { clusterId: scene.stan.clusterId, servers: scene.stanUrl };
-  const onJetStream = { servers: scene.natsUrl, driver: jetstream() };
+  const onStan = { clusterId: migration.stan.clusterId, servers: migration.stanUrl };
+  const onJetStream = { servers: migration.natsUrl, driver: jetstream() };
 
   const handled: number[] = [];
   const startService = async (connection: object) => {
@@ -102,9 +102,9 @@ it('"migrate status" reports that the nats-server rejects the copier, and that a
   const withPassword = (password: string, port?: number) =>
     startRealServer({ kind: 'jetstream', args: ['--user', 'copier', '--pass', password], ...(port && { port }) });
   const before = await withPassword('old-secret');
-  const scene = MigrationScene.between(stan, before);
-  const flagsWith = (password: string) => getFlags(scene, before.url.replace('//', `//copier:${password}@`));
-  const publisher = await scene.stanDriver('shop');
+  const migration = MigrationFixture.between(stan, before);
+  const flagsWith = (password: string) => getFlags(migration, before.url.replace('//', `//copier:${password}@`));
+  const publisher = await migration.stanDriver('shop');
   cleanUpAfterTest(() => publisher.close());
   await publish(publisher, 'orders', 1);
   const { copier, exited } = startCopier(flagsWith('old-secret'));

@@ -11,7 +11,7 @@ import { fresh } from '../../support/fresh.js';
 import { startRealServer } from '../../support/real-server.js';
 import { eventually } from '../../support/wait.js';
 import { testIo } from '../../support/test-io.js';
-import { MigrationScene, publish } from './scene.js';
+import { MigrationFixture, publish } from './fixture.js';
 import { TrackedService } from './tracked-service.js';
 
 interface Servers {
@@ -32,60 +32,63 @@ async function migrate(servers: Servers, ...args: string[]): Promise<{ code: num
 describe('a channel whose stream was created by a migrated service', () => {
   it('is merged by "open --channel" without losing events from either broker', async () => {
     // The stream has no age limit, and rejects an event with its own TTL.
-    const scene = await MigrationScene.start('real', { args: ['-ma', '24h'] });
+    const migration = await MigrationFixture.start('real', { args: ['-ma', '24h'] });
     const [other, dead] = [fresh('ticket:created'), fresh('orders:dead')];
-    const onStan = await scene.stanDriver(fresh('mail'));
+    const onStan = await migration.stanDriver(fresh('mail'));
     await publish(onStan, other, 1);
-    await scene.startCopying();
-    await scene.untilLevel(other);
-    await publish(await scene.jetStreamDriver(fresh('orders')), dead, 2);
+    await migration.startCopying();
+    await migration.waitUntilCaughtUp(other);
+    await publish(await migration.jetStreamDriver(fresh('orders')), dead, 2);
     await publish(onStan, dead, 3);
     const later = fresh('later');
     await publish(onStan, later, 1);
     // By then the copier has found both channels, and the first has been rejected.
-    await scene.untilLevel(later);
-    expect(await migrate(scene, 'plan')).toMatchObject({ output: expect.stringContaining(`a stream for ${dead}`) });
+    await migration.waitUntilCaughtUp(later);
+    expect(await migrate(migration, 'plan')).toMatchObject({ output: expect.stringContaining(`a stream for ${dead}`) });
     const next = `migrate open --channel ${dead}`;
-    expect(await migrate(scene, 'status', '--wait')).toMatchObject({ code: 1, output: expect.stringContaining(next) });
-    expect(await migrate(scene, 'open')).toMatchObject({ code: 1, output: expect.stringContaining(next) });
+    expect(await migrate(migration, 'status', '--wait')).toMatchObject({
+      code: 1,
+      output: expect.stringContaining(next),
+    });
+    expect(await migrate(migration, 'open')).toMatchObject({ code: 1, output: expect.stringContaining(next) });
     const others = expect.stringContaining('next: nestjs-stan migrate status');
-    expect(await migrate(scene, 'open', '--channel', dead)).toEqual({ code: 0, output: others });
-    const stream = await scene.run(({ jetstream }) => jetstream.api.findStreamName(dead));
-    const { state } = await scene.run(({ jetstream }) =>
+    expect(await migrate(migration, 'open', '--channel', dead)).toEqual({ code: 0, output: others });
+    const stream = await migration.run(({ jetstream }) => jetstream.api.findStreamName(dead));
+    const { state } = await migration.run(({ jetstream }) =>
       jetstream.request<{ state: { messages: number } }>(`STREAM.INFO.${String(stream)}`),
     );
     expect(state.messages).toBe(5);
-    expect(await migrate(scene, 'open')).toMatchObject({ code: 0 });
+    expect(await migrate(migration, 'open')).toMatchObject({ code: 0 });
   });
 });
 
 it('a channel whose stream another client created can be opened while a STAN service reads it', async () => {
-  const scene = await MigrationScene.start('embedded');
+  const migration = await MigrationFixture.start('embedded');
   const [dead, name] = [fresh('orders:dead'), fresh('ops')];
-  await publish(await scene.jetStreamDriver(fresh('orders')), dead, 1);
-  await publish(await scene.stanDriver(fresh('mail')), dead, 2);
-  await new TrackedService(scene, { channel: dead, durableName: name, queueGroup: name }).runToEnd('stan', 1, 2);
-  await scene.startCopying();
+  await publish(await migration.jetStreamDriver(fresh('orders')), dead, 1);
+  await publish(await migration.stanDriver(fresh('mail')), dead, 2);
+  await new TrackedService(migration, { channel: dead, durableName: name, queueGroup: name }).runToEnd('stan', 1, 2);
+  await migration.startCopying();
   const output = expect.stringContaining(`next: nestjs-stan migrate open --channel ${dead}`);
-  expect(await migrate(scene, 'service', name)).toEqual({ code: 1, output });
-  expect(await migrate(scene, 'open', '--channel', dead)).toMatchObject({ code: 0 });
-  expect(await migrate(scene, 'open')).toMatchObject({ code: 0 });
+  expect(await migrate(migration, 'service', name)).toEqual({ code: 1, output });
+  expect(await migrate(migration, 'open', '--channel', dead)).toMatchObject({ code: 0 });
+  expect(await migrate(migration, 'open')).toMatchObject({ code: 0 });
 });
 
 it('a migrated service that restarts on STAN keeps its channel closed until it is migrated again', async () => {
-  const scene = await MigrationScene.start('real');
+  const migration = await MigrationFixture.start('real');
   const [channel, name] = [fresh('ticket:created'), fresh('orders')];
-  const publisher = await scene.stanDriver(fresh('publisher'));
+  const publisher = await migration.stanDriver(fresh('publisher'));
   await publish(publisher, channel, 20);
-  const service = new TrackedService(scene, { channel, durableName: name, queueGroup: name });
+  const service = new TrackedService(migration, { channel, durableName: name, queueGroup: name });
   await service.runToEnd('stan', 1, 20);
-  await scene.startCopying();
-  await scene.untilLevel(channel);
-  expect(await migrate(scene, 'service', name)).toMatchObject({ code: 0 });
-  const member = await scene.stanDriver('orders-0');
+  await migration.startCopying();
+  await migration.waitUntilCaughtUp(channel);
+  expect(await migrate(migration, 'service', name)).toMatchObject({ code: 0 });
+  const member = await migration.stanDriver('orders-0');
   const request = { subject: channel, durableName: name, queueGroup: name, maxInFlight: 64, ackWaitMs: 30_000 };
   await member.subscribe({ ...request, manualAck: true, startAt: 'first', resumeAt: () => 'first' }, () => undefined);
-  expect(await migrate(scene, 'open')).toMatchObject({
+  expect(await migrate(migration, 'open')).toMatchObject({
     code: 1,
     output: expect.stringContaining('stop orders-0 first'),
   });
@@ -93,40 +96,40 @@ it('a migrated service that restarts on STAN keeps its channel closed until it i
   await publish(publisher, channel, 20);
   await service.runToEnd('stan', 21, 40);
   const next = `next: nestjs-stan migrate service ${name}`;
-  expect(await migrate(scene, 'status')).toMatchObject({ output: expect.stringContaining(next) });
-  expect(await migrate(scene, 'open')).toMatchObject({ code: 1, output: expect.stringContaining(next) });
-  expect(await migrate(scene, 'service', name)).toMatchObject({ code: 0 });
-  expect(await migrate(scene, 'open')).toMatchObject({ code: 0 });
-  await publish(await scene.jetStreamDriver(fresh('publisher')), channel, 1);
+  expect(await migrate(migration, 'status')).toMatchObject({ output: expect.stringContaining(next) });
+  expect(await migrate(migration, 'open')).toMatchObject({ code: 1, output: expect.stringContaining(next) });
+  expect(await migrate(migration, 'service', name)).toMatchObject({ code: 0 });
+  expect(await migrate(migration, 'open')).toMatchObject({ code: 0 });
+  await publish(await migration.jetStreamDriver(fresh('publisher')), channel, 1);
   await service.runToEnd('jetstream', 41, 41);
   expect(service.repeated).toEqual([]);
 });
 
 it('a migrated service can publish to its control channel immediately, and receives what is published on STAN', async () => {
-  const scene = await MigrationScene.start('embedded');
+  const migration = await MigrationFixture.start('embedded');
   const [channel, name] = [fresh('ticket:created'), fresh('orders')];
   const control = `${name}:control`;
-  const onStan = await scene.stanDriver(fresh('command'));
+  const onStan = await migration.stanDriver(fresh('command'));
   for (const one of [channel, control]) await publish(onStan, one, 1);
-  const service = new TrackedService(scene, { channel, durableName: name, queueGroup: name });
+  const service = new TrackedService(migration, { channel, durableName: name, queueGroup: name });
   await service.runToEnd('stan', 1, 1);
-  await scene.startCopying();
-  await scene.untilLevel(channel);
-  await scene.untilLevel(control);
+  await migration.startCopying();
+  await migration.waitUntilCaughtUp(channel);
+  await migration.waitUntilCaughtUp(control);
   const output = expect.stringContaining(`${control} is open for pauses`);
-  expect(await migrate(scene, 'service', name)).toEqual({ code: 0, output });
-  await publish(await scene.jetStreamDriver(fresh('orders')), control, 1);
+  expect(await migrate(migration, 'service', name)).toEqual({ code: 0, output });
+  await publish(await migration.jetStreamDriver(fresh('orders')), control, 1);
   await publish(onStan, control, 1);
   await eventually(async () => {
-    const stream = await scene.run(({ jetstream }) => findCopiedStream(jetstream, control));
+    const stream = await migration.run(({ jetstream }) => findCopiedStream(jetstream, control));
     expect(stream?.messages).toBe(3);
   });
 });
 
 it('a non-durable subscriber keeps a channel closed, unless the operator explicitly leaves it on STAN', async () => {
-  const scene = await MigrationScene.start('embedded');
+  const migration = await MigrationFixture.start('embedded');
   const channel = fresh('ticket:created');
-  const publisher = await scene.stanDriver(fresh('publisher'));
+  const publisher = await migration.stanDriver(fresh('publisher'));
   await publish(publisher, channel, 1);
   const request = {
     subject: channel,
@@ -135,32 +138,35 @@ it('a non-durable subscriber keeps a channel closed, unless the operator explici
     maxInFlight: 1,
     ackWaitMs: 30_000,
   };
-  const reader = await scene.stanDriver('monitor');
+  const reader = await migration.stanDriver('monitor');
   await reader.subscribe({ ...request, manualAck: false, startAt: 'new', resumeAt: () => 'new' }, () => undefined);
-  await scene.startCopying();
-  await scene.untilLevel(channel);
+  await migration.startCopying();
+  await migration.waitUntilCaughtUp(channel);
   const next = 'next: nestjs-stan migrate open --leave monitor';
-  expect(await migrate(scene, 'open')).toEqual({ code: 1, output: expect.stringContaining(next) });
-  expect(await migrate(scene, 'open', '--leave', 'other')).toEqual({ code: 1, output: expect.stringContaining(next) });
-  expect(await migrate(scene, 'open', '--leave', 'monitor')).toMatchObject({ code: 0 });
+  expect(await migrate(migration, 'open')).toEqual({ code: 1, output: expect.stringContaining(next) });
+  expect(await migrate(migration, 'open', '--leave', 'other')).toEqual({
+    code: 1,
+    output: expect.stringContaining(next),
+  });
+  expect(await migrate(migration, 'open', '--leave', 'monitor')).toMatchObject({ code: 0 });
   await publisher.close();
-  expect(await migrate(scene, 'finish')).toEqual({ code: 1, output: expect.stringContaining('--leave monitor') });
-  expect(await migrate(scene, 'finish', '--leave', 'monitor')).toMatchObject({ code: 0 });
+  expect(await migrate(migration, 'finish')).toEqual({ code: 1, output: expect.stringContaining('--leave monitor') });
+  expect(await migrate(migration, 'finish', '--leave', 'monitor')).toMatchObject({ code: 0 });
 });
 
 describe('a command-line mistake', () => {
   it('is reported with a suggestion for the channel name', async () => {
-    const scene = await MigrationScene.start('embedded');
-    await publish(await scene.stanDriver(fresh('publisher')), 'orders:dead', 1);
-    const { code, output } = await migrate(scene, 'open', '--channel', 'ordes:dead');
+    const migration = await MigrationFixture.start('embedded');
+    await publish(await migration.stanDriver(fresh('publisher')), 'orders:dead', 1);
+    const { code, output } = await migrate(migration, 'open', '--channel', 'ordes:dead');
     expect({ code, output }).toEqual({ code: 1, output: expect.stringContaining('did you mean "orders:dead"?') });
   });
 
   it('is rejected by every command if the monitoring endpoint belongs to another cluster', async () => {
-    const scene = await MigrationScene.start('embedded');
+    const migration = await MigrationFixture.start('embedded');
     const other = await StanBroker.start({ clusterId: 'staging', port: 0, monitoringPort: 0 });
     cleanUpAfterTest(() => other.close());
-    const { stanUrl, natsUrl, stan } = scene;
+    const { stanUrl, natsUrl, stan } = migration;
     const mixed = { stanUrl, natsUrl, stan: { clusterId: stan.clusterId, monitoringUrl: other.monitoringUrl } };
     for (const command of ['plan', 'status', 'copy', 'open', 'finish']) {
       const { code, output } = await migrate(mixed, command);
@@ -173,46 +179,46 @@ describe('a command-line mistake', () => {
 });
 
 it('no step runs against a different STAN server with the same cluster id and channel names', async () => {
-  const scene = await MigrationScene.start('embedded');
+  const migration = await MigrationFixture.start('embedded');
   const [channel, name] = ['ticket:created', 'orders'];
-  const { clusterId } = scene.stan;
+  const { clusterId } = migration.stan;
   const staging = await StanBroker.start({ clusterId, port: 0, monitoringPort: 0 });
   cleanUpAfterTest(() => staging.close());
-  const mixed = { natsUrl: scene.natsUrl, stanUrl: staging.url, stan: staging };
-  const other = MigrationScene.between(staging as never, scene.nats);
+  const mixed = { natsUrl: migration.natsUrl, stanUrl: staging.url, stan: staging };
+  const other = MigrationFixture.between(staging as never, migration.nats);
   await publish(await other.stanDriver(fresh('publisher')), channel, 3);
-  await publish(await scene.stanDriver(fresh('publisher')), channel, 20);
-  for (const side of [scene, other])
+  await publish(await migration.stanDriver(fresh('publisher')), channel, 20);
+  for (const side of [migration, other])
     await new TrackedService(side, { channel, durableName: name, queueGroup: name }).runToEnd('stan', 1, 3);
-  expect(await migrate(scene, 'copy', '--once')).toMatchObject({ code: 0 });
+  expect(await migrate(migration, 'copy', '--once')).toMatchObject({ code: 0 });
   const output = expect.stringContaining('points to another system');
   expect(await migrate(mixed, 'plan')).toMatchObject({ output });
   for (const step of [['service', name], ['open'], ['copy', '--once']])
     expect(await migrate(mixed, ...step)).toEqual({ code: 1, output });
-  expect(await migrate(scene, 'verify')).toMatchObject({ output: expect.stringContaining('20 events equal') });
+  expect(await migrate(migration, 'verify')).toMatchObject({ output: expect.stringContaining('20 events equal') });
 });
 
 it('an event that STAN receives after the migration is reported as missing, and "migrate copy" copies it', async () => {
-  const scene = await MigrationScene.start('embedded');
+  const migration = await MigrationFixture.start('embedded');
   const [channel, name] = [fresh('ticket:created'), fresh('orders')];
   const send = async () => {
-    const publisher = await scene.stanDriver(fresh('publisher'));
+    const publisher = await migration.stanDriver(fresh('publisher'));
     await publish(publisher, channel, 1);
     await publisher.close();
   };
   await send();
-  await new TrackedService(scene, { channel, durableName: name, queueGroup: name }).runToEnd('stan', 1, 1);
-  await scene.startCopying();
-  await scene.untilLevel(channel);
+  await new TrackedService(migration, { channel, durableName: name, queueGroup: name }).runToEnd('stan', 1, 1);
+  await migration.startCopying();
+  await migration.waitUntilCaughtUp(channel);
   for (const step of [['service', name], ['open'], ['service', name], ['finish']])
-    expect(await migrate(scene, ...step)).toMatchObject({ code: 0 });
-  await eventually(async () => expect(await scene.run(({ stan }) => isCopierRunning(stan))).toBe(false));
+    expect(await migrate(migration, ...step)).toMatchObject({ code: 0 });
+  await eventually(async () => expect(await migration.run(({ stan }) => isCopierRunning(stan))).toBe(false));
   await send();
   const output = expect.stringContaining('next: nestjs-stan migrate copy');
-  expect(await migrate(scene, 'status')).toEqual({ code: 1, output });
-  expect(await migrate(scene, 'verify')).toEqual({ code: 1, output });
-  expect(await migrate(scene, 'copy', '--once')).toMatchObject({ code: 0 });
-  expect(await migrate(scene, 'verify')).toEqual({ code: 0, output: expect.stringContaining('turn STAN off') });
+  expect(await migrate(migration, 'status')).toEqual({ code: 1, output });
+  expect(await migrate(migration, 'verify')).toEqual({ code: 1, output });
+  expect(await migrate(migration, 'copy', '--once')).toMatchObject({ code: 0 });
+  expect(await migrate(migration, 'verify')).toEqual({ code: 0, output: expect.stringContaining('turn STAN off') });
 });
 
 it('the copier names the subject that its user may not publish to', async () => {
@@ -226,10 +232,14 @@ it('the copier names the subject that its user may not publish to', async () => 
   );
   const nats = await startRealServer({ kind: 'jetstream', args: ['-c', config] });
   cleanUpAfterTest(() => nats.close());
-  const scene = await MigrationScene.start('embedded');
-  await publish(await scene.stanDriver(fresh('publisher')), 'ticket:created', 1);
+  const migration = await MigrationFixture.start('embedded');
+  await publish(await migration.stanDriver(fresh('publisher')), 'ticket:created', 1);
   const natsUrl = nats.url.replace('//', '//copier:secret@');
-  const { code, output } = await migrate({ stanUrl: scene.stanUrl, natsUrl, stan: scene.stan }, 'copy', '--once');
+  const { code, output } = await migrate(
+    { stanUrl: migration.stanUrl, natsUrl, stan: migration.stan },
+    'copy',
+    '--once',
+  );
   expect({ code, output }).toEqual({
     code: 1,
     output: expect.stringContaining('is not allowed to publish to "_migrate.ticket_3a_created./m"'),

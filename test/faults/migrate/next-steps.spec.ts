@@ -4,7 +4,7 @@ import { runMigrate } from '../../../lib/cli/migrate/run-migrate.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { fresh } from '../../support/fresh.js';
 import { testIo } from '../../support/test-io.js';
-import { MigrationScene, publish } from './scene.js';
+import { MigrationFixture, publish } from './fixture.js';
 import { TrackedService } from './tracked-service.js';
 
 interface Ran {
@@ -46,18 +46,18 @@ it('each command prints the next one ready to run, from "plan" to the end', asyn
   const natsConfig = `
     accounts { shop { jetstream: { max_bytes_required: true }, users: [{ user: mover, password: secret }] } }
     no_auth_user: mover`;
-  const scene = await MigrationScene.start('embedded', { natsConfig });
+  const migration = await MigrationFixture.start('embedded', { natsConfig });
   const [channel, name, clientId] = [fresh("ticket's"), '-mail room', fresh('billing')];
-  const publisher = await scene.stanDriver(fresh('publisher'));
+  const publisher = await migration.stanDriver(fresh('publisher'));
   await publish(publisher, channel, 5);
   for (const queueGroup of [name, undefined])
-    await new TrackedService(scene, { channel, durableName: 'all', queueGroup, clientId }).runToEnd('stan', 1, 5);
+    await new TrackedService(migration, { channel, durableName: 'all', queueGroup, clientId }).runToEnd('stan', 1, 5);
   // The service also subscribes to an empty channel.
   const silent = { channel: fresh('silent'), durableName: 'all', queueGroup: name };
-  await new TrackedService(scene, silent).runToEnd('stan', 1, 0);
+  await new TrackedService(migration, silent).runToEnd('stan', 1, 0);
   await publisher.close();
-  const { clusterId, monitoringUrl } = scene.stan;
-  const flags = `--servers ${scene.stanUrl} --cluster ${clusterId} --monitoring ${monitoringUrl} --to ${scene.natsUrl}`;
+  const { clusterId, monitoringUrl } = migration.stan;
+  const flags = `--servers ${migration.stanUrl} --cluster ${clusterId} --monitoring ${monitoringUrl} --to ${migration.natsUrl}`;
   const names = await follow(`nestjs-stan migrate plan --max-bytes 64MB ${flags}`, flags);
   expect(names.filter((one) => one !== 'status')).toEqual([
     ...['plan', 'copy', 'service', 'service', 'open', 'finish', 'verify'],

@@ -1,16 +1,16 @@
 import { expect, it } from 'vitest';
 import { moveService } from '../../../lib/migrate/positions/move-service.js';
 import { fresh } from '../../support/fresh.js';
-import { MigrationScene, publish } from './scene.js';
+import { MigrationFixture, publish } from './fixture.js';
 
 it('a service keeps unacked events that are thousands of events behind the last one', async () => {
-  const scene = await MigrationScene.start('embedded');
+  const migration = await MigrationFixture.start('embedded');
   const [channel, name, count] = [fresh('ticket:created'), fresh('orders'), 10_000];
-  const publisher = await scene.stanDriver(fresh('publisher'));
+  const publisher = await migration.stanDriver(fresh('publisher'));
   await publish(publisher, channel, count);
   const request = { subject: channel, durableName: name, queueGroup: name, ackWaitMs: 30_000, maxInFlight: 64 };
   const subscribed = { ...request, startAt: 'first' as const, manualAck: true, resumeAt: () => 'first' as const };
-  const old = await scene.stanDriver(fresh('member'));
+  const old = await migration.stanDriver(fresh('member'));
   await new Promise<void>((resolve) => {
     void old.subscribe(subscribed, (event) => {
       if (event.sequence % 2_000 !== 0) event.ack();
@@ -18,11 +18,11 @@ it('a service keeps unacked events that are thousands of events behind the last 
     });
   });
   await old.close();
-  await scene.startCopying();
-  await scene.untilLevel(channel);
-  const moved = await scene.run((sides) => moveService(sides, { name }, () => undefined));
+  await migration.startCopying();
+  await migration.waitUntilCaughtUp(channel);
+  const moved = await migration.run((endpoints) => moveService(endpoints, { name }, () => undefined));
   expect(moved).toMatchObject([{ lastSent: count, unacked: 5, dropped: 0 }]);
-  const next = await scene.jetStreamDriver(fresh('member'));
+  const next = await migration.jetStreamDriver(fresh('member'));
   const seen: number[] = [];
   await next.subscribe(subscribed, (event) => {
     seen.push(event.sequence);

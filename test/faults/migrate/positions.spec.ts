@@ -5,7 +5,7 @@ import type { Driver } from '../../../lib/core/driver/driver.js';
 import type { Endpoints } from '../../../lib/migrate/endpoints/endpoints.js';
 import { fresh } from '../../support/fresh.js';
 import { between, seededRandom } from '../nemesis/random.js';
-import { MigrationScene, publish } from './scene.js';
+import { MigrationFixture, publish } from './fixture.js';
 import { TrackedService } from './tracked-service.js';
 
 /** More with `POSITION_SEEDS=200`; one alone with `POSITION_SEED=17`. */
@@ -20,17 +20,17 @@ describe.each(['real', 'embedded'] as const)(
     it(
       `survives migration, rollback and kills, for ${seeds.length} random services`,
       async () => {
-        const scene = await MigrationScene.start(source);
-        await scene.startCopying();
-        const publisher = await scene.stanDriver(fresh('publisher'));
-        await inParallel(seeds, atATime, (seed) => new RandomMove(scene, publisher, seed).run());
+        const migration = await MigrationFixture.start(source);
+        await migration.startCopying();
+        const publisher = await migration.stanDriver(fresh('publisher'));
+        await inParallel(seeds, atATime, (seed) => new RandomMove(migration, publisher, seed).run());
       },
       60_000 + seeds.length * 60_000,
     );
   },
 );
 
-type Step = (sides: Endpoints) => Promise<unknown>;
+type Step = (endpoints: Endpoints) => Promise<unknown>;
 
 /** A service that is repeatedly stopped mid-work and resumed on the other broker. */
 class RandomMove {
@@ -42,7 +42,7 @@ class RandomMove {
   private publishedCount = 0;
 
   constructor(
-    private readonly scene: MigrationScene,
+    private readonly migration: MigrationFixture,
     private readonly publisher: Driver,
     private readonly seed: number,
   ) {}
@@ -50,14 +50,14 @@ class RandomMove {
   async run(): Promise<void> {
     const { random, service } = this;
     const { name } = this;
-    const toJetStream = (sides: Endpoints) => moveService(sides, { name }, () => undefined);
-    const toStan = (sides: Endpoints) => moveServiceBack(sides, { name }, () => undefined);
+    const toJetStream = (endpoints: Endpoints) => moveService(endpoints, { name }, () => undefined);
+    const toStan = (endpoints: Endpoints) => moveServiceBack(endpoints, { name }, () => undefined);
     await this.publishSome(1);
     await this.step('works on STAN', () => service.runMidway('stan', random));
     for (let rounds = between(random, 0, 2); rounds > 0; rounds -= 1) {
       await this.step('moves', () => this.runUnderKills(toJetStream));
       await this.publishSome();
-      await this.scene.untilLevel(this.channel);
+      await this.migration.waitUntilCaughtUp(this.channel);
       await this.step('works on JetStream', () => service.runMidway('jetstream', random));
       if (random() < 0.4) await this.step('is started with STAN by mistake', () => this.startByMistake(toJetStream));
       await this.publishSome();
@@ -73,8 +73,8 @@ class RandomMove {
   }
 
   private async goBackHalfway(toStan: Step, toJetStream: Step): Promise<void> {
-    await this.scene.untilLevel(this.channel);
-    this.steps.push(`back ${await this.scene.runKilled(toStan, between(this.random, 0, 250))}`);
+    await this.migration.waitUntilCaughtUp(this.channel);
+    this.steps.push(`back ${await this.migration.runKilled(toStan, between(this.random, 0, 250))}`);
     await this.runUnderKills(toJetStream);
     await this.service.runMidway('jetstream', this.random);
   }
@@ -92,11 +92,11 @@ class RandomMove {
   }
 
   private makeService(): TrackedService {
-    const { random, scene, channel, name: durableName } = this;
+    const { random, migration, channel, name: durableName } = this;
     if (random() < 0.4)
-      return new TrackedService(scene, { channel, durableName, queueGroup: undefined, clientId: fresh('billing') });
+      return new TrackedService(migration, { channel, durableName, queueGroup: undefined, clientId: fresh('billing') });
     const members = between(random, 1, 3);
-    return new TrackedService(scene, { channel, durableName, queueGroup: durableName, members });
+    return new TrackedService(migration, { channel, durableName, queueGroup: durableName, members });
   }
 
   private async publishSome(atLeast = 0): Promise<void> {
@@ -105,13 +105,13 @@ class RandomMove {
     this.publishedCount += count;
   }
 
-  private async runUnderKills(work: (sides: Endpoints) => Promise<unknown>): Promise<void> {
-    await this.scene.untilLevel(this.channel);
+  private async runUnderKills(work: (endpoints: Endpoints) => Promise<unknown>): Promise<void> {
+    await this.migration.waitUntilCaughtUp(this.channel);
     for (let kills = between(this.random, 0, 2); kills > 0; kills -= 1) {
       const afterMs = between(this.random, 0, 250);
-      this.steps.push(`${await this.scene.runKilled(work, afterMs)} after ${afterMs} ms`);
+      this.steps.push(`${await this.migration.runKilled(work, afterMs)} after ${afterMs} ms`);
     }
-    await this.scene.run(work);
+    await this.migration.run(work);
   }
 
   private async step(what: string, work: () => Promise<unknown>): Promise<void> {

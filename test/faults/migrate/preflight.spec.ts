@@ -6,7 +6,7 @@ import { findCopiedStream } from '../../../lib/migrate/endpoints/copied-stream.j
 import { fresh } from '../../support/fresh.js';
 import { eventually } from '../../support/wait.js';
 import { testIo } from '../../support/test-io.js';
-import { MigrationScene, publish } from './scene.js';
+import { MigrationFixture, publish } from './fixture.js';
 import { TrackedService } from './tracked-service.js';
 
 /** A configuration whose users belong to an account with these limits and permissions. */
@@ -16,50 +16,50 @@ const account = (limits: string, permissions = '') => `
 
 const publishing = (...subjects: string[]) => `permissions: { publish: [${subjects.map((one) => `"${one}"`).join()}] }`;
 
-async function migrate(scene: MigrationScene, ...args: string[]): Promise<{ code: number; output: string }> {
-  const { clusterId, monitoringUrl = '' } = scene.stan;
+async function migrate(migration: MigrationFixture, ...args: string[]): Promise<{ code: number; output: string }> {
+  const { clusterId, monitoringUrl = '' } = migration.stan;
   const io = testIo();
-  const flags = ['--servers', scene.stanUrl, '--monitoring', monitoringUrl, '--to', scene.natsUrl];
+  const flags = ['--servers', migration.stanUrl, '--monitoring', monitoringUrl, '--to', migration.natsUrl];
   const code = await runMigrate([...args, '--cluster', clusterId, ...flags], io);
   return { code, output: io.out() + io.err() };
 }
 
 /** Two channels, and a service that has read one of them. */
-async function start(natsConfig: string): Promise<{ scene: MigrationScene; channel: string; service: string }> {
-  const scene = await MigrationScene.start('embedded', { natsConfig });
+async function start(natsConfig: string): Promise<{ migration: MigrationFixture; channel: string; service: string }> {
+  const migration = await MigrationFixture.start('embedded', { natsConfig });
   const [channel, service] = [fresh('ticket:created'), fresh('orders')];
-  const publisher = await scene.stanDriver(fresh('publisher'));
+  const publisher = await migration.stanDriver(fresh('publisher'));
   await publish(publisher, channel, 20);
   await publish(publisher, fresh('ticket:updated'), 20);
-  const reader = new TrackedService(scene, { channel, durableName: service, queueGroup: service });
+  const reader = new TrackedService(migration, { channel, durableName: service, queueGroup: service });
   await reader.runToEnd('stan', 1, 20);
-  return { scene, channel, service };
+  return { migration, channel, service };
 }
 
 describe('the preflight check', () => {
   it.each([
     ['fewer streams than channels', account('max_streams: 1'), 'at most 1 streams, and 2 more are needed'],
     ['less storage than the events take', account('max_file: 100'), 'has 100 bytes of storage left'],
-    ['limits that each stream must have', account('max_bytes_required: true'), 'requires max_bytes for each stream'],
+    ['a required max_bytes', account('max_bytes_required: true'), 'requires max_bytes for each stream'],
     [
-      'a user who must not make streams',
+      'a user who may not create streams',
       account('', publishing('$JS.API.INFO', '$JS.API.STREAM.LIST', '$JS.API.CONSUMER.>')),
       'STREAM.CREATE',
     ],
   ])('makes "plan" report a problem and "copy" refuse to start: %s', async (_, config, reason) => {
-    const { scene } = await start(config);
-    expect(await migrate(scene, 'plan')).toEqual({
+    const { migration } = await start(config);
+    expect(await migrate(migration, 'plan')).toEqual({
       code: 0,
       output: expect.stringMatching(new RegExp(`migrate copy would fail: .*${reason}`)),
     });
-    expect(await migrate(scene, 'copy', '--once')).toEqual({ code: 1, output: expect.stringContaining(reason) });
-    const { streams } = await scene.run(({ jetstream }) => jetstream.request<{ streams: number }>('INFO'));
+    expect(await migrate(migration, 'copy', '--once')).toEqual({ code: 1, output: expect.stringContaining(reason) });
+    const { streams } = await migration.run(({ jetstream }) => jetstream.request<{ streams: number }>('INFO'));
     expect(streams).toBe(0);
   });
 
   it('reports a user without read permissions', async () => {
-    const { scene, channel } = await start(account('', publishing('$JS.API.INFO')));
-    const { code, output } = await migrate(scene, 'plan');
+    const { migration, channel } = await start(account('', publishing('$JS.API.INFO')));
+    const { code, output } = await migrate(migration, 'plan');
     expect(code).toBe(1);
     for (const subject of ['$JS.API.STREAM.LIST', 'CONSUMER.DELETE', 'STREAM.PURGE', channel])
       expect(output).toContain(subject);
@@ -69,88 +69,88 @@ describe('the preflight check', () => {
     ['100', 'too small'],
     ['2GB', 'reserve 4096MB with --max-bytes, and the account has 3072MB left'],
   ])('reports that the requested stream size does not fit: %s', async (size, reason) => {
-    const { scene } = await start(account('max_bytes_required: true, max_file: 3GB'));
+    const { migration } = await start(account('max_bytes_required: true, max_file: 3GB'));
     const output = expect.stringContaining(reason);
-    expect(await migrate(scene, 'plan', '--max-bytes', size)).toMatchObject({ output });
-    expect(await migrate(scene, 'copy', '--once', '--max-bytes', size)).toEqual({ code: 1, output });
-    expect(await migrate(scene, 'copy', '--once', '--max-bytes', '1GB')).toMatchObject({ code: 0 });
+    expect(await migrate(migration, 'plan', '--max-bytes', size)).toMatchObject({ output });
+    expect(await migrate(migration, 'copy', '--once', '--max-bytes', size)).toEqual({ code: 1, output });
+    expect(await migrate(migration, 'copy', '--once', '--max-bytes', '1GB')).toMatchObject({ code: 0 });
   });
 
   it('reports services whose maxInFlight would be lowered', async () => {
     const limits = 'jetstream { limits { max_ack_pending: 10 } }';
-    const { scene, channel, service } = await start(`${limits}\n${account('max_ack_pending: 20')}`);
+    const { migration, channel, service } = await start(`${limits}\n${account('max_ack_pending: 20')}`);
     const clientId = fresh('billing');
-    const reader = new TrackedService(scene, { channel, durableName: 'all', queueGroup: undefined, clientId });
+    const reader = new TrackedService(migration, { channel, durableName: 'all', queueGroup: undefined, clientId });
     await reader.runToEnd('stan', 1, 20);
     const willGet = (count: number) =>
       expect.stringMatching(
         new RegExp(`all of ${clientId} gets up to \\d+ events at a time .* will get ${count} from`),
       );
-    const { output } = await migrate(scene, 'plan');
+    const { output } = await migrate(migration, 'plan');
     expect(output).toEqual(willGet(20));
     expect(output).not.toContain(`${service} gets up to`);
-    expect(await migrate(scene, 'copy', '--once')).toMatchObject({ code: 0 });
+    expect(await migrate(migration, 'copy', '--once')).toMatchObject({ code: 0 });
     // The server reports its limit only once a stream exists.
-    expect(await migrate(scene, 'plan')).toMatchObject({ output: willGet(10) });
-    expect(await migrate(scene, 'service', '--client-id', clientId)).toMatchObject({ code: 0 });
-    expect(await migrate(scene, 'plan')).toMatchObject({ output: expect.not.stringContaining('at a time') });
+    expect(await migrate(migration, 'plan')).toMatchObject({ output: willGet(10) });
+    expect(await migrate(migration, 'service', '--client-id', clientId)).toMatchObject({ code: 0 });
+    expect(await migrate(migration, 'plan')).toMatchObject({ output: expect.not.stringContaining('at a time') });
   });
 
   it('reports that the requested replicas are not available', async () => {
-    const { scene } = await start('');
+    const { migration } = await start('');
     const output = expect.stringContaining('3 replicas need as many servers, and there is 1');
-    expect(await migrate(scene, 'plan', '--replicas', '3')).toMatchObject({ output });
-    expect(await migrate(scene, 'copy', '--once', '--replicas', '3')).toEqual({ code: 1, output });
+    expect(await migrate(migration, 'plan', '--replicas', '3')).toMatchObject({ output });
+    expect(await migrate(migration, 'copy', '--once', '--replicas', '3')).toEqual({ code: 1, output });
   });
 
   it.each([
     ['fewer consumers than services', account('max_consumers: 1'), 'needs 2 consumers, and the limit is 1'],
     [
-      'a user who must not delete consumers',
+      'a user who may not delete consumers',
       account('', publishing('$JS.API.INFO', '$JS.API.STREAM.>', '$JS.API.CONSUMER.INFO.>', '$JS.ACK.>', '_migrate.>')),
       'CONSUMER.DELETE',
     ],
   ])('reports a problem before a service is changed: %s', async (_, config, reason) => {
-    const { scene, service } = await start(config);
-    expect(await migrate(scene, 'plan')).toMatchObject({
+    const { migration, service } = await start(config);
+    expect(await migrate(migration, 'plan')).toMatchObject({
       output: expect.stringMatching(new RegExp(`migrate service would fail: .*${reason}`)),
     });
-    expect(await migrate(scene, 'copy', '--once')).toMatchObject({ code: 0 });
-    expect(await migrate(scene, 'service', service)).toEqual({ code: 1, output: expect.stringContaining(reason) });
-    const { consumers } = await scene.run(({ jetstream }) => jetstream.request<{ consumers: number }>('INFO'));
+    expect(await migrate(migration, 'copy', '--once')).toMatchObject({ code: 0 });
+    expect(await migrate(migration, 'service', service)).toEqual({ code: 1, output: expect.stringContaining(reason) });
+    const { consumers } = await migration.run(({ jetstream }) => jetstream.request<{ consumers: number }>('INFO'));
     expect(consumers).toBe(0);
   });
 
   it('reports a STAN channel that has reached its subscription limit', async () => {
-    const scene = await MigrationScene.start('real', { args: ['-msu', '1'] });
+    const migration = await MigrationFixture.start('real', { args: ['-msu', '1'] });
     const [channel, service] = [fresh('ticket:created'), fresh('orders')];
-    await publish(await scene.stanDriver(fresh('publisher')), channel, 1);
-    const reader = new TrackedService(scene, { channel, durableName: service, queueGroup: service });
+    await publish(await migration.stanDriver(fresh('publisher')), channel, 1);
+    const reader = new TrackedService(migration, { channel, durableName: service, queueGroup: service });
     await reader.runToEnd('stan', 1, 1);
     const reason = `STAN allows 1 subscriptions to ${channel}, and all are in use`;
-    expect(await migrate(scene, 'plan')).toEqual({ code: 0, output: expect.stringContaining(reason) });
-    await scene.startCopying();
+    expect(await migrate(migration, 'plan')).toEqual({ code: 0, output: expect.stringContaining(reason) });
+    await migration.startCopying();
     await eventually(async () =>
-      expect(await scene.run(({ stan }) => requestProblems(stan))).toMatchObject([
+      expect(await migration.run(({ stan }) => requestProblems(stan))).toMatchObject([
         { channel, problem: expect.stringContaining('too many subscriptions') },
       ]),
     );
   });
 
   it('leaves nothing behind in the streams', async () => {
-    const { scene, channel, service } = await start('');
-    expect(await migrate(scene, 'copy', '--once')).toMatchObject({ code: 0 });
-    expect(await migrate(scene, 'service', service)).toMatchObject({ code: 0 });
-    expect(await migrate(scene, 'open')).toMatchObject({ output: expect.stringContaining('2 channels open') });
-    expect(await migrate(scene, 'plan')).toEqual({ code: 0, output: expect.not.stringContaining('would fail') });
-    const stream = await scene.run(({ jetstream }) => findCopiedStream(jetstream, channel));
+    const { migration, channel, service } = await start('');
+    expect(await migrate(migration, 'copy', '--once')).toMatchObject({ code: 0 });
+    expect(await migrate(migration, 'service', service)).toMatchObject({ code: 0 });
+    expect(await migrate(migration, 'open')).toMatchObject({ output: expect.stringContaining('2 channels open') });
+    expect(await migrate(migration, 'plan')).toEqual({ code: 0, output: expect.not.stringContaining('would fail') });
+    const stream = await migration.run(({ jetstream }) => findCopiedStream(jetstream, channel));
     expect(stream).toMatchObject({ messages: 20, stage: 'open' });
   });
 
   it('acks nothing, so the first event stays pending', async () => {
-    const { scene, channel } = await start('');
+    const { migration, channel } = await start('');
     const service = fresh('mail');
-    const reader = await scene.stanDriver(fresh('member'));
+    const reader = await migration.stanDriver(fresh('member'));
     const limits = { maxInFlight: 5, ackWaitMs: 30_000, manualAck: true };
     const startAt = 'first';
     const names = { subject: channel, durableName: service, queueGroup: service };
@@ -158,11 +158,11 @@ describe('the preflight check', () => {
     await reader.subscribe({ ...names, ...limits, startAt, resumeAt: () => startAt }, () => void (cameCount += 1));
     await eventually(() => expect(cameCount).toBe(5));
     await reader.close();
-    expect(await migrate(scene, 'copy', '--once')).toMatchObject({ code: 0 });
+    expect(await migrate(migration, 'copy', '--once')).toMatchObject({ code: 0 });
     for (let run = 0; run < 2; run += 1) {
       const output = expect.stringContaining('starting with 5 unacked events');
-      expect(await migrate(scene, 'service', service)).toMatchObject({ code: 0, output });
-      expect(await migrate(scene, 'plan')).toMatchObject({ code: 0 });
+      expect(await migrate(migration, 'service', service)).toMatchObject({ code: 0, output });
+      expect(await migrate(migration, 'plan')).toMatchObject({ code: 0 });
     }
     const { stream, consumer } = toConsumerRef({
       channel,
@@ -170,39 +170,41 @@ describe('the preflight check', () => {
       queueGroup: service,
       clientId: undefined,
     });
-    const found = await scene.run(({ jetstream }) => jetstream.api.consumerInfo(stream, consumer));
+    const found = await migration.run(({ jetstream }) => jetstream.api.consumerInfo(stream, consumer));
     expect(found.num_ack_pending).toBe(5);
   });
 
   it('reports a user without publish permission before the channel is opened', async () => {
-    const { scene, channel, service } = await start(account('', publishing('$JS.API.>', '$JS.ACK.>', '_migrate.>')));
+    const { migration, channel, service } = await start(
+      account('', publishing('$JS.API.>', '$JS.ACK.>', '_migrate.>')),
+    );
     const output = expect.stringContaining(`is not allowed to publish to "${channel}", and the same for 1 more`);
-    expect(await migrate(scene, 'plan')).toMatchObject({ output });
-    expect(await migrate(scene, 'copy', '--once')).toMatchObject({ code: 0 });
-    expect(await migrate(scene, 'service', service)).toMatchObject({ code: 0 });
-    expect(await migrate(scene, 'open')).toEqual({ code: 1, output });
+    expect(await migrate(migration, 'plan')).toMatchObject({ output });
+    expect(await migrate(migration, 'copy', '--once')).toMatchObject({ code: 0 });
+    expect(await migrate(migration, 'service', service)).toMatchObject({ code: 0 });
+    expect(await migrate(migration, 'open')).toEqual({ code: 1, output });
     // Copying still works.
-    expect(await migrate(scene, 'copy', '--once')).toMatchObject({ code: 0 });
+    expect(await migrate(migration, 'copy', '--once')).toMatchObject({ code: 0 });
   });
 });
 
 it('a user with exactly the permissions that "plan" lists can run the whole migration', async () => {
   const [channel, service] = ['ticket:created', 'orders'];
   const startAs = async (...allowed: string[]) => {
-    const scene = await MigrationScene.start('embedded', {
+    const migration = await MigrationFixture.start('embedded', {
       natsConfig: account('max_consumers: 3', publishing('$JS.API.INFO', ...allowed)),
     });
-    const publisher = await scene.stanDriver(fresh('publisher'));
+    const publisher = await migration.stanDriver(fresh('publisher'));
     await publish(publisher, channel, 5);
-    await new TrackedService(scene, { channel, durableName: service, queueGroup: service }).runToEnd('stan', 1, 5);
+    await new TrackedService(migration, { channel, durableName: service, queueGroup: service }).runToEnd('stan', 1, 5);
     await publisher.close();
-    return scene;
+    return migration;
   };
   const { output } = await migrate(await startAs(), 'plan');
   const asked = output.matchAll(/is not allowed to publish to ((?:"[^"]+"(?:, )?)+)/g);
-  const scene = await startAs(...[...asked].flatMap(([, list = '']) => list.replaceAll('"', '').split(/, ?/)));
-  await scene.startCopying();
-  await scene.untilLevel(channel);
+  const migration = await startAs(...[...asked].flatMap(([, list = '']) => list.replaceAll('"', '').split(/, ?/)));
+  await migration.startCopying();
+  await migration.waitUntilCaughtUp(channel);
   for (const step of [
     ['plan'],
     ['service', service],
@@ -212,7 +214,7 @@ it('a user with exactly the permissions that "plan" lists can run the whole migr
     ['finish'],
     ['verify'],
   ]) {
-    const ended = await migrate(scene, ...step);
+    const ended = await migrate(migration, ...step);
     expect(ended).toEqual({ code: 0, output: expect.not.stringContaining('not allowed') });
   }
 });

@@ -5,26 +5,27 @@ import { moveService, moveServiceBack } from '../../../lib/migrate/positions/mov
 import type { ServiceSelection } from '../../../lib/migrate/positions/service.js';
 import { fresh } from '../../support/fresh.js';
 import { seededRandom } from '../nemesis/random.js';
-import { breakConnection, MigrationScene, publish } from './scene.js';
-import type { SceneOptions } from './scene.js';
+import { breakConnection, MigrationFixture, publish } from './fixture.js';
+import type { MigrationFixtureOptions } from './fixture.js';
 import { TrackedService } from './tracked-service.js';
 
 const ignore = () => undefined;
 
 /** A channel with events, and the migration steps for its service. */
-async function startService(count: number, options: SceneOptions = {}) {
-  const scene = await MigrationScene.start('real', options);
-  await scene.startCopying();
+async function startService(count: number, options: MigrationFixtureOptions = {}) {
+  const migration = await MigrationFixture.start('real', options);
+  await migration.startCopying();
   const [channel, name] = [fresh('ticket:created'), fresh('orders')];
-  const publisher = await scene.stanDriver(fresh('publisher'));
+  const publisher = await migration.stanDriver(fresh('publisher'));
   await publish(publisher, channel, count);
-  const service = new TrackedService(scene, { channel, durableName: name, queueGroup: name });
+  const service = new TrackedService(migration, { channel, durableName: name, queueGroup: name });
   const move = async (selection: ServiceSelection = { name }) => {
-    await scene.untilLevel(channel);
-    return scene.run((sides) => moveService(sides, selection, ignore));
+    await migration.waitUntilCaughtUp(channel);
+    return migration.run((endpoints) => moveService(endpoints, selection, ignore));
   };
-  const back = (acceptsLoss = false) => scene.run((sides) => moveServiceBack(sides, { name }, ignore, { acceptsLoss }));
-  return { scene, channel, name, publisher, service, move, back };
+  const back = (acceptsLoss = false) =>
+    migration.run((endpoints) => moveServiceBack(endpoints, { name }, ignore, { acceptsLoss }));
+  return { migration, channel, name, publisher, service, move, back };
 }
 
 /** Subscribes with a limited window, and acks nothing. */
@@ -44,8 +45,8 @@ async function hold(driver: Driver, channel: string, name: string, count: number
 
 describe('migrating a service', () => {
   it('rejects a running service and names its client ids, but migrates a killed one immediately', async () => {
-    const { scene, channel, name, service, move } = await startService(20);
-    const members = [await scene.stanDriver('orders-0'), await scene.stanDriver('orders-1')];
+    const { migration, channel, name, service, move } = await startService(20);
+    const members = [await migration.stanDriver('orders-0'), await migration.stanDriver('orders-1')];
     for (const member of members) await hold(member, channel, name, 3);
     await expect(move()).rejects.toMatchObject({
       problem: 'service-runs',
@@ -58,8 +59,8 @@ describe('migrating a service', () => {
   });
 
   it('reports unacked events that the limits of the channel have dropped', async () => {
-    const { scene, channel, name, publisher, service, move } = await startService(20, { args: ['-mm', '20'] });
-    const member = await scene.stanDriver('orders-0');
+    const { migration, channel, name, publisher, service, move } = await startService(20, { args: ['-mm', '20'] });
+    const member = await migration.stanDriver('orders-0');
     await hold(member, channel, name, 10);
     await member.close();
     await publish(publisher, channel, 4);
@@ -69,8 +70,8 @@ describe('migrating a service', () => {
   });
 
   it('loses no event that the server sends after all unacked events were dropped', async () => {
-    const { scene, channel, name, publisher, service, move } = await startService(20, { args: ['-mm', '20'] });
-    const member = await scene.stanDriver('orders-0');
+    const { migration, channel, name, publisher, service, move } = await startService(20, { args: ['-mm', '20'] });
+    const member = await migration.stanDriver('orders-0');
     await hold(member, channel, name, 10);
     await member.close();
     await publish(publisher, channel, 15);
@@ -80,8 +81,10 @@ describe('migrating a service', () => {
   });
 
   it('rolls back only if STAN still has all unhandled events, or the loss is accepted', async () => {
-    const { scene, channel, name, publisher, service, move, back } = await startService(20, { args: ['-mm', '20'] });
-    const member = await scene.stanDriver('orders-0');
+    const { migration, channel, name, publisher, service, move, back } = await startService(20, {
+      args: ['-mm', '20'],
+    });
+    const member = await migration.stanDriver('orders-0');
     await hold(member, channel, name, 10);
     await member.close();
     await move();
@@ -95,20 +98,20 @@ describe('migrating a service', () => {
   });
 
   it('rolls back no channel if one of them cannot be rolled back', async () => {
-    const { scene, channel, name, publisher, service, back } = await startService(20, { args: ['-mm', '20'] });
-    const other = new TrackedService(scene, { ...service.subscription, channel: fresh('ticket:updated') });
+    const { migration, channel, name, publisher, service, back } = await startService(20, { args: ['-mm', '20'] });
+    const other = new TrackedService(migration, { ...service.subscription, channel: fresh('ticket:updated') });
     await publish(publisher, other.subscription.channel, 5);
     await Promise.all([service, other].map((one) => one.runMidway('stan', seededRandom(1))));
-    await Promise.all([channel, other.subscription.channel].map((one) => scene.untilLevel(one)));
-    await scene.run((sides) => moveService(sides, { name }, ignore));
+    await Promise.all([channel, other.subscription.channel].map((one) => migration.waitUntilCaughtUp(one)));
+    await migration.run((endpoints) => moveService(endpoints, { name }, ignore));
     for (let times = 0; times < 2; times += 1) {
       await publish(publisher, channel, 15);
-      await scene.untilLevel(channel);
+      await migration.waitUntilCaughtUp(channel);
     }
     await expect(back()).rejects.toMatchObject({ problem: 'would-lose' });
-    const { services } = await scene.run(listServices);
-    const places = services.find((one) => one.name === name)?.positions.map(({ location: place }) => place);
-    expect(places).toEqual(['moved', 'moved']);
+    const { services } = await migration.run(listServices);
+    const locations = services.find((one) => one.name === name)?.positions.map(({ location }) => location);
+    expect(locations).toEqual(['moved', 'moved']);
     await other.runToEnd('jetstream', 1, 5);
     await service.runToEnd('jetstream', 1, 50);
     const moved = await back();
@@ -120,17 +123,17 @@ describe('migrating a service', () => {
   });
 
   it('leaves it working on JetStream if the rollback finds its client id taken on STAN', async () => {
-    const { scene, publisher } = await startService(1);
+    const { migration, publisher } = await startService(1);
     const [name, clientId] = [fresh('billing'), fresh('billing')];
     const services = [fresh('ticket'), fresh('order')].map(
-      (channel) => new TrackedService(scene, { channel, durableName: name, queueGroup: undefined, clientId }),
+      (channel) => new TrackedService(migration, { channel, durableName: name, queueGroup: undefined, clientId }),
     );
     for (const { subscription } of services) await publish(publisher, subscription.channel, 10);
     for (const service of services) await service.runMidway('stan', seededRandom(1));
-    for (const { subscription } of services) await scene.untilLevel(subscription.channel);
-    await scene.run((sides) => moveService(sides, { clientId }, ignore));
-    const taken = await scene.stanDriver(clientId);
-    const back = scene.run((sides) => moveServiceBack(sides, { clientId }, ignore));
+    for (const { subscription } of services) await migration.waitUntilCaughtUp(subscription.channel);
+    await migration.run((endpoints) => moveService(endpoints, { clientId }, ignore));
+    const taken = await migration.stanDriver(clientId);
+    const back = migration.run((endpoints) => moveServiceBack(endpoints, { clientId }, ignore));
     await expect(back).rejects.toMatchObject({ problem: 'service-runs' });
     await taken.close();
     for (const service of services) await service.runToEnd('jetstream', 1, 10);
@@ -138,41 +141,41 @@ describe('migrating a service', () => {
   });
 
   it('rolls back a service that is paused on JetStream, and leaves it paused if that fails', async () => {
-    const { scene, channel, publisher, service, move, back } = await startService(300, { args: ['-mm', '400'] });
+    const { migration, channel, publisher, service, move, back } = await startService(300, { args: ['-mm', '400'] });
     const random = seededRandom(5);
     await service.runMidway('stan', random);
     const [{ stream, consumer } = { stream: '', consumer: '' }] = await move();
     await service.runMidway('jetstream', random);
     const until = new Date(Date.now() + 3_600_000);
-    await scene.run(({ jetstream }) => jetstream.api.pauseConsumer(stream, consumer, until));
+    await migration.run(({ jetstream }) => jetstream.api.pauseConsumer(stream, consumer, until));
     await back();
     const isPaused = async () =>
-      (await scene.run(({ jetstream }) => jetstream.api.consumerInfo(stream, consumer))).paused;
+      (await migration.run(({ jetstream }) => jetstream.api.consumerInfo(stream, consumer))).paused;
     // The pause is now permanent, so that nothing consumes from JetStream.
     expect(await isPaused()).toBe(true);
     await service.runMidway('stan', random);
     await move();
     expect(await isPaused()).toBeUndefined();
-    await scene.run(({ jetstream }) => jetstream.api.pauseConsumer(stream, consumer, until));
+    await migration.run(({ jetstream }) => jetstream.api.pauseConsumer(stream, consumer, until));
     await publish(publisher, channel, 400);
-    await scene.untilLevel(channel);
+    await migration.waitUntilCaughtUp(channel);
     await expect(back()).rejects.toMatchObject({ problem: 'would-lose' });
     expect(await isPaused()).toBe(true);
-    await scene.run(({ jetstream }) => jetstream.api.pauseConsumer(stream, consumer, undefined));
+    await migration.run(({ jetstream }) => jetstream.api.pauseConsumer(stream, consumer, undefined));
     await service.runToEnd('jetstream', 1, 700);
     expect(service).toMatchObject({ repeated: [], outOfOrder: [] });
   });
 
   it('limits its maxInFlight to what the server allows', async () => {
     const natsConfig = 'jetstream { limits { max_ack_pending: 10 } }';
-    const scene = await MigrationScene.start('embedded', { natsConfig });
+    const migration = await MigrationFixture.start('embedded', { natsConfig });
     const [channel, clientId] = [fresh('ticket:created'), fresh('billing')];
-    await publish(await scene.stanDriver(fresh('publisher')), channel, 200);
-    const service = new TrackedService(scene, { channel, durableName: 'all', queueGroup: undefined, clientId });
+    await publish(await migration.stanDriver(fresh('publisher')), channel, 200);
+    const service = new TrackedService(migration, { channel, durableName: 'all', queueGroup: undefined, clientId });
     await service.runMidway('stan', seededRandom(2));
-    await scene.startCopying();
-    await scene.untilLevel(channel);
-    await scene.run((sides) => moveService(sides, { clientId }, ignore));
+    await migration.startCopying();
+    await migration.waitUntilCaughtUp(channel);
+    await migration.run((endpoints) => moveService(endpoints, { clientId }, ignore));
     await service.runToEnd('jetstream', 1, 200);
     expect(service).toMatchObject({ repeated: [], outOfOrder: [] });
   });
@@ -191,19 +194,19 @@ describe('migrating a service', () => {
   });
 
   it.each(['a group', 'a durable of one client'])('does not roll back %s while it runs on JetStream', async (kind) => {
-    const { scene, channel, publisher } = await startService(1);
+    const { migration, channel, publisher } = await startService(1);
     const [name, clientId] = [fresh('billing'), fresh('billing')];
     const queueGroup = kind === 'a group' ? name : undefined;
-    const service = new TrackedService(scene, { channel, durableName: name, queueGroup, clientId });
+    const service = new TrackedService(migration, { channel, durableName: name, queueGroup, clientId });
     await service.runMidway('stan', seededRandom(3));
     await publish(publisher, channel, 10);
-    await scene.untilLevel(channel);
-    await scene.run((sides) => moveService(sides, { name }, ignore));
-    const driver = await scene.jetStreamDriver(clientId);
+    await migration.waitUntilCaughtUp(channel);
+    await migration.run((endpoints) => moveService(endpoints, { name }, ignore));
+    const driver = await migration.jetStreamDriver(clientId);
     const limits = { maxInFlight: 64, ackWaitMs: 30_000, manualAck: true };
     const request = { subject: channel, durableName: name, queueGroup, ...limits };
     await driver.subscribe({ ...request, startAt: 'first', resumeAt: () => 'first' }, ignore);
-    const back = () => scene.run((sides) => moveServiceBack(sides, { name }, ignore));
+    const back = () => migration.run((endpoints) => moveServiceBack(endpoints, { name }, ignore));
     await expect(back()).rejects.toMatchObject({ problem: 'service-runs' });
     await driver.close();
     expect(await back()).toMatchObject([{ wasDone: false }]);
@@ -222,46 +225,47 @@ describe('migrating a service', () => {
   });
 
   it('migrates it again if it resumed on STAN after handling events on JetStream', async () => {
-    const { scene, name, channel, publisher, service, move } = await startService(50);
+    const { migration, name, channel, publisher, service, move } = await startService(50);
     await service.runMidway('stan', seededRandom(3));
     await move();
     await service.runMidway('jetstream', seededRandom(4));
     await publish(publisher, channel, 50);
-    await scene.untilLevel(channel);
-    const placeNow = async () => {
-      const { services } = await scene.run(listServices);
-      return services.find((one) => one.name === name)?.positions.map(({ location: place }) => place);
+    await migration.waitUntilCaughtUp(channel);
+    const readLocations = async () => {
+      const { services } = await migration.run(listServices);
+      return services.find((one) => one.name === name)?.positions.map(({ location }) => location);
     };
-    expect(await placeNow()).toEqual(['moved']);
+    expect(await readLocations()).toEqual(['moved']);
     await service.runToEnd('stan', 1, 100);
     // STAN does not know what was handled on JetStream.
     service.repeated.length = 0;
-    expect(await placeNow()).toEqual(['stan']);
+    expect(await readLocations()).toEqual(['stan']);
     expect(await move()).toMatchObject([{ lastSent: 100, unacked: 0, wasDone: false }]);
-    expect(await placeNow()).toEqual(['moved']);
+    expect(await readLocations()).toEqual(['moved']);
     expect(await move()).toMatchObject([{ wasDone: true }]);
     await publish(publisher, channel, 1);
-    await scene.untilLevel(channel);
+    await migration.waitUntilCaughtUp(channel);
     await service.runToEnd('jetstream', 101, 101);
     expect(service).toMatchObject({ repeated: [], outOfOrder: [] });
   });
 
   it('migrates all its channels, or only the named ones', async () => {
-    const { scene, name, publisher } = await startService(1);
+    const { migration, name, publisher } = await startService(1);
     const channels = Array.from({ length: 12 }, () => fresh('ticket'));
     const services = channels.map(
-      (channel) => new TrackedService(scene, { channel, durableName: name, queueGroup: name }),
+      (channel) => new TrackedService(migration, { channel, durableName: name, queueGroup: name }),
     );
     for (const channel of channels) await publish(publisher, channel, 30);
     await Promise.all(services.map((service, index) => service.runMidway('stan', seededRandom(index))));
-    await Promise.all(channels.map((channel) => scene.untilLevel(channel)));
-    const move = (selection: ServiceSelection) => scene.run((sides) => moveService(sides, selection, ignore));
+    await Promise.all(channels.map((channel) => migration.waitUntilCaughtUp(channel)));
+    const move = (selection: ServiceSelection) =>
+      migration.run((endpoints) => moveService(endpoints, selection, ignore));
     expect(await move({ name, channel: channels[3] })).toMatchObject([{ channel: channels[3], wasDone: false }]);
     const all = await move({ name });
     expect(all.filter(({ wasDone }) => wasDone).map(({ channel }) => channel)).toEqual([channels[3]]);
     expect(all.map(({ channel }) => channel).sort()).toEqual([...channels].sort());
-    const { services: found } = await scene.run(listServices);
-    expect(found.find((service) => service.name === name)?.positions.map(({ location: place }) => place)).toEqual(
+    const { services: found } = await migration.run(listServices);
+    expect(found.find((service) => service.name === name)?.positions.map(({ location }) => location)).toEqual(
       channels.map(() => 'moved'),
     );
     await Promise.all(services.map((service) => service.runToEnd('jetstream', 1, 30)));
@@ -269,14 +273,14 @@ describe('migrating a service', () => {
   });
 
   it('suggests a similar service name', async () => {
-    const { scene, service, move } = await startService(5);
+    const { migration, service, move } = await startService(5);
     await service.runMidway('stan', seededRandom(1));
     const { name } = { name: service.subscription.durableName };
     await expect(move({ name: name.slice(0, -1) })).rejects.toMatchObject({
       problem: 'no-such-service',
       message: expect.stringContaining(`did you mean "${name}"?`) as string,
     });
-    await expect(scene.run((sides) => moveService(sides, {}, ignore))).rejects.toMatchObject({
+    await expect(migration.run((endpoints) => moveService(endpoints, {}, ignore))).rejects.toMatchObject({
       problem: 'unclear-service',
     });
   });

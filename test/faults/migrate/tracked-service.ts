@@ -3,7 +3,7 @@ import { fresh } from '../../support/fresh.js';
 import { eventually } from '../../support/wait.js';
 import { between } from '../nemesis/random.js';
 import type { Random } from '../nemesis/random.js';
-import type { MigrationScene } from './scene.js';
+import type { MigrationFixture } from './fixture.js';
 
 export interface ServiceSubscription {
   readonly channel: string;
@@ -24,7 +24,7 @@ export class TrackedService {
   readonly outOfOrder: string[] = [];
 
   constructor(
-    private readonly scene: MigrationScene,
+    private readonly migration: MigrationFixture,
     readonly subscription: ServiceSubscription,
   ) {}
 
@@ -83,7 +83,7 @@ export class TrackedService {
     let lastNew = 0;
     for (let member = 0; member < members; member += 1) {
       const id = clientId ?? fresh('member');
-      const driver = await (side === 'stan' ? this.scene.stanDriver(id) : this.scene.jetStreamDriver(id));
+      const driver = await (side === 'stan' ? this.migration.stanDriver(id) : this.migration.jetStreamDriver(id));
       drivers.push(driver);
       const limits = { maxInFlight, ackWaitMs: 30_000, manualAck: true };
       const startAt = 'first';

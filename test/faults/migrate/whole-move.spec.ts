@@ -40,7 +40,7 @@ it.each(seeds.map((seed) => ({ seed, layout: layouts[seed % layouts.length] ?? '
     // copier.
     const limits = pick(random, [[], ['-mm', '500'], ['-max_age', '15m']]);
     const servers = await MoveServers.start(layout, limits);
-    const commands = new KilledCommands(servers.scene, random, pick(random, [0, hourMs, -hourMs]));
+    const commands = new KilledCommands(servers.migration, random, pick(random, [0, hourMs, -hourMs]));
     const services = some(random, serviceNames, 3).map((name, index) => {
       const hasGroup = index > 0;
       // In a cluster, killing the leader can make STAN forget another member's pending events [STAN-FO-5].
@@ -56,22 +56,24 @@ it.each(seeds.map((seed) => ({ seed, layout: layouts[seed % layouts.length] ?? '
       note: (text) => commands.note(text),
     });
     commands.keepCopying();
-    await commands.run('status', async (sides) => {
-      if ((await readChannels(sides)).some(({ stream, behind }) => stream === undefined || behind > 0))
+    await commands.run('status', async (endpoints) => {
+      if ((await readChannels(endpoints)).some(({ stream, behind }) => stream === undefined || behind > 0))
         throw new Error('not level');
     });
     for (const service of services) {
       await service.stop();
-      await commands.run(`service ${service.name}`, (sides) => moveService(sides, service.selection, ignore));
+      await commands.run(`service ${service.name}`, (endpoints) => moveService(endpoints, service.selection, ignore));
       if (random() < 0.4) {
         await service.start('jetstream');
         await quietFor(between(random, 0, 2_000));
         await service.stop();
-        await commands.run(`back ${service.name}`, (sides) => moveServiceBack(sides, service.selection, ignore));
+        await commands.run(`back ${service.name}`, (endpoints) =>
+          moveServiceBack(endpoints, service.selection, ignore),
+        );
         await service.start('stan');
         await quietFor(between(random, 0, 2_000));
         await service.stop();
-        await commands.run(`service ${service.name}`, (sides) => moveService(sides, service.selection, ignore));
+        await commands.run(`service ${service.name}`, (endpoints) => moveService(endpoints, service.selection, ignore));
       }
       await service.start('jetstream');
     }
@@ -97,9 +99,9 @@ it.each(seeds.map((seed) => ({ seed, layout: layouts[seed % layouts.length] ?? '
 
 const ignore = (): void => undefined;
 
-async function verify(sides: Endpoints): Promise<void> {
+async function verify(endpoints: Endpoints): Promise<void> {
   const channels: VerifiedChannel[] = [];
-  await verifyCopy(sides, (channel) => channels.push(channel));
+  await verifyCopy(endpoints, (channel) => channels.push(channel));
   for (const found of channels) expect(found).toMatchObject({ missing: [], different: [] });
 }
 
@@ -110,11 +112,11 @@ interface KillOptions {
 
 /** Kills one server at a time, at random moments, until it is stopped. */
 async function killServers(servers: MoveServers, random: Random, { signal, note }: KillOptions): Promise<void> {
-  const sides = (['stan', 'jetstream'] as const).filter((side) => servers.canKill(side));
+  const brokers = (['stan', 'jetstream'] as const).filter((side) => servers.canKill(side));
   for (;;) {
     await pauseFor(systemClock, between(random, 2_000, 20_000), signal).catch(() => undefined);
     if (signal.aborted) return;
-    const side = pick(random, sides);
+    const side = pick(random, brokers);
     note(`the server of ${side} is killed`);
     await servers.kill(side, between(random, 0, 2_000));
     note('it is back');

@@ -80,16 +80,16 @@ export function checkHistory(
       : { name: 'an event that was sent once is stored once', violations: checkCopies(resolved, runs) },
     { name: 'first deliveries come in order', violations: checkOrder(runs) },
     {
-      name: 'no process handles an event again that it has handled, or runs it twice at a time',
+      name: 'no process handles an event twice, in sequence or concurrently',
       violations: checkOnce(runs),
     },
     {
-      name: 'acked is final: what comes twice is explained by a fault',
+      name: 'every redelivery of a handled event is explained by a fault',
       violations: checkDuplicates(runs, of('fault')),
     },
-    { name: 'processes end only when and as they are told to', violations: checkExits(of('exit')) },
-    { name: 'O5 the metrics of each consumer equal what it wrote down', violations: checkCounters(history) },
-    { name: 'the run comes to its end: all handled, all closed, no client left to the server', violations: stalls },
+    { name: 'no process exits unexpectedly', violations: checkExits(of('exit')) },
+    { name: 'the metrics of each consumer match its recorded runs', violations: checkCounters(history) },
+    { name: 'the run completes: all events handled, all clients closed and unregistered', violations: stalls },
   ];
   return {
     checks,
@@ -150,8 +150,8 @@ function checkCopies(resolved: readonly RecordOf<'resolved'>[], runs: readonly R
 /** Each epoch is checked separately, because a server that has lost its state cannot deduplicate. */
 function checkSingleCopies(runs: readonly Run[]): string[] {
   return [...copiesOf(runs, ({ id, epoch }) => `${String(id)} in epoch ${String(epoch)}`)]
-    .filter(([, places]) => places.size > 1)
-    .map(([event, places]) => `event ${event} was stored as ${[...places].join(', ')}`);
+    .filter(([, copyKeys]) => copyKeys.size > 1)
+    .map(([event, copyKeys]) => `event ${event} was stored as ${[...copyKeys].join(', ')}`);
 }
 
 function copiesOf(runs: readonly Run[], keyOf: (run: Run) => string): Map<string, Set<string>> {

@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { eventually } from '../../support/wait.js';
 import type { openHistory } from './history.js';
-import type { ChildScene } from './scene.js';
+import type { ChildSettings } from './child-settings.js';
 
 /** A process under test, across its restarts. */
 export class Child {
@@ -15,12 +15,12 @@ export class Child {
   private said = new Set<string>();
 
   constructor(
-    private readonly scene: Omit<ChildScene, 'incarnation'>,
+    private readonly settings: Omit<ChildSettings, 'incarnation'>,
     private readonly record: ReturnType<typeof openHistory>,
   ) {}
 
-  get name(): ChildScene['process'] {
-    return this.scene.process;
+  get name(): ChildSettings['process'] {
+    return this.settings.process;
   }
 
   /** Starts the process without waiting for `ready`. */
@@ -28,12 +28,12 @@ export class Child {
     this.incarnation += 1;
     const { incarnation } = this;
     const program = join(import.meta.dirname, this.name === 'publisher' ? 'publisher.js' : 'consumer.js');
-    const scene: ChildScene = { ...this.scene, incarnation, seed: this.scene.seed + incarnation };
-    const child = spawn(process.execPath, ['--enable-source-maps', program, JSON.stringify(scene)]);
+    const settings: ChildSettings = { ...this.settings, incarnation, seed: this.settings.seed + incarnation };
+    const child = spawn(process.execPath, ['--enable-source-maps', program, JSON.stringify(settings)]);
     this.child = child;
     this.said = new Set();
     for (const stream of [child.stdout, child.stderr])
-      stream.setEncoding('utf8').on('data', (text: string) => this.hear(text));
+      stream.setEncoding('utf8').on('data', (text: string) => this.onOutput(text));
     // A killed child's pipe may break while a command is being written.
     child.stdin.on('error', () => undefined);
     this.exit = new Promise((resolve) => {
@@ -55,7 +55,7 @@ export class Child {
   }
 
   /** Waits until the process has printed `what`. */
-  async whenSaid(what: string, timeoutMs: number): Promise<void> {
+  async waitForOutput(what: string, timeoutMs: number): Promise<void> {
     await eventually(() => this.said.has(what), { what: `${this.name} to print ${what}`, timeoutMs });
   }
 
@@ -63,7 +63,7 @@ export class Child {
     await this.exit;
   }
 
-  private hear(text: string): void {
+  private onOutput(text: string): void {
     for (const line of text.split('\n').filter(Boolean)) {
       if (line.startsWith('@')) this.said.add(line.slice(1));
       else this.output.push(line);

@@ -11,13 +11,21 @@ import { quietFor } from '../../support/wait.js';
 import type { Consumer, HandlerRecord, SubscriptionName } from './history.js';
 import { openHistory } from './history.js';
 import { between, seededRandom } from './random.js';
-import { ackWaitMs, driverOf, onCommand, readScene, sessionOptions, tell, untilConnected } from './scene.js';
+import {
+  ackWaitMs,
+  createDriver,
+  onCommand,
+  readSettings,
+  sessionOptions,
+  notifyParent,
+  untilConnected,
+} from './child-settings.js';
 import { watchAcks } from './sent-acks.js';
 
-const scene = readScene();
-const record = openHistory(scene.historyFile);
-const random = seededRandom(scene.seed);
-const me = { process: scene.process as Consumer, incarnation: scene.incarnation };
+const settings = readSettings();
+const record = openHistory(settings.historyFile);
+const random = seededRandom(settings.seed);
+const me = { process: settings.process as Consumer, incarnation: settings.incarnation };
 let link = 0;
 
 async function handle(subscription: SubscriptionName, { id }: { id: number }, context: StanContext): Promise<void> {
@@ -41,17 +49,17 @@ async function handle(subscription: SubscriptionName, { id }: { id: number }, co
 
 @Controller()
 class Listener {
-  @StanEventPattern(scene.subject, { ...durableQueue('workers'), ackWaitMs })
+  @StanEventPattern(settings.subject, { ...durableQueue('workers'), ackWaitMs })
   group(@Payload() event: { id: number }, @Ctx() context: StanContext): Promise<void> {
     return handle('group', event, context);
   }
 
-  @StanEventPattern(scene.subject, { durableName: 'audit', startAt: 'first', ackWaitMs, maxInFlight: 1_000 })
+  @StanEventPattern(settings.subject, { durableName: 'audit', startAt: 'first', ackWaitMs, maxInFlight: 1_000 })
   audit(@Payload() event: { id: number }, @Ctx() context: StanContext): Promise<void> {
     return handle('audit', event, context);
   }
 
-  @StanEventPattern(scene.subject, { startAt: 'new', ackWaitMs, maxInFlight: 1_000 })
+  @StanEventPattern(settings.subject, { startAt: 'new', ackWaitMs, maxInFlight: 1_000 })
   watch(@Payload() event: { id: number }, @Ctx() context: StanContext): Promise<void> {
     return handle('watch', event, context);
   }
@@ -62,16 +70,16 @@ class ConsumerModule {}
 
 const strategy = new ServerStan({
   ...sessionOptions,
-  clusterId: scene.clusterId,
-  clientId: scene.process,
-  servers: scene.url,
-  driver: driverOf(scene),
+  clusterId: settings.clusterId,
+  clientId: settings.process,
+  servers: settings.url,
+  driver: createDriver(settings),
   drainTimeoutMs: 3_000,
 });
 // JetStream acks go through a different client library.
-if (scene.broker === 'stan')
+if (settings.broker === 'stan')
   watchAcks(
-    Number(new URL(scene.url).port),
+    Number(new URL(settings.url).port),
     () => strategy.unwrap(),
     (subscription, sequence) => record({ type: 'ack', ...me, subscription, sequence }),
   );
@@ -110,7 +118,7 @@ async function end(): Promise<void> {
     await sumOf('stan_handlers_running'),
   ];
   record({ type: 'counters', ...me, outcomes, timed, running });
-  tell('closed');
+  notifyParent('closed');
 }
 
 async function sumOf(name: string, suffix = ''): Promise<number> {
@@ -122,4 +130,4 @@ async function sumOf(name: string, suffix = ''): Promise<number> {
 }
 
 await app.listen();
-tell('ready');
+notifyParent('ready');

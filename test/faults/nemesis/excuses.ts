@@ -105,12 +105,12 @@ function proofOfForgetting(
   if (last.isDuringPromotion && record.wasRemovedFromGroup(last.subId))
     return (
       `sequence ${String(sequence)} was sent last to member ${last.subId} at ${String(last.at)}, during the promotion of leader ` +
-      `${String(last.reign)}, never acked, and not sent to another member when that one was removed`
+      `${String(last.term)}, never acked, and not sent to another member when that one was removed`
     );
-  const servedUntil = record.lastReignFor(key);
-  if (servedUntil <= last.reign) return undefined;
+  const servedUntil = record.lastTermFor(key);
+  if (servedUntil <= last.term) return undefined;
   return (
-    `sequence ${String(sequence)} was sent to ${key} last at ${String(last.at)} by leader ${String(last.reign)}, never acked, ` +
+    `sequence ${String(sequence)} was sent to ${key} last at ${String(last.at)} by leader ${String(last.term)}, never acked, ` +
     `and not sent again by the leaders after it, up to ${String(servedUntil)}`
   );
 }
@@ -123,11 +123,11 @@ function proofOfTwoReigns(key: string, { sequence, after, at }: Disorder, record
   const firstOf = (one: number): readonly Sent[] =>
     record.sentTo(key, one).filter((sent) => sent.isFirst && sent.at <= at);
   for (const later of firstOf(sequence)) {
-    const earlier = firstOf(after).find(({ subId, reign }) => subId === later.subId && reign < later.reign);
+    const earlier = firstOf(after).find(({ subId, term }) => subId === later.subId && term < later.term);
     if (earlier)
       return (
-        `subscription ${later.subId} was sent ${String(after)} first by leader ${String(earlier.reign)} at ${String(earlier.at)}, ` +
-        `and ${String(sequence)} first by leader ${String(later.reign)} at ${String(later.at)}`
+        `subscription ${later.subId} was sent ${String(after)} first by leader ${String(earlier.term)} at ${String(earlier.at)}, ` +
+        `and ${String(sequence)} first by leader ${String(later.term)} at ${String(later.at)}`
       );
   }
   return undefined;

@@ -4,14 +4,14 @@ import type { FaultTarget } from './history.js';
 import { consumers } from './history.js';
 import type { Random } from './random.js';
 import { between, pick } from './random.js';
-import type { ChildName, World } from './world.js';
+import type { ChildName, Testbed } from './testbed.js';
 
 /** A fault. All its random values are drawn up front, so that it depends only on the seed. */
 export interface Fault {
   readonly kind: string;
   readonly targets: readonly FaultTarget[];
   /** Injects the fault, waits, and repairs it. */
-  strike(world: World): Promise<void>;
+  inject(testbed: Testbed): Promise<void>;
 }
 
 type MakeFault = (random: Random) => Fault;
@@ -23,11 +23,11 @@ const killChild: MakeFault = (random) => {
   return {
     kind: 'SIGKILL',
     targets: [name],
-    strike: async (world) => {
-      world.child(name).signal('SIGKILL');
-      await world.child(name).exited();
+    inject: async (testbed) => {
+      testbed.child(name).signal('SIGKILL');
+      await testbed.child(name).exited();
       await quietFor(awayMs);
-      await world.startChild(name);
+      await testbed.startChild(name);
     },
   };
 };
@@ -37,10 +37,10 @@ const stopChild: MakeFault = (random) => {
   return {
     kind: 'SIGSTOP',
     targets: [name],
-    strike: async (world) => {
-      world.child(name).signal('SIGSTOP');
+    inject: async (testbed) => {
+      testbed.child(name).signal('SIGSTOP');
       await quietFor(forMs);
-      world.child(name).signal('SIGCONT');
+      testbed.child(name).signal('SIGCONT');
     },
   };
 };
@@ -50,10 +50,10 @@ const deployConsumer: MakeFault = (random) => {
   return {
     kind: 'SIGTERM',
     targets: [name],
-    strike: async (world) => {
-      world.child(name).signal('SIGTERM');
-      await world.child(name).exited();
-      await world.startChild(name);
+    inject: async (testbed) => {
+      testbed.child(name).signal('SIGTERM');
+      await testbed.child(name).exited();
+      await testbed.startChild(name);
     },
   };
 };
@@ -65,9 +65,9 @@ const restartServer =
     return {
       kind: state === 'kept' ? 'restart with state' : 'restart without state',
       targets: ['server'],
-      strike: async (world) => {
-        if (state === 'lost' && drainsFirst) await world.drain();
-        await world.restartServer(state, () => quietFor(awayMs));
+      inject: async (testbed) => {
+        if (state === 'lost' && drainsFirst) await testbed.drain();
+        await testbed.restartServer(state, () => quietFor(awayMs));
       },
     };
   };
@@ -77,10 +77,10 @@ const freezeServer: MakeFault = (random) => {
   return {
     kind: 'server SIGSTOP',
     targets: ['server'],
-    strike: async (world) => {
-      await world.server.freeze();
+    inject: async (testbed) => {
+      await testbed.server.freeze();
       await quietFor(forMs);
-      world.server.thaw();
+      testbed.server.thaw();
     },
   };
 };
@@ -90,9 +90,9 @@ const cutNetwork: MakeFault = (random) => {
   return {
     kind: 'cut',
     targets: [name],
-    strike: async (world) => {
+    inject: async (testbed) => {
       for (let time = 0; time < times; time += 1) {
-        world.proxy(name).cut();
+        testbed.proxy(name).cut();
         await quietFor(200);
       }
     },
@@ -107,8 +107,8 @@ const spoilNetwork =
     return {
       kind,
       targets: [name],
-      strike: async (world) => {
-        const proxy = world.proxy(name);
+      inject: async (testbed) => {
+        const proxy = testbed.proxy(name);
         if (kind === 'refuse') proxy.refuse();
         else if (kind === 'swallow') proxy.swallow(...directions);
         else proxy.delay(delayMs, ...directions);
@@ -126,7 +126,7 @@ const killLeader =
     return {
       kind,
       targets: ['server'],
-      strike: async (world) => world.restartNode(await world.topology.leader(), 'kill', () => quietFor(awayMs)),
+      inject: async (testbed) => testbed.restartNode(await testbed.topology.leader(), 'kill', () => quietFor(awayMs)),
     };
   };
 
@@ -135,24 +135,24 @@ const freezeLeader: MakeFault = (random) => {
   return {
     kind: 'leader SIGSTOP',
     targets: ['server'],
-    strike: async (world) => {
-      const leader = await world.topology.leader();
+    inject: async (testbed) => {
+      const leader = await testbed.topology.leader();
       await leader.freeze();
       await quietFor(forMs);
       leader.thaw();
-      await world.topology.leader();
+      await testbed.topology.leader();
     },
   };
 };
 
 const partitionNode: MakeFault = (random) => {
-  const [ofLeader, place, forMs] = [random() < 0.6, random(), between(random, 500, 8_000)];
+  const [ofLeader, nodeChoice, forMs] = [random() < 0.6, random(), between(random, 500, 8_000)];
   return {
     kind: 'partition of a node',
     targets: ['server'],
-    strike: async (world) => {
-      const { topology } = world;
-      const any = topology.nodes[Math.floor(place * topology.nodes.length)];
+    inject: async (testbed) => {
+      const { topology } = testbed;
+      const any = topology.nodes[Math.floor(nodeChoice * topology.nodes.length)];
       const node = ofLeader || any === undefined ? await topology.leader() : any;
       topology.partition?.(node);
       await quietFor(forMs);
@@ -168,8 +168,8 @@ const restartAll: MakeFault = (random) => {
   return {
     kind: 'stop of all nodes, rolling',
     targets: ['server'],
-    strike: async (world) => {
-      for (const node of world.topology.nodes) await world.restartNode(node, 'stop', () => quietFor(awayMs));
+    inject: async (testbed) => {
+      for (const node of testbed.topology.nodes) await testbed.restartNode(node, 'stop', () => quietFor(awayMs));
     },
   };
 };

@@ -16,12 +16,12 @@ import { nextFaults } from './faults.js';
 import type { HistoryRecord } from './history.js';
 import { consumers, readHistory } from './history.js';
 import { between, seededRandom } from './random.js';
-import { brokerNames } from './scene.js';
+import { brokerNames } from './child-settings.js';
 import { longestPauses } from './pauses.js';
 import { describeCounts, describeOutcome } from './report.js';
 import { checkAcks, countAcks } from './sent-acks.js';
 import { readIgnoredMembers, readLeaderChanges, ServerRecord } from './server-record.js';
-import { World } from './world.js';
+import { Testbed } from './testbed.js';
 
 const say = (line: string) => void process.stdout.write(`${line}\n`);
 
@@ -52,17 +52,17 @@ const sinceStart = () => `${((Date.now() - startedAt) / 1_000).toFixed(1).padSta
 const stalls: string[] = [];
 const historyFile = join(folder, 'history.jsonl');
 const serverRecordFile = join(folder, 'servers.log');
-const world = await World.create({ historyFile, serverRecordFile, seed, topology, broker });
-process.once('exit', () => world.killNow());
+const testbed = await Testbed.create({ historyFile, serverRecordFile, seed, topology, broker });
+process.once('exit', () => testbed.killNow());
 try {
-  await world.start();
+  await testbed.start();
   await torment(topology);
   say(`${sinceStart()}  faults are over; waiting until everything is handled`);
-  await world.end();
+  await testbed.end();
 } catch (error) {
   stalls.push(error instanceof Error ? error.message : String(error));
 } finally {
-  await world.dispose();
+  await testbed.dispose();
 }
 
 const changes = await readLeaderChanges(serverRecordFile);
@@ -91,19 +91,19 @@ for (const line of describeCounts(counts)) say(line);
 say(`acks that left the consumers: ${String(countAcks(history))}`);
 if (topology === 'cluster' && broker === 'stan') {
   const [lost, disordered] = [excuses.filter(({ isLoss }) => isLoss), excuses.filter(({ isLoss }) => !isLoss)];
-  say(`${String(changes.length)} leaders; violations that the servers' own record explains:`);
+  say(`${String(changes.length)} leaders; violations that the server traces explain:`);
   say(`       ${String(lost.length)} events that a subscription was never sent again`);
   sayFirst(lost.map(({ violation, proof }) => `${violation}: ${proof}`));
   say(`       ${String(disordered.length)} first deliveries that a later leader sent again`);
   sayFirst(disordered.map(({ violation, proof }) => `${violation}: ${proof}`));
 }
-if (world.unfinishedStops > 0) say(`${String(world.unfinishedStops)} nodes did not end when asked to, and were killed`);
+if (testbed.unfinishedStops > 0) say(`${String(testbed.unfinishedStops)} nodes ignored SIGTERM and were killed`);
 const run = `${broker}, ${topology}, ${String(minutes)} min, seed ${String(seed)}`;
 for (const line of describeOutcome({ run, counts, pauses: longestPauses(history), excuses })) say(line);
 const failed = checks.filter(({ violations }) => violations.length > 0).length;
 if (failed === 0) rmSync(folder, { recursive: true, force: true });
 else {
-  for (const line of world.describeOutput()) say(line);
+  for (const line of testbed.describeOutput()) say(line);
   say(
     `history: ${historyFile}; the same faults again: --broker ${broker} --topology ${topology} --minutes ${String(minutes)} --seed ${String(seed)}`,
   );
@@ -123,15 +123,15 @@ async function torment(name: TopologyName): Promise<void> {
     await quietFor(random() < 0.15 ? 12_000 : between(random, 300, 3_000));
     const faults = nextFaults(random, name);
     say(`${sinceStart()}  ${faults.map(({ kind, targets }) => `${kind} ${targets.join()}`).join(' + ')}`);
-    await Promise.all(faults.map(strike));
+    await Promise.all(faults.map(inject));
   }
 }
 
-async function strike(fault: Fault): Promise<void> {
+async function inject(fault: Fault): Promise<void> {
   const at = Date.now();
   try {
-    await withDeadline(fault.strike(world), { what: `the end of the fault "${fault.kind}"`, timeoutMs: 180_000 });
+    await withDeadline(fault.inject(testbed), { what: `the end of the fault "${fault.kind}"`, timeoutMs: 180_000 });
   } finally {
-    world.record({ type: 'fault', kind: fault.kind, targets: fault.targets, until: Date.now() }, at);
+    testbed.record({ type: 'fault', kind: fault.kind, targets: fault.targets, until: Date.now() }, at);
   }
 }

@@ -4,30 +4,38 @@ import { ClientStan } from '../../../lib/index.js';
 import { quietFor } from '../../support/wait.js';
 import { openHistory } from './history.js';
 import { between, seededRandom } from './random.js';
-import { driverOf, onCommand, publishTimeoutMs, readScene, sessionOptions, tell, untilConnected } from './scene.js';
+import {
+  createDriver,
+  onCommand,
+  publishTimeoutMs,
+  readSettings,
+  sessionOptions,
+  notifyParent,
+  untilConnected,
+} from './child-settings.js';
 
 /** Concurrent publishes. */
 const width = 20;
 
-const scene = readScene();
-const record = openHistory(scene.historyFile);
-const random = seededRandom(scene.seed);
+const settings = readSettings();
+const record = openHistory(settings.historyFile);
+const random = seededRandom(settings.seed);
 const client = new ClientStan({
   ...sessionOptions,
-  clusterId: scene.clusterId,
-  clientId: scene.process,
-  servers: scene.url,
-  driver: driverOf(scene),
+  clusterId: settings.clusterId,
+  clientId: settings.process,
+  servers: settings.url,
+  driver: createDriver(settings),
   publishTimeoutMs,
   drainTimeoutMs: publishTimeoutMs + 1_000,
 });
 
-let [nextId, open, paused, ended] = [scene.incarnation * 1_000_000, 0, false, false];
+let [nextId, open, paused, ended] = [settings.incarnation * 1_000_000, 0, false, false];
 
 async function publish(id: number): Promise<void> {
   record({ type: 'publish', id });
   try {
-    const { attempts } = await client.emitAsync(scene.subject, { id });
+    const { attempts } = await client.emitAsync(settings.subject, { id });
     record({ type: 'resolved', id, attempts, server: serverId() });
   } catch (error) {
     const { code, mayBeStored = false } = error as { code: string; mayBeStored?: boolean };
@@ -66,14 +74,14 @@ function publishMore(): void {
         publishMore();
       });
   }
-  if (paused && open === 0) tell('paused');
+  if (paused && open === 0) notifyParent('paused');
   if (ended && open === 0) void end();
 }
 
 async function end(): Promise<void> {
   await untilConnected(client);
   await client.close();
-  tell('closed');
+  notifyParent('closed');
 }
 
 client.status.subscribe((status) => status === 'connected' && serverId());
@@ -83,5 +91,5 @@ onCommand((command) => {
   publishMore();
 });
 await client.connect();
-tell('ready');
+notifyParent('ready');
 publishMore();

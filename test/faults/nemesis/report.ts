@@ -49,7 +49,7 @@ export function describeOutcome({ run, counts, pauses, excuses }: Outcome): stri
   const row = (values: readonly (string | number)[]): string => `| ${values.map(String).join(' | ')} |`;
   return [
     `longest pause of publishing: ${describePause(pauses.any)}`,
-    `  where nothing befell the publisher: ${describePause(pauses.ofServers)}`,
+    `  without faults of the publisher: ${describePause(pauses.ofServers)}`,
     row(cells.map(([name]) => name)),
     row(cells.map(() => '---')),
     row(cells.map(([, value]) => value)),

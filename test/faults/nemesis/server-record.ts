@@ -25,7 +25,7 @@ export interface Sent {
   readonly subId: string;
   readonly isFirst: boolean;
   /** The leadership term, counted across all servers. */
-  readonly reign: number;
+  readonly term: number;
   /** Whether the server had been elected, but had not finished its promotion. */
   readonly isDuringPromotion: boolean;
 }
@@ -55,11 +55,11 @@ export class ServerRecord {
       const [, at, what, subId = '', sequence] = deliveryOrAck.exec(line) ?? [];
       const key = keys.get(subId);
       if (at === undefined || key === undefined) continue;
-      const reign = reigns.get(node) ?? 0;
-      if (what !== 'Processing ack for') record.lastReign.set(key, reign);
+      const term = reigns.get(node) ?? 0;
+      if (what !== 'Processing ack for') record.lastReign.set(key, term);
       if (!sequences.has(Number(sequence))) continue;
       const isFirst = what === 'Delivering msg to';
-      const sent = { at: timeOf(at), subId, isFirst, reign, isDuringPromotion: promoting.has(node) };
+      const sent = { at: parseTime(at), subId, isFirst, term, isDuringPromotion: promoting.has(node) };
       if (what === 'Processing ack for') record.acked.add(`${key} ${sequence ?? ''}`);
       else record.add(key, Number(sequence), sent);
     }
@@ -76,7 +76,7 @@ export class ServerRecord {
   }
 
   /** The last term in which this subscription received anything. */
-  lastReignFor(key: string): number {
+  lastTermFor(key: string): number {
     return this.lastReign.get(key) ?? 0;
   }
 
@@ -110,7 +110,7 @@ export async function readLeaderChanges(path: string): Promise<{ readonly at: nu
   for await (const line of linesOf(path)) {
     const [, time, what] = leadership.exec(line) ?? [];
     if (time === undefined) continue;
-    const at = timeOf(time);
+    const at = parseTime(time);
     if (what === 'server lost leadership') lostAt ??= at;
     else if (what === 'server became leader') changes.push({ at: lostAt ?? at, until: at });
     else {
@@ -134,7 +134,7 @@ export async function readIgnoredMembers(path: string): Promise<IgnoredMember[]>
     const node = line.slice(0, line.indexOf(' '));
     const [, changedAt = '', change] = leadership.exec(line) ?? [];
     if (change === 'server became leader') {
-      for (const period of open.values()) period.until = timeOf(changedAt);
+      for (const period of open.values()) period.until = parseTime(changedAt);
       open.clear();
       promoting = node;
     } else if (change === 'finished leader promotion' && node === promoting) promoting = undefined;
@@ -143,10 +143,10 @@ export async function readIgnoredMembers(path: string): Promise<IgnoredMember[]>
     if (time === undefined) continue;
     if (action === 'Removed' || action === 'Suspended') {
       const period = open.get(subId);
-      if (period) period.until = timeOf(time);
+      if (period) period.until = parseTime(time);
       open.delete(subId);
     } else if (node === promoting) {
-      const period = { client, at: timeOf(time), until: Infinity };
+      const period = { client, at: parseTime(time), until: Infinity };
       periods.push(period);
       open.set(subId, period);
     }
@@ -182,6 +182,6 @@ function linesOf(path: string): AsyncIterable<string> {
 }
 
 /** `2026/11/26 04:45:46.321215`, local time. */
-function timeOf(text: string): number {
+function parseTime(text: string): number {
   return Date.parse(text.replaceAll('/', '-').replace(' ', 'T'));
 }

@@ -35,7 +35,7 @@ it(
 
     for (let round = 0; round < kills; round += 1) {
       await server.start();
-      const life = new Life(server.port, channel, durables, `round ${round}`);
+      const life = new Clients(server.port, channel, durables, `round ${round}`);
       await life.begin();
       await readEverything(server.port, channel);
       expect(losses(), `after kill ${round} of seed ${seed}`).toEqual([]);
@@ -47,7 +47,7 @@ it(
     }
 
     await server.start();
-    const last = new Life(server.port, channel, durables, 'last');
+    const last = new Clients(server.port, channel, durables, 'last');
     await last.begin();
     await readEverything(server.port, channel);
     await eventually(() => durables.every((durable) => durable.missing(channel.lastSeen).length === 0), {
@@ -66,7 +66,7 @@ it(
 );
 
 /** The clients of one server process. */
-class Life {
+class Clients {
   private readonly clients: StanClient[] = [];
   private publisher: StanClient | undefined;
   private isOver = false;
@@ -101,8 +101,8 @@ class Life {
       while (client?.isAttached === true) {
         const payload = `${this.name}, ${this.nextPayload++}`;
         const unproven = await this.ackedSoFar();
-        const answer = await client.publish(CHANNEL, Buffer.from(payload), 500).catch(() => 'the connection is gone');
-        if (answer !== '') continue;
+        const response = await client.publish(CHANNEL, Buffer.from(payload), 500).catch(() => 'the connection is gone');
+        if (response !== '') continue;
         this.channel.acknowledged.add(payload);
         this.durables.forEach((ledger, index) => ledger.prove(unproven[index] ?? []));
       }
@@ -144,9 +144,9 @@ class Life {
       start: 'first',
       ...group,
     } as const;
-    const answer = await client.subscribe(request, take);
-    if (!answer.subscription) throw new Error(`${clientId} could not subscribe: ${answer.error}`);
-    own.subscription = answer.subscription;
+    const response = await client.subscribe(request, take);
+    if (!response.subscription) throw new Error(`${clientId} could not subscribe: ${response.error}`);
+    own.subscription = response.subscription;
     early.forEach(take);
   }
 

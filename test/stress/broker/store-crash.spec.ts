@@ -46,8 +46,8 @@ async function storedUntilKilled(directory: string, life: () => Promise<void>): 
   expect(writer.exitCode, said).toBeNull();
   writer.kill('SIGKILL');
   await exited;
-  const told = [...said.matchAll(/stored (\d+)\n/g)];
-  return Number(told.at(-1)?.[1] ?? 0);
+  const reported = [...said.matchAll(/stored (\d+)\n/g)];
+  return Number(reported.at(-1)?.[1] ?? 0);
 }
 
 /** Returns the last stored message. */

@@ -8,7 +8,7 @@ import { newTickets, publishAll } from '../publish.js';
 import { ListenerChild } from './listener-child.js';
 
 /** The longest wait, in server time: longer than the default heartbeats take to notice a dead client. */
-const patienceMs = 480_000;
+const maxWaitMs = 480_000;
 
 /** One variant of the demo: a server, listener processes, and the times at which events were handled. */
 export class DeadClientRun {
@@ -66,7 +66,7 @@ export class DeadClientRun {
 
   /** Lets time pass, second by second, until `check` holds or the longest wait is over. */
   async passUntil(check: () => boolean): Promise<void> {
-    const untilMs = this.server.now() + (this.server.hasVirtualClock ? patienceMs : 60_000);
+    const untilMs = this.server.now() + (this.server.hasVirtualClock ? maxWaitMs : 60_000);
     while (!check() && this.server.now() < untilMs) {
       // The listeners report their handled events over a pipe.
       await sleep(5);

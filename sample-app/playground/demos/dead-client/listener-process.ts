@@ -14,13 +14,13 @@ const listeners: Readonly<Record<Way, () => Promise<Listener>>> = {
     listenNaively({
       server: settings,
       channel: settings.channel,
-      onMessage: (message) => tell({ type: 'handled', event: eventOf<DemoEvent>(message) }),
+      onMessage: (message) => notifyParent({ type: 'handled', event: eventOf<DemoEvent>(message) }),
     }),
   'by hand': () => listenByHand({ ...settings, server: settings, handle }),
   'with the library': () => listenWithLibrary({ ...settings, server: settings, handle }),
 };
 const listener = await listeners[settings.way]();
-tell({ type: 'ready', clientId: listener.clientId });
+notifyParent({ type: 'ready', clientId: listener.clientId });
 process.once('disconnect', () => {
   void listener.close().then(() => process.exit());
   // The server may have died with the demo, and then cannot confirm the close.
@@ -28,9 +28,9 @@ process.once('disconnect', () => {
 });
 
 function handle(event: DemoEvent): void {
-  tell({ type: 'handled', event });
+  notifyParent({ type: 'handled', event });
 }
 
-function tell(message: MessageFromListener): void {
+function notifyParent(message: MessageFromListener): void {
   process.send?.(message);
 }

@@ -13,7 +13,7 @@ import { Publisher, Service } from './shop.js';
  * real servers. Returns whether nothing was lost and nothing handled twice.
  */
 export async function showMigration(): Promise<boolean> {
-  console.log(`\n${bold('migrate: leaving NATS Streaming while publishers go on')}`);
+  console.log(`\n${bold('migrate: leaving NATS Streaming while publishers keep running')}`);
   const servers = await startRealServers();
   const publishers = ['web', 'import'].map((name) => new Publisher(name, servers));
   const services = [new Service('orders', 2, servers), new Service('mail', 1, servers)];

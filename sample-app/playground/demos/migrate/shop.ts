@@ -12,7 +12,7 @@ export type Side = 'stan' | 'jetstream';
 
 const channel = 'ticket:created';
 /** One in this many events fails at first, and stays unacked while its service is migrated. */
-const troubledEvery = 50;
+const failEvery = 50;
 const troubleLastsMs = 5_000;
 
 interface Ticket {
@@ -119,10 +119,10 @@ export class Service {
     const now = performance.now();
     this.longestPauseMs = Math.max(this.longestPauseMs, now - this.lastAt);
     this.lastAt = now;
-    if (number % troubledEvery === 0) {
+    if (number % failEvery === 0) {
       const until = this.troubledUntil.get(id) ?? now + troubleLastsMs;
       this.troubledUntil.set(id, until);
-      if (now < until) throw new RetryLaterException(until - now, 'the warehouse does not answer');
+      if (now < until) throw new RetryLaterException(until - now, 'the warehouse is unavailable');
     }
     this.handled.set(id, (this.handled.get(id) ?? 0) + 1);
   }

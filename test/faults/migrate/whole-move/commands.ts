@@ -6,15 +6,15 @@ import { cleanUpAfterTest, showWhenTestFails } from '../../../support/cleanup.js
 import { latch, quietFor } from '../../../support/wait.js';
 import { between } from '../../nemesis/random.js';
 import type { Random } from '../../nemesis/random.js';
-import type { MigrationScene } from '../scene.js';
+import type { MigrationFixture } from '../fixture.js';
 
 const program = join(import.meta.dirname, '..', '..', '..', '..', 'bin', 'nestjs-stan.js');
 
 /** A busy machine may need this many. */
-const mostTries = 60;
+const maxAttempts = 60;
 
 /** Skews the clock of a process. */
-const clockWrongBy = (ms: number): string =>
+const skewClock = (ms: number): string =>
   `--import=data:text/javascript,${encodeURIComponent(`const { now } = Date;
     globalThis.Date = class extends Date { constructor(...all) { super(...(all.length > 0 ? all : [Date.now()])); } };
     Date.now = () => now() + ${ms};`)}`;
@@ -27,7 +27,7 @@ export class KilledCommands {
   private readonly crash = latch<string>();
 
   constructor(
-    private readonly scene: MigrationScene,
+    private readonly migration: MigrationFixture,
     private readonly random: Random,
     /** The clock skew of the copier's machine. */
     private readonly copierAheadMs: number,
@@ -42,7 +42,7 @@ export class KilledCommands {
   /** Keeps `migrate copy` running, and repeatedly kills it shortly after it has started work. */
   keepCopying(): void {
     if (this.isOver) return;
-    const { stan, nats } = this.scene;
+    const { stan, nats } = this.migration;
     this.note('the copier starts');
     const copier = spawn(process.execPath, [program, 'migrate', 'copy'], {
       stdio: ['ignore', 'pipe', 'pipe'],
@@ -52,7 +52,7 @@ export class KilledCommands {
         NATS_CLUSTER_ID: stan.clusterId,
         NATS_MONITORING_URL: stan.monitoringUrl,
         NATS_TO_URL: nats.url,
-        NODE_OPTIONS: clockWrongBy(this.copierAheadMs),
+        NODE_OPTIONS: skewClock(this.copierAheadMs),
       },
     });
     this.copier = copier;
@@ -71,20 +71,20 @@ export class KilledCommands {
   }
 
   /** `work` is killed at most once, and then retried while a server is down or a copy lags. */
-  async run(name: string, work: (sides: Endpoints) => Promise<unknown>): Promise<void> {
+  async run(name: string, work: (endpoints: Endpoints) => Promise<unknown>): Promise<void> {
     this.note(name);
     if (this.random() < 0.5) {
       const afterMs = between(this.random, 10, 3_000);
-      const outcome = await this.scene.runKilled(work, afterMs).catch((error: unknown) => String(error));
+      const outcome = await this.migration.runKilled(work, afterMs).catch((error: unknown) => String(error));
       this.note(`${name}, to be killed after ${afterMs} ms: ${outcome}`);
     }
     for (let tries = 1; ; tries += 1) {
       try {
-        this.note(`${name}: ${JSON.stringify(await Promise.race([this.scene.run(work), this.crashed()]))}`);
+        this.note(`${name}: ${JSON.stringify(await Promise.race([this.migration.run(work), this.crashed()]))}`);
         return;
       } catch (error) {
         this.note(`${name}: ${String(error)}`);
-        if (tries === mostTries || this.crash.isOpen()) throw error;
+        if (tries === maxAttempts || this.crash.isOpen()) throw error;
         await quietFor(500);
       }
     }

@@ -17,7 +17,7 @@ export interface Stored {
 /** How far acks and handlers may lag on a busy machine. */
 const busyForMs = 3_000;
 /** A STAN leader replicates acks once a second [STAN-FO-4]. JetStream writes a consumer's acks to disk every 100 ms. */
-const acksToldAfterMs = 1_000 + busyForMs;
+const ackReplicationMs = 1_000 + busyForMs;
 
 /**
  * Whether a redelivery was unavoidable, because the server was killed before it had stored the ack.
@@ -33,7 +33,7 @@ export function isSentAgainByServer(
     const knownUntil =
       kill.side === 'stan' && !kill.isOneOfSeveral
         ? lastStoreBefore(kill, stored) - busyForMs
-        : kill.at - acksToldAfterMs;
+        : kill.at - ackReplicationMs;
     return first.at > knownUntil;
   });
 }

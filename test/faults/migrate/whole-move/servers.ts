@@ -8,7 +8,7 @@ import { startRealServer } from '../../../support/real-server.js';
 import { closeTopology, startTopology } from '../../../support/topologies.js';
 import type { Topology } from '../../../support/topologies.js';
 import { quietFor } from '../../../support/wait.js';
-import { MigrationScene } from '../scene.js';
+import { MigrationFixture } from '../fixture.js';
 
 /** The broker that a service or a publisher uses. */
 export type Side = 'stan' | 'jetstream';
@@ -51,12 +51,12 @@ export class MoveServers {
   }
 
   /** Runs the migration steps. */
-  get scene(): MigrationScene {
+  get migration(): MigrationFixture {
     const [stan, nats] = (['stan', 'jetstream'] as const).map((side) => {
       const { clusterId, urls, monitoringUrls } = this.groups[side];
       return { clusterId, url: urls.join(), monitoringUrl: monitoringUrls.join() } as RealServer;
     });
-    return MigrationScene.between(stan as RealServer, nats as RealServer);
+    return MigrationFixture.between(stan as RealServer, nats as RealServer);
   }
 
   /** Options of a service or a publisher. */

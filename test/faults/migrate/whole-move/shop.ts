@@ -11,7 +11,7 @@ import { isSentAgainByServer } from './repetitions.js';
 import type { MoveServers, Side } from './servers.js';
 
 /** One in this many events fails at first, and stays unacked while its service is migrated. */
-const troubledEvery = 10;
+const failEvery = 10;
 const troubleLastsMs = 4_000;
 /** Long enough that a busy machine causes no redelivery to another instance. */
 const ackWaitMs = 6_000;
@@ -161,10 +161,10 @@ export class Service {
 
   private handle(side: Side, { id, number }: Ticket): void {
     const at = performance.now();
-    if (number % troubledEvery === 0) {
+    if (number % failEvery === 0) {
       const until = this.troubledUntil.get(id) ?? at + troubleLastsMs;
       this.troubledUntil.set(id, until);
-      if (at < until) throw new RetryLaterException(until - at, 'the warehouse does not answer');
+      if (at < until) throw new RetryLaterException(until - at, 'the warehouse is unavailable');
     }
     this.handled.set(id, [...(this.handled.get(id) ?? []), { side, at }]);
   }

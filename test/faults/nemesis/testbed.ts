@@ -11,14 +11,14 @@ import { Child } from './child.js';
 import type { Consumer } from './history.js';
 import { consumers, openHistory } from './history.js';
 import { openServerRecord, traceFlags } from './server-record.js';
-import type { BrokerName } from './scene.js';
+import type { BrokerName } from './child-settings.js';
 
 export type ChildName = Consumer | 'publisher';
 const childNames: readonly ChildName[] = [...consumers, 'publisher'];
 
 const subject = 'orders';
 
-export interface WorldOptions {
+export interface TestbedOptions {
   readonly historyFile: string;
   /** For the traces of a cluster's servers. */
   readonly serverRecordFile: string;
@@ -28,7 +28,7 @@ export interface WorldOptions {
 }
 
 /** The servers and processes of a run. Each process connects through its own proxy. */
-export class World {
+export class Testbed {
   readonly facts: BrokerMonitor;
   /** How many nodes ignored SIGTERM and had to be killed. */
   unfinishedStops = 0;
@@ -47,7 +47,7 @@ export class World {
   }
 
   /** Starts only the servers and proxies. */
-  static async create(options: WorldOptions): Promise<World> {
+  static async create(options: TestbedOptions): Promise<Testbed> {
     const { historyFile, serverRecordFile, seed, topology: name, broker } = options;
     const record = openHistory(historyFile);
     const heartbeat = { interval: '2s', timeout: '1s', failCount: 3 };
@@ -62,24 +62,24 @@ export class World {
     const proxies = new Map<ChildName, TcpProxy>();
     const children = new Map<ChildName, Child>();
     for (const name of childNames) {
-      const place = childNames.indexOf(name);
-      const proxy = await startTcpProxy(() => entranceFor(place, entrances).port);
+      const childIndex = childNames.indexOf(name);
+      const proxy = await startTcpProxy(() => entranceFor(childIndex, entrances).port);
       proxies.set(name, proxy);
       const common = {
         ...{ url: proxy.url, clusterId, subject, historyFile, broker },
         replicas: isCluster ? 3 : 1,
       } as const;
-      const childSeed = seed * 7_919 + 1_000 * place;
+      const childSeed = seed * 7_919 + 1_000 * childIndex;
       children.set(name, new Child({ ...common, process: name, seed: childSeed }, record));
     }
     const server = await topology.leader();
-    return new World(topology, server, proxies, children, record, jetStream ? jetStream.facts : undefined);
+    return new Testbed(topology, server, proxies, children, record, jetStream ? jetStream.facts : undefined);
   }
 
   /** Starts all processes; resolves when every one is connected. */
   async start(): Promise<void> {
     for (const [index, entrance] of this.topology.entrances.entries())
-      await this.tellServer(index === 0 ? 'lost' : 'kept', entrance);
+      await this.recordServer(index === 0 ? 'lost' : 'kept', entrance);
     // The publisher starts last, so that the durables exist before its first event.
     for (const name of childNames) await this.startChild(name);
   }
@@ -94,7 +94,7 @@ export class World {
 
   async startChild(name: ChildName): Promise<void> {
     this.child(name).start();
-    await this.child(name).whenSaid('ready', 40_000);
+    await this.child(name).waitForOutput('ready', 40_000);
   }
 
   /** Kills the server, and restarts it once `away` has resolved. */
@@ -103,25 +103,25 @@ export class World {
     this.record({ type: 'serverGone' });
     await away();
     await this.server.restart({ state });
-    await this.tellServer(state, this.server);
+    await this.recordServer(state, this.server);
   }
 
   /** Stops one node, and restarts it with its state once `away` has resolved. */
   async restartNode(node: RealServer, how: 'kill' | 'stop', away: () => Promise<void>): Promise<void> {
     // A cluster node may hang during shutdown [STAN-FO-7]. In other topologies that is a failure.
-    const patience = this.topology.name === 'cluster' ? { killAfterMs: 10_000 } : {};
+    const stopOptions = this.topology.name === 'cluster' ? { killAfterMs: 10_000 } : {};
     if (how === 'kill') await node.kill();
-    else if (!(await node.stop(patience))) this.unfinishedStops += 1;
+    else if (!(await node.stop(stopOptions))) this.unfinishedStops += 1;
     await away();
     await node.start();
-    if (this.topology.entrances.includes(node)) await this.tellServer('kept', node);
+    if (this.topology.entrances.includes(node)) await this.recordServer('kept', node);
     await this.topology.leader();
   }
 
   /** Pauses the publisher until the server confirms that everything was delivered and acked, and records that. */
   async drain(): Promise<void> {
     this.child('publisher').command('pause');
-    await this.child('publisher').whenSaid('paused', 30_000);
+    await this.child('publisher').waitForOutput('paused', 30_000);
     await this.whenDrained();
     this.child('publisher').command('resume');
   }
@@ -129,11 +129,11 @@ export class World {
   /** Shuts everything down gracefully, and fails if a process does not exit. */
   async end(): Promise<void> {
     this.child('publisher').command('end');
-    await this.child('publisher').whenSaid('closed', 30_000);
+    await this.child('publisher').waitForOutput('closed', 30_000);
     await this.whenDrained();
     for (const name of consumers) {
       this.child(name).command('end');
-      await this.child(name).whenSaid('closed', 30_000);
+      await this.child(name).waitForOutput('closed', 30_000);
     }
     await Promise.all(childNames.map((name) => this.child(name).exited()));
     // A close without a leader is reported as unconfirmed. The server drops that client once its heartbeats fail.
@@ -187,7 +187,9 @@ export class World {
     const at = Date.now();
     const channel = await this.facts.channel(subject);
     // JetStream keeps the ephemeral consumer of a killed process for a while, but nothing reads from it.
-    const subscriptions = (channel?.subscriptions ?? []).filter((one) => one.is_durable || !one.is_offline);
+    const subscriptions = (channel?.subscriptions ?? []).filter(
+      (subscription) => subscription.is_durable || !subscription.is_offline,
+    );
     const group = subscriptions.filter(({ queue_name }) => queue_name);
     const ofOne = subscriptions.filter(({ queue_name }) => !queue_name);
     const groupSent = Math.max(0, ...group.map(({ last_sent }) => last_sent));
@@ -201,7 +203,7 @@ export class World {
     return drained;
   }
 
-  private async tellServer(state: 'kept' | 'lost', entrance: RealServer): Promise<void> {
+  private async recordServer(state: 'kept' | 'lost', entrance: RealServer): Promise<void> {
     const about = (await (await fetch(`${entrance.monitoringUrl}/varz`)).json()) as { server_id: string };
     this.record({ type: 'server', server: about.server_id, state });
   }
@@ -213,7 +215,7 @@ function present<T>(value: T | undefined): T {
 }
 
 /** Each process uses a different NATS server, and falls back to the next one while that is down. */
-function entranceFor(place: number, entrances: readonly RealServer[]): RealServer {
-  const inOrder = entrances.map((_, index) => entrances[(place + index) % entrances.length]);
+function entranceFor(childIndex: number, entrances: readonly RealServer[]): RealServer {
+  const inOrder = entrances.map((_, index) => entrances[(childIndex + index) % entrances.length]);
   return present(inOrder.find((entrance) => entrance?.isRunning()) ?? inOrder[0]);
 }

@@ -26,7 +26,7 @@ const seedsWithoutGate = Math.min(seeds, 3);
 const [killsWithGate, killsWithoutGate] = [5, 1];
 
 /** A killed database takes long to restart on a busy machine. */
-const patience = { timeout: 600_000 };
+const timeouts = { timeout: 600_000 };
 
 interface Load {
   readonly keys: number;
@@ -56,7 +56,7 @@ describeWithMongo('MongoEventStore', () => {
     'a service whose mongod is killed',
     (t) => {
       for (let seed = 1; seed <= seeds; seed += 1) {
-        it(`applies each event exactly once and in order (seed ${seed})`, patience, async ({ annotate }) => {
+        it(`applies each event exactly once and in order (seed ${seed})`, timeouts, async ({ annotate }) => {
           const outcome = await run(t, seed, await effectsInMongo(mongo), load, { kill: () => mongo.server.restart() });
           await annotate(figures(load, outcome));
           expect(outcome).toEqual({ effects: eventsIn(load), outOfOrder: 0, parked: 0 });
@@ -74,7 +74,7 @@ function survivesKilledMembers(load: Load, makeEffects: () => Effects | Promise<
       for (let seed = 1; seed <= seeds; seed += 1) {
         it(
           `applies each event exactly once and in order with the version gate (seed ${seed})`,
-          patience,
+          timeouts,
           async ({ annotate }) => {
             const outcome = await run(t, seed, await makeEffects(), load);
             await annotate(figures(load, outcome));
@@ -122,7 +122,7 @@ async function run(
   { isGated = true, kill }: RunOptions = {},
 ): Promise<Outcome> {
   const kills = isGated ? killsWithGate : killsWithoutGate;
-  const random = randomOf(seed);
+  const random = createRandom(seed);
   const [subject, group] = [fresh('ticket'), fresh('orders')];
   const { url, clusterId } = t.broker;
   const settings = { url, clusterId, broker: t.name, subject, group, database: effects.database, isGated };
@@ -149,7 +149,7 @@ async function run(
     return counted === eventsIn(load) && (await effects.parkedCount()) === 0;
   };
   await eventually(isComplete, {
-    timeoutMs: patience.timeout - 60_000,
+    timeoutMs: timeouts.timeout - 60_000,
     intervalMs: 100,
     what: 'every event to be applied',
   });
@@ -192,7 +192,7 @@ function judge(histories: readonly number[][]): Pick<Outcome, 'effects' | 'outOf
 }
 
 /** A seeded generator (mulberry32). */
-function randomOf(seed: number): () => number {
+function createRandom(seed: number): () => number {
   let state = seed;
   return () => {
     state = (state + 0x6d2b79f5) | 0;

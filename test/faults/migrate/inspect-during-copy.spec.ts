@@ -3,24 +3,24 @@ import { moveService } from '../../../lib/migrate/positions/move-service.js';
 import { runCli } from '../../../lib/cli/run-cli.js';
 import { fresh } from '../../support/fresh.js';
 import { testIo } from '../../support/test-io.js';
-import { MigrationScene, publish } from './scene.js';
+import { MigrationFixture, publish } from './fixture.js';
 import { TrackedService } from './tracked-service.js';
 import { seededRandom } from '../nemesis/random.js';
 
 const ignore = () => undefined;
 
 it('JetStream commands find a channel that is still being copied, and its service', async () => {
-  const scene = await MigrationScene.start('real');
-  await scene.startCopying();
+  const migration = await MigrationFixture.start('real');
+  await migration.startCopying();
   const [channel, name] = [fresh('ticket:created'), fresh('orders')];
-  await publish(await scene.stanDriver(fresh('publisher')), channel, 20);
-  const service = new TrackedService(scene, { channel, durableName: name, queueGroup: name });
+  await publish(await migration.stanDriver(fresh('publisher')), channel, 20);
+  const service = new TrackedService(migration, { channel, durableName: name, queueGroup: name });
   await service.runMidway('stan', seededRandom(1));
-  await scene.untilLevel(channel);
-  await scene.run((sides) => moveService(sides, { name }, ignore));
+  await migration.waitUntilCaughtUp(channel);
+  await migration.run((endpoints) => moveService(endpoints, { name }, ignore));
 
   const run = async (...argv: string[]) => {
-    const io = testIo({ env: { NATS_URL: scene.natsUrl, NATS_DRIVER: 'jetstream', NATS_CLUSTER_ID: 'any' } });
+    const io = testIo({ env: { NATS_URL: migration.natsUrl, NATS_DRIVER: 'jetstream', NATS_CLUSTER_ID: 'any' } });
     const exitCode = await runCli(argv, io);
     return { exitCode, out: io.out(), err: io.err() };
   };

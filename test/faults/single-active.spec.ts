@@ -36,7 +36,7 @@ interface Run {
 }
 
 /** The broker and subject under test. */
-interface Place {
+interface Target {
   readonly url: string;
   readonly subject: string;
   readonly driver: StanClientOptions['driver'];
@@ -47,11 +47,11 @@ interface Place {
 contract(
   'singleActive under faults',
   (t) => {
-    const oneServer = (): Place => ({
+    const oneServer = (): Target => ({
       ...{ url: t.broker.url, subject: fresh('changed'), driver: t.broker.driver },
       killServer: () => t.broker.restart(),
     });
-    const cluster = async (): Promise<Place> => {
+    const cluster = async (): Promise<Target> => {
       const subject = fresh('changed');
       const { entrances, leader } = await startJetStreamCluster(subject);
       const url = entrances.map((node) => node.url).join(',');
@@ -70,7 +70,7 @@ contract(
             const runs = await run(t, await start(), { seed });
             const again = runs.filter(({ isDone }) => isDone).length - eventCount;
             await annotate(`${eventCount} events, ${again} handled again`);
-            expect({ beside: besideAnother(runs), before: beforePredecessor(runs) }).toEqual({
+            expect({ beside: findOverlaps(runs), before: findOvertakers(runs) }).toEqual({
               beside: [],
               before: [],
             });
@@ -112,15 +112,15 @@ contract(
 
     it('reorders events without singleActive, which shows that the test detects it', async () => {
       const runs = await run(t, oneServer(), { seed: undefined });
-      expect(besideAnother(runs).length + beforePredecessor(runs).length).toBeGreaterThan(0);
+      expect(findOverlaps(runs).length + findOvertakers(runs).length).toBeGreaterThan(0);
     });
   },
   { clock: 'real', needs: ['nack'] },
 );
 
 /** Handles all events with three members. A seed adds reader changes, failing events and faults. */
-async function run(t: Contract, place: Place, { seed }: { readonly seed: number | undefined }): Promise<Run[]> {
-  const { url, subject, driver } = place;
+async function run(t: Contract, target: Target, { seed }: { readonly seed: number | undefined }): Promise<Run[]> {
+  const { url, subject, driver } = target;
   const group = fresh('orders');
   const all: Member[] = [];
   const start = async (index: number) => {
@@ -148,12 +148,12 @@ async function run(t: Contract, place: Place, { seed }: { readonly seed: number 
     const index = members.indexOf(reader);
     members[index] = await start(index);
   };
-  const random = randomOf(seed ?? 0);
+  const random = createRandom(seed ?? 0);
   const faults = [
     () => replaceReader('SIGKILL'),
     () => replaceReader('SIGTERM'),
-    () => chooseReader(place),
-    () => place.killServer(),
+    () => chooseReader(target),
+    () => target.killServer(),
   ];
   let next: typeof faults = [];
   const doneCount = () => new Set(all.flatMap(({ process }) => process.done)).size;
@@ -176,14 +176,14 @@ async function run(t: Contract, place: Place, { seed }: { readonly seed: number 
 }
 
 /** Makes the server pin another reader while the current one is alive. */
-async function chooseReader({ url, subject }: Place): Promise<void> {
+async function chooseReader({ url, subject }: Target): Promise<void> {
   const connection = await connect({ servers: url.split(',') });
   const ask = async (name: string, body: object) =>
     (await connection.request(`$JS.API.${name}`, JSON.stringify(body))).json<Record<string, readonly string[]>>();
   const [stream] = (await ask('STREAM.NAMES', { subject }))['streams'] ?? [];
   const [consumer] = (await ask(`CONSUMER.NAMES.${stream}`, {}))['consumers'] ?? [];
-  const answer = await ask(`CONSUMER.UNPIN.${stream}.${consumer}`, { group: 'active' });
-  expect(answer).not.toHaveProperty('error');
+  const response = await ask(`CONSUMER.UNPIN.${stream}.${consumer}`, { group: 'active' });
+  expect(response).not.toHaveProperty('error');
   await connection.close();
 }
 
@@ -202,11 +202,11 @@ const lanesOf = (runs: readonly Run[]) =>
   );
 
 /** Runs that overlapped the previous run in their lane. */
-const besideAnother = (runs: readonly Run[]) =>
+const findOverlaps = (runs: readonly Run[]) =>
   lanesOf(runs).flatMap((lane) => lane.filter(({ fromMs }, index) => index > 0 && fromMs < lane[index - 1]!.toMs));
 
 /** Runs that started before their predecessor in the lane had succeeded. */
-const beforePredecessor = (runs: readonly Run[]) =>
+const findOvertakers = (runs: readonly Run[]) =>
   lanesOf(runs).flatMap((lane) =>
     lane.filter(
       ({ id, fromMs }) =>
@@ -214,7 +214,7 @@ const beforePredecessor = (runs: readonly Run[]) =>
     ),
   );
 
-function randomOf(seed: number): () => number {
+function createRandom(seed: number): () => number {
   let state = seed;
   return () => {
     state = (state * 1_103_515_245 + 12_345) % 2 ** 31;

@@ -5,7 +5,7 @@ import { jetstream } from '../../../lib/jetstream/index.js';
 import type { Consumer } from './history.js';
 
 /** The settings of a child process, passed as JSON in its first argument. */
-export interface ChildScene {
+export interface ChildSettings {
   readonly url: string;
   readonly clusterId: string;
   readonly broker: BrokerName;
@@ -21,7 +21,7 @@ export interface ChildScene {
 export const brokerNames = ['stan', 'jetstream'] as const;
 export type BrokerName = (typeof brokerNames)[number];
 
-export function driverOf({ broker, replicas }: ChildScene): StanDriverChoice | undefined {
+export function createDriver({ broker, replicas }: ChildSettings): StanDriverChoice | undefined {
   return broker === 'jetstream' ? jetstream({ stream: { replicas } }) : undefined;
 }
 
@@ -36,8 +36,8 @@ export const sessionOptions = {
 export const ackWaitMs = 5_000;
 export const publishTimeoutMs = 6_000;
 
-export function readScene(): ChildScene {
-  return JSON.parse(process.argv[2] ?? '{}') as ChildScene;
+export function readSettings(): ChildSettings {
+  return JSON.parse(process.argv[2] ?? '{}') as ChildSettings;
 }
 
 /** Calls `onLine` for each line on stdin; does not keep the process alive. */
@@ -47,7 +47,7 @@ export function onCommand(onLine: (line: string) => void): void {
 }
 
 /** Reports a state to the parent process. */
-export function tell(what: string): void {
+export function notifyParent(what: string): void {
   process.stdout.write(`@${what}\n`);
 }
 

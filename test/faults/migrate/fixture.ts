@@ -20,7 +20,7 @@ import { closeTopology, startTopology } from '../../support/topologies.js';
 import type { Topology } from '../../support/topologies.js';
 import { eventually, latch, quietFor } from '../../support/wait.js';
 
-export interface SceneOptions {
+export interface MigrationFixtureOptions {
   /** More flags for the real STAN server. */
   readonly args?: readonly string[];
   /** Both servers require TLS and separate credentials. @defaultValue false */
@@ -49,7 +49,7 @@ interface NativeClient {
 }
 
 /** A STAN server, and the nats-server to migrate to. */
-export class MigrationScene {
+export class MigrationFixture {
   private constructor(
     readonly stan: StanServer,
     readonly nats: RealServer,
@@ -59,8 +59,8 @@ export class MigrationScene {
 
   static async start(
     source: Source,
-    { args = [], isSecured = false, natsConfig }: SceneOptions = {},
-  ): Promise<MigrationScene> {
+    { args = [], isSecured = false, natsConfig }: MigrationFixtureOptions = {},
+  ): Promise<MigrationFixture> {
     const clusterId = fresh('cluster');
     const certificate = isSecured ? makeCertificate() : undefined;
     const tls = certificate && ['--tls', '--tlscert', certificate.cert, '--tlskey', certificate.key];
@@ -74,14 +74,14 @@ export class MigrationScene {
           : await StanBroker.start({ clusterId, port: 0, monitoringPort: 0, limits: { maxChannels: 0 } });
     const config = natsConfig === undefined ? [] : ['-c', writeConfig(natsConfig)];
     const nats = await startRealServer({ kind: 'jetstream', args: [...config, ...(tls ?? []), ...loginOf(natsUser)] });
-    const scene = new MigrationScene(stan, nats, certificate?.cert);
-    cleanUpAfterTest(() => scene.close());
-    return scene;
+    const migration = new MigrationFixture(stan, nats, certificate?.cert);
+    cleanUpAfterTest(() => migration.close());
+    return migration;
   }
 
   /** Uses existing servers, which the caller closes. */
-  static between({ url, monitoringUrl, clusterId }: RealServer, nats: RealServer): MigrationScene {
-    return new MigrationScene({ url, monitoringUrl, clusterId, close: () => Promise.resolve() }, nats, undefined);
+  static between({ url, monitoringUrl, clusterId }: RealServer, nats: RealServer): MigrationFixture {
+    return new MigrationFixture({ url, monitoringUrl, clusterId, close: () => Promise.resolve() }, nats, undefined);
   }
 
   /** Includes the credentials, if the server requires them. */
@@ -98,7 +98,7 @@ export class MigrationScene {
   }
 
   /** Runs one step on new connections, as a command does. */
-  run<Result>(work: (sides: Endpoints) => Promise<Result>): Promise<Result> {
+  run<Result>(work: (endpoints: Endpoints) => Promise<Result>): Promise<Result> {
     const { clusterId: cluster, monitoringUrl: monitoring = '' } = this.stan;
     const { stanUrl: servers, natsUrl: to, connection } = this;
     const options = { servers, cluster, monitoring, to, timeoutMs: 5_000 };
@@ -117,7 +117,7 @@ export class MigrationScene {
       onProgress: ignore,
       onWarning: ignore,
     };
-    const copying = this.run((sides) => copyChannels(sides, options));
+    const copying = this.run((endpoints) => copyChannels(endpoints, options));
     cleanUpAfterTest(() => {
       stopped.abort();
       return copying;
@@ -125,7 +125,7 @@ export class MigrationScene {
   }
 
   /** Waits until the copy has caught up with the channel. */
-  async untilLevel(channel: string): Promise<void> {
+  async waitUntilCaughtUp(channel: string): Promise<void> {
     await this.run(({ stan, jetstream }) =>
       eventually(
         async () => {
@@ -138,7 +138,7 @@ export class MigrationScene {
   }
 
   /** Runs one step, and after a delay drops its connections without closing them, as `kill -9` would. */
-  async runKilled(work: (sides: Endpoints) => Promise<unknown>, afterMs: number): Promise<'killed' | 'done'> {
+  async runKilled(work: (endpoints: Endpoints) => Promise<unknown>, afterMs: number): Promise<'killed' | 'done'> {
     const killed = latch();
     const running = this.run(async ({ stan, jetstream }) => {
       const drivers: Driver[] = [];
