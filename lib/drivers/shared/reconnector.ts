@@ -10,6 +10,7 @@ import { StanClosedError } from '../../core/errors/connection.js';
 import type { StanError } from '../../core/errors/base.js';
 import type { ResolvedReconnectOptions } from '../../core/options/connection.js';
 import { ProblemRegistry } from '../../core/problems.js';
+import { IdleSignal } from '../../core/synchronization.js';
 
 export interface ReconnectorHost {
   /** Whether requests can be sent now. */
@@ -61,8 +62,7 @@ export class Reconnector {
   private givenUpWith: StanError | undefined;
   /** The last failed attempt of the client's own reconnect loop in this outage. */
   private lastReconnect: FailedAttempt | undefined;
-  /** Called once requests can be sent, or never will be. */
-  private waiters: (() => void)[] = [];
+  private readonly upOrStopped = new IdleSignal(() => this.host.isUp() || this.stopped.aborted);
 
   constructor(
     private readonly options: ResolvedReconnectOptions,
@@ -162,7 +162,7 @@ export class Reconnector {
     while (!this.host.isUp()) {
       if (this.givenUpWith !== undefined) throw this.givenUpWith;
       if (this.closing !== undefined || this.connecting === undefined) throw this.whyNotUp(action);
-      await new Promise<void>((resolve) => this.waiters.push(resolve));
+      await this.upOrStopped.wait();
     }
   }
 
@@ -170,11 +170,7 @@ export class Reconnector {
   markUp(): void {
     this.lastReconnect = undefined;
     this.problems.clear(connectionProblem);
-    this.wakeWaiters();
-  }
-
-  private wakeWaiters(): void {
-    for (const wake of this.waiters.splice(0)) wake();
+    this.upOrStopped.check();
   }
 
   /** Retries with exponential backoff; rejects with the error of the last attempt. */
@@ -237,7 +233,7 @@ export class Reconnector {
 
   private stop(): void {
     this.stopping.abort();
-    this.wakeWaiters();
+    this.upOrStopped.check();
   }
 
   /** Overridden in tests. */
