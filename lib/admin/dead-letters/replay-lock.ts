@@ -50,7 +50,7 @@ export async function whileLocked<T>(
     max_deliver: 1,
     ack_wait: 3_600_000 * nsPerMs,
     inactive_threshold: leaseMs * nsPerMs,
-    metadata: { [consumerMetadata.lock]: owner, 'nestjs-stan.lock-id': randomUUID() },
+    metadata: { [consumerMetadata.lock]: owner, [consumerMetadata.lockId]: randomUUID() },
   };
   try {
     await api.putConsumer(stream, config, 'create');

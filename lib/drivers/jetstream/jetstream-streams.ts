@@ -36,6 +36,8 @@ const invalidConfig = 10_052;
 export const stageKey = 'nestjs-stan.stage';
 /** The metadata key for the STAN channel that a stream was copied from. */
 export const copiedChannelKey = 'nestjs-stan.channel';
+/** The metadata key for the last copied sequence, set once the stream accepts publishers. */
+export const copiedToKey = 'nestjs-stan.copied-to';
 
 /** The result of a lookup; a `StreamConfig` is one. */
 interface FoundStream extends Partial<Pick<KnownStream, 'subjects' | 'isPartial' | 'isClosed' | 'isCopy'>> {

@@ -8,6 +8,15 @@ export const headersName = 'Stan-Headers';
 /** The NATS header by which the server recognizes duplicates. */
 export const messageIdName = 'Nats-Msg-Id';
 
+/** The NATS header with a message's time to live. */
+export const ttlName = 'Nats-TTL';
+
+/**
+ * The header with the time at which STAN stored a copied event, in nanoseconds since 1970. JetStream's own timestamp is the
+ * time of the copy.
+ */
+export const timestampName = 'Stan-Timestamp';
+
 /** The `Nats-Msg-Id` that every release gives an event without an id of its own. */
 const generatedId = /^[0-9a-f]{32}\.\d+$/;
 

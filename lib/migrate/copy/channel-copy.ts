@@ -1,6 +1,7 @@
 import { nsPerMs, pauseFor, systemClock } from '../../core/clock.js';
 import { Backoff } from '../../core/backoff.js';
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
+import { messageIdName } from '../../drivers/jetstream/nats-headers.js';
 import type { Channelz } from '../../monitoring/index.js';
 import { findForwarder } from '../endpoints/channel-state.js';
 import type { CopiedStream } from '../endpoints/copied-stream.js';
@@ -228,7 +229,7 @@ export class ChannelCopy {
           run.end({ type: 'old', event: message });
         else {
           const id = forwardedId(stream, sequence);
-          run.write(this.channel, this.buildHeaders(message, `Nats-Msg-Id: ${id}`, stream), message);
+          run.write(this.channel, this.buildHeaders(message, `${messageIdName}: ${id}`, stream), message);
         }
       },
       onStored: ({ sequence }) => this.stored(sequence),

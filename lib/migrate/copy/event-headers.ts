@@ -1,6 +1,5 @@
 import type { DriverMessage } from '../../core/driver/driver.js';
-import { headersName } from '../../drivers/jetstream/nats-headers.js';
-import { timestampName } from '../endpoints/first-event.js';
+import { headersName, timestampName, ttlName } from '../../drivers/jetstream/nats-headers.js';
 import { toBytes } from './stream-writer.js';
 
 export interface HeaderBlock {
@@ -24,7 +23,7 @@ export function buildHeaders(
   const { headerText } = message;
   const lines = [
     // In order of importance, since headers that do not fit are dropped from the end.
-    ...(ttlSeconds === undefined ? [] : [['Nats-TTL', String(ttlSeconds)] as const]),
+    ...(ttlSeconds === undefined ? [] : [[ttlName, String(ttlSeconds)] as const]),
     ...(headerText === '' ? [] : [[headersName, headerText] as const]),
     [timestampName, String(message.timestampNs)] as const,
   ];

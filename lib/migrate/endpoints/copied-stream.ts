@@ -1,5 +1,5 @@
 import { JetStreamApiError, unlessMissing } from '../../drivers/jetstream/jetstream-api.js';
-import { copiedChannelKey, stageKey, toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
+import { copiedChannelKey, copiedToKey, stageKey, toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
 import { Numbering } from './numbering.js';
 import type { JetStreamEndpoint } from './endpoints.js';
 
@@ -18,7 +18,7 @@ export const metadataNames = {
   /** The cluster id of the source STAN server. */
   cluster: 'nestjs-stan.cluster',
   /** On an open stream: the last event copied with its own sequence number. Later events were forwarded. */
-  copiedTo: 'nestjs-stan.copied-to',
+  copiedTo: copiedToKey,
   /** The {@link Numbering}, if STAN was restarted without its events. */
   numbering: 'nestjs-stan.numbering',
   /** `copy` for a stream created with `--max-bytes`, until `migrate finish` applies the channel's limits. */

@@ -1,15 +1,10 @@
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 import type { StartAt } from '../../core/options/subscription.js';
 import { decodeHeaders, unlessMissing } from '../../drivers/jetstream/jetstream-api.js';
+import { timestampName } from '../../drivers/jetstream/nats-headers.js';
 import { readEvents } from '../../drivers/shared/read-events.js';
 import type { CopiedStream } from './copied-stream.js';
 import type { JetStreamEndpoint } from './endpoints.js';
-
-/**
- * The header with the time at which STAN stored an event, in nanoseconds since 1970. JetStream's own timestamp is the
- * time of the copy.
- */
-export const timestampName = 'Stan-Timestamp';
 
 /** STAN does not signal that there are no events, so a timeout has to. */
 const silenceMs = 1_000;

@@ -1,4 +1,5 @@
 import { bytesPerRequest } from '../../drivers/jetstream/connection/bytes-per-request.js';
+import { messageIdName } from '../../drivers/jetstream/nats-headers.js';
 import { AckSubject } from '../../drivers/jetstream/reading/jetstream-message.js';
 import type { NatsMessage } from '../../drivers/jetstream/connection/vendor-internals.js';
 import type { CopiedStream } from './copied-stream.js';
@@ -68,7 +69,7 @@ async function* readBatches(
       const bytes = Buffer.from(reply);
       // A status message ends the batch.
       if (!ackSubject.read(bytes, 0, bytes.length)) break;
-      batch.push({ sequence: ackSubject.sequence, id: headers?.get('Nats-Msg-Id') ?? '', data, headers });
+      batch.push({ sequence: ackSubject.sequence, id: headers?.get(messageIdName) ?? '', data, headers });
     }
     if (batch.length === 0) return;
     yield batch;

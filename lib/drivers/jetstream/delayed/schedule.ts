@@ -1,6 +1,7 @@
 import { escapeName } from '../escape-name.js';
 import { decodeHeaders, holds, unlessMissing } from '../jetstream-api.js';
 import type { JetStreamApi, StoredEvent, StreamConfig } from '../jetstream-api.js';
+import { ttlName } from '../nats-headers.js';
 
 /** A delayed event is stored as a schedule on `_later.<subject>.<id>`. */
 export const schedulePrefix = '_later';
@@ -27,7 +28,7 @@ export function createScheduleHeaders(subject: string, atMs: number, ttl: string
   const ttlLine = ttl === undefined ? '' : `Nats-Schedule-TTL: ${ttl}\r\n`;
   const time = new Date(atMs).toISOString();
   // `never` exempts the schedule from the stream's max_age.
-  return `Nats-Schedule: @at ${time}\r\nNats-Schedule-Target: ${toDueSubject(subject)}\r\nNats-TTL: never\r\n${ttlLine}`;
+  return `Nats-Schedule: @at ${time}\r\nNats-Schedule-Target: ${toDueSubject(subject)}\r\n${ttlName}: never\r\n${ttlLine}`;
 }
 
 /** The server counts a TTL in whole seconds. */

@@ -16,7 +16,7 @@ import { toLateReplacementError } from '../delayed/pending-schedules.js';
 import { createScheduleHeaders, formatTtl, toScheduleSubject } from '../delayed/schedule.js';
 import { parseJsonObject } from '../jetstream-api.js';
 import type { JetStreamStreams } from '../jetstream-streams.js';
-import { headersName, messageIdName, toHeaderLines } from '../nats-headers.js';
+import { headersName, messageIdName, toHeaderLines, ttlName } from '../nats-headers.js';
 import type { KnownStream } from '../stream-cache.js';
 import type { PubAck } from './ack-source.js';
 import { extractEncodedId, toMessageId } from './message-id.js';
@@ -316,7 +316,7 @@ function toSendOptions(subject: string, { atMs, id, ttlMs }: PublishSchedule, me
   const ttl = ttlMs === undefined ? undefined : formatTtl(ttlMs);
   const expires = ttl !== undefined;
   if (atMs === undefined)
-    return { address: subject, isDelayed: false, scheduleId: undefined, expires, headers: `Nats-TTL: ${ttl}\r\n` };
+    return { address: subject, isDelayed: false, scheduleId: undefined, expires, headers: `${ttlName}: ${ttl}\r\n` };
   const address = toScheduleSubject(subject, id ?? messageId);
   return { address, isDelayed: true, scheduleId: id, expires, headers: createScheduleHeaders(subject, atMs, ttl) };
 }

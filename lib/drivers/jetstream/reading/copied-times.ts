@@ -2,7 +2,8 @@ import { nsPerMs } from '../../../core/clock.js';
 import type { StartAt } from '../../../core/options/subscription.js';
 import { decodeHeaders, unlessMissing } from '../jetstream-api.js';
 import type { EventSelector, JetStreamApi, StreamConfig } from '../jetstream-api.js';
-import { stageKey } from '../jetstream-streams.js';
+import { copiedToKey, stageKey } from '../jetstream-streams.js';
+import { timestampName } from '../nats-headers.js';
 
 /**
  * The stream and sequence from which an event was sourced. Source: nats-server 2.15.2 server/stream.go
@@ -10,14 +11,7 @@ import { stageKey } from '../jetstream-streams.js';
  */
 export const sourceHeader = /^Nats-Stream-Source: ([^\s:]+)\S* (\d+)/m;
 
-/** When STAN stored the event, in nanoseconds since 1970 (`lib/migrate/copy/event-headers.ts`). */
-const timestampHeader = /^Stan-Timestamp: (\d+)/m;
-
-/**
- * The metadata key for the last copied sequence, set once the stream accepts publishers
- * (`lib/migrate/endpoints/copied-stream.ts`).
- */
-const copiedToKey = 'nestjs-stan.copied-to';
+const timestampHeader = new RegExp(`^${timestampName}: (\\d+)`, 'm');
 
 /** A start position that does not depend on any clock's current time. */
 export type AbsoluteStart = Exclude<StartAt, { readonly agoMs: number }>;

@@ -25,6 +25,8 @@ export const consumerMetadata = {
   elsewhere: 'nestjs-stan.elsewhere',
   /** The owner of the lock, if the consumer is a lock; such a consumer has no readers. */
   lock: 'nestjs-stan.lock',
+  /** Unique to each attempt to take a lock. */
+  lockId: 'nestjs-stan.lock-id',
 } as const;
 
 /**
