@@ -392,3 +392,20 @@ export type DriverFactory = (options: ResolvedConnectionOptions, clock?: Clock) 
 export function driverChoice(names: BrokerNames, make: DriverFactory): StanDriverChoice {
   return Object.freeze({ ...names, [driverFactoryKey]: make });
 }
+
+/** A short-lived subscription that receives at most one event, and acks none. */
+export function createProbeRequest(
+  subject: string,
+  startAt: 'first' | 'lastReceived' | 'new',
+): DriverSubscriptionRequest {
+  return {
+    subject,
+    queueGroup: undefined,
+    durableName: undefined,
+    startAt,
+    ackWaitMs: 30_000,
+    maxInFlight: 1,
+    manualAck: true,
+    resumeAt: () => startAt,
+  };
+}

@@ -12,6 +12,7 @@ import type {
   LastEvent,
   PublishAttemptDone,
 } from '../../core/driver/driver.js';
+import { createProbeRequest } from '../../core/driver/driver.js';
 import type { StanError } from '../../core/errors/base.js';
 import {
   ClientReplacedError,
@@ -378,18 +379,4 @@ export class StanDriver implements Driver {
     if (this.reconnector.isConnected) return;
     if (session?.isReady() && this.subscriptions.areAttachedTo(session)) this.reconnector.setStatus('connected');
   }
-}
-
-/** A short-lived subscription that receives at most one event, and acks none. */
-function createProbeRequest(subject: string, startAt: 'new' | 'lastReceived'): DriverSubscriptionRequest {
-  return {
-    subject,
-    queueGroup: undefined,
-    durableName: undefined,
-    startAt,
-    ackWaitMs: 30_000,
-    maxInFlight: 1,
-    manualAck: true,
-    resumeAt: () => startAt,
-  };
 }

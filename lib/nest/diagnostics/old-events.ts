@@ -1,5 +1,6 @@
 import { isDoneWithin, nsPerMs } from '../../core/clock.js';
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
+import { createProbeRequest } from '../../core/driver/driver.js';
 
 /** How long the server may take to send the first and the last event of a channel. */
 const readTimeoutMs = 5_000;
@@ -45,22 +46,10 @@ async function readOne(
   let found: DriverMessage | undefined;
   let onArrival: () => void = () => undefined;
   const arrived = new Promise<void>((resolve) => (onArrival = resolve));
-  const subscription = await driver.subscribe(
-    {
-      subject,
-      queueGroup: undefined,
-      durableName: undefined,
-      startAt,
-      ackWaitMs: 30_000,
-      maxInFlight: 1,
-      manualAck: true,
-      resumeAt: () => startAt,
-    },
-    (message) => {
-      found ??= message;
-      onArrival();
-    },
-  );
+  const subscription = await driver.subscribe(createProbeRequest(subject, startAt), (message) => {
+    found ??= message;
+    onArrival();
+  });
   await isDoneWithin(readTimeoutMs, arrived);
   await subscription.close();
   return found;

@@ -138,3 +138,6 @@ export function isUnreachable(error: unknown): boolean {
   const namePattern = /^Mongo(Network|ServerSelection|PoolCleared|Topology)/;
   return [...walkCauses(error)].some((link) => namePattern.test((link as { name?: string }).name ?? ''));
 }
+
+/** The server's error code for a missing privilege. */
+export const unauthorized = 13;

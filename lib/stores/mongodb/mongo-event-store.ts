@@ -19,7 +19,7 @@ import { CommitListeners } from '../../core/outbox/commit-listeners.js';
 import { pollTimeoutMs, scanTimeoutMs, withStoreTimeout } from '../../core/store-timeout.js';
 import type { StanMongo } from './adapters.js';
 import { entityId, foundDocument, toDocument, toKey, toParkedEvent, toVersionFilter } from './documents.js';
-import { duplicateKey, getCollection, hasCode, ignoreCode, loseRace, namespaceExists } from './driver.js';
+import { duplicateKey, getCollection, hasCode, ignoreCode, loseRace, namespaceExists, unauthorized } from './driver.js';
 import type { MongoCollection, MongoDatabase, MongoDocument } from './driver.js';
 import { MongoEventStoreOptions } from './mongo-event-store.options.js';
 import { MongoOutbox } from './outbox.js';
@@ -403,8 +403,6 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     }
   }
 }
-
-const unauthorized = 13;
 
 /** Increment this whenever the stored format changes. */
 const newestMigration = 1;

@@ -5,7 +5,7 @@ import type { NewOutboxEvent, OutboxRound, OutboxStats, OutboxStore } from '../.
 import { scanTimeoutMs, storeTimeoutMs } from '../../core/store-timeout.js';
 import type { StanMongo } from './adapters.js';
 import { foundDocument } from './documents.js';
-import { hasCode, ignoreCode, loseRace, namespaceExists } from './driver.js';
+import { hasCode, ignoreCode, loseRace, namespaceExists, unauthorized } from './driver.js';
 import type { MongoDatabase, MongoSession } from './driver.js';
 import { getOutboxCollections, readOutboxStats } from './outbox-collections.js';
 import type { OutboxCollections } from './outbox-collections.js';
@@ -123,7 +123,6 @@ interface MongoOutboxSetup<Session> {
   readonly onAdded: (session: Session) => void;
 }
 
-const unauthorized = 13;
 const keyLifetimeSeconds = 86_400;
 
 function assertInTransaction(tx: unknown, transaction: unknown, subject: string): MongoSession {

@@ -4,7 +4,7 @@ import { errorText } from '../../core/errors/describe.js';
 import { EarlyCommitError, TransactionTimeoutError } from '../../core/errors/stores-and-tools.js';
 import type { TransactionLimit } from '../../core/event-store.js';
 import type { StanMongo } from './adapters.js';
-import { duplicateKey, hasCode, hasLabel, isUnreachable, readAs } from './driver.js';
+import { duplicateKey, hasCode, hasLabel, isUnreachable, readAs, unauthorized } from './driver.js';
 import type { MongoDatabase, MongoDocument, MongoSession } from './driver.js';
 
 /**
@@ -274,7 +274,6 @@ const endedByServer =
 
 const lifetimeLimit = 'transactionLifetimeLimitSeconds';
 
-const unauthorized = 13;
 const writeConflict = 112;
 const apiStrictError = 323;
 /** Atlas rejects commands that its tier does not support with this code. */

@@ -64,3 +64,6 @@ function withoutStatement(text: string, statement: string): string {
 }
 
 const isText = (value: unknown): value is string => typeof value === 'string' && value !== '';
+
+/** The SQLSTATE for a missing privilege. */
+export const insufficientPrivilege = '42501';

@@ -2,7 +2,7 @@ import { Logger } from '@nestjs/common';
 
 import { StoreSchemaError } from '../../core/errors/stores-and-tools.js';
 import type { Query } from './background-sql.js';
-import { DatabaseError } from './database-error.js';
+import { DatabaseError, insufficientPrivilege } from './database-error.js';
 import { quoted, schemaStatement } from './migrations.js';
 import { outboxStatements } from './outbox-tables.js';
 import { getCells } from './rows.js';
@@ -52,8 +52,6 @@ export async function prepareOutboxSchema(query: Query, schema: string, mayCreat
       `has a function outbox_add that this role may not execute; run GRANT EXECUTE ON FUNCTION ${name}.outbox_add TO <role>`,
     );
 }
-
-const insufficientPrivilege = '42501';
 
 /** Without its other indexes the outbox works, only slower. */
 const requiredObjects = [

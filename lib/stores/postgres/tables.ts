@@ -1,7 +1,7 @@
 import { StoreSchemaError } from '../../core/errors/stores-and-tools.js';
 import type { StanSql } from './adapters.js';
 import type { Query } from './background-sql.js';
-import { DatabaseError } from './database-error.js';
+import { DatabaseError, insufficientPrivilege } from './database-error.js';
 import {
   indexNames,
   markStatements,
@@ -102,5 +102,3 @@ export class Tables<Tx> {
     return found.length === names.length;
   }
 }
-
-const insufficientPrivilege = '42501';
