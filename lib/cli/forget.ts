@@ -1,7 +1,6 @@
 import { describeKeptReplay } from '../admin/forget.js';
 import type { ForgetResult } from '../admin/index.js';
-import { plural } from '../admin/shared/format.js';
-import { listed } from '../core/errors/describe.js';
+import { listed, plural } from '../core/errors/describe.js';
 import { parseText } from '../core/options/parse-settings.js';
 import { withAdmin } from './shared/admin.js';
 import type { CliIo } from './shared/cli-io.js';

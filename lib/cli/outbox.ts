@@ -2,8 +2,9 @@ import type { Command } from 'commander';
 
 import { StanAdmin } from '../admin/index.js';
 import type { OutboxDiscardAllRequest, OutboxItem, OutboxRequest, StanAdminOutbox } from '../admin/index.js';
-import { formatAge, formatBytes, plural } from '../admin/shared/format.js';
+import { formatAge, formatBytes } from '../admin/shared/format.js';
 import { formatPayload } from '../admin/shared/payload.js';
+import { plural } from '../core/errors/describe.js';
 import { printable } from '../core/errors/printable.js';
 import { parseText } from '../core/options/parse-settings.js';
 import type { CliIo } from './shared/cli-io.js';

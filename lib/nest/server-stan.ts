@@ -7,6 +7,7 @@ import { systemClock } from '../core/clock.js';
 import type { Clock } from '../core/clock.js';
 import type { Driver, StanStatus } from '../core/driver/driver.js';
 import { NotConnectedError, StanClosedError } from '../core/errors/connection.js';
+import { plural } from '../core/errors/describe.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import type { ParkedStream } from '../core/event-store.js';
 import { getServerAddress } from '../core/observe/telemetry.js';
@@ -22,7 +23,7 @@ import type { StanServerEvents } from './events/event-hub.js';
 import { ServerEvents } from './events/server-events.js';
 import { prepareBatchStore } from './handlers/batch-store.js';
 import { HandlerRegistry } from './handlers/handler-registry.js';
-import { checkHandlers, countHandlers } from './handlers/handlers.js';
+import { checkHandlers } from './handlers/handlers.js';
 import { HandlerRunner } from './handlers/run-handler.js';
 import type { ProcessingHooks } from './handlers/run-handler.js';
 import { SafeLogger } from './log/log.js';
@@ -171,7 +172,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     await driver.connect();
 
     const { clientId } = this.options.connection;
-    const handlers = countHandlers(checked.handlers.length);
+    const handlers = plural(checked.handlers.length, 'handler');
     this.serverEvents.log.log(`connected as "${clientId}", subscribing ${handlers}`);
     await this.serverEvents.findLostEvents(checked.handlers);
     await subscriptions.start(checked);

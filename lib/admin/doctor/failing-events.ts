@@ -1,18 +1,19 @@
 import { getServiceName, isAcked } from '../../core/channel-info.js';
 import type { SubscriptionFacts } from '../../core/channel-info.js';
+import { plural } from '../../core/errors/describe.js';
 import { deadLetterCommand, formatShellOption } from '../../core/errors/shell-command.js';
 import { longFailureMs, maxReportedPerHandler } from '../../core/failing-events.js';
 import type { FailingEvent } from '../../core/failing-events.js';
 import { getControlSubject } from '../../core/options/service.js';
 import { findControl } from '../pauses/control-channel.js';
-import { formatAge, plural } from '../shared/format.js';
+import { formatAge } from '../shared/format.js';
 import type { Observation, Snapshot } from './snapshot.js';
 
 /** Events that are past `maxDeliveries` and still unacked. */
 export function checkFailing(snapshot: Snapshot): Observation[] {
   return groupEvents(snapshot, (event) => getKind(event) === 'exhausted').map((events) => {
     const [{ sequence, deliveries, error }] = events;
-    const finding = `event ${sequence} is past maxDeliveries and still unacked after ${deliveries} ${deliveries === 1 ? 'delivery' : 'deliveries'} (${error})`;
+    const finding = `event ${sequence} is past maxDeliveries and still unacked after ${plural(deliveries, 'delivery', 'deliveries')} (${error})`;
     return toObservation(events, finding + describeOthers(events, 'so are'), adviseOnFailure(snapshot, events[0]));
   });
 }

@@ -1,6 +1,7 @@
+import { plural } from '../../core/errors/describe.js';
 import { formatShellOption } from '../../core/errors/shell-command.js';
 import { maxOutboxAgeMs } from '../../core/outbox/outbox-monitor.js';
-import { formatAge, plural } from '../shared/format.js';
+import { formatAge } from '../shared/format.js';
 import type { Observation, Snapshot } from './snapshot.js';
 
 export function checkRefusedOutbox(snapshot: Snapshot): Observation[] {

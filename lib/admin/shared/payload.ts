@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer';
+import { plural } from '../../core/errors/describe.js';
 import { decodeUtf8 } from '../../core/payload/codec.js';
 import { parseExactly, replaceWhitespace } from './exact-json.js';
 
@@ -34,5 +35,5 @@ export function formatPayload(bytes: Buffer): string {
 
 /** "2 of 10 events are not JSON in UTF-8" */
 export function describeUnreadableEvents(unreadable: number, total: number): string {
-  return `${unreadable} of ${total} ${total === 1 ? 'event' : 'events'} ${unreadable === 1 ? 'is' : 'are'} not JSON in UTF-8`;
+  return `${unreadable} of ${plural(total, 'event')} ${unreadable === 1 ? 'is' : 'are'} not JSON in UTF-8`;
 }

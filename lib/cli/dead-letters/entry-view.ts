@@ -1,8 +1,9 @@
 import type { DeadLetter } from '../../core/delivery/dead-letter.js';
 import { causePrefix, decodePayload } from '../../core/delivery/dead-letter.js';
+import { plural } from '../../core/errors/describe.js';
 import { printable, printableLines, printableStack } from '../../core/errors/printable.js';
 import type { Column } from '../shared/output.js';
-import { formatAge, plural } from '../../admin/shared/format.js';
+import { formatAge } from '../../admin/shared/format.js';
 import { formatPayload } from '../../admin/shared/payload.js';
 import { describeUnreadable, toCause } from '../../admin/dead-letters/dead-letter-entry.js';
 import type { DeadLetterStep, StoredDeadLetter } from '../../admin/index.js';

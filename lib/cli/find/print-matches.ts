@@ -6,8 +6,9 @@ import type {
   FoundEvent,
   OutboxItem,
 } from '../../admin/index.js';
-import { formatAge, formatTime, plural } from '../../admin/shared/format.js';
+import { formatAge, formatTime } from '../../admin/shared/format.js';
 import { formatPayload } from '../../admin/shared/payload.js';
+import { plural } from '../../core/errors/describe.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printMessage } from '../shared/cli-io.js';
 import { toPayloadJson } from '../shared/events.js';
@@ -79,7 +80,7 @@ function describeState({ state, lastSent, unacked, offline, failure }: EventAtSe
     case 'sent':
       return `sent; handled, or one of the ${unacked} that it has not acked`;
     case 'failing':
-      return `failing, ${failure?.deliveries ?? 0} ${failure?.deliveries === 1 ? 'delivery' : 'deliveries'} so far: ${failure?.error ?? ''}`;
+      return `failing, ${plural(failure?.deliveries ?? 0, 'delivery', 'deliveries')} so far: ${failure?.error ?? ''}`;
     case 'handled':
       return 'handled';
     case 'dead-lettered':

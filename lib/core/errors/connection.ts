@@ -1,5 +1,5 @@
 import { StanError } from './base.js';
-import { errorText } from './describe.js';
+import { errorText, plural } from './describe.js';
 import { mayBeCredentials, redactServerUrls } from './redact.js';
 import type { PublishFailureDetails } from './publish.js';
 
@@ -251,8 +251,8 @@ export class DrainTimeoutError extends StanError {
 }
 
 function undrained(handlers: number, publishes: number): string {
-  const running = `${handlers} ${handlers === 1 ? 'handler' : 'handlers'} still running`;
-  const pending = `${publishes} ${publishes === 1 ? 'publish' : 'publishes'} pending`;
+  const running = `${plural(handlers, 'handler')} still running`;
+  const pending = `${plural(publishes, 'publish', 'publishes')} pending`;
   if (handlers > 0) {
     return `${publishes > 0 ? `${running}, ${pending}` : running}; raise drainTimeoutMs above the slowest handler`;
   }

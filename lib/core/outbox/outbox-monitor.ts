@@ -1,6 +1,6 @@
 import { systemClock } from '../clock.js';
 import type { Clock } from '../clock.js';
-import { errorText } from '../errors/describe.js';
+import { errorText, plural } from '../errors/describe.js';
 import type { OutboxStats } from '../outbox-store.js';
 import { PeriodicTask } from '../periodic-task.js';
 import { ProblemRegistry } from '../problems.js';
@@ -65,9 +65,9 @@ export class OutboxMonitor {
   private onStats(stats: OutboxStats): void {
     const { waiting, refused, oldestMs } = stats;
     const refusal =
-      `the broker refuses ${countEvents(refused)} of the outbox, blocking later events of the same key: ` +
+      `the broker refuses ${plural(refused, 'event')} of the outbox, blocking later events of the same key: ` +
       'run nestjs-stan outbox list to see why';
-    const backlog = `the outbox is ${Math.round(oldestMs / 1_000)} s behind, with ${countEvents(waiting)} waiting: check the broker`;
+    const backlog = `the outbox is ${Math.round(oldestMs / 1_000)} s behind, with ${plural(waiting, 'event')} waiting: check the broker`;
     this.update('refused', refused > 0 ? refusal : undefined);
     // A refused event grows old too, and has its own message.
     if (refused === 0 || this.registry.get('late') !== undefined)
@@ -99,7 +99,3 @@ const recoveries = {
   refused: 'the outbox has no refused events left',
   late: 'the outbox has caught up',
 };
-
-function countEvents(count: number): string {
-  return count === 1 ? '1 event' : `${count} events`;
-}

@@ -9,7 +9,7 @@ import type {
 import type { EventsLostEvent } from '../../core/delivery/lost-events.js';
 import type { BrokerDescription, DriverEvent } from '../../core/driver/driver.js';
 import { describeCauses } from '../../core/errors/cause-chain.js';
-import { describeError, isError } from '../../core/errors/describe.js';
+import { describeError, isError, plural } from '../../core/errors/describe.js';
 import { printableStack } from '../../core/errors/printable.js';
 import type { CountingEvent } from '../../core/inbox/gated-handler.js';
 import { isRetryLater } from '../handlers/exceptions.js';
@@ -105,7 +105,7 @@ function deliveryLine(event: DeliveryEvent): Omit<Line, 'fields'> | undefined {
       return isPowerOfTwo(event.deliveries) ? { level: 'error', text } : undefined;
     }
     case 'deadLettered': {
-      const went = `went to "${event.deadLetterSubject}" after ${deliveriesText(event.deliveries)}`;
+      const went = `went to "${event.deadLetterSubject}" after ${plural(event.deliveries, 'delivery', 'deliveries')}`;
       return { level: 'warn', text: `${prefix} ${went}: ${errorText(event.error)}` };
     }
     case 'deadLetterFailed':
@@ -185,10 +185,6 @@ function shouldLogFailure({ deliveries, tries, next, isRepeated, retryInMs }: Ha
   if (isRepeated === true) return false;
   if (next === 'retry') return tries === 1 && isPowerOfTwo(deliveries);
   return next !== 'redelivery' || retryInMs !== undefined || isPowerOfTwo(deliveries);
-}
-
-function deliveriesText(count: number): string {
-  return count === 1 ? '1 delivery' : `${count} deliveries`;
 }
 
 function isPowerOfTwo(count: number): boolean {

@@ -49,11 +49,6 @@ export function checkHandlers(
   return { handlers, transactional, store };
 }
 
-/** For log lines: `1 handler`, `2 running handlers`. */
-export function countHandlers(count: number, state = ''): string {
-  return count === 1 ? `1 ${state}handler` : `${count} ${state}handlers`;
-}
-
 /** The result of {@link checkHandlers}. */
 export interface CheckedHandlers {
   readonly handlers: readonly SubscribableHandler[];

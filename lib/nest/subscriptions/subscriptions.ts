@@ -11,7 +11,7 @@ import type { StanPause } from '../../core/delivery/pauses.js';
 import { Quota } from '../../core/delivery/quota.js';
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 import { DrainTimeoutError, StanClosedError } from '../../core/errors/connection.js';
-import { describeError } from '../../core/errors/describe.js';
+import { describeError, plural } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { deadLetterCommand, resumeCommand } from '../../core/errors/shell-command.js';
 import type { StanEventStore } from '../../core/event-store.js';
@@ -31,7 +31,7 @@ import { PeriodicTask } from '../../core/periodic-task.js';
 import { describeStall, ProblemRegistry } from '../../core/problems.js';
 import { BatchScopes } from '../handlers/batch-scopes.js';
 import { exceptionClassifier } from '../handlers/exceptions.js';
-import { countHandlers, createDecode, requireStore } from '../handlers/handlers.js';
+import { createDecode, requireStore } from '../handlers/handlers.js';
 import type { CheckedHandlers, SubscribableHandler } from '../handlers/handlers.js';
 import { findHandlersWithServiceRecords } from '../handlers/pod-records.js';
 import { ReplayInbox, toReplayGroups } from '../handlers/replay-inbox.js';
@@ -490,7 +490,7 @@ export class Subscriptions {
     const running = (): number => this.load().reduce((sum, load) => sum + load.running, 0);
     if (running() > 0 || this.publisher.pendingCount() > 0)
       events.log.log(
-        `stopping: waiting up to ${drainTimeoutMs} ms for ${countHandlers(running(), 'running ')} ` +
+        `stopping: waiting up to ${drainTimeoutMs} ms for ${plural(running(), 'running handler')} ` +
           `and ${this.publisher.pendingCount()} dead letters in flight`,
       );
     this.cronJobs.stop();
