@@ -16,7 +16,7 @@ await Promise.all([process.stdout, process.stderr].map(untilWritten));
 const signal = signals.find((name) => interruptedBy(name) === exitCode);
 if (signal !== undefined) {
   // Re-raise the signal: a shell script only stops if its child died of it.
-  process.kill(process.pid, signal);
+  process.removeAllListeners(signal).kill(process.pid, signal);
   // PID 1 in a container ignores the signal.
   await setTimeout(100);
 }

@@ -85,13 +85,14 @@ export function printMessage(stream: NodeJS.WritableStream, text: string): void 
   stream.write(`${printable(text)}\n`);
 }
 
-/**
- * Resolves with the name of the first stop signal and removes its listeners, so that a second signal kills the process.
- */
+/** `npx` forwards the signal that the terminal has already sent to its child, so one Ctrl-C can arrive twice. */
+const repeatedSignalMs = 500;
+
+/** Resolves with the name of the first stop signal. A later one kills the process, unless it follows at once. */
 export function stopSignal(): Promise<string> {
   return new Promise((resolve) => {
     const stop = (signal: NodeJS.Signals) => {
-      process.off('SIGINT', stop).off('SIGTERM', stop);
+      setTimeout(() => process.off('SIGINT', stop).off('SIGTERM', stop), repeatedSignalMs).unref();
       resolve(signal);
     };
     process.on('SIGINT', stop).on('SIGTERM', stop);

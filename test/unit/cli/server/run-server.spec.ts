@@ -95,13 +95,14 @@ describe('nestjs-stan server', () => {
   });
 
   it.each(['SIGINT', 'SIGTERM'] as const)(
-    'stops on %s, and leaves a second signal to the default handler',
+    'stops on %s, ignores the copy that npx forwards, and leaves a later signal to the default handler',
     async (signal) => {
       const listeners = process.listenerCount(signal);
       const stopped = stopSignal();
       process.emit(signal, signal);
       expect(await stopped).toBe(signal);
-      expect(process.listenerCount(signal)).toBe(listeners);
+      expect(process.listenerCount(signal)).toBe(listeners + 1);
+      await eventually(() => expect(process.listenerCount(signal)).toBe(listeners));
     },
   );
 });
