@@ -4,6 +4,7 @@ import { StanDashboardModule } from 'nestjs-stan/dashboard';
 import { expect, it } from 'vitest';
 import { contract, listenerFor } from '../support/contract.js';
 import { call, parseAuditLines, startDashboardCommand } from '../support/dashboard.js';
+import { createDeadLetterBytes } from '../support/dead-letters.js';
 import { fresh } from '../support/fresh.js';
 import { startServiceApp } from '../support/service-app.js';
 import { eventually } from '../support/wait.js';
@@ -88,6 +89,24 @@ contract(
         call(dashboard, `api/dead-letters/entry?service=${service}&sequence=${sequence}`);
       expect((await entry(1)).body).toMatchObject({ state: 'replayed', done: { by: 'ann' } });
       expect((await entry(99)).status).toBe(404);
+    });
+
+    it('finishes a running replay when the command is stopped', async () => {
+      const [queue, subject] = [fresh('dead'), fresh('order')];
+      const client = await t.rawClient();
+      // Alternating subjects make each entry a batch of its own, so that the replay lasts long enough.
+      const subjects = [subject, fresh('refund')];
+      for (const one of subjects) await client.publish(one, Buffer.from('{}'));
+      for (let index = 0; index < 200; index += 1)
+        await client.publish(queue, createDeadLetterBytes({ subject: subjects[index % 2] }));
+      const sequences = await t.broker.facts.sequences(queue);
+      const dashboard = await startDashboardCommand(t.broker, ['--allow-writes']);
+      const body = { queue, sequences, target: 'subject' };
+      const request = call(dashboard, 'api/dead-letters/replay', { body }).catch(() => undefined);
+      await eventually(async () => (await t.broker.facts.storedCount(subject)) > 1);
+      await Promise.all([dashboard.stop(), request]);
+      const done = (await t.broker.facts.storedCount(queue)) - 200;
+      expect(dashboard.audit()).toMatchObject([{ done, remaining: 200 - done }]);
     });
 
     it('gives all viewers the same snapshot', async () => {

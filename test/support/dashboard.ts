@@ -20,20 +20,21 @@ export async function startDashboardCommand(
   broker: DashboardBroker,
   flags: readonly string[] = [],
   env: Record<string, string> = {},
-): Promise<RunningDashboard> {
+): Promise<RunningDashboard & { stop(): Promise<number> }> {
   const { url: NATS_URL, clusterId: NATS_CLUSTER_ID, monitoringUrl: NATS_MONITORING_URL, cliEnv } = broker;
   const io = testIo({ env: { NATS_URL, NATS_CLUSTER_ID, NATS_MONITORING_URL, ...cliEnv, ...env } });
   const ended = runDashboard(['--listen', '0', ...flags], io);
-  cleanUpAfterTest(() => {
+  const stop = () => {
     io.stop();
     return ended;
-  });
+  };
+  cleanUpAfterTest(stop);
   const url = await eventually(() => {
     const printed = /http:\S+/.exec(io.out())?.[0];
     if (printed === undefined) throw new Error(io.err());
     return printed;
   });
-  return { url, audit: () => parseAuditLines(io.out().split('\n')) };
+  return { url, stop, audit: () => parseAuditLines(io.out().split('\n')) };
 }
 
 export function parseAuditLines(lines: readonly string[]): unknown[] {

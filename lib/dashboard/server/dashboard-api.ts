@@ -21,6 +21,7 @@ const snapshotMs = 5_000;
 const instancesAndStoresMs = 15_000;
 /** Below the time after which the page gives up. */
 const maxReadMs = 25_000;
+const maxCloseMs = 10_000;
 const maxRunningSearches = 2;
 const maxWaitingSearches = 8;
 const limits = { timeMs: 5_000, actionEntries: 1_000, searchedEvents: 50_000, payloadBytes: 65_536 };
@@ -31,6 +32,7 @@ export class DashboardApi {
   private readonly admin: StanAdmin;
   private readonly shared = new SharedResults(systemClock);
   private readonly searches = pLimit(maxRunningSearches);
+  private readonly runningActions = new Set<Promise<unknown>>();
   private hasActed = false;
 
   constructor({ admin, redact, payloads }: DashboardApiOptions) {
@@ -67,18 +69,22 @@ export class DashboardApi {
 
   async act(route: ActionRoute, input: Input, user: string): Promise<ActionResponse> {
     const acting = actions[route](this.admin, input, user);
+    this.runningActions.add(acting);
     try {
       const { done, remaining, warnings } = await acting;
       return { done, remaining, ...(warnings.length > 0 && { warnings }) };
     } finally {
+      this.runningActions.delete(acting);
       // A failed action may have had an effect too.
       this.shared.clear();
       this.hasActed = true;
     }
   }
 
-  close(): Promise<void> {
-    return this.admin.close();
+  /** Waits for running actions, since a replay that is cut off leaves sent entries open. */
+  async close(): Promise<void> {
+    await isDoneWithin(maxCloseMs, Promise.allSettled(this.runningActions));
+    await this.admin.close();
   }
 
   private readOverview(): Promise<Overview> {
