@@ -1,5 +1,7 @@
 import { errorText } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
+import { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
+import { ReadError } from '../../drivers/shared/read-events.js';
 import type { UnavailableSource } from '../api/common.js';
 import type { Store } from './store.js';
 
@@ -38,6 +40,11 @@ export class Failures {
   private add(failure: UnavailableSource): void {
     if (!this.list.some(({ message }) => message === failure.message)) this.list.push(failure);
   }
+}
+
+/** The errors of a failing broker that are not a `StanError`. */
+export function isBrokerFailure(error: unknown): error is Error {
+  return error instanceof ReadError || error instanceof JetStreamApiError;
 }
 
 export function describeLeftOut(name: string): string {

@@ -1,3 +1,4 @@
+import { isBrokerFailure } from '../../admin/shared/failures.js';
 import { StanError } from '../../core/errors/base.js';
 
 /** A request that the dashboard rejects. It becomes the response `{ code, message }`. */
@@ -24,6 +25,7 @@ const statusByCode: Readonly<Record<string, number>> = {
 /** Returns `undefined` for an unexpected error, whose text may hold anything and must not reach the client. */
 export function toHttpError(error: unknown): HttpError | undefined {
   if (error instanceof HttpError) return error;
+  if (isBrokerFailure(error)) return new HttpError(503, 'STAN_UNAVAILABLE', error.message);
   if (!(error instanceof StanError)) return undefined;
   const status = statusByCode[error.code] ?? 503;
   return new HttpError(status, status === 400 ? 'STAN_INVALID_PARAMETER' : error.code, error.message);
