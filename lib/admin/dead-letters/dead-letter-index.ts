@@ -25,6 +25,8 @@ export class DeadLetterIndex {
   private counters: string | undefined;
   /** The first dead letter for which there was no room. */
   private skippedFrom: number | undefined;
+  /** The next refresh reads the channel even if its counters are unchanged. */
+  private isStale = false;
   private doneCount = 0;
 
   constructor(
@@ -60,6 +62,11 @@ export class DeadLetterIndex {
       return this.catchUp(this.latest?.driver ?? driver, this.latest?.channel);
     });
     return this.queuedRefresh;
+  }
+
+  /** Makes the next refresh read the channel. Counters can be out of date, as those of a STAN follower are. */
+  invalidate(): void {
+    this.isStale = true;
   }
 
   /** Loads entries, which must be in sequence order. Those that the server has deleted meanwhile are left out. */
@@ -98,7 +105,8 @@ export class DeadLetterIndex {
   private async catchUp(driver: Driver, channel: ChannelCounters | undefined): Promise<void> {
     const counters =
       channel === undefined ? undefined : `${channel.firstSequence}/${channel.lastSequence}/${channel.bytes}`;
-    if (counters !== undefined && counters === this.counters) return;
+    if (counters !== undefined && counters === this.counters && !this.isStale) return;
+    this.isStale = false;
     this.counters = undefined;
     for (const entry of this.bySequence.values()) {
       if (entry.sequence >= (channel?.firstSequence ?? 0)) break;

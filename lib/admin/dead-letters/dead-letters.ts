@@ -177,6 +177,8 @@ export class DeadLetters implements Api.StanAdminDeadLetters {
     const take = async (connection: BrokerConnection): Promise<Api.DeadLetterActionResult> => {
       // The previous holder of the lock may have added markers since the queue was resolved.
       const queue = await this.reload(found);
+      const index = this.indexes.get(queue.subject);
+      index.invalidate();
       const { entries, load, isIndexed } = await this.open(queue, deadline);
       // An entry looks open until its marker has been read.
       if (!isIndexed) return { done: 0, remaining: 1, steps: [], warnings: ['the queue is still being indexed'] };
@@ -201,7 +203,6 @@ export class DeadLetters implements Api.StanAdminDeadLetters {
           throw toStoppedError(selected, taken, cause);
         });
       }
-      const index = this.indexes.get(queue.subject);
       const remaining = selected.filter(({ sequence }) => index.get(sequence) !== undefined).length - taken.length;
       if (index.isFull) warnings.push(`only the oldest ${limits.indexedEntries} open dead letters were considered`);
       return { done: taken.length, remaining: Math.max(0, remaining), steps: taken, warnings };

@@ -77,7 +77,11 @@ export interface StepSetup {
  * @throws StanError of the first publish that failed
  */
 export async function takeSteps(steps: Iterable<Step> | AsyncIterable<Step>, setup: StepSetup): Promise<void> {
+  let isFirst = true;
   for await (const batch of toBatches(steps, setup.fits)) {
+    // If the queue rejects markers, as a full stream does, each attempt repeats one event instead of a whole batch.
+    if (isFirst) await takeBatch(batch.splice(0, 1), setup);
+    isFirst = false;
     await takeBatch(batch, setup);
     if (setup.shouldStop()) return;
   }

@@ -63,6 +63,17 @@ describe('DeadLetterIndex', () => {
     expect(stats.delivered).toBeLessThanOrEqual(3);
   });
 
+  it('reads new markers after invalidate(), even if the counters are out of date', async () => {
+    const { add, index, driver } = createQueue();
+    const counters = { events: 1, bytes: 1, firstSequence: 1, lastSequence: 1 };
+    add(failed());
+    await index.refresh(driver, counters);
+    add(marker(1));
+    index.invalidate();
+    await index.refresh(driver, counters);
+    expect(index.openCount).toBe(0);
+  });
+
   it('drops expired entries', async () => {
     const { add, remove, refresh } = createQueue();
     add(...repeat(3));

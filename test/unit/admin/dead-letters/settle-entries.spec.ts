@@ -30,13 +30,19 @@ async function replay(subjects: string[], { refused = '', tooLarge = '', stopAft
 
 describe('takeSteps', () => {
   it('sends events of one subject without waiting, and marks each as done after its ack', async () => {
-    const { log, done, markers } = await replay(['a', 'a']);
-    expect(log).toEqual(['event 1', 'event 2', 'ack of event 1', 'ack of event 2', 'marker 1', 'marker 2']);
-    expect(done).toEqual([1, 2]);
+    const { log, done, markers } = await replay(['a', 'a', 'a']);
+    expect(log.slice(3)).toEqual(['event 2', 'event 3', 'ack of event 2', 'ack of event 3', 'marker 2', 'marker 3']);
+    expect(done).toEqual([1, 2, 3]);
     expect(markers[0]).toEqual({
       ...{ version: 1, kind: 'done', sequence: 1, action: 'replayed', to: 'a', by: 'a@b' },
       at: expect.stringMatching(/^\d{4}-.*Z$/),
     });
+  });
+
+  it('sends only one event if the queue refuses markers', async () => {
+    const { log, done } = await replay(['a', 'a', 'a'], { refused: 'marker 1' });
+    expect(log).toEqual(['event 1', 'ack of event 1', 'marker 1']);
+    expect(done).toEqual([]);
   });
 
   it('waits for the ack before it sends to another subject', async () => {
