@@ -115,7 +115,8 @@ function Results({ page, nextHref }: { page: EventPage; nextHref: string }): VNo
   const count = items.length + outbox.length + delayed.length;
   const isAvailable = (...sources: string[]): boolean => !unavailable.some(({ source }) => sources.includes(source));
   const sources = [
-    formatCount(searched, 'stored event') + (unreadable > 0 ? ` (${unreadable} not JSON)` : ''),
+    // A lookup by sequence counts nothing as searched.
+    formatCount(Math.max(searched, items.length), 'stored event') + (unreadable > 0 ? ` (${unreadable} not JSON)` : ''),
     ...(info.stores > 0 && isAvailable('store') ? ['the outbox'] : []),
     ...(info.driver === 'jetstream' && isAvailable('broker', 'delayed') ? ['delayed events'] : []),
   ];

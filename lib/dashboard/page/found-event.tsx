@@ -9,7 +9,9 @@ import { useSession } from './session.js';
 import type { Action } from './session.js';
 
 export function FoundEventCard({ event }: { event: FoundEvent }): VNode {
-  const { subject, sequence, storedAt, payload, headers, services } = event;
+  const { subject, sequence, storedAt, payload, headers } = event;
+  // STAN lists queue groups in random order.
+  const services = event.services.toSorted((a, b) => a.service.localeCompare(b.service));
   return (
     <article class="card">
       <div class="head row">
