@@ -1,9 +1,9 @@
 import { randomUUID } from 'node:crypto';
 
-import { isDoneWithin, queueMicrotask } from '../../core/clock.js';
+import { isDoneWithin, nsPerMs, queueMicrotask } from '../../core/clock.js';
 import type {
-  BrokerNames,
   BrokerDescription,
+  BrokerNames,
   ChannelPurpose,
   Driver,
   DriverEventListener,
@@ -32,9 +32,10 @@ import type { EncodedData } from '../../core/encoded-data.js';
 import { ReconnectDelay } from '../shared/reconnect-delay.js';
 import { Reconnector } from '../shared/reconnector.js';
 import type { DriverDependencies } from '../shared/reconnector.js';
+import { toHeaderText } from './nats-headers.js';
 import { AttachedSubscriptions } from './reading/attached-subscriptions.js';
 import { GroupPresence } from './reading/group-presence.js';
-import { JetStreamApi, JetStreamApiError, parseJsonObject } from './jetstream-api.js';
+import { JetStreamApi, JetStreamApiError, parseJsonObject, unlessMissing } from './jetstream-api.js';
 import { JetStreamChannels } from './jetstream-channels.js';
 import {
   closeConnection,
@@ -47,7 +48,6 @@ import type { ResolvedJetStreamOptions } from './jetstream-options.js';
 import { JetStreamPublisher } from './publishing/jetstream-publisher.js';
 import { SubjectMappings } from './publishing/subject-mappings.js';
 import { JetStreamStreams } from './jetstream-streams.js';
-import { readLast, readLimits } from './read-stream.js';
 import { JetStreamSubscription } from './reading/jetstream-subscription.js';
 import type { ConsumerAdvisory } from './reading/jetstream-subscription.js';
 import { advisories, transientProblemMs, ServerErrors } from './server-errors.js';
@@ -256,11 +256,23 @@ export class JetStreamDriver implements Driver {
   }
 
   readLimits(subject: string): Promise<StreamLimits> {
-    return this.requestWithRetry(subject, () => readLimits(this.api, this.streams, subject));
+    return this.requestWithRetry(subject, async () => {
+      const { config } = await this.api.streamInfo(await this.streams.ensure(subject));
+      const { name, retention = 'limits', max_age: maxAgeNs = 0, duplicate_window: windowNs = 0 } = config;
+      const maxAgeMs = maxAgeNs > 0 ? maxAgeNs / nsPerMs : Infinity;
+      return { stream: name, retention, maxAgeMs, duplicateWindowMs: windowNs / nsPerMs };
+    });
   }
 
-  readLast(subject: string): Promise<LastEvent | undefined> {
-    return readLast(this.api, this.streams, subject);
+  /** Bypasses the cache of streams, since the subject may have moved. */
+  async readLast(subject: string): Promise<LastEvent | undefined> {
+    const stream = await this.streams.check(subject);
+    if (stream === undefined) return undefined;
+    const request = this.api.getEvent(stream.name, { last_by_subj: subject });
+    const event = await unlessMissing(request);
+    if (event === undefined) return undefined;
+    const headerText = toHeaderText(Buffer.from(event.message.hdrs ?? '', 'base64').toString('latin1'));
+    return { timestampNs: Date.parse(event.message.time) * nsPerMs, headerText };
   }
 
   private async requestWithRetry<Result>(subject: string, request: () => Promise<Result>): Promise<Result> {
