@@ -13,6 +13,7 @@ import type { BatchRun } from '../core/inbox/batch-run.js';
 import { BatchSlots } from '../core/inbox/batch-slots.js';
 import { getMessageId } from '../core/inbox/gated-handler.js';
 import { isPlainData } from '../core/inbox/plain-data.js';
+import { findRollback, InstanceSnapshot } from '../core/inbox/rolled-back-instances.js';
 import { checkForRoundedKey } from '../core/inbox/rounded-keys.js';
 import { resolveBatchOptions } from '../core/options/batch.js';
 import type { ResolvedBatchOptions, StanBatchOptions } from '../core/options/batch.js';
@@ -53,7 +54,8 @@ export class StanBatch<Item, Tx = unknown> {
    * in halves and repeated, so this rejects with the error of a write of this item alone, or if the event store is down.
    * @param context - the handler's `@Ctx()`
    * @throws InvalidOptionError (STAN_INVALID_OPTION): rejects with it if the handler has `inbox` or `version` itself, if
-   * `inbox` is set and the server has no `store`, or if one run of the handler adds the same inbox id twice
+   * `inbox` is set and the server has no `store`, if one run of the handler adds the same inbox id twice, or if the item is
+   * or contains a class instance that a failed write has changed
    * @throws BatchRerunError (STAN_BATCH_RERUN): rejects with it if the item is not plain data and would have to be written
    * again. The handler then runs again, which counts as no failure
    */
@@ -104,7 +106,9 @@ export class StanBatch<Item, Tx = unknown> {
     const release = entries.length === 0 ? undefined : this.slots.take(entries.flatMap(({ run }) => run ?? []));
     this.schedule();
     if (release === undefined) return;
-    const failure = await this.tryWrite(entries);
+    const snapshot = new InstanceSnapshot();
+    const failure = await this.tryWrite(entries, snapshot);
+    if (failure !== undefined) snapshot.markRolledBack(failure.error);
     if (failure !== undefined && !failure.isOutage && (entries.length > 1 || failure.isConflict === true))
       this.split(entries, failure);
     else for (const entry of entries) this.settle(entry, failure);
@@ -123,8 +127,9 @@ export class StanBatch<Item, Tx = unknown> {
       maxSize = Math.min(maxSize, entry.maxSize);
       if (entries.length >= maxSize || entry.record?.target.inbox !== inbox) break;
       count += 1;
-      if (entry.run?.isSuperseded() !== true) entries.push(entry);
-      else this.settle(entry, { error: entry.run.createRerunError(), isOutage: false });
+      const error = entry.run?.isSuperseded() === true ? entry.run.createRerunError() : checkForRollback(entry);
+      if (error === undefined) entries.push(entry);
+      else this.settle(entry, { error, isOutage: false });
     }
     source.splice(0, count);
     return entries;
@@ -162,7 +167,7 @@ export class StanBatch<Item, Tx = unknown> {
     else reject(failure.error);
   }
 
-  private async tryWrite(entries: readonly Entry<Item>[]): Promise<WriteFailure | undefined> {
+  private async tryWrite(entries: readonly Entry<Item>[], snapshot: InstanceSnapshot): Promise<WriteFailure | undefined> {
     let lastError: unknown;
     let needsFreshItems = false as boolean;
     const write = async (selected: readonly Entry<Item>[], tx?: unknown): Promise<void> => {
@@ -175,6 +180,7 @@ export class StanBatch<Item, Tx = unknown> {
       for (const entry of selected) entry.wasWritten = true;
       try {
         const items = selected.map(({ item }) => item);
+        snapshot.add(items);
         const result = await this.write(items, tx as Tx);
         // An observable does nothing until it is subscribed to.
         if (isObservable(result)) await lastValueFrom(result, { defaultValue: undefined });
@@ -232,6 +238,16 @@ interface WriteFailure extends BatchFailure {
 /** After a rollback, a mongoose document or a MikroORM entity believes that it is saved, and a second write skips it. */
 function isStale({ item, run, wasWritten }: Entry<unknown>): boolean {
   return wasWritten && run !== undefined && tryInspect(() => isPlainData(item)) !== true;
+}
+
+/** A rerun, a redelivery or another event may take the same entity from a cache. */
+function checkForRollback({ item, run }: Entry<unknown>): InvalidOptionError | undefined {
+  const rollback = run && findRollback(item);
+  if (rollback === undefined) return undefined;
+  const expected =
+    'a new instance, since a failed write has changed this one and another write could skip it as saved; ' +
+    'create or load entities in the handler or in the write instead of caching them';
+  return new InvalidOptionError('item', expected, item, { ...rollback, owner: 'StanBatch.add()' });
 }
 
 /** Captured at import: the tenant, trace or transaction of the first event must not apply to the rest of its batch. */

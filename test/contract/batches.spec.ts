@@ -126,6 +126,45 @@ contract('StanBatch', (t) => {
     expect(service.errors).toEqual([new Error('seven')]);
   });
 
+  it.each<[string, (entity: Entity) => Entity | { entity: Entity }]>([
+    ['as the item', (entity) => entity],
+    ['inside plain data', (entity) => ({ entity })],
+  ])('fails the events of cached entities that a failed write has changed: %s', async (_name, toItem) => {
+    const subject = await publish([6, 7]);
+    const stored: number[] = [];
+    const save = saveTo(stored, rejectSeven);
+    const batch = new StanBatch((items: ReturnType<typeof toItem>[]) =>
+      save(items.map((item) => ('entity' in item ? item.entity : item))),
+    );
+    const cache = upTo(8).map((value) => new Entity(value));
+    const all = latch();
+    const handle: Handle = async (value: number, context) => {
+      if (value === 7) all.open();
+      await all.promise;
+      await batch.add(toItem(cache[value]!), context);
+    };
+    const service = await start(subject, handle, { maxDeliveries: 1, deadLetter: { subject: fresh('dead') } });
+    await eventually(() => service.handled.length + service.deadLettered.length === 2);
+    expect([stored, service.handled]).toEqual([[], []]);
+    const rejection = { code: 'STAN_INVALID_OPTION', option: 'item', cause: new Error('seven') };
+    expect(service.errors).toMatchObject([rejection, rejection]);
+  });
+
+  it('keeps accepting a shared instance that a failed write has only read', async () => {
+    const subject = await publish(upTo(10));
+    const stored: number[] = [];
+    const batch = new StanBatch((items: { value: number; owner: Entity }[]) => {
+      const values = items.map(({ value }) => value);
+      rejectSeven(values);
+      stored.push(...values);
+    });
+    const owner = new Entity(0);
+    const handle: Handle = (value: number, context) => batch.add({ value, owner }, context);
+    const service = await start(subject, handle, { maxDeliveries: 1, deadLetter: { subject: fresh('dead') } });
+    await eventually(() => service.handled.length + service.deadLettered.length === 10);
+    expect(sorted(stored)).toEqual(upTo(10).filter((value) => value !== 7));
+  });
+
   it('reruns a manual-ack handler that returned before its entity was written', async () => {
     const subject = await publish(upTo(10));
     const stored: number[] = [];

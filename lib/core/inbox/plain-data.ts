@@ -5,20 +5,30 @@ import { types } from 'node:util';
  * hidden state, as an ORM entity that believes it is saved.
  */
 export function isPlainData(root: unknown): boolean {
+  return findInstances(root).length === 0;
+}
+
+/** The parts of a value that are not plain data: class instances, proxies, functions and objects with accessors. */
+export function findInstances(root: unknown): object[] {
+  const instances: object[] = [];
   // A set visits what is added during the loop, and each value once, so cycles and depth are no problem.
   const values = new Set([root]);
   for (const value of values) {
-    if (typeof value === 'function') return false;
+    if (typeof value === 'function') instances.push(value);
     if (typeof value !== 'object' || value === null || types.isDate(value) || ArrayBuffer.isView(value)) continue;
-    if (types.isProxy(value) || !hasPlainPrototype(value)) return false;
+    if (types.isProxy(value) || !hasPlainPrototype(value)) {
+      instances.push(value);
+      continue;
+    }
     if (types.isMap(value) || types.isSet(value)) values.add([...value]);
     for (const key of Reflect.ownKeys(value)) {
       const descriptor = Object.getOwnPropertyDescriptor(value, key) ?? {};
-      if (!('value' in descriptor)) return false;
-      values.add(descriptor.value);
+      if (!('value' in descriptor)) instances.push(value);
+      else if (typeof descriptor.value === 'object' || typeof descriptor.value === 'function')
+        values.add(descriptor.value);
     }
   }
-  return true;
+  return instances;
 }
 
 /** By the length of the prototype chain, since Jest runs tests in a realm with its own `Object` and `Array`. */
