@@ -47,8 +47,10 @@ export class FairReader {
       return { events: oldest, hasBacklog: true };
 
     for (const key of busyKeys) skippedKeys.add(key);
-    const ahead = await read({ ...extra, exceptKeys: [...skippedKeys] });
-    this.lookAheadAtMs = clock.nowMs() + (clock.nowMs() - startedAtMs) * restFactor;
+    // Also after a failure: a look-ahead that times out on a large backlog would otherwise fail every round.
+    const ahead = await read({ ...extra, exceptKeys: [...skippedKeys] }).finally(() => {
+      this.lookAheadAtMs = clock.nowMs() + (clock.nowMs() - startedAtMs) * restFactor;
+    });
     const hasBacklog = !hasRoom(subtract(extra, ahead));
     const servedKeys = getKeys(ahead);
     for (const key of servedKeys) skippedKeys.add(key);

@@ -154,6 +154,18 @@ describe('the outbox relay', () => {
     expect(sent.filter((id) => ofFirstKey.includes(id)).slice(0, 15)).toEqual(ofFirstKey.slice(0, 15));
   });
 
+  it('keeps publishing a busy key if the search for other keys times out', async () => {
+    const { clock, table, sent, startRelay, add } = createWorld();
+    for (let n = 0; n < 600; n += 1) await add(String(n), { key: 'busy' });
+    const read = (query) =>
+      query.exceptKeys === undefined
+        ? table['read'](query)
+        : new Promise((_, reject) => clock.after(9_000, () => reject(new Error('statement timeout'))));
+    startRelay((work) => table.round((round) => work(Object.assign(Object.create(round), { read }))));
+    for (let second = 0; second < 12; second += 1) await clock.advance(1_000);
+    expect(sent).toEqual(['0']);
+  });
+
   it('does not let the retries of refused events crowd out an event that was never tried', async () => {
     const { clock, sent, inFlight, startRelay, add } = createFixture();
     for (let n = 0; n < 3_000; n += 1) await add(String(n));
