@@ -91,13 +91,22 @@ const clientErrors: readonly KnownError[] = [
 
 const certificateProblem = /certificate|ERR_TLS_|ERR_SSL_/i;
 
+/** OpenSSL's texts for the TLS alerts with which a server rejects a client certificate. */
+const clientCertificateAlert = /alert (?:certificate|bad certificate|unknown ca)/;
+
 /**
  * Classifies a connection that the server or the client library rejected; `undefined` for other errors, such as network
  * errors.
  */
 export function classifyConnectError(text: string): Omit<KnownError, 'text'> | undefined {
   const known = findKnownError(natsErrors, text) ?? findKnownError(clientErrors, text);
-  if (known !== undefined || !certificateProblem.test(text)) return known;
+  if (known !== undefined) return known;
+  const isFinal = certificateProblem.test(text);
+  if (clientCertificateAlert.test(text)) {
+    const advice = "the server rejects the client's certificate: check or renew cert and key in connection.tls";
+    return { kind: isFinal ? 'final' : 'transient', advice };
+  }
+  if (!isFinal) return undefined;
   return { kind: 'final', advice: 'check connection.tls.ca, and that the certificate names the host in servers' };
 }
 

@@ -86,3 +86,14 @@ describe('every STAN server error', () => {
     expect(getAdvice('write /data/msgs.1.dat: no space left on device')).toMatch(/server's log/);
   });
 });
+
+describe('a rejected certificate', () => {
+  it.each([
+    ['SSL routines:ssl3_read_bytes:tlsv1 alert unknown ca', 'transient', "the client's certificate"],
+    ['SSL routines:ssl3_read_bytes:sslv3 alert certificate expired', 'final', "the client's certificate"],
+    ['SSL routines:ssl3_read_bytes:sslv3 alert bad certificate', 'final', "the client's certificate"],
+    ['certificate has expired', 'final', 'connection.tls.ca'],
+  ])('names the certificate to check after "%s"', (text, kind, advice) => {
+    expect(classifyConnectError(text)).toEqual({ kind, advice: expect.stringContaining(advice) });
+  });
+});
