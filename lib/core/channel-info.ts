@@ -43,6 +43,8 @@ export interface ChannelInfo {
   readonly bytesPerDay?: number;
   /** JetStream only. */
   readonly isInMemory?: boolean;
+  /** The stream drops an event that no consumer is waiting for. JetStream only. */
+  readonly hasInterestRetention?: boolean;
   /** Only in a JetStream cluster. */
   readonly replicas?: number;
 }

@@ -1,12 +1,14 @@
 import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
 import { NonRetriableException } from 'nestjs-stan';
+import { StanAdmin } from 'nestjs-stan/admin';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { describe, expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { listenerFor } from '../support/contract.js';
 import { startNatsWithConfig } from '../support/nats-config.js';
 import { startServiceApp } from '../support/service-app.js';
+import { eventually } from '../support/wait.js';
 
 const mebibyte = 1_024 * 1_024;
 
@@ -56,6 +58,29 @@ describe("an account's stream quota", () => {
       'orders:dead.replay': 32,
     });
   });
+});
+
+it('rejects a replay that the small replay stream would drop for lack of a consumer', async () => {
+  const account = await startAccount('max_streams: 10');
+  const driver = jetstream({ stream: { maxBytes: 100 * mebibyte } });
+  const app = await startOrders({ ...account, driver });
+  let count = 0;
+  app.server.on('deadLettered', () => (count += 1));
+  for (const value of [1, 2]) await app.client.emitAsync('placed', value);
+  await eventually(() => count === 2);
+  await app.close();
+  const admin = new StanAdmin({ servers: account.url, driver });
+  cleanUpAfterTest(() => admin.close());
+  const replay = (sequence: number) => admin.deadLetters.replay({ service: 'orders', sequences: [sequence] });
+  await expect(replay(1)).resolves.toMatchObject({ done: 1 });
+
+  const nats = await connect({ servers: account.url });
+  cleanUpAfterTest(() => nats.close());
+  const { streams, consumers } = await jetstreamManager(nats);
+  const stream = await streams.find('orders:dead.replay');
+  for await (const { name } of consumers.list(stream)) await consumers.delete(stream, name);
+  await expect(replay(2)).rejects.toThrow(/has no consumer for .*orders/);
+  expect((await admin.deadLetters.list({ service: 'orders' })).items).toMatchObject([{ sequence: 2 }]);
 });
 
 it("stores a dead letter in parts if it exceeds its stream's max_msg_size", async () => {

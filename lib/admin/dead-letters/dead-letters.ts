@@ -18,7 +18,7 @@ import type { DeadLetterIndexes, IndexEntry } from './dead-letter-index.js';
 import { contains, toDetails, toSummary } from './describe-entry.js';
 import { filterByGroup, groupEntries, otherGroup, toGroup } from './groups.js';
 import { whileLocked } from './replay-lock.js';
-import { resolveQueue } from './resolve-queue.js';
+import { assertReplaysAreKept, resolveQueue } from './resolve-queue.js';
 import type { Queue } from './resolve-queue.js';
 import { assertClearSelection, selectEntries, toMissingEntryError } from './select-entries.js';
 import { dropStep, replayStep, requireDeadLetter, takeSteps } from './settle-entries.js';
@@ -138,6 +138,8 @@ export class DeadLetters implements Api.StanAdminDeadLetters {
     return this.settle(request, async ({ subject: queue }, entries, load, { driver }) => {
       // Reject unreadable entries, and edit, before anything is sent.
       for await (const entry of load(entries.filter(({ kind }) => kind !== 'readable'))) requireDeadLetter(entry);
+      if (target === 'handler' && driver.reserveChannel !== undefined)
+        await assertReplaysAreKept(this.context, queue, entries);
       const maxReplayBytes = driver.maxDataBytes(replaySubject(queue), 0) ?? Infinity;
       if (edit === undefined)
         return mapEach(load(entries), (entry) => replayStep(entry, queue, target, maxReplayBytes));

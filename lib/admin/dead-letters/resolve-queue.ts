@@ -44,6 +44,29 @@ export async function resolveQueue(
   return toQueue(subject, (await source.channel(subject, ignoreUnavailable)) ?? 'missing');
 }
 
+/**
+ * A stream with interest retention acks a replay that no consumer waits for, and its dead letter would be marked as done.
+ * @throws AdminError if the service of an entry has no consumer on such a stream
+ */
+export async function assertReplaysAreKept(
+  { session }: AdminContext,
+  queue: string,
+  entries: readonly { readonly service: string | undefined }[],
+): Promise<void> {
+  const subject = replaySubject(queue);
+  // Replaying does not require the permission to inspect this stream.
+  const channel = await (await session.channels()).channel(subject).catch(() => undefined);
+  // A temporary consumer is named after its client, which need not be the name in the dead letter.
+  if (channel?.hasInterestRetention !== true || channel.subscriptions.some(({ isDurable }) => !isDurable)) return;
+  const listening = new Set(channel.subscriptions.map(getServiceName));
+  const absent = new Set(entries.flatMap(({ service }) => (service === undefined || listening.has(service) ? [] : service)));
+  if (absent.size === 0) return;
+  throw new AdminError(
+    'STAN_REJECTED',
+    `"${subject}" has no consumer for ${listed(absent)}, so its stream would drop the replays: start the service and check its health; nothing was sent`,
+  );
+}
+
 function getUsualSubject(service: string | undefined): string {
   if (service === undefined)
     throw new InvalidOptionError('service', 'to be set, unless queue is', undefined, { owner: 'StanAdmin' });
