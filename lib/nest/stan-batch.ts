@@ -167,7 +167,10 @@ export class StanBatch<Item, Tx = unknown> {
     else reject(failure.error);
   }
 
-  private async tryWrite(entries: readonly Entry<Item>[], snapshot: InstanceSnapshot): Promise<WriteFailure | undefined> {
+  private async tryWrite(
+    entries: readonly Entry<Item>[],
+    snapshot: InstanceSnapshot,
+  ): Promise<WriteFailure | undefined> {
     let lastError: unknown;
     let needsFreshItems = false as boolean;
     const write = async (selected: readonly Entry<Item>[], tx?: unknown): Promise<void> => {
@@ -242,7 +245,7 @@ function isStale({ item, run, wasWritten }: Entry<unknown>): boolean {
 
 /** A rerun, a redelivery or another event may take the same entity from a cache. */
 function checkForRollback({ item, run }: Entry<unknown>): InvalidOptionError | undefined {
-  const rollback = run && findRollback(item);
+  const rollback = run === undefined ? undefined : findRollback(item);
   if (rollback === undefined) return undefined;
   const expected =
     'a new instance, since a failed write has changed this one and another write could skip it as saved; ' +

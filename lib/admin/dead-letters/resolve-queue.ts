@@ -59,7 +59,9 @@ export async function assertReplaysAreKept(
   // A temporary consumer is named after its client, which need not be the name in the dead letter.
   if (channel?.hasInterestRetention !== true || channel.subscriptions.some(({ isDurable }) => !isDurable)) return;
   const listening = new Set(channel.subscriptions.map(getServiceName));
-  const absent = new Set(entries.flatMap(({ service }) => (service === undefined || listening.has(service) ? [] : service)));
+  const absent = new Set(
+    entries.flatMap(({ service }) => (service === undefined || listening.has(service) ? [] : service)),
+  );
   if (absent.size === 0) return;
   throw new AdminError(
     'STAN_REJECTED',

@@ -30,7 +30,7 @@ export class InstanceSnapshot {
 export function findRollback(item: unknown): ErrorOptions | undefined {
   if (!hasRolledBack) return undefined;
   const found = tryInspect(() => findInstances(item))?.find((instance) => rolledBack.has(instance));
-  return found && rolledBack.get(found);
+  return found === undefined ? undefined : rolledBack.get(found);
 }
 
 /** Shared by all batches, since an entity may go to several. */

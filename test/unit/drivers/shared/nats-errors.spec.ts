@@ -8,7 +8,7 @@ import {
   pullStatuses,
   classifyPullStatus,
 } from '../../../../lib/drivers/jetstream/connection/api-errors.js';
-import { findKnownError, natsErrors } from '../../../../lib/drivers/shared/nats-errors.js';
+import { classifyConnectError, findKnownError, natsErrors } from '../../../../lib/drivers/shared/nats-errors.js';
 import { getAdvice, classifyStanError, stanErrors } from '../../../../lib/drivers/stan/server-errors.js';
 
 const { nats, stan } = JSON.parse(readFileSync(new URL('server-answers.json', import.meta.url), 'utf8'));
