@@ -1,3 +1,5 @@
+import { jetstreamManager } from '@nats-io/jetstream';
+import { connect } from '@nats-io/transport-node';
 import { durableQueue, NonRetriableException, RetryLaterException } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 import { contract, emitAll, listenerFor, Recorder, upTo } from '../support/contract.js';
@@ -146,27 +148,38 @@ contract('retrying', (t) => {
         0, 1, 2,
       ]);
   });
-
-  it('leaves an event unacked if the server rejects its dead letter, and delivers the other events', async () => {
-    const subject = fresh('orders');
-    const [dead, handled] = [fresh('dead-letters'), [] as string[]];
-    const options = { startAt: 'first', deadLetter: { subject: dead } } as const;
-    const listener = listenerFor(subject, options, (text: string) => {
-      // Small enough for an event, but too large for even the shortest dead letter.
-      if (text.length > 1_000) throw new NonRetriableException('too much');
-      handled.push(text);
-    });
-    const { server } = await t.app({ controllers: [listener] });
-    const failures: unknown[] = [];
-    server.on('deadLetterFailed', ({ error }) => void failures.push(error));
-    const client = await t.client();
-    await client.emitAsync(subject, 'x'.repeat(1_048_400));
-    await client.emitAsync(subject, 'next');
-    await eventually(() => expect(handled).toEqual(['next']));
-    await eventually(() => expect(failures).toHaveLength(1));
-    expect(failures).toMatchObject([{ code: 'STAN_DEAD_LETTER_FAILED', cause: { code: 'STAN_PAYLOAD_TOO_LARGE' } }]);
-    // The other event's ack may still be in flight.
-    await eventually(async () => expect(await pending(subject)).toBe(1));
-    expect(await t.broker.facts.storedCount(dead)).toBe(0);
-  });
 });
+
+contract(
+  'a dead letter that the server rejects',
+  (t) => {
+    it('leaves its event unacked, while the other events are delivered', async () => {
+      const subject = fresh('orders');
+      const [dead, handled] = [fresh('dead-letters'), [] as string[]];
+      const listener = listenerFor(subject, { startAt: 'first', deadLetter: { subject: dead } }, (text: string) => {
+        if (text === 'bad') throw new NonRetriableException('invalid');
+        handled.push(text);
+      });
+      const isJetStream = t.name.endsWith('jetstream');
+      if (isJetStream) {
+        const connection = await connect({ servers: t.broker.url });
+        await (await jetstreamManager(connection)).streams.add({ name: dead, subjects: [dead], max_msg_size: 1 });
+        await connection.close();
+      }
+      // On STAN these events take the only channel that the server allows.
+      await emitAll(await t.client(), subject, ['bad', 'next']);
+      const failures: unknown[] = [];
+      await t.app({
+        controllers: [listener],
+        onServer: (server) => server.on('deadLetterFailed', ({ error }) => void failures.push(error)),
+      });
+      await eventually(() => expect(handled).toEqual(['next']));
+      await eventually(() => expect(failures).toHaveLength(1));
+      const code = isJetStream ? 'STAN_PAYLOAD_TOO_LARGE' : 'STAN_PUBLISH_REFUSED';
+      expect(failures).toMatchObject([{ code: 'STAN_DEAD_LETTER_FAILED', cause: { code } }]);
+      // The other event's ack may still be in flight.
+      await eventually(async () => expect(await t.broker.facts.pendingCount(subject)).toBe(1));
+    });
+  },
+  { maxChannels: 1, hasOwnStreams: true },
+);

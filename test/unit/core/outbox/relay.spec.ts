@@ -155,7 +155,7 @@ describe('the outbox relay', () => {
   });
 
   it('keeps publishing a busy key if the search for other keys times out', async () => {
-    const { clock, table, sent, startRelay, add } = createWorld();
+    const { clock, table, sent, startRelay, add } = createFixture();
     for (let n = 0; n < 600; n += 1) await add(String(n), { key: 'busy' });
     const read = (query) =>
       query.exceptKeys === undefined

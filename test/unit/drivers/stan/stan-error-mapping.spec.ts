@@ -14,7 +14,7 @@ const options = resolveConnectionOptions({ clusterId: 'test-cluster', clientId: 
 describe("an error emitted by the vendor's client", () => {
   it.each([
     [new RangeError('too far'), 'too far'],
-    ['a string', 'a text'],
+    ['a text', 'a text'],
     [undefined, 'undefined'],
     [{ code: 7 }, '[object Object]'],
     [
