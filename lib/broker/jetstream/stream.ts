@@ -83,6 +83,7 @@ export class Stream {
     return {
       config: this.config,
       created: this.created,
+      total: shown.length,
       ts: new Date(this.nowMs()).toISOString(),
       state: {
         ...this.state,
