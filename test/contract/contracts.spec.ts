@@ -94,15 +94,15 @@ contract('typed events', (t) => {
     const listener = createHandler(defineEvents({ [subject]: order }), subject, options, () => calls.push('handler'), [
       ...[UseGuards(guard), UsePipes(pipe)],
     ]);
-    const letters: unknown[] = [];
+    const deadLetters: unknown[] = [];
     const letterListener = listenerFor(dead, { startAt: 'first' }, (_data, context) => {
-      letters.push(parseDeadLetter(context.getRawData()));
+      deadLetters.push(parseDeadLetter(context.getRawData()));
     });
     await t.app({ controllers: [listener, letterListener] });
     const client = await t.client();
     await client.emitAsync(subject, { id: '1', price: 'free' });
-    await eventually(() => letters.length === 1, { what: 'the dead letter' });
-    expect(letters[0]).toMatchObject({
+    await eventually(() => deadLetters.length === 1, { what: 'the dead letter' });
+    expect(deadLetters[0]).toMatchObject({
       subject,
       deliveries: 1,
       error: { message: expect.stringContaining('price') as string },
@@ -253,18 +253,18 @@ contract('typed events', (t) => {
     await client.emitAsync(subject, { id: '1' });
     await t.eventually(async () => expect(await t.broker.facts.storedCount(dead)).toBe(1), { what: 'the dead letter' });
     await first.close();
-    const letters: Buffer[] = [];
+    const deadLetters: Buffer[] = [];
     await t.app({
       controllers: [
-        listenerFor(dead, { startAt: 'first' }, (_data, context) => void letters.push(context.getRawData())),
+        listenerFor(dead, { startAt: 'first' }, (_data, context) => void deadLetters.push(context.getRawData())),
       ],
     });
-    await eventually(() => letters.length === 1);
+    await eventually(() => deadLetters.length === 1);
 
     const runs: unknown[] = [];
     const wider = defineEvents({ [subject]: v1 });
     await t.app({ controllers: [createHandler(wider, subject, options, (data) => runs.push(data))] });
-    await client.emitAsync(replaySubject(dead), JSON.parse(letters[0]?.toString() ?? ''));
+    await client.emitAsync(replaySubject(dead), JSON.parse(deadLetters[0]?.toString() ?? ''));
     await eventually(() => expect(runs).toEqual([{ id: '1' }]), { what: 'the replayed event' });
   });
 });

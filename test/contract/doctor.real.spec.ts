@@ -9,7 +9,7 @@ import { testIo } from '../support/test-io.js';
 import { eventually } from '../support/wait.js';
 import { startTopology } from '../support/topologies.js';
 
-const letter = JSON.stringify({
+const deadLetter = JSON.stringify({
   ...{ version: 1, subject: 'ticket:created', sequence: 1, timestamp: new Date(0).toISOString(), deliveries: 5 },
   ...{ failedAt: new Date(0).toISOString(), error: { name: 'Error', message: 'no seat' }, handler: 'Tickets.created' },
   ...{ service: 'orders', clientId: 'orders-0', payload: { encoding: 'utf8', data: '{}' } },
@@ -82,10 +82,10 @@ describeBrokers(
     it('doctor reports open dead letters', async () => {
       const { server, publish, subscribe } = await setUp();
       await subscribe('orders:dead.replay', { durable: 'orders', stays: true });
-      await publish('orders:dead', 1, letter);
+      await publish('orders:dead', 1, deadLetter);
       await publish('orders:dead', 1, done);
       expect(await findingsOn(server)).toEqual([]);
-      await publish('orders:dead', 1, letter);
+      await publish('orders:dead', 1, deadLetter);
       expect(await findingsOn(server)).toEqual(['dead-letters orders:dead']);
     });
 

@@ -112,18 +112,18 @@ contract('lanes', (t) => {
       handled.push(`${id}.${version}`);
     });
     const { server } = await t.app({ controllers: [listener] });
-    const letters: unknown[] = [];
-    server.on('deadLettered', ({ sequence, error }) => letters.push([sequence, (error as Error).name]));
+    const deadLetters: unknown[] = [];
+    server.on('deadLettered', ({ sequence, error }) => deadLetters.push([sequence, (error as Error).name]));
     const events = [
       { id: 'a', version: 0 },
       { id: '', version: 1 },
       { id: 'a', version: 1 },
     ];
     await emitAll(await t.client(), subject, events);
-    await t.eventually(() => handled.length === 1 && letters.length === 2);
+    await t.eventually(() => handled.length === 1 && deadLetters.length === 2);
     expect(handled).toEqual(['a.1']);
     const [first, second] = await t.broker.facts.sequences(subject);
-    expect(letters.sort()).toEqual([
+    expect(deadLetters.sort()).toEqual([
       [first, 'Error'],
       [second, 'UnusableKeyError'],
     ]);

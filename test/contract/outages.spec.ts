@@ -76,8 +76,8 @@ contract(
         t.app({
           controllers: [
             listenerFor(subject, options, handle),
-            listenerFor(dead, { startAt: 'first' }, (letter: DeadLetter) => {
-              deadLetters.push(Number(letter.payload.data));
+            listenerFor(dead, { startAt: 'first' }, (deadLetter: DeadLetter) => {
+              deadLetters.push(Number(deadLetter.payload.data));
             }),
           ],
         });

@@ -42,15 +42,15 @@ contract('a forRoot() service', (t) => {
 
   it("stores a permanently failed event in the service's dead letters", async () => {
     const [service, subject] = [fresh('orders'), fresh('tickets')];
-    const letters: unknown[] = [];
+    const deadLetters: unknown[] = [];
     const refuse = () => {
       throw new NonRetriableException('no such ticket');
     };
     @Controller()
     class DeadLetters {
       @StanEventPattern(`${service}:dead`)
-      dead(@Payload() letter: unknown) {
-        letters.push(letter);
+      dead(@Payload() deadLetter: unknown) {
+        deadLetters.push(deadLetter);
       }
     }
     const { client } = await startServiceApp(t.broker, {
@@ -58,8 +58,8 @@ contract('a forRoot() service', (t) => {
       controllers: [listenerFor(subject, {}, refuse), DeadLetters],
     });
     await client.emitAsync(subject, 1);
-    await eventually(() => letters.length === 1);
-    expect(letters).toMatchObject([{ subject, error: { message: 'no such ticket' } }]);
+    await eventually(() => deadLetters.length === 1);
+    expect(deadLetters).toMatchObject([{ subject, error: { message: 'no such ticket' } }]);
   });
 
   it('opens no second session if it only publishes', async () => {

@@ -94,9 +94,9 @@ contract('unusual user code', (t) => {
       await client.emitAsync(subject, 'good');
       await settled(subject, 2);
       expect(handled).toEqual(['good']);
-      const letters = await (await t.rawClient()).readAll(dead, 1);
-      expect(letters).toHaveLength(1);
-      expect(JSON.parse(letters[0]?.getData().toString() ?? '') as DeadLetter).toMatchObject({
+      const deadLetters = await (await t.rawClient()).readAll(dead, 1);
+      expect(deadLetters).toHaveLength(1);
+      expect(JSON.parse(deadLetters[0]?.getData().toString() ?? '') as DeadLetter).toMatchObject({
         subject,
         deliveries: 2,
       });

@@ -70,7 +70,7 @@ async function fetchJson(url: string): Promise<unknown> {
   const read = async () => {
     const response = await fetch(url);
     if (response.status === 404) return undefined;
-    if (!response.ok) throw new Error(`${url} answered ${response.status}`);
+    if (!response.ok) throw new Error(`${url} responded with ${response.status}`);
     return response.json();
   };
   return withDeadline(read(), { what: `a response from ${url}` });

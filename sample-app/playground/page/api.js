@@ -6,13 +6,14 @@ const problems = { action: '', reading: '' };
 /** Sends a request; an error response is shown at the top of the page and thrown. */
 export async function ask(method, path, body) {
   const kind = method === 'GET' ? 'reading' : 'action';
-  const answer = await fetch(`/api/${path}`, {
+  const response = await fetch(`/api/${path}`, {
     method,
     ...(body && { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }),
   }).catch(() => undefined);
-  if (!answer) return fail(kind, 'the shop is not responding: is npm start still running?');
-  const content = await answer.json().catch(() => undefined);
-  if (!answer.ok) return fail(kind, [content?.message ?? `the shop responded with ${answer.status}`].flat().join('; '));
+  if (!response) return fail(kind, 'the shop is not responding: is npm start still running?');
+  const content = await response.json().catch(() => undefined);
+  if (!response.ok)
+    return fail(kind, [content?.message ?? `the shop responded with ${response.status}`].flat().join('; '));
   // The error of an action stays until the next action; a successful read does not clear it.
   showProblem(kind, '');
   return content;

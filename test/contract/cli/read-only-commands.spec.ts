@@ -121,8 +121,8 @@ contract('read-only commands', (t) => {
     await t.app({ controllers: [listenerFor(subject, options, fail)] });
     await (await t.client()).emitAsync(subject, { id: 1 });
     const [sequence] = await t.eventually(async () => {
-      const letters = await t.broker.facts.sequences(dead);
-      return letters.length === 1 && letters;
+      const deadLetters = await t.broker.facts.sequences(dead);
+      return deadLetters.length === 1 && deadLetters;
     });
     const [found] = await json('find', subject, '--id', '1');
     expect(found).toMatchObject({

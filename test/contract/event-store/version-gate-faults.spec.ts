@@ -184,13 +184,13 @@ contract('early events behind a slow predecessor', (t) => {
     const fixture = await createService(t);
     const [isRunning, mayEnd] = [latch(), latch()];
     const options = { version: parkAtOnce, ackWaitMs: 1_000, maxDeliveries: 2, deadLetter: { subject: fixture.dead } };
-    const letters: unknown[] = [];
+    const deadLetters: unknown[] = [];
     const server = await fixture.start(options, async ({ version }) => {
       if (version !== 0) return;
       isRunning.open();
       await mayEnd.promise;
     });
-    server.on('deadLettered', (event) => letters.push(event));
+    server.on('deadLettered', (event) => deadLetters.push(event));
     await fixture.publish(['a', 0]);
     await isRunning.wait();
     await fixture.publish(['a', 1]);
@@ -198,7 +198,7 @@ contract('early events behind a slow predecessor', (t) => {
     mayEnd.open();
     await t.eventually(async () => (await fixture.effects()).length === 2);
     expect(await fixture.effects()).toEqual(['a.0', 'a.1']);
-    expect(letters).toEqual([]);
+    expect(deadLetters).toEqual([]);
   });
 });
 
@@ -213,14 +213,14 @@ contract('an outage of the database', (t) => {
     };
     const fixture = await createService(t, { sql: failing });
     const runs: number[] = [];
-    const letters: unknown[] = [];
+    const deadLetters: unknown[] = [];
     const options = { ackWaitMs: 1_000, maxDeliveries: 3, deadLetter: { subject: fixture.dead } };
     const start = async () => {
       const server = await fixture.start(options, () => {
         runs.push(refused);
         if (runs.length < 3) throw new Error('try again');
       });
-      server.on('deadLettered', (event) => letters.push(event));
+      server.on('deadLettered', (event) => deadLetters.push(event));
       server.on('handlerError', () => void (refused += isDown ? 1 : 0));
       return server;
     };
@@ -233,7 +233,7 @@ contract('an outage of the database', (t) => {
     await start();
     await t.eventually(async () => (await fixture.effects()).length === 1);
     expect(runs).toHaveLength(3);
-    expect(letters).toEqual([]);
+    expect(deadLetters).toEqual([]);
   });
 });
 

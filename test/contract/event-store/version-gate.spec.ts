@@ -84,10 +84,10 @@ contract('the version gate', (t) => {
         if (id === 'a' && version === 1 && !isFixed) throw new Error('cannot be handled');
       },
     );
-    const letters: string[] = [];
-    server.on('deadLettered', ({ subject }) => letters.push(subject));
+    const deadLetters: string[] = [];
+    server.on('deadLettered', ({ subject }) => deadLetters.push(subject));
     await fixture.publish(['a', 0], ['a', 1], ['a', 2], ['a', 3], ['b', 0]);
-    await t.eventually(async () => letters.length === 1 && (await fixture.parked.list()).length === 2);
+    await t.eventually(async () => deadLetters.length === 1 && (await fixture.parked.list()).length === 2);
     await t.eventually(async () => (await fixture.effects()).includes('b.0'));
     expect((await fixture.effects()).filter((text) => text.startsWith('a'))).toEqual(['a.0']);
     isFixed = true;
@@ -113,24 +113,24 @@ contract('the version gate', (t) => {
   it('keeps and retries a parked event whose handler fails, and dead-letters it after the last attempt', async () => {
     const fixture = await createService(t);
     const failures: unknown[] = [];
-    const letters: unknown[] = [];
+    const deadLetters: unknown[] = [];
     const retry = { delayMs: 1, maxDelayMs: 1 };
     const options = { deadLetter: { subject: fixture.dead }, maxDeliveries: 3, retry };
     const server = await fixture.start(options, ({ version }, context) => {
       if (version === 1) throw new Error(`fails, settled: ${String(context.isSettled())}`);
     });
     server.on('handlerError', ({ deliveries, next }) => failures.push([deliveries, next]));
-    server.on('deadLettered', ({ deliveries, error }) => letters.push([deliveries, (error as Error).message]));
+    server.on('deadLettered', ({ deliveries, error }) => deadLetters.push([deliveries, (error as Error).message]));
     await fixture.publish(['a', 1], ['a', 2]);
     await t.eventually(async () => (await fixture.parked.list()).length === 2);
     await fixture.publish(['a', 0]);
-    await t.eventually(() => letters.length === 1);
+    await t.eventually(() => deadLetters.length === 1);
     expect(failures).toEqual([
       [1, 'parked'],
       [2, 'parked'],
       [3, 'deadLetter'],
     ]);
-    expect(letters).toEqual([[3, 'fails, settled: true']]);
+    expect(deadLetters).toEqual([[3, 'fails, settled: true']]);
     await t.eventually(async () => (await fixture.parked.list()).length === 1);
     expect(await fixture.effects()).toEqual(['a.0']);
   });
@@ -231,11 +231,11 @@ contract('the version gate', (t) => {
   it('dead-letters an event without a usable key immediately', async () => {
     const fixture = await createService(t);
     const server = await fixture.start({ deadLetter: { subject: fixture.dead } });
-    const letters: unknown[] = [];
-    server.on('deadLettered', ({ error }) => letters.push((error as { code?: string }).code));
+    const deadLetters: unknown[] = [];
+    server.on('deadLettered', ({ error }) => deadLetters.push((error as { code?: string }).code));
     await fixture.publish([undefined as never, 0]);
-    await t.eventually(() => letters.length === 1);
-    expect(letters).toEqual(['STAN_UNUSABLE_KEY']);
+    await t.eventually(() => deadLetters.length === 1);
+    expect(deadLetters).toEqual(['STAN_UNUSABLE_KEY']);
   });
 });
 
@@ -312,11 +312,11 @@ contract('the inbox', (t) => {
       inbox: { id: 'header' },
       deadLetter: { subject: fixture.dead },
     });
-    const letters: unknown[] = [];
-    server.on('deadLettered', ({ error }) => letters.push((error as { code?: string }).code));
+    const deadLetters: unknown[] = [];
+    server.on('deadLettered', ({ error }) => deadLetters.push((error as { code?: string }).code));
     await (await t.client()).emitAsync(fixture.subject, { id: 'a', version: 0 });
-    await t.eventually(() => letters.length === 1);
-    expect(letters).toEqual(['STAN_MISSING_EVENT_ID']);
+    await t.eventually(() => deadLetters.length === 1);
+    expect(deadLetters).toEqual(['STAN_MISSING_EVENT_ID']);
   });
 });
 
@@ -328,8 +328,8 @@ function envelope(topic: string, payload: TicketEvent) {
 /** Publishes each dead letter to the replay subject, as `dead-letters replay` does. */
 async function replay(t: Contract, dead: string): Promise<void> {
   const raw = await t.rawClient();
-  const letters = await raw.readAll(dead, 1);
-  await raw.publish(replaySubject(dead), letters[0]!.getRawData());
+  const deadLetters = await raw.readAll(dead, 1);
+  await raw.publish(replaySubject(dead), deadLetters[0]!.getRawData());
 }
 
 /** Like fromPg(), but SERIALIZABLE, so concurrent transactions fail with 40001. Reports the code of each failure. */

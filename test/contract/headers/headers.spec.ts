@@ -60,11 +60,11 @@ contract('headers', (t) => {
       );
       await t.app({ controllers: [failing] });
       await (await t.client()).emitAsync(subject, 1, options);
-      await letters(t, dead, 1);
+      await deadLetters(t, dead, 1);
       const first = String((await t.broker.facts.sequences(dead))[0]);
       expect(await command(t, ['show', first, '--subject', dead])).toMatch(/header traceparent +00-0af7651916cd/);
       await command(t, ['replay', first, '--handler', '--subject', dead]);
-      await letters(t, dead, 3);
+      await deadLetters(t, dead, 3);
       await command(t, ['replay', '--all', '--subject', dead]);
       await t.eventually(() => seen.length === 3);
       expect(seen).toEqual([expected, expected, expected]);
@@ -194,6 +194,6 @@ async function command(t: Contract, argv: readonly string[]): Promise<string> {
   return io.out();
 }
 
-function letters(t: Contract, subject: string, count: number): Promise<true> {
+function deadLetters(t: Contract, subject: string, count: number): Promise<true> {
   return t.eventually(async () => (await t.broker.facts.storedCount(subject)) === count);
 }

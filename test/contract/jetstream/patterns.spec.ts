@@ -59,7 +59,7 @@ contract(
       const { root, driver } = createShopStream();
       // The dead letters are in the events' stream, but no consumer delivers them.
       const dead = `${root}.dead`;
-      const [seen, letters] = [[] as string[], [] as string[]];
+      const [seen, deadLetters] = [[] as string[], [] as string[]];
       let isBroken = true;
       const handle = (id: number, context: { getSubject(): string }) => {
         if (isBroken) throw new Error('broken');
@@ -75,9 +75,9 @@ contract(
         server: { driver },
         controllers: [listenerFor(`${root}.*.created`, { ...options, retry: false }, handle)],
       });
-      server.on('deadLettered', ({ subject, pattern }) => letters.push(`${subject} by ${pattern}`));
+      server.on('deadLettered', ({ subject, pattern }) => deadLetters.push(`${subject} by ${pattern}`));
       await (await t.client({ driver })).emitAsync(`${root}.de.created`, 7);
-      await eventually(() => expect(letters).toEqual([`${root}.de.created by ${root}.*.created`]));
+      await eventually(() => expect(deadLetters).toEqual([`${root}.de.created by ${root}.*.created`]));
       const found = await runCommand(t.broker, 'find', `${root}.de.created`, '--sequence', '1');
       expect(found.out).toContain(`dead letter 2 of ${dead}: `);
       const { out } = await runCommand(t.broker, 'doctor');

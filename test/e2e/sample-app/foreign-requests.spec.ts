@@ -82,9 +82,9 @@ async function send(
   cleanUpAfterTest(() => server.close());
   const { port } = server.address() as AddressInfo;
   const status = await new Promise<number>((resolve, reject) => {
-    const sent = request({ host: '127.0.0.1', port, method, headers: { ...headers } }, (answer) => {
-      answer.resume();
-      resolve(answer.statusCode ?? 0);
+    const sent = request({ host: '127.0.0.1', port, method, headers: { ...headers } }, (response) => {
+      response.resume();
+      resolve(response.statusCode ?? 0);
     });
     sent.once('error', reject);
     sent.end(body);

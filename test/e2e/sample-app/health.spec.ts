@@ -12,9 +12,9 @@ describe('GET /health', () => {
     const shop = await startTestShop(broker, postgres.url, 1);
     const [url] = shop.instances.urlsOf('orders');
     const expectHealth = async (status: number, stan: string) => {
-      const answer = await fetch(`${url!}/health`);
-      expect(answer.status).toBe(status);
-      expect(await answer.json()).toMatchObject({ details: { stan: { status: stan }, database: { status: 'up' } } });
+      const reply = await fetch(`${url!}/health`);
+      expect(reply.status).toBe(status);
+      expect(await reply.json()).toMatchObject({ details: { stan: { status: stan }, database: { status: 'up' } } });
     };
     await expectHealth(200, 'up');
     await broker.kill();
@@ -54,9 +54,9 @@ describe('GET /health', () => {
     await shop.databases.orders.query(
       "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'sample_tickets'",
     );
-    const answer = await fetch(`${url!}/health`);
-    expect(answer.status).toBe(503);
-    expect(await answer.json()).toMatchObject({ details: { stan: { status: 'up' }, database: { status: 'down' } } });
+    const reply = await fetch(`${url!}/health`);
+    expect(reply.status).toBe(503);
+    expect(await reply.json()).toMatchObject({ details: { stan: { status: 'up' }, database: { status: 'down' } } });
     await shop.databases.orders.query('ALTER DATABASE sample_tickets ALLOW_CONNECTIONS true');
   });
 });

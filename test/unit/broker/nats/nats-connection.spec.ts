@@ -16,12 +16,12 @@ describe('a NATS connection', () => {
     const [subscriber, publisher] = [NatsPeer.to(broker), NatsPeer.to(broker)];
     subscriber.send('SUB a.b 1\r\nSUB a.* 2\r\nSUB other 3\r\n');
     await subscriber.flush();
-    publisher.publish('a.b', 'hello', 'answer.me');
+    publisher.publish('a.b', 'hello', 'reply.to');
     await publisher.flush();
     await subscriber.flush();
     expect(subscriber.messages.map(({ sid, reply, payload }) => [sid, reply, String(payload)]).sort()).toEqual([
-      ['1', 'answer.me', 'hello'],
-      ['2', 'answer.me', 'hello'],
+      ['1', 'reply.to', 'hello'],
+      ['2', 'reply.to', 'hello'],
     ]);
   });
 

@@ -34,7 +34,7 @@ describe('malformed input', () => {
         fc.constantFrom(...subjects, subscription.ackInbox),
         fc.uint8Array({ maxLength: 300 }),
         async (subject, bytes) => {
-          bad.publish(subject, bytes, 'answer');
+          bad.publish(subject, bytes, 'reply');
           await bad.flush();
         },
       ),
@@ -65,7 +65,7 @@ describe('malformed input', () => {
         async (subject, request, changes) => {
           const bytes = Buffer.from(request);
           for (const [at, value] of changes) bytes[at % bytes.length] = value;
-          bad.publish(subject, bytes, 'answer');
+          bad.publish(subject, bytes, 'reply');
           await bad.flush();
         },
       ),

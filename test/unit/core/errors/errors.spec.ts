@@ -172,9 +172,9 @@ const table: Record<base.StanErrorCode, Row> = {
     says: ['"orders-0"', 'another process'],
   },
   STAN_SESSION_LOST: {
-    error: new errors.SessionLostError('orders-0', 'no answer to pings', { cause }),
+    error: new errors.SessionLostError('orders-0', 'no reply to pings', { cause }),
     retryable: true,
-    says: ['"orders-0"', 'no answer to pings'],
+    says: ['"orders-0"', 'no reply to pings'],
   },
   STAN_NOT_CONNECTED: {
     error: new errors.NotConnectedError('publish', { cause }),
@@ -225,9 +225,9 @@ const table: Record<base.StanErrorCode, Row> = {
     says: ['100 bytes', '64', 'maxPendingPublishBytes'],
   },
   STAN_CANCEL_FAILED: {
-    error: new errors.CancelFailedError('order.expired', 'expire-7', 'no answer', { cause }),
+    error: new errors.CancelFailedError('order.expired', 'expire-7', 'no reply', { cause }),
     retryable: true,
-    says: ['"expire-7"', '"order.expired"', 'no answer', 'cancel it again'],
+    says: ['"expire-7"', '"order.expired"', 'no reply', 'cancel it again'],
   },
   STAN_INVALID_SUBJECT: {
     error: new errors.InvalidSubjectError('ticket.*', 'it has the wildcard "*"', { cause }),

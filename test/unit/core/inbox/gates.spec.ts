@@ -202,7 +202,7 @@ describe('the version gate', () => {
 
   it('counts one run once, however often the event was redelivered meanwhile', async () => {
     const orders = new Orders({ deadLetter: { subject: 'dead' }, maxDeliveries: 3 });
-    orders.failures.set('a.0', new Error('the database does not answer'));
+    orders.failures.set('a.0', new Error('the database does not respond'));
     for (const redeliveryCount of [0, 1, 2, 3]) orders.deliver('a', 0, redeliveryCount);
     await orders.untilAtRest();
     expect(orders.deadLetters).toEqual([]);

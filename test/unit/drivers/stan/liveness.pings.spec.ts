@@ -25,7 +25,7 @@ class Pings {
     intervalMs,
     {
       onSilent: () => this.reported.push('silent'),
-      onResponsive: (silentMs) => this.reported.push(`answered after ${String(silentMs)}`),
+      onResponsive: (silentMs) => this.reported.push(`responsive after ${String(silentMs)}`),
       onUnknownClient: () => this.reported.push('forgotten'),
     },
   );
@@ -60,7 +60,7 @@ describe('the session ping monitor', () => {
     await vi.advanceTimersByTimeAsync(intervalMs + 10_500);
     pings.reply = '';
     await vi.advanceTimersByTimeAsync(1_000);
-    expect(pings.reported).toEqual(['silent', 'answered after 11000']);
+    expect(pings.reported).toEqual(['silent', 'responsive after 11000']);
   });
 
   it('reports a recovery even after a single miss, since messages may have been lost', async () => {
@@ -70,7 +70,7 @@ describe('the session ping monitor', () => {
     await vi.advanceTimersByTimeAsync(intervalMs + 500);
     pings.reply = '';
     await vi.advanceTimersByTimeAsync(600);
-    expect(pings.reported).toEqual(['answered after 1000']);
+    expect(pings.reported).toEqual(['responsive after 1000']);
   });
 
   it('pings immediately on request, but never twice concurrently', async () => {

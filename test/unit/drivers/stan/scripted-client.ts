@@ -191,7 +191,7 @@ export class SessionHarness {
         onTransportLost: record('transportLost'),
         onTransportRestored: record('transportRestored'),
         onSilent: record('silent'),
-        onResponsive: (silentMs) => record(`answered after ${String(silentMs)}`)(),
+        onResponsive: (silentMs) => record(`responsive after ${String(silentMs)}`)(),
         onLost: (error, forgotten) => record(forgotten ? 'forgotten' : 'lost')(error),
         onWarning: record('warning'),
         onRefused: record('refused'),

@@ -275,7 +275,7 @@ describe('a session whose server does not reply to pings', () => {
     await harness.clock.advance(700);
     harness.nats.reply('');
     expect(harness.session.isReady()).toBe(true);
-    expect(harness.reportedTypes).toEqual(['silent', 'answered after 700']);
+    expect(harness.reportedTypes).toEqual(['silent', 'responsive after 700']);
   });
 
   it('can also lose its transport, and recovers with it', async () => {

@@ -91,10 +91,10 @@ describe('connecting', () => {
   it('gets no response with the wrong cluster id', async () => {
     const broker = await startBroker();
     const peer = new StanPeer('a', broker, 'elsewhere');
-    peer.nats.send('CONNECT {"headers":true,"no_responders":true}\r\nSUB answer 9\r\n');
-    peer.nats.publish('_STAN.discover.elsewhere', '', 'answer');
+    peer.nats.send('CONNECT {"headers":true,"no_responders":true}\r\nSUB reply 9\r\n');
+    peer.nats.publish('_STAN.discover.elsewhere', '', 'reply');
     await peer.nats.flush();
-    expect(peer.nats.messages).toMatchObject([{ subject: 'answer', headers: 'NATS/1.0 503\r\n\r\n' }]);
+    expect(peer.nats.messages).toMatchObject([{ subject: 'reply', headers: 'NATS/1.0 503\r\n\r\n' }]);
   });
 });
 
