@@ -189,7 +189,7 @@ new ClientStan({ clusterId: 'c', clientId: 'd', contract: shop }).emit('order:ca
 
 declare const sharedOptions: StanSubscriptionOptions;
 
-class Lanes {
+export class Lanes {
   @shop.EventPattern('order:cancelled', { lane: (order) => order.ticketId })
   inferred(_order: OrderCancelled): void {}
 
@@ -203,4 +203,3 @@ class Lanes {
   @shop.EventPattern('order:cancelled', sharedOptions)
   shared(_order: OrderCancelled): void {}
 }
-void Lanes;

@@ -29,6 +29,6 @@ export interface JetStreamEndpoint {
   readonly connection: NatsConnection;
   /** The JetStream API requests that the driver uses too. */
   readonly api: JetStreamApi;
-  /** Any other request to JetStream's API: `request('STREAM.PURGE.name', {…})`. Rejects with a `JetStreamApiError`. */
+  /** Any other request to JetStream's API: `request('STREAM.UPDATE.name', {…})`. Rejects with a `JetStreamApiError`. */
   request<Reply>(subject: string, body?: unknown): Promise<Reply>;
 }

@@ -209,7 +209,9 @@ export class CellRun {
     this.cleanups.push(() => server.close());
     server.addHandler(this.name, async (id: number) => void this.published.add(id), true);
     await new Promise<void>((resolve, reject) => {
-      void server.listen((error) => (error === undefined ? resolve() : reject(error as Error)));
+      void server.listen((error) =>
+        error === undefined ? resolve() : reject(new Error('the observer did not start', { cause: error })),
+      );
     });
   }
 
@@ -269,21 +271,18 @@ export class CellRun {
 
   private async setFault(isOn: boolean): Promise<void> {
     const { proxy, database } = this;
-    switch (this.cell.fault) {
-      case 'down at the start':
-        return isOn ? undefined : proxy.listen(this.proxyPort);
-      case 'silent':
-        return isOn ? proxy.swallow() : proxy.restore();
-      case 'accepts and closes':
-        return isOn ? proxy.refuse() : proxy.restore();
-      case 'slow':
-        return isOn ? proxy.delay(slowMs) : proxy.restore();
-      case 'read-only':
-        return this.isBrokerFault ? setStreamReadOnly(this.broker.url, this.name, isOn) : database!.setReadOnly(isOn);
-      case 'pool exhausted':
-        this.service.send(isOn ? 'exhaust' : 'release');
-        return isOn ? undefined : database!.endBlockingOperations();
-    }
+    const { fault } = this.cell;
+    if (fault === 'down at the start') {
+      if (!isOn) await proxy.listen(this.proxyPort);
+    } else if (fault === 'read-only') {
+      await (this.isBrokerFault ? setStreamReadOnly(this.broker.url, this.name, isOn) : database!.setReadOnly(isOn));
+    } else if (fault === 'pool exhausted') {
+      this.service.send(isOn ? 'exhaust' : 'release');
+      if (!isOn) await database!.endBlockingOperations();
+    } else if (!isOn) proxy.restore();
+    else if (fault === 'silent') proxy.swallow();
+    else if (fault === 'slow') proxy.delay(slowMs);
+    else proxy.refuse();
   }
 
   /** Adds an event and reads the service's state at each tick. Resolves with the time taken, or `undefined` at the limit. */

@@ -78,9 +78,8 @@ it('the next run completes an interrupted "open" while STAN receives more events
   copy(migration);
   await migration.waitUntilCaughtUp(channel);
   const killed = migration.run(({ stan, jetstream }) => {
-    const request = (subject, ...rest) =>
-      subject.startsWith('STREAM.PURGE') ? Promise.reject(new Error('killed')) : jetstream.request(subject, ...rest);
-    return openStreams({ stan, jetstream: { ...jetstream, request } });
+    const api = Object.assign(Object.create(jetstream.api), { purgeStream: () => Promise.reject(new Error('killed')) });
+    return openStreams({ stan, jetstream: { ...jetstream, api } });
   });
   await expect(killed).rejects.toThrow('killed');
   await publish(publisher, channel, 3);
