@@ -39,6 +39,9 @@ const fromPackage = (app: string) => {
         name: 'installed-package',
         enforce: 'pre' as const,
         resolveId(id: string, importer?: string) {
+          // Tests run the commands from source, and these must not mix two copies of the admin API's errors.
+          if (importer?.startsWith(join(import.meta.dirname, 'lib', 'cli')) && id.endsWith('/admin/index.js'))
+            return undefined;
           const file = importer === undefined ? id : join(importer, '..', id).replace(/\.js$/, '.ts');
           const name = publicNames.get(file) ?? id;
           return name === pkg.name || name.startsWith(`${pkg.name}/`) ? installed.resolve(name) : undefined;
