@@ -62,14 +62,23 @@ export interface FoundEvent {
  * - `never-sent`: the subscription started after the event.
  * - `sent`: handled or still unacked; the broker does not report which.
  * - `failing`: an instance reports that its handler fails.
- * - `handled`: acked.
+ * - `acked`: handled or dead-lettered; a dead-letter queue could not be read in full.
+ * - `handled`: acked, and not dead-lettered.
  * - `dead-lettered`: its dead letter is open or dropped.
  * - `replayed`: its dead letter was replayed, and the replay is not acked yet.
  * - `handled-after-replay`: the replay is acked.
  * @publicApi
  */
 export type EventState =
-  'not-sent' | 'never-sent' | 'sent' | 'failing' | 'handled' | 'dead-lettered' | 'replayed' | 'handled-after-replay';
+  | 'not-sent'
+  | 'never-sent'
+  | 'sent'
+  | 'failing'
+  | 'acked'
+  | 'handled'
+  | 'dead-lettered'
+  | 'replayed'
+  | 'handled-after-replay';
 
 /**
  * The state of an event at one subscription.

@@ -46,6 +46,8 @@ interface FoundDeadLetter {
 export class EventTracer {
   private queues: readonly string[] = [];
   private failing: readonly FailingEvent[] = [];
+  /** A dead-lettered event is acked too, so an ack means "handled" only if every queue was read in full. */
+  private mayMissDeadLetters = false;
 
   constructor(
     private readonly context: AdminContext,
@@ -74,20 +76,26 @@ export class EventTracer {
     const { queue, failures, deadline } = this.setup;
     const source = await this.context.session.channels();
     const { driver } = await this.context.session.connect();
-    const all = queue === undefined ? await readChannels(source, failures.onUnavailable) : [];
+    const onUnavailable = (name: string): void => {
+      this.mayMissDeadLetters = true;
+      failures.onUnavailable(name);
+    };
+    const all = queue === undefined ? await readChannels(source, onUnavailable) : [];
     const known =
       queue === undefined ? findDeadLetterChannels(all) : [await requireChannel(source, queue, ignoreUnavailable)];
     const channels = new Set([...known, ...findDeadLetterChannels(all, /dead/i)]);
     const indexed = await inParallel([...channels], readConcurrency, (channel) =>
       failures.attempt('dead-letters', channel.subject, async () => {
         // A name such as "deadline.set" must not make the index hold a channel of ordinary events.
-        if (!known.includes(channel) && !(await endsWithDeadLetter(driver, channel))) return undefined;
+        if (!known.includes(channel) && !(await endsWithDeadLetter(driver, channel))) return [];
         if (await deadline.waitFor(this.indexes.get(channel.subject).refresh(driver, channel), graceMs))
-          return channel.subject;
+          return [channel.subject];
         throw new AdminError('STAN_UNAVAILABLE', `"${channel.subject}" is still being indexed; try again`);
       }),
     );
-    return indexed.filter((subject) => subject !== undefined);
+    const queues = indexed.flatMap((subjects) => subjects ?? []);
+    this.mayMissDeadLetters ||= indexed.includes(undefined) || queues.some((name) => this.indexes.get(name).isFull);
+    return queues;
   }
 
   /** In the order in which they were stored. */
@@ -148,7 +156,8 @@ export class EventTracer {
     if (last !== undefined) return 'dead-lettered';
     if (isBeforeStart(subscription, event)) return 'never-sent';
     if (event.sequence > subscription.lastSent) return 'not-sent';
-    return isAcked(subscription, event.sequence) ? 'handled' : 'sent';
+    if (!isAcked(subscription, event.sequence)) return 'sent';
+    return this.mayMissDeadLetters ? 'acked' : 'handled';
   }
 
   private async isReplayHandled(
@@ -156,6 +165,8 @@ export class EventTracer {
     event: StoredMessage,
     { queue, done }: FoundDeadLetter,
   ): Promise<boolean> {
+    // The replay may have failed again, with a dead letter that the index has no room for.
+    if (this.indexes.get(queue).isFull) return false;
     if (done?.to === replaySubject(queue)) {
       const replays = await (await this.context.session.channels()).channel(done.to, ignoreUnavailable);
       const inboxes = replays === undefined ? [] : ownSubscriptions(replays, getServiceName(subscription));

@@ -81,6 +81,8 @@ function describeState({ state, lastSent, unacked, offline, failure }: EventAtSe
       return `sent; handled, or one of the ${unacked} that it has not acked`;
     case 'failing':
       return `failing, ${plural(failure?.deliveries ?? 0, 'delivery', 'deliveries')} so far: ${failure?.error ?? ''}`;
+    case 'acked':
+      return 'acked; handled or dead-lettered, since not all dead letters could be read';
     case 'handled':
       return 'handled';
     case 'dead-lettered':

@@ -113,6 +113,8 @@ function describeState(
           `Handled, or among the ${formatCount(unacked, 'unacked event')} of the service.`,
         ]
       );
+    case 'acked':
+      return ['warning', 'Unknown', 'Handled or dead-lettered: not all dead letters could be read.'];
     case 'handled':
       return recorded ?? ['ok', 'Acked', 'Acked to the broker.'];
   }
