@@ -1,6 +1,7 @@
 import { getServiceName, isAcked, ownSubscriptions } from '../../core/channel-info.js';
 import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-info.js';
 import {
+  decodePayload,
   isFromSubscription,
   newerDeadLetterVersion,
   parseDeadLetter,
@@ -61,7 +62,7 @@ export class EventTracer {
     [this.queues, this.failing] = await Promise.all([this.indexQueues(), this.findFailing(events)]);
     const all = await this.findDeadLetters(events);
     return inParallel(events, 8, async (event) => {
-      const dead = all.filter(({ deadLetter }) => deadLetter.sequence === event.sequence);
+      const dead = filterByEvent(all, event);
       const services: EventAtService[] = [];
       for (const one of subscriptions) if (!isToolReader(one)) services.push(await this.describeAt(one, event, dead));
       return {
@@ -174,7 +175,7 @@ export class EventTracer {
     }
     const copy = await this.findCopy(event, Date.parse(done?.at ?? ''));
     if (copy === undefined) return false;
-    const state = await this.getState(subscription, copy, await this.findDeadLetters([copy]));
+    const state = await this.getState(subscription, copy, filterByEvent(await this.findDeadLetters([copy]), copy));
     return state === 'handled' || state === 'handled-after-replay';
   }
 
@@ -206,6 +207,21 @@ async function endsWithDeadLetter(driver: Driver, { subject, events }: ChannelIn
   const last = events === 0 ? undefined : await readLast(driver, subject);
   if (last === undefined) return false;
   return (parseDeadLetter(last.data) ?? parseDoneMarker(last.data) ?? newerDeadLetterVersion(last.data)) !== undefined;
+}
+
+/**
+ * A recreated stream reuses sequences, so the timestamp must match too. A migrated event has a new timestamp and is
+ * recognized by its content. The dead letter of an edited replay shares only the timestamp with the first.
+ */
+function filterByEvent(found: readonly FoundDeadLetter[], event: StoredMessage): FoundDeadLetter[] {
+  const candidates = found.filter(({ deadLetter }) => deadLetter.sequence === event.sequence);
+  const id = decodeHeaders(event.headerText).get('id');
+  const timestamps = new Set([event.storedAt.toISOString()]);
+  for (const { deadLetter } of candidates) {
+    const { headers, payload, timestamp } = deadLetter;
+    if ((headers?.['id'] ?? id) === id && decodePayload(payload).equals(event.data)) timestamps.add(timestamp);
+  }
+  return candidates.filter(({ deadLetter }) => timestamps.has(deadLetter.timestamp));
 }
 
 function toEventDeadLetter({ queue, sequence, deadLetter, done }: FoundDeadLetter): EventDeadLetter {

@@ -3,7 +3,7 @@ import { EventTracer } from '../../../../lib/admin/events/event-tracer.js';
 import { Deadline } from '../../../../lib/admin/shared/deadline.js';
 import { EventView } from '../../../../lib/admin/shared/event-view.js';
 import { Failures } from '../../../../lib/admin/shared/failures.js';
-import { parseDeadLetter } from '../../../../lib/core/delivery/dead-letter.js';
+import { encodePayload, parseDeadLetter } from '../../../../lib/core/delivery/dead-letter.js';
 import type { DeadLetter } from '../../../../lib/core/delivery/dead-letter.js';
 import { createDeadLetterBytes } from '../../../support/dead-letters.js';
 
@@ -62,5 +62,23 @@ describe('EventTracer', () => {
 
   it('reports a dead letter that a full index holds', async () => {
     expect(await trace({ isFull: true, deadLetters: [{}] })).toEqual({ state: 'dead-lettered', deadLetters: 1 });
+  });
+
+  const timestamp = '2025-06-01T00:00:00.000Z';
+  const payload = encodePayload(Buffer.from('{"id":2}'));
+
+  it.each([
+    ['payload', { timestamp, payload }],
+    ['id', { timestamp, headers: { id: 'old' } }],
+  ])('ignores a dead letter from before the stream was recreated, with another %s', async (_, deadLetter) => {
+    expect(await trace({ deadLetters: [deadLetter] })).toEqual({ state: 'handled', deadLetters: 0 });
+  });
+
+  it.each([
+    ['a failed edited replay', [{ payload }]],
+    ['a migrated event', [{ timestamp }]],
+    ['a migrated event and its failed edited replay', [{ timestamp }, { timestamp, payload }]],
+  ])('finds the dead letters of %s', async (_, deadLetters) => {
+    expect(await trace({ deadLetters })).toEqual({ state: 'dead-lettered', deadLetters: deadLetters.length });
   });
 });
