@@ -76,6 +76,12 @@ export class Doctor {
     const ofBroker = <T>(work: () => Promise<T>): Promise<T | undefined> =>
       failures.attempt('broker', 'the broker', work);
     const { server, channels = [], isServing = false } = (await ofBroker(() => readBroker(session, failures))) ?? {};
+    if (server !== undefined && !isServing)
+      failures.add({
+        source: 'dead-letters',
+        name: 'dead letters',
+        message: 'dead letters are not counted, because the monitored server is not the leader or the active server',
+      });
     const isNeeded = isServing && (session.isJetStream || channels.length > 0);
     if (!isNeeded || (await ofBroker(() => session.connect())) === undefined)
       return { server, channels, pauses: new Map(), queues: [], isConnected: false };

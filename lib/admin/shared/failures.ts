@@ -37,7 +37,7 @@ export class Failures {
     if (this.firstError !== undefined) throw this.firstError as Error;
   }
 
-  private add(failure: UnavailableSource): void {
+  add(failure: UnavailableSource): void {
     if (!this.list.some(({ message }) => message === failure.message)) this.list.push(failure);
   }
 }

@@ -52,9 +52,12 @@ async function check(admin: StanAdmin, options: DoctorOptions, commandFlags: str
   // The URL is left out because it may contain a password.
   const databaseFlags = ['--database URL', formatShellOption('schema', schema)];
   const { findings, waiting, unavailable } = await admin.overview({ withOldest: false, commandFlags, databaseFlags });
-  const [failure, ...others] = unavailable.filter(({ source }) => source !== 'stream');
+  // A stream that is down is a finding, and so is a server whose dead letters are not counted because it is passive.
+  const isPassive = findings.some(({ rule }) => rule === 'not-the-leader' || rule === 'standby');
+  const [failure, ...others] = unavailable.filter(
+    ({ source }) => source !== 'stream' && !(isPassive && source === 'dead-letters'),
+  );
   if (failure?.source === 'broker' && others.length + findings.length === 0) throw new CommandError(failure.message);
-  // A stream that is down is a finding.
   const isIncomplete = printUnavailable(io, failure === undefined ? [] : [failure, ...others]);
   if (database !== undefined && waiting.outbox === undefined && unavailable.every(({ source }) => source !== 'store'))
     printMessage(io.stderr, describeMissingOutbox(schema));
