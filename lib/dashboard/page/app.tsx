@@ -10,6 +10,7 @@ import { FindScreen } from './find.js';
 import { capitalize, formatNumber, formatTime, timeZone } from './format.js';
 import { href, useLocation } from './location.js';
 import { OverviewScreen } from './overview.js';
+import { mayHoldDeadLetters } from './queue.js';
 import { SessionContext } from './session.js';
 import type { Action, Session } from './session.js';
 import { recordSamples } from './trend.js';
@@ -144,9 +145,7 @@ function Shell({ info, isRefreshing, onToggleRefresh, onActed }: ShellProps): VN
 }
 
 function countDeadLetters({ deadLetters, unavailable }: Overview): string | undefined {
-  const isIncomplete =
-    deadLetters.some(({ partial }) => partial) ||
-    unavailable.some(({ source }) => source === 'broker' || source === 'dead-letters');
+  const isIncomplete = deadLetters.some(({ partial }) => partial) || unavailable.some(mayHoldDeadLetters);
   return formatBadge(
     deadLetters.map(({ open }) => open),
     isIncomplete,

@@ -7,7 +7,7 @@ import { DeadLetterList } from './dead-letter-list.js';
 import { capitalize, formatAgo, formatCount, formatNumber } from './format.js';
 import { href, navigate } from './location.js';
 import type { Filters } from './location.js';
-import { getQueueName, toQueue } from './queue.js';
+import { getQueueName, mayHoldDeadLetters, toQueue } from './queue.js';
 import type { Queue } from './queue.js';
 import { useSession } from './session.js';
 import { useResource } from './use-resource.js';
@@ -88,7 +88,7 @@ function useQueue(queues: readonly DeadLetterQueueOverview[], { service, queue }
 }
 
 function NoQueue({ overview }: { overview: Overview }): VNode {
-  const sources = overview.unavailable.filter(({ source }) => ['broker', 'stream', 'dead-letters'].includes(source));
+  const sources = overview.unavailable.filter(mayHoldDeadLetters);
   if (sources.length > 0) return <Unavailable sources={sources} />;
   return (
     <div class="card">

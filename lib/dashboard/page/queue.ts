@@ -1,3 +1,4 @@
+import type { UnavailableSource } from '../../admin/api/common.js';
 import type { DeadLetterQueueOverview } from '../../admin/api/overview.js';
 
 /** Selects a dead-letter queue in the API and in the URL. At least one field is set. */
@@ -12,3 +13,8 @@ export function toQueue({ service, queue }: DeadLetterQueueOverview): Queue {
 }
 
 export const getQueueName = ({ service, queue }: Queue): string => service ?? queue ?? '';
+
+/** A stream that is down does not report its subjects, so any of them may be a dead-letter queue. */
+export function mayHoldDeadLetters({ source }: UnavailableSource): boolean {
+  return source === 'broker' || source === 'stream' || source === 'dead-letters';
+}

@@ -6,7 +6,7 @@ import { Empty, Table, Tag } from './components.js';
 import type { Tone } from './components.js';
 import { formatDuration, formatNumber, formatTime } from './format.js';
 import { href, navigate } from './location.js';
-import { toQueue } from './queue.js';
+import { mayHoldDeadLetters, toQueue } from './queue.js';
 import { useSession } from './session.js';
 import type { Action } from './session.js';
 import { toRows, Trend } from './trend.js';
@@ -151,9 +151,7 @@ function DeadLetterCount({ row, overview }: { row: SubscriptionRow; overview: Ov
   const open = counts.reduce((sum, count) => sum + count, 0);
   const queue = queues[counts.findIndex((count) => count > 0)];
   const isIncomplete =
-    queues.some(({ partial }) => partial) ||
-    (queues.length === 0 &&
-      overview.unavailable.some(({ source }) => source === 'broker' || source === 'dead-letters'));
+    queues.some(({ partial }) => partial) || (queues.length === 0 && overview.unavailable.some(mayHoldDeadLetters));
   if (queue === undefined) return <span class="dim">{isIncomplete ? 'unknown' : 0}</span>;
   return <a href={href('dead-letters', { ...toQueue(queue) })}>{formatNumber(open) + (isIncomplete ? '+' : '')}</a>;
 }
