@@ -80,13 +80,14 @@ function ServiceRow({ event, at }: { event: FoundEvent; at: EventAtService }): V
 
 type Description = readonly [Tone, label: string, details: string];
 
-function describeState(
+export function describeState(
   { sequence, records = [] }: FoundEvent,
   { service, state, lastSent, unacked, failure }: EventAtService,
   deadLetter: FoundEvent['deadLetters'][number] | undefined,
 ): Description {
   const error = deadLetter === undefined ? '' : formatError(deadLetter.error);
-  const own = records.filter((record) => record.service === service);
+  // Versions are looked up by key in all streams of the service, so they cannot prove that an unacked event was applied.
+  const own = records.filter((record) => record.service === service && (state !== 'sent' || record.kind !== 'version'));
   const [recorded] = own.flatMap((record) => describeRecord(record));
   switch (state) {
     case 'not-sent':
