@@ -1,3 +1,4 @@
+import { EventEmitter } from 'node:events';
 import { types } from 'node:util';
 
 import { tryInspect } from '../delivery/classify-failure.js';
@@ -48,6 +49,8 @@ function readState(instance: object): unknown[] | undefined {
 /** Calls no getters, which may load data. */
 function readProperties(value: unknown): unknown[] {
   if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return [];
+  // Pools, connections and clients are event emitters. They change with every query, and are no entities.
+  if (value instanceof EventEmitter) return [];
   if (types.isMap(value) || types.isSet(value)) return [...value.values()];
   return Reflect.ownKeys(value).map((key): unknown => Object.getOwnPropertyDescriptor(value, key)?.value);
 }
