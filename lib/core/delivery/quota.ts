@@ -122,7 +122,11 @@ async function requestPoint(limiter: StanRateLimiter, name: string): Promise<num
     const { msBeforeNext } = (rejection ?? {}) as { readonly msBeforeNext?: unknown };
     if (typeof msBeforeNext !== 'number' || Number.isNaN(msBeforeNext)) throw rejection;
     // rate-limiter-flexible reports -1 for a window that never ends.
-    const ms = msBeforeNext < 0 ? maxWaitMs : Math.min(Math.max(msBeforeNext, minWaitMs), maxWaitMs);
+    if (msBeforeNext === -1)
+      throw new Error('its used-up quota never expires, so set its duration, on Redis to at least 1 second', {
+        cause: rejection,
+      });
+    const ms = Math.min(Math.max(msBeforeNext, minWaitMs), maxWaitMs);
     return Math.ceil(ms * (1 + jitter * Math.random()));
   }
 }
