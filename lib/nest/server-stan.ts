@@ -53,6 +53,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   readonly appShutdown: AppShutdown = new AppShutdown({
     drain: () => this.opened?.drain() ?? this.closeOnce(),
     close: () => this.close(),
+    closeSession: () => this.closeOnce(),
     onFailure: (error) => this.serverEvents.log.failed('a shutdown step', error),
   });
   private readonly options: ResolvedServerOptions;

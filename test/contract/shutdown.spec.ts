@@ -150,6 +150,31 @@ contract('shutdown', (t) => {
     expect(steps).toEqual(['handled', 'database closed']);
   });
 
+  it.each<[string, () => Promise<void>]>([
+    ['does nothing', async () => undefined],
+    ['throws', () => Promise.reject(new Error('the pool has already ended'))],
+  ])('closes the session if an overridden close() %s when it is called again', async (_name, closeAgain) => {
+    class OnceClosingServer extends ServerStan {
+      private isClosed = false;
+
+      override close() {
+        if (this.isClosed) return closeAgain();
+        this.isClosed = true;
+        return super.close();
+      }
+    }
+    const module = moduleOf({ controllers: [listenerFor(fresh('orders'), {}, () => undefined)] });
+    const app = await NestFactory.create(module, { logger: collectingLogger(), abortOnError: false });
+    const { url: servers, clusterId, driver } = t.broker;
+    const strategy = new OnceClosingServer({ servers, clusterId, driver, clientId: fresh('shop') });
+    const statuses: string[] = [];
+    strategy.status.subscribe((status) => statuses.push(status));
+    app.connectMicroservice({ strategy });
+    await app.startAllMicroservices();
+    await Promise.allSettled([app.close()]);
+    expect(statuses.at(-1)).toBe('closed');
+  });
+
   describe('in a queue group', () => {
     /** Starts an instance, lets it receive event 0, and stops it; a second instance stays. The hooks wait for the test. */
     async function stopOneOfTwo(

@@ -47,8 +47,8 @@ export class AppShutdown implements ShutdownHooks {
   async afterLifecycleHooks(): Promise<void> {
     this.isCloseDeferred = false;
     this.hasDeferredClose = false;
-    await this.server.close();
-    await this.run(this.afterCloseSteps);
+    // An override of `close()` may ignore or reject a second call, although its first call has only drained.
+    await this.run([() => this.server.close(), () => this.server.closeSession(), ...this.afterCloseSteps]);
   }
 
   deferNextClose(): void {
@@ -80,5 +80,7 @@ type Step = () => void | Promise<void>;
 interface StoppableServer {
   drain(): Promise<void>;
   close(): Promise<void>;
+  /** Closes the session without calling an override of `close()`. Idempotent. */
+  closeSession(): Promise<void>;
   onFailure(error: unknown): void;
 }
