@@ -137,6 +137,31 @@ contract('instances of a forRoot() service', (t) => {
     await eventually(() => expect(seen).toEqual(['0 in 0']));
   });
 
+  it('receive a replayed dead letter only in the pod that failed it, with queueGroup: false', async () => {
+    const deadLetters = fresh('dead');
+    const { subject, seen, start } = setUpPods({ deadLetter: { subject: deadLetters } });
+    const stored: unknown[] = [];
+    await startServiceApp(t.broker, {
+      options: { service: fresh('reader'), clientId: fresh('reader') },
+      controllers: [listenerFor(deadLetters, {}, (deadLetter: object) => void stored.push(deadLetter))],
+    });
+    let isFailing = true;
+    const failing = await start(0, {}, () => {
+      if (isFailing) throw new NonRetriableException('no price');
+    });
+    const { client } = await start(1);
+    for (const n of [0, 1, 2, 3]) await client.emitAsync(subject, { n });
+    await eventually(() => stored.length === 4 && seen.length === 4);
+    isFailing = false;
+    for (const deadLetter of stored.slice(0, 2)) await client.emitAsync(replaySubject(deadLetters), deadLetter);
+    await eventually(() => seen.length === 6);
+    await failing.close();
+    for (const deadLetter of stored.slice(2)) await client.emitAsync(replaySubject(deadLetters), deadLetter);
+    await start(0);
+    await eventually(() => seen.length === 8);
+    expect(seen.slice(4).toSorted()).toEqual(['0 in 0', '1 in 0', '2 in 0', '3 in 0']);
+  });
+
   it.each<[string, StanSubscriptionOptions]>([
     ['another such handler', { queueGroup: false, inbox: false }],
     ['a handler of the queue group with inbox', {}],

@@ -68,10 +68,22 @@ export class ReplayInbox {
    * services are acked immediately.
    */
   replay(replay: Replay, delivery: Delivery, dispatch: Dispatch): Promise<'left' | undefined> | undefined {
-    if (replay.service !== this.service) return undefined;
+    const { service } = replay;
+    if (service !== this.service && !this.group.handlers.some((handler) => handler.service === service))
+      return undefined;
     return this.reads
       .run(async () => (replay.version === 1 ? replay : this.read(replay)))
-      .then((deadLetter) => this.dispatch(deadLetter, delivery, dispatch));
+      .then((deadLetter) =>
+        this.getRecipient(deadLetter) === this.service ? this.dispatch(deadLetter, delivery, dispatch) : undefined,
+      );
+  }
+
+  /** A handler with a `podName` runs in every pod, so its replay is for the pod that failed, not for any of the service. */
+  private getRecipient(deadLetter: DeadLetter): string {
+    const isFromPod = this.findHandlers(deadLetter).some(
+      ({ podName, options }) => podName !== undefined && isFromSubscription(deadLetter, options),
+    );
+    return isFromPod ? deadLetter.clientId : deadLetter.service;
   }
 
   /**
@@ -215,6 +227,8 @@ function isPositionalName(handler: string): boolean {
  * durable behind.
  */
 function getConsumerOptions({ service, handlers }: ReplayGroup): StanSubscriptionOptions {
-  if (!handlers.every((handler) => handler.hasDurableReplays && handler.service === service)) return { startAt: 'new' };
+  // Not from the first replay: earlier releases have already run those.
+  if (handlers.some((handler) => handler.service !== service)) return { durableName: service, startAt: 'new' };
+  if (!handlers.every((handler) => handler.hasDurableReplays)) return { startAt: 'new' };
   return { queueGroup: service, durableName: service.replaceAll(':', '-'), startAt: 'first' };
 }
