@@ -128,7 +128,7 @@ contract('StanBatch', (t) => {
 
   it.each<[string, (entity: Entity) => Entity | { entity: Entity }]>([
     ['as the item', (entity) => entity],
-    ['inside plain data', (entity) => ({ entity })],
+    ['an ORM entity inside plain data', (entity) => ({ entity: Object.assign(entity, { $__: {} }) })],
   ])('fails the events of cached entities that a failed write has changed: %s', async (_name, toItem) => {
     const subject = await publish([6, 7]);
     const stored: number[] = [];

@@ -6,14 +6,17 @@ import { findInstances } from './plain-data.js';
 
 /**
  * Finds the class instances that a failed write has changed, such as an entity that now believes it is saved. A handler may
- * add them again from a cache. An instance that the write has only read, such as a shared id, stays usable.
+ * add them again from a cache. Only the items themselves and the ORM entities in them are checked: any other instance may be
+ * shared, such as a tenant, and change for reasons of its own.
  */
 export class InstanceSnapshot {
   private readonly states = new Map<object, readonly unknown[] | undefined>();
 
   /** Call it before the write. */
   add(items: readonly unknown[]): void {
-    for (const instance of tryInspect(() => findInstances(items)) ?? [])
+    const roots = new Set(items);
+    const isChecked = (instance: object): boolean => roots.has(instance) || isOrmEntity(instance);
+    for (const instance of tryInspect(() => findInstances(items).filter(isChecked)) ?? [])
       if (!this.states.has(instance)) this.states.set(instance, readState(instance));
   }
 
@@ -37,6 +40,13 @@ export function findRollback(item: unknown): ErrorOptions | undefined {
 /** Shared by all batches, since an entity may go to several. */
 const rolledBack = new WeakMap<object, ErrorOptions>();
 let hasRolledBack = false;
+
+/** Where mongoose, MikroORM and Sequelize track whether an entity is saved. */
+const ormStateKeys = ['$__', '__helper', 'isNewRecord'];
+
+function isOrmEntity(instance: object): boolean {
+  return ormStateKeys.some((key) => key in instance);
+}
 
 /** The instance's properties and theirs. ORMs keep an entity's state there; deeper down is what all entities share. */
 function readState(instance: object): unknown[] | undefined {

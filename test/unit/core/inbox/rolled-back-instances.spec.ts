@@ -21,10 +21,21 @@ it.each<[string, (pool: pg.Pool) => object]>([
   expect(findRollback({ tenant, row: 2 })).toBeUndefined();
 });
 
+it('keeps accepting a shared instance inside an item after it has changed during a failed write', () => {
+  const tenant = new (class {
+    requestCount = 0;
+  })();
+  const snapshot = new InstanceSnapshot();
+  snapshot.add([{ tenant, row: 1 }]);
+  tenant.requestCount += 1;
+  snapshot.markRolledBack(new Error('planned failure'));
+  expect(findRollback({ tenant, row: 2 })).toBeUndefined();
+});
+
 it('rejects a mongoose document that a failed write has marked as saved', () => {
   const document = new (mongoose.model('RolledBack', new mongoose.Schema({})))();
   const snapshot = new InstanceSnapshot();
-  snapshot.add([document]);
+  snapshot.add([{ document }]);
   document.isNew = false;
   const cause = new Error('planned failure');
   snapshot.markRolledBack(cause);
