@@ -3,11 +3,7 @@ import { describeState } from '../../../lib/dashboard/page/found-event.js';
 
 function getLabel(state: 'sent' | 'handled', record: object): string {
   const event = { sequence: 1, records: [{ service: 'billing', ...record }] };
-  return describeState(
-    event as never,
-    { service: 'billing', state, lastSent: 1, unacked: 1, offline: false },
-    undefined,
-  )[1];
+  return describeState(event, { service: 'billing', state, lastSent: 1, unacked: 1, offline: false }, undefined)[1];
 }
 
 const version = { kind: 'version', stream: 'user', key: '1', version: 1, storedVersion: 1 };
