@@ -9,21 +9,29 @@ import { eventually, latch } from '../support/wait.js';
 const postgres = usePostgres();
 
 describe('inbox with pg', () => {
-  it.each([{}, { pipeline: true }, { binary: true }])(
-    'sends BEGIN and the record in one round trip, with the pool options %j',
-    async (config) => {
-      const { handle, wire, readIds } = await createInbox({ config });
-      expect(await handle('a')).toBeUndefined();
-      expect(wire.roundTrips).toBe(2);
-      expect(await handle('a')).toBe('skipped');
-      expect(await readIds()).toEqual(['a']);
-    },
-  );
+  it.each([
+    [2, { pipeline: true }],
+    [2, { pipeline: true, binary: true }],
+    [3, { pipeline: false }],
+  ])('takes %i round trips with the pool options %j', async (roundTrips, config) => {
+    const { handle, wire, readIds } = await createInbox({ config });
+    expect(await handle('a')).toBeUndefined();
+    expect(wire.roundTrips).toBe(roundTrips);
+    expect(await handle('a')).toBe('skipped');
+    expect(await readIds()).toEqual(['a']);
+  });
 
-  it('sends BEGIN alone on a connection with the shared buffer of pg 8.0 and 8.1', async () => {
-    const { handle, wire } = await createInbox({ onConnect: (client) => (client.connection.writer = {}) });
-    await handle('a');
-    expect(wire.roundTrips).toBe(3);
+  it('autocommits neither the record nor another statement after a BEGIN that failed', async () => {
+    // Like a BEGIN that is cancelled: the connection is then idle, and runs the next statement.
+    const onConnect = (client) => {
+      const query = client.query.bind(client);
+      client.query = (text, ...rest) => query(text.startsWith('BEGIN') ? 'SELECT 1 / 0' : text, ...rest);
+    };
+    const { handle, pool, schema, readIds } = await createInbox({ onConnect });
+    await expect(handle('a', fail)).rejects.toMatchObject({ cause: { code: '22012' } });
+    const write = fromPg(pool).transaction((tx) => tx.query(`INSERT INTO ${schema}.inbox VALUES ('orders', 'b', 0)`));
+    await expect(write).rejects.toMatchObject({ code: '22012' });
+    expect(await readIds()).toEqual([]);
   });
 
   it('binds the id as a parameter', async () => {
@@ -54,15 +62,6 @@ describe('inbox with pg', () => {
       code: 'STAN_EARLY_COMMIT',
     });
     expect(await readIds()).toEqual([]);
-  });
-
-  it('records nothing if BEGIN fails, and handles the redelivery on the same connection', async () => {
-    const { handle, pool, readIds } = await createInbox();
-    // The isolation level cannot change after a query, so the next BEGIN fails.
-    await pool.query('BEGIN ISOLATION LEVEL SERIALIZABLE; SELECT 1');
-    await expect(handle('a', fail)).rejects.toMatchObject({ cause: { code: '25001' } });
-    expect(await readIds()).toEqual([]);
-    expect(await handle('a')).toBeUndefined();
   });
 
   it('reports a rejected record without its id, and handles the next event on the same connection', async () => {
@@ -98,47 +97,6 @@ describe('inbox with pg', () => {
     await expect(handle('a')).rejects.toMatchObject({ cause: { code: 'STAN_STORE_READ_ONLY' } });
   });
 
-  it('passes only strings to a client whose query() is wrapped or overridden', async () => {
-    const types = new Set<string>();
-    class LoggingClient extends pg.Client {
-      override query(text, values) {
-        types.add(typeof text);
-        return super.query(text, values);
-      }
-    }
-    const wrap = (client) => {
-      const query = client.query.bind(client);
-      client.query = (text, values) => {
-        types.add(typeof text);
-        return query(text, values);
-      };
-    };
-    for (const setup of [{ config: { Client: LoggingClient } }, { onConnect: wrap }])
-      await (await createInbox(setup)).handle('a');
-    expect([...types]).toEqual(['string']);
-  });
-
-  it('handles events if query() is patched on the prototype, and drops the callback of a query object', async () => {
-    const { query } = pg.Client.prototype;
-    const { handle, readIds } = await createInbox();
-    pg.Client.prototype.query = function (config, values, callback) {
-      return Reflect.apply(query, this, [`/* orders */ ${config.text ?? config}`, values, callback]);
-    };
-    cleanUpAfterTest(() => void (pg.Client.prototype.query = query));
-    await handle('a');
-    expect(await readIds()).toEqual(['a']);
-  });
-
-  it('handles events if the pool returns a proxy whose query() expects a promise', async () => {
-    const { handle, pool, readIds } = await createInbox();
-    const connect = pool.connect.bind(pool);
-    const get = (client, name) =>
-      name === 'query' ? (text, values) => client.query(text, values).finally(() => undefined) : client[name];
-    pool.connect = async () => new Proxy(await connect(), { get });
-    await handle('a');
-    expect(await readIds()).toEqual(['a']);
-  });
-
   it('writes only the changed record if another store delegates to it', async () => {
     const wrapStore = (store) => ({
       transaction: (work) => store.transaction(work),
@@ -147,19 +105,6 @@ describe('inbox with pg', () => {
     const { handle, readIds } = await createInbox({ wrapStore });
     await handle('a');
     expect(await readIds()).toEqual(['tenant/a']);
-  });
-
-  it('keeps the record inside the transaction if instrumentation copies the query object', async () => {
-    class InstrumentedClient extends pg.Client {
-      static Query = pg.Query;
-      override query(config, values) {
-        return super.query(config.submit === undefined ? config : { ...config }, values);
-      }
-    }
-    const { handle, readIds } = await createInbox({ config: { Client: InstrumentedClient } });
-    await expect(handle('a', fail)).rejects.toBe(failure);
-    await handle('b');
-    expect(await readIds()).toEqual(['b']);
   });
 
   it('writes no record if a subclass has replaced recordInbox()', async () => {
@@ -206,24 +151,24 @@ async function createInbox({
 } = {}) {
   const schema = postgres.schema();
   await new PostgresEventStore(fromPg(postgres.pool), { schema }).prepare();
-  const pool = new pg.Pool({ connectionString: postgres.url, max: 1, ...config });
+  const pool = new pg.Pool({ connectionString: postgres.url, max: 1, pipeline: true, ...config });
   cleanUpAfterTest(() => pool.end());
   const wire = { roundTrips: 0, statements: [] as string[] };
   pool.on('connect', (client) => {
     const { connection } = client;
+    let hasReplied = true;
     for (const method of ['parse', 'query']) {
       const send = connection[method].bind(connection);
       connection[method] = (statement) => {
         wire.statements.push(statement.text ?? statement);
+        if (hasReplied) wire.roundTrips += 1;
+        hasReplied = false;
         send(statement);
       };
     }
-    connection.on('readyForQuery', () => (wire.roundTrips += 1));
+    connection.prependListener('readyForQuery', () => (hasReplied = true));
     onConnect?.(client);
   });
-  // The listener above also sees the end of the handshake.
-  (await pool.connect()).release();
-  wire.roundTrips = 0;
   const store = wrapStore(new Store(wrapAdapter(fromPg(pool)), { schema }));
   const handler = { name: 'handle', service: 'orders', subject: 'created', run: ({ work }, _, tx) => work(tx) };
   const gate = new InboxGate({ store, emit: () => undefined }, handler, { id: ({ id }) => id });

@@ -186,6 +186,21 @@ export function isUnfinished(error: unknown): error is UnfinishedHandlerError {
   return isError(error) && error instanceof UnfinishedHandlerError;
 }
 
+const runningHandlers = new WeakMap<UnfinishedHandlerError, Promise<unknown>>();
+
+/** Attaches the handler that is still running, for {@link waitForHandler}. */
+export function withRunningHandler(error: UnfinishedHandlerError, running: Promise<unknown>): UnfinishedHandlerError {
+  runningHandlers.set(error, running);
+  return error;
+}
+
+/** Resolves when a given-up handler has ended, which may be never. */
+export async function waitForHandler(error: UnfinishedHandlerError): Promise<void> {
+  const running = runningHandlers.get(error) ?? new Promise(() => undefined);
+  // An interceptor may have given the method up as well.
+  await running.catch((cause: unknown) => (isUnfinished(cause) ? waitForHandler(cause) : undefined));
+}
+
 /**
  * An event has a newer schema version than this process knows, as during a deploy. It is left for another member of the
  * queue group, or for the next release.

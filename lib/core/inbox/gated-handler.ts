@@ -14,7 +14,6 @@ import type { InboxOptions, ResolvedVersionOptions } from '../options/exactly-on
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
 import { mergeHeaders } from '../payload/codec.js';
 import type { ProblemRegistry } from '../problems.js';
-import { getInboxHint, inboxHint } from './inbox-hint.js';
 
 /** A handler with the option `version` or `inbox`, whose events take effect exactly once. */
 export interface GatedHandler {
@@ -141,7 +140,7 @@ export async function inTransaction<T>(
       });
     };
     try {
-      return await store.transaction(Object.assign(attempt, { [inboxHint]: getInboxHint(work) }));
+      return await store.transaction(attempt);
     } catch (error) {
       const isConflict = store.isConflict(error) || (failure !== undefined && store.isConflict(failure.error));
       if (isConflict && runs < maxConflictAttempts) {

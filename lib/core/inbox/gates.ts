@@ -1,5 +1,5 @@
 import type { HandlerDelivery } from '../delivery/delivery.js';
-import { UnfinishedHandlerError } from '../errors/delivery.js';
+import { UnfinishedHandlerError, withRunningHandler } from '../errors/delivery.js';
 import { isStoreUnavailable } from '../errors/stores-and-tools.js';
 import type { GatedHandler, GateSetup, Gate } from './gated-handler.js';
 import { EarlyEvents } from './gated-handler.js';
@@ -116,9 +116,12 @@ export class Gates {
         await new Promise<void>((resolve, reject) => {
           const { subject, sequence } = delivery.message;
           // For this error the adapters make sure that the handler's later writes fail.
-          delivery.rollBack = () =>
-            reject(new UnfinishedHandlerError(subject, sequence, stallLimitMs(handler.options.ackWaitMs)));
-          handler.run(data, delivery, transaction).then(resolve, reject);
+          delivery.rollBack = () => {
+            const error = new UnfinishedHandlerError(subject, sequence, stallLimitMs(handler.options.ackWaitMs));
+            reject(withRunningHandler(error, running));
+          };
+          const running = handler.run(data, delivery, transaction);
+          running.then(resolve, reject);
         });
       } finally {
         delivery.rollBack = undefined;

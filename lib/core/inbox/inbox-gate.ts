@@ -1,8 +1,7 @@
 import type { InboxOptions } from '../options/exactly-once.js';
 import type { HandlerDelivery } from '../delivery/delivery.js';
-import type { GatedHandler, GateSetup, TransactionWork } from './gated-handler.js';
+import type { GatedHandler, GateSetup } from './gated-handler.js';
 import { getMessageId, inTransaction } from './gated-handler.js';
-import { inboxHint } from './inbox-hint.js';
 import { checkForRoundedKey } from './rounded-keys.js';
 
 /**
@@ -23,13 +22,11 @@ export class InboxGate {
   async handle(data: unknown, delivery: HandlerDelivery): Promise<'skipped' | undefined> {
     const { store } = this.setup;
     const id = getMessageId(this.options, data, delivery);
-    const hint = { store, consumer: this.consumer, messageId: id, now: Date.now() };
-    const work: TransactionWork<boolean> = async (tx, run) => {
-      if (!(await store.recordInbox(tx, hint.consumer, id, hint.now))) return false;
+    const isNew = await inTransaction(store, 'record an event', async (tx, run) => {
+      if (!(await store.recordInbox(tx, this.consumer, id, Date.now()))) return false;
       await run(() => this.handler.run(data, delivery, tx));
       return true;
-    };
-    const isNew = await inTransaction(store, 'record an event', Object.assign(work, { [inboxHint]: hint }));
+    });
     if (isNew) return undefined;
     const { id: derive } = this.options;
     if (typeof derive === 'function') {

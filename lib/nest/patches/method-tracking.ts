@@ -3,7 +3,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { isDoneWithin } from '../../core/clock.js';
 import type { HandlerDelivery } from '../../core/delivery/delivery.js';
 import { hasBrand } from '../../core/errors/base.js';
-import { UnfinishedHandlerError } from '../../core/errors/delivery.js';
+import { UnfinishedHandlerError, withRunningHandler } from '../../core/errors/delivery.js';
 import { IdleSignal } from '../../core/synchronization.js';
 import { patchMethod } from './patch-method.js';
 
@@ -73,7 +73,7 @@ function waitForMethod(context: RunContext, limitMs: number, cause?: unknown): P
     const isInTransaction = context.getArgByIndex(1) !== undefined;
     if (hasEnded || !isInTransaction) return;
     const { subject, sequence } = context.getArgByIndex(0).message;
-    throw new UnfinishedHandlerError(subject, sequence, limitMs, { cause });
+    throw withRunningHandler(new UnfinishedHandlerError(subject, sequence, limitMs, { cause }), ended);
   });
 }
 

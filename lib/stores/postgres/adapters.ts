@@ -3,10 +3,10 @@ import { EventEmitter } from 'node:events';
 
 import { isUnfinished } from '../../core/errors/delivery.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
-import { beginTransaction } from './begin-transaction.js';
 import { DatabaseError, failedTransaction } from './database-error.js';
 import { findPoolGetter, registerPool, wrapKnexPool, wrapPgPool } from './pools.js';
 import type { PoolGetter } from './pools.js';
+import { beginTransaction } from './pipelining.js';
 import { withScopedClient } from './scoped-client.js';
 import { SpareConnection, withoutQueueing } from './spare-connection.js';
 
@@ -23,8 +23,7 @@ export function fromPg<Client extends PgClientLike>(pool: PgPoolLike<Client>): S
     // Without a listener, the process would crash if Postgres closed the connection between two statements.
     client.on?.('error', markBroken);
     try {
-      await beginTransaction(client, work);
-      const result = await withScopedClient(client, pool, work);
+      const result = await beginTransaction(client, pool, work);
       const { command } = await client.query('COMMIT');
       if (command !== 'COMMIT')
         throw new DatabaseError('a statement of the transaction failed, so Postgres rolled it back', failedTransaction);

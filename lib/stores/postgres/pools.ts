@@ -37,11 +37,6 @@ export function registerPool<Sql extends Readonly<Record<'transaction' | 'query'
   return sql;
 }
 
-/** Whether an adapter is one of this package, with neither function wrapped. */
-export function isOwnAdapter(sql: Readonly<Record<'transaction' | 'query', object>>): boolean {
-  return getters.has(sql.transaction) && getters.has(sql.query);
-}
-
 /** Finds the pool of an adapter's functions. */
 export function findPoolGetter(...methods: readonly object[]): PoolGetter {
   const getter = methods.every((method) => getters.has(method)) ? getters.get(methods[0] ?? {}) : undefined;

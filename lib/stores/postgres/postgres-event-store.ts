@@ -11,8 +11,6 @@ import type {
   TransactionLimit,
   VersionedEntity,
 } from '../../core/event-store.js';
-import { getInboxHint } from '../../core/inbox/inbox-hint.js';
-import type { InboxHint } from '../../core/inbox/inbox-hint.js';
 import { getDefaults, readOptionGroup } from '../../core/options/rules.js';
 import type { OutboxStore } from '../../core/outbox-store.js';
 import type { StoreAdmin } from '../../core/store-admin.js';
@@ -26,18 +24,16 @@ import {
 } from '../../core/store-timeout.js';
 import { BackgroundSql } from './background-sql.js';
 import type { Query } from './background-sql.js';
-import { firstStatement } from './begin-transaction.js';
-import type { FirstStatement } from './begin-transaction.js';
 import { DatabaseError, toDatabaseError, isConflict } from './database-error.js';
 import { migrationLock, migrationStatements, quoted } from './migrations.js';
 import { PostgresOutbox } from './outbox.js';
 import { outboxStatements } from './outbox-tables.js';
-import { isOwnAdapter } from './pools.js';
 import { MigrationSqlOptions, PostgresEventStoreOptions } from './postgres-event-store.options.js';
 import { UndoLog } from './undo-log.js';
 import type { Statement } from './undo-log.js';
 import { getCells, parkedColumns, toEntity, toGap, toParkedEvent, toStream } from './rows.js';
 import type { ReadRows } from './event-records.js';
+import { hasBegun, isPipelined } from './pipelining.js';
 import { getServiceRecords } from './service-records.js';
 import { createPostgresAdmin } from './store-admin.js';
 import { Tables } from './tables.js';
@@ -62,9 +58,6 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
   private readonly undoLog: UndoLog<Tx>;
   private readonly tables: Tables<Tx>;
   private readonly commitListeners = new CommitListeners();
-  private readonly adapter: StanSql<Tx>;
-  /** Inbox records that were sent with BEGIN, until `recordInbox()` asks for them. */
-  private readonly earlyRecords = new Map<Tx | undefined, FirstStatement>();
 
   /**
    * @param sql - an adapter: `fromPg(pool)`, `fromTypeOrm(dataSource)`, …
@@ -72,7 +65,6 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
    */
   constructor(sql: StanSql<Tx>, options: PostgresEventStoreOptions = {}) {
     super();
-    this.adapter = sql;
     this.sql = {
       transaction: (work) => sql.transaction(work),
       query: (tx, text, values) =>
@@ -136,17 +128,15 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
   override async transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T> {
     const run = { begunAtMs: Infinity, isDone: false, isGone: false };
     let used: Tx | undefined;
-    const first = this.planFirstStatement(work);
     const steps = async (tx: Tx): Promise<T> => {
       used = tx;
       run.begunAtMs = performance.now();
-      if (first?.rows !== undefined) this.earlyRecords.set(tx, first);
       const result = await this.undoLog.during(tx, work, () => (run.isGone = true));
       run.isDone = true;
       return result;
     };
     try {
-      const committed = await this.sql.transaction(Object.assign(steps, { [firstStatement]: first }));
+      const committed = await this.sql.transaction(steps);
       this.commitListeners.notify(used);
       return committed;
     } catch (error) {
@@ -155,16 +145,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
         await this.assertPrimary(storeTimeoutMs);
       const isGone = run.isGone || (run.isDone && isConnectionGone(error));
       throw (isGone ? await detectTimeout(this.sql, error, tookMs) : undefined) ?? error;
-    } finally {
-      this.earlyRecords.delete(used);
     }
-  }
-
-  /** An app that has replaced `recordInbox()`, or wrapped the store or the adapter, decides itself what is sent. */
-  private planFirstStatement(work: object): FirstStatement | undefined {
-    const hint = getInboxHint(work);
-    if (hint?.store !== this || this.recordInbox !== ownRecordInbox || !isOwnAdapter(this.adapter)) return undefined;
-    return this.inboxStatement(hint);
   }
 
   /** The shortest of the configured timeouts. */
@@ -191,21 +172,17 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
 
   private async insertInboxId(tx: Tx, consumer: string, messageId: string, now: number): Promise<boolean> {
     const { schema } = this;
-    const { text, values } = this.inboxStatement({ consumer, messageId, now });
-    const early = this.earlyRecords.get(tx);
-    const rows = early?.values[0] === consumer && early.values[1] === messageId ? early.rows : undefined;
-    if (rows !== undefined) this.earlyRecords.delete(tx);
-    const [recorded] = rows ?? (await this.sql.query(tx, text, values));
+    const [recorded] = await this.sql.query(
+      tx,
+      `INSERT INTO ${schema}.inbox (consumer, message_id, handled_at)
+       ${isPipelined(tx) ? `SELECT $1, $2, $3 WHERE ${hasBegun}` : 'VALUES ($1, $2, $3)'}
+       ON CONFLICT DO NOTHING RETURNING ${transactionId}`,
+      [consumer, messageId, Math.round(now)],
+    );
     if (recorded === undefined) return false;
     const undo = `DELETE FROM ${schema}.inbox WHERE consumer = $1 AND message_id = $2`;
     this.undoLog.add(tx, recorded, [undo, [consumer, messageId]]);
     return true;
-  }
-
-  private inboxStatement({ consumer, messageId, now }: Omit<InboxHint, 'store'>): FirstStatement {
-    const text = `INSERT INTO ${this.schema}.inbox (consumer, message_id, handled_at) VALUES ($1, $2, $3)
-         ON CONFLICT DO NOTHING RETURNING ${transactionId}`;
-    return { text, values: [consumer, messageId, Math.round(now)] };
   }
 
   override async recordInboxMany(
@@ -565,9 +542,6 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     return `hashtextextended(CAST(${name} AS text), ${migrationLock})`;
   }
 }
-
-// eslint-disable-next-line @typescript-eslint/unbound-method -- only compared
-const ownRecordInbox = PostgresEventStore.prototype.recordInbox;
 
 /** `read_only_sql_transaction` */
 const readOnlyTransaction = '25006';

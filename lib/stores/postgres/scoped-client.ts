@@ -6,12 +6,10 @@ export async function withScopedClient<Client extends object, T>(
   client: Client,
   pool: unknown,
   work: (client: Client) => Promise<T>,
+  send = (...args: unknown[]): unknown => (client as Queryable).query(...args),
 ): Promise<T> {
   let later: ((...query: unknown[]) => unknown) | undefined;
-  const query = (...args: unknown[]): unknown => {
-    const run = later === undefined || isEnding(args[0]) ? (client as Queryable).query.bind(client) : later;
-    return run(...args);
-  };
+  const query = (...args: unknown[]): unknown => (later === undefined || isEnding(args[0]) ? send : later)(...args);
   // A handler may wrap `query`. The wrapper stays on the proxy: on the client it would call itself, and outlive the transaction.
   let exposed: unknown = query;
   const scoped = new Proxy(client, {
