@@ -21,7 +21,7 @@ export interface StanDashboardMount extends Pick<DynamicModule, 'imports'> {
    * @defaultValue 'stan'
    */
   readonly path?: string | undefined;
-  /** Applied to the controller, such as the `Public()` that exempts it from a global guard. */
+  /** Applied to the controller, such as `Roles(['admin'])` or `Public()`. Each of its routes gets their metadata too. */
   readonly decorators?: readonly ClassDecorator[] | undefined;
 }
 

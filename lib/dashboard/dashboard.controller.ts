@@ -33,6 +33,7 @@ export function createController(mount: StanDashboardMount, guards: readonly Sta
   }
 
   const { prototype } = StanDashboardController;
+  const handlers: object[] = [];
   for (const [route, method] of routes) {
     const name = route === '' ? 'page' : route;
     const value = function (this: StanDashboardController, request: Native<IncomingMessage>, response: unknown) {
@@ -45,9 +46,20 @@ export function createController(mount: StanDashboardMount, guards: readonly Sta
     // With `@Res()`, an interceptor cannot wrap the response.
     Res()(prototype, name, 1);
     (method === 'GET' ? Get : Post)(route)(prototype, name, descriptor);
+    handlers.push(value);
   }
-  return Reflect.decorate([...(mount.decorators ?? [])], StanDashboardController) as Type;
+  const before = new Set<unknown>(Reflect.getMetadataKeys(StanDashboardController));
+  const controller = Reflect.decorate([...(mount.decorators ?? [])], StanDashboardController) as Type;
+  // Many guards read only the metadata of `context.getHandler()`, and admit everyone if it has none.
+  for (const key of Reflect.getMetadataKeys(controller) as unknown[]) {
+    if (before.has(key) || enhancerKeys.has(key)) continue;
+    for (const handler of handlers) Reflect.defineMetadata(key, Reflect.getMetadata(key, controller), handler);
+  }
+  return controller;
 }
+
+/** Nest applies the enhancers of a class to its methods, so a copy would run twice. */
+const enhancerKeys = new Set<unknown>(['__guards__', '__interceptors__', '__pipes__', '__exceptionFilters__']);
 
 /** The requests that have passed all guards. */
 const admitted = new WeakSet<object>();

@@ -1,6 +1,6 @@
 import type { CanActivate, DynamicModule, ExecutionContext, INestApplication } from '@nestjs/common';
-import { Inject, Module, SetMetadata, VersioningType } from '@nestjs/common';
-import { NestFactory } from '@nestjs/core';
+import { Inject, Module, SetMetadata, UseInterceptors, VersioningType } from '@nestjs/common';
+import { NestFactory, Reflector } from '@nestjs/core';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import helmet from 'helmet';
@@ -265,6 +265,24 @@ describe.each(['Express', 'Fastify'] as const)('StanDashboardModule on %s', (ada
     const { status, text } = await call(await startApp(adapter, mount({ user })), 'api/info');
     expect(status).toBe(500);
     expect(text).not.toContain('hunter2');
+  });
+
+  it('gives each route the metadata of decorators, and runs their interceptors once', async () => {
+    const Roles = Reflector.createDecorator<string[]>();
+    const guard = {
+      canActivate: (context: ExecutionContext) =>
+        new Reflector().get(Roles, context.getHandler())?.includes(context.getArgByIndex(0).headers['x-role']) ?? true,
+    };
+    let intercepted = 0;
+    const counting = UseInterceptors({ intercept: (_context, next) => ((intercepted += 1), next.handle()) });
+    const decorators = [Roles(['admin']), counting];
+    const dashboard = await startApp(adapter, mount({ auth: { guards: [guard] }, decorators }));
+    for (const [route, method] of routes) {
+      const request = { headers: { 'x-role': 'customer' }, ...(method === 'POST' && { body: drop }) };
+      expect([route, (await call(dashboard, route, request)).status]).toEqual([route, 403]);
+    }
+    expect((await call(dashboard, 'api/info', { headers: { 'x-role': 'admin' } })).status).toBe(200);
+    expect(intercepted).toBe(1);
   });
 
   it('works with a prefix, versioning, helmet, a wrapping interceptor and a global guard', async () => {
