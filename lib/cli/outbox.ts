@@ -43,7 +43,7 @@ export function runOutbox(argv: readonly string[], io: CliIo): Promise<number> {
     retry.argument('[id]', 'the id of one event (default: all refused events)'),
     (id: string | undefined, flags: OutboxFlags) =>
       run(flags, async (outbox) => {
-        const { done } = await outbox.retry({ ...flags, id });
+        const { done } = await outbox.retry({ service: flags.service, subject: flags.subject, id });
         printLine(io.stdout, done === 0 ? 'no event is refused' : `retrying ${plural(done, 'event')}`);
       }),
   );
@@ -57,7 +57,7 @@ export function runOutbox(argv: readonly string[], io: CliIo): Promise<number> {
     .option('--yes', 'do not ask for confirmation');
   onRun(discard, async (id: string | undefined, flags: OutboxFlags & { readonly yes?: boolean }) => {
     const { service, subject, yes = false } = flags;
-    if (id !== undefined) return run(flags, (outbox) => discardEvent(outbox, { ...flags, id }, yes, io));
+    if (id !== undefined) return run(flags, (outbox) => discardEvent(outbox, { service, subject, id }, yes, io));
     if (subject === undefined)
       throw new CommandError('name the id of one event, or discard all events of a subject with --subject');
     return run({ ...flags, hasSlowQueries: true }, (outbox) => discardSubject(outbox, { service, subject }, yes, io));

@@ -2,6 +2,7 @@ import { parseDeadLetterPart } from '../../core/delivery/dead-letter-parts.js';
 import { decodePayload, replaySubject } from '../../core/delivery/dead-letter.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { errorText } from '../../core/errors/describe.js';
+import { isObject } from '../../core/options/rules.js';
 import type { ActionResult, PageQuery } from '../api/common.js';
 import type * as Api from '../api/dead-letters.js';
 import * as is from '../shared/arguments.js';
@@ -133,7 +134,7 @@ export class DeadLetters implements Api.StanAdminDeadLetters {
 
   async replay(request: Api.DeadLetterReplayRequest): Promise<Api.DeadLetterActionResult> {
     const rules = { ...actionRules, target: is.oneOf('handler', 'subject'), edit: is.callback };
-    is.assertArguments('deadLetters.replay', request, rules);
+    is.assertRequest('deadLetters.replay', request, rules);
     const { target = 'handler', edit } = request;
     if (edit !== undefined && request.sequences?.length !== 1)
       throw new AdminError('STAN_REJECTED', 'edit takes exactly one of sequences; nothing was sent');
@@ -156,12 +157,12 @@ export class DeadLetters implements Api.StanAdminDeadLetters {
   }
 
   async drop(request: Api.DeadLetterActionRequest): Promise<Api.DeadLetterActionResult> {
-    is.assertArguments('deadLetters.drop', request, actionRules);
+    is.assertRequest('deadLetters.drop', request, actionRules);
     return this.settle(request, async (_queue, entries) => entries.map(dropStep));
   }
 
   async add(request: Api.DeadLetterAddRequest): Promise<ActionResult> {
-    is.assertArguments('deadLetters.add', request, {
+    is.assertRequest('deadLetters.add', request, {
       service: is.required(is.text),
       subject: is.required(is.subject),
       sequences: is.required(is.listOf(is.sequence)),
@@ -264,6 +265,7 @@ const actionRules = {
   ...queueRules,
   ...{ sequences: is.listOf(is.sequence), group: is.text, all: is.flag, from: is.sequence, upTo: is.sequence },
   ...{ ifDone: is.oneOf('skip', 'reject', 'repeat'), dryRun: is.flag, by: is.text, onProgress: is.callback },
+  signal: { expected: 'an AbortSignal', accepts: isObject },
 };
 
 async function* mapEach<Item, Result>(items: AsyncIterable<Item>, map: (item: Item) => Result): AsyncGenerator<Result> {

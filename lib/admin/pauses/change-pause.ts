@@ -18,7 +18,7 @@ import { lookUpControl, readPauses, toMissingControlError } from './control-chan
 import { storePauses } from './store-pauses.js';
 
 export async function pause(context: AdminContext, request: PauseRequest): Promise<ActionResult> {
-  is.assertArguments('pause', request, { ...targetRules, forMs: is.durationMs, by: is.text });
+  is.assertRequest('pause', request, { ...targetRules, forMs: is.durationMs, by: is.text });
   const { subject, forMs, by = currentUser() } = request;
   const now = Date.now();
   const times = { at: toIsoTime(now), ...(forMs !== undefined && { until: toIsoTime(now + forMs) }) };
@@ -29,7 +29,7 @@ export async function pause(context: AdminContext, request: PauseRequest): Promi
 }
 
 export async function resume(context: AdminContext, request: ResumeRequest): Promise<ActionResult> {
-  is.assertArguments('resume', request, targetRules);
+  is.assertRequest('resume', request, targetRules, ['by', 'at', 'until']);
   return change(context, request, { inList: (paused) => withoutPause(paused, request.subject), onServer: undefined });
 }
 

@@ -1,5 +1,5 @@
 import { InvalidOptionError } from '../../core/errors/options.js';
-import { isObject } from '../../core/options/rules.js';
+import { assertKnownNames, isObject } from '../../core/options/rules.js';
 import { handledSubjectProblem, subjectProblem } from '../../core/options/subscription.js';
 import type { PageQuery } from '../api/common.js';
 
@@ -19,6 +19,21 @@ export function assertArguments(method: string, given: unknown, rules: Readonly<
     if (value === undefined ? isRequired : !accepts(value))
       throw new InvalidOptionError(name, expected, value, { owner });
   }
+}
+
+/**
+ * For methods that change something. Also rejects unknown keys, since an ignored filter would widen the action.
+ * @param itemKeys - if the request names one thing: the other fields of its item in a list, which may be passed as it is
+ */
+export function assertRequest(
+  method: string,
+  given: object,
+  rules: Readonly<Record<string, Rule>>,
+  itemKeys: readonly string[] = [],
+): void {
+  assertArguments(method, given, rules);
+  const set = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined));
+  assertKnownNames([...Object.keys(rules), ...itemKeys], set, { owner: `StanAdmin.${method}()` });
 }
 
 export const required = (rule: Rule): Rule => ({ ...rule, isRequired: true });

@@ -1,4 +1,5 @@
 import { AdminError } from '../../core/errors/admin.js';
+import { isObject } from '../../core/options/rules.js';
 import type { OutboxEntry, OutboxFilter } from '../../core/outbox/outbox-admin.js';
 import type { ActionResult } from '../api/common.js';
 import type * as Api from '../api/waiting.js';
@@ -31,7 +32,7 @@ export class Outbox implements Api.StanAdminOutbox {
   }
 
   async retry(request: Api.OutboxRequest = {}): Promise<ActionResult> {
-    is.assertArguments('outbox.retry', request, filterRules);
+    is.assertRequest('outbox.retry', request, filterRules, isObject(request) && 'id' in request ? itemKeys : []);
     const { service, subject, id } = request;
     let done = 0;
     for (const store of this.context.stores)
@@ -44,7 +45,8 @@ export class Outbox implements Api.StanAdminOutbox {
   }
 
   async discard(request: Api.OutboxDiscardRequest): Promise<ActionResult> {
-    is.assertArguments('outbox.discard', request, { ...filterRules, id: is.required(is.text), confirm: is.callback });
+    const rules = { ...filterRules, id: is.required(is.text), confirm: is.callback };
+    is.assertRequest('outbox.discard', request, rules, itemKeys);
     const { service, subject, id, confirm } = request;
     const matches: { readonly store: Store; readonly entry: OutboxEntry }[] = [];
     for (const store of this.context.stores)
@@ -74,7 +76,7 @@ export class Outbox implements Api.StanAdminOutbox {
 
   async discardAll(request: Api.OutboxDiscardAllRequest): Promise<ActionResult> {
     const rules = { service: is.text, subject: is.required(is.subject), confirm: is.callback };
-    is.assertArguments('outbox.discardAll', request, rules);
+    is.assertRequest('outbox.discardAll', request, rules);
     const { service, subject, confirm } = request;
     const counts = { waiting: 0, refused: 0, later: 0 };
     const [stores, services] = [new Set<Store>(), new Set<string>()];
@@ -102,6 +104,7 @@ const discardAllTimeoutMs = 600_000;
 
 export const waitingRules = { service: is.text, subject: is.subject, ...is.paging };
 const filterRules = { service: is.text, subject: is.subject, id: is.text };
+const itemKeys = ['state', 'bytes', 'refusals', 'error', 'headers', 'dueAt', 'waitingSince', 'retryAt'];
 
 /** `undefined` if the store has no outbox. */
 export function listOutbox(store: Store, filter: OutboxFilter, limit: number): Promise<OutboxEntry[] | undefined> {

@@ -24,14 +24,14 @@ export class Parked implements Api.StanAdminParked {
   }
 
   async retry(request: Api.ParkedRequest): Promise<ActionResult> {
-    is.assertArguments('parked.retry', request, entityRules);
+    is.assertRequest('parked.retry', request, entityRules, itemKeys);
     const { store, entity } = await this.find(request);
     return { done: await store.write((admin) => admin.retryParked(entity)), remaining: 0, warnings: [] };
   }
 
   async skip(request: Parameters<Api.StanAdminParked['skip']>[0]): Promise<ActionResult> {
     const rules = { ...entityRules, upTo: is.required(is.wholeNumber(0)), ifParked: is.oneOf('delete', 'reject') };
-    is.assertArguments('parked.skip', request, rules);
+    is.assertRequest('parked.skip', request, rules, itemKeys);
     const { stream, key, upTo, ifParked = 'delete' } = request;
     const { store, entity, expected, version } = await this.find(request);
     const name = `version ${version} of ${stream} ${key}`;
@@ -67,6 +67,7 @@ interface FoundEntity extends Pick<ParkedEntity, 'expected' | 'version'> {
 }
 
 const entityRules = { service: is.required(is.text), stream: is.required(is.text), key: is.required(is.text) };
+const itemKeys = ['state', 'expected', 'version', 'subject', 'attempts', 'error', 'parked', 'since'];
 
 function toItem({ consumer, lastError, sinceMs, ...entity }: ParkedEntity): Api.ParkedItem {
   const state = entity.version > entity.expected ? 'missing' : entity.attempts > 0 ? 'failing' : 'due';
