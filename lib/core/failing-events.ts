@@ -32,6 +32,8 @@ export interface FailingEvent {
   readonly isStalled?: boolean;
   /** Set if a hanging event is parked, and so already acked. */
   readonly isParked?: true;
+  /** When its next delivery is due; negative if it is overdue. Omitted for a hanging event. */
+  readonly retryInMs?: number;
 }
 
 /** A running instance. Older releases do not report it. */
@@ -43,14 +45,37 @@ export interface RunningInstance {
   /** The handlers with a schedule, a backoff or a rate limit. Read `timing` with `parseHandlerTiming()`. */
   readonly timings?:
     readonly { readonly service: string; readonly subject: string; readonly timing: unknown }[] | undefined;
+  /** Releases before 0.3.0 send neither this nor the following fields. */
+  readonly clientId?: string | undefined;
+  readonly handlers?: readonly ReportedHandler[] | undefined;
+  /** What its health reports, except pauses. */
+  readonly problems?: readonly ReportedProblem[] | undefined;
 }
 
-/** Keeps an instance's reply below the server's maximum payload. */
-export const maxReportedTimings = 200;
+/** A subscription of an instance. The counts are events. */
+export interface ReportedHandler {
+  readonly service: string;
+  readonly subject: string;
+  readonly handler: string;
+  readonly running: number;
+  readonly waiting: number;
+  readonly failing: number;
+}
+
+export interface ReportedProblem {
+  readonly text: string;
+  /** Set if `doctor` may also learn of the problem from the failing events, or from a database. */
+  readonly kind?: 'stall' | 'outbox' | 'gap';
+  /** The subscription, if the problem concerns only one. */
+  readonly service?: string | undefined;
+  readonly subject?: string | undefined;
+  /** The event that a stall names. */
+  readonly sequence?: number;
+}
 
 /**
- * Selects events of one subject by sequence. A query without it selects the events that are stalled, past their
- * `maxDeliveries`, or have been failing for two minutes.
+ * Selects events of one subject by sequence. A query without it selects all; that of an older release selects the events
+ * that are stalled, past their `maxDeliveries`, or have been failing for two minutes.
  */
 interface EventFilter {
   readonly subject: string;
@@ -70,13 +95,14 @@ type DiscoveryDriver = Pick<Driver, 'openDiscovery' | 'maxDataBytes'>;
 export function serveFailingEvents(
   driver: DiscoveryDriver,
   cluster: string,
-  instance: RunningInstance,
+  describe: () => RunningInstance,
   list: () => readonly (readonly FailingEvent[])[],
 ): void {
   const send = driver.openDiscovery(discoverySubject, (data) => {
-    const { failingQuery: id, cluster: queried, filter, stalls } = parseObject(data);
+    const { failingQuery: id, cluster: queried, filter, stalls, all } = parseObject(data);
     if (typeof id !== 'string' || queried !== cluster) return;
-    const isSelected = toPredicate(filter, stalls === true);
+    const isSelected = all === true && filter === undefined ? () => true : toPredicate(filter, stalls === true);
+    let instance = describe();
     let events = list().flatMap((ofHandler) =>
       ofHandler
         .filter(isSelected)
@@ -86,6 +112,8 @@ export function serveFailingEvents(
     // The server disconnects a client that exceeds its maximum payload.
     const maxBytes = driver.maxDataBytes(discoverySubject, 0) ?? 0;
     const encode = (): Buffer => Buffer.from(JSON.stringify({ failingReply: id, events, instance }));
+    if (encode().length > maxBytes)
+      instance = { ...instance, handlers: undefined, problems: instance.problems?.slice(0, 1) };
     while (events.length > 0 && encode().length > maxBytes) events = events.slice(0, Math.floor(events.length / 2));
     const reply = encode();
     if (reply.length <= maxBytes && (events.length > 0 || stalls === true)) send(reply);
@@ -112,7 +140,7 @@ export async function queryInstances(
         found.set(key, event);
     }
   });
-  send(Buffer.from(JSON.stringify({ failingQuery: id, cluster, filter, stalls: true })));
+  send(Buffer.from(JSON.stringify({ failingQuery: id, cluster, filter, stalls: true, all: true })));
   await new Promise<void>((resolve) => void systemClock.startTimer(replyTimeoutMs, resolve));
   return { events: [...found.values()].sort((one, other) => one.sequence - other.sequence), instances };
 }
@@ -122,9 +150,9 @@ const replyTimeoutMs = 1_000;
 /** An event that has been failing for this long is reported even if other events succeed. */
 export const longFailureMs = 120_000;
 
-function urgency({ state, isStalled }: FailingEvent): number {
-  if (state === 'hanging') return 2;
-  return isStalled === true ? 1 : 0;
+function urgency({ state, isStalled, forMs }: FailingEvent): number {
+  if (state === 'hanging') return 3;
+  return isStalled === true ? 2 : Number(forMs !== undefined);
 }
 
 /** @param wantsStalls - false for the commands of older releases, which describe each event as past `maxDeliveries` */
@@ -146,16 +174,27 @@ function parseObject(data: Uint8Array): Record<string, unknown> {
 }
 
 function isRunningInstance(value: unknown): value is RunningInstance {
-  const { services, control = '', timings = [] } = (value ?? {}) as Record<string, unknown>;
+  const { services, control = '', clientId = '', timings = [], handlers = [], problems = [] } = toFields(value);
+  const isHandler = ({ service, subject, handler, running, waiting, failing }: Fields): boolean =>
+    hasTypes([service, subject, handler], [running, waiting, failing]);
+  const isProblem = ({ text, service = '', subject = '', sequence = 0 }: Fields): boolean =>
+    hasTypes([text, service, subject], [sequence]);
   if (!Array.isArray(timings) || timings.includes(null)) return false;
-  return Array.isArray(services) && [control, ...(services as unknown[])].every((name) => typeof name === 'string');
+  if (!Array.isArray(handlers) || !handlers.map(toFields).every(isHandler)) return false;
+  if (!Array.isArray(problems) || !problems.map(toFields).every(isProblem)) return false;
+  return Array.isArray(services) && hasTypes([control, clientId, ...(services as unknown[])], []);
 }
 
 function isFailingEvent(value: unknown): value is FailingEvent {
-  const fields = (value ?? {}) as Record<string, unknown>;
-  const { service, subject, error, handler = '', sequence, deliveries, maxDeliveries = 0, forMs = 0 } = fields;
-  return (
-    [service, subject, error, handler].every((field) => typeof field === 'string') &&
-    [sequence, deliveries, maxDeliveries, forMs].every(Number.isSafeInteger)
-  );
+  const { service, subject, error, handler = '', sequence, deliveries, ...rest } = toFields(value);
+  const { maxDeliveries = 0, forMs = 0, retryInMs = 0 } = rest;
+  return hasTypes([service, subject, error, handler], [sequence, deliveries, maxDeliveries, forMs, retryInMs]);
+}
+
+type Fields = Readonly<Record<string, unknown>>;
+
+const toFields = (value: unknown): Fields => (value ?? {}) as Fields;
+
+function hasTypes(texts: readonly unknown[], integers: readonly unknown[]): boolean {
+  return texts.every((field) => typeof field === 'string') && integers.every(Number.isSafeInteger);
 }

@@ -10,6 +10,7 @@ import { NotConnectedError, StanClosedError } from '../core/errors/connection.js
 import { plural } from '../core/errors/describe.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import type { ParkedStream } from '../core/event-store.js';
+import type { ReportedProblem } from '../core/failing-events.js';
 import { getServerAddress } from '../core/observe/telemetry.js';
 import type { ResolvedConnectionOptions, StanDriverChoice } from '../core/options/connection.js';
 import { resolveServerOptions } from '../core/options/resolve-server.js';
@@ -49,6 +50,8 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   override readonly propagatesEventHandlerErrors = true;
   /** A subclass may replace it. */
   protected override readonly logger: Logger = new SafeLogger(ServerStan.name);
+  /** The other parts of its service, whose problems it reports to `doctor`. @internal */
+  healthSources: Partial<Record<'client' | 'outbox', { problems(): readonly string[] }>> = {};
   /** The steps of this server in the shutdown of its app. @internal */
   readonly appShutdown: AppShutdown = new AppShutdown({
     drain: () => this.opened?.drain() ?? this.closeOnce(),
@@ -149,6 +152,18 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     callback();
   }
 
+  /** Everything that makes the health of this service `degraded`, except its lag. */
+  private listReportedProblems(): ReportedProblem[] {
+    const { client, outbox } = this.healthSources;
+    const gaps = this.openGapCount();
+    const gap = `${plural(gaps, 'entity misses', 'entities miss')} a version, so later events are parked`;
+    return [
+      ...[...new Set([...this.problems(), ...(client?.problems() ?? [])])].map((text) => ({ text })),
+      ...(outbox?.problems() ?? []).map((text) => ({ text, kind: 'outbox' as const })),
+      ...(gaps === 0 ? [] : [{ text: gap, kind: 'gap' as const }]),
+    ];
+  }
+
   private async start(): Promise<void> {
     const checked = checkHandlers(this.registry.handlers, this.options);
     this.diagnostics.beforeConnect(checked, this.transportId);
@@ -179,6 +194,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
       events.log.warn(text),
     );
     await this.serverEvents.findLostEvents(resolved.handlers);
+    subscriptions.serveReports(resolved, () => this.listReportedProblems());
     await subscriptions.start(resolved);
     this.serverEvents.log.log(`listening as "${clientId}" with ${handlers}`);
     this.diagnostics.afterSubscribe(resolved, driver);

@@ -94,7 +94,7 @@ contract(
         [],
       );
       expect(subscriptions.find(({ subject }) => subject === service.subject)).toMatchObject({
-        state: 'ok',
+        state: 'failing',
         unacked: 5,
         backoffMs: [3_600_000],
         rateLimit: 'provider',

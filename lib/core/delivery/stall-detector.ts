@@ -87,8 +87,19 @@ export class StallDetector {
     const stall = this.scheduler.isOpen() ? this.findFailingStall(windowSize) : undefined;
     const failed = this.failures.listOpen(nowMs).filter(({ sequence }) => !isHanging.has(sequence));
     const failing = failed.map(
-      ({ subject, sequence, deliveries, lastError: error, deferMs, sinceMs }): FailingEvent => {
-        const event = { ...common, subject, sequence, deliveries, error, state: 'failing' } as const;
+      ({
+        subject,
+        sequence,
+        deliveries,
+        lastError: error,
+        deferMs,
+        sinceMs,
+        notBeforeMs,
+        openUntilMs,
+      }): FailingEvent => {
+        const failedAtMs = openUntilMs - redeliveryTimeoutMs(options.ackWaitMs, deferMs);
+        const retryInMs = Math.round((notBeforeMs ?? failedAtMs + (deferMs ?? options.ackWaitMs)) - nowMs);
+        const event = { ...common, subject, sequence, deliveries, error, retryInMs, state: 'failing' } as const;
         if (deferMs !== undefined) return event;
         const isStalled = stall?.kind === 'failing' || stall?.sequence === sequence;
         return { ...event, forMs: Math.round(nowMs - sinceMs), isStalled };

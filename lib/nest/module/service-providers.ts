@@ -62,6 +62,7 @@ function createOutbox(settings: ServiceSettings, server: ServerStan, injected: C
   const client = hasRelay || !settings.hasOutbox ? injected : new ClientStan(settings.client);
   const isInHarness = testEnvironment.getStore() !== undefined;
   const outbox = new StanOutbox({ isEnabled: settings.hasOutbox, service, store, client, hasRelay, isInHarness });
+  server.healthSources = { ...(hasRelay && { client }), outbox };
   server.appShutdown.afterDrain(() => outbox.onModuleDestroy());
   testEnvironment.getStore()?.onOutbox?.(outbox);
   return outbox;

@@ -16,8 +16,8 @@ import { describeError, plural } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { deadLetterCommand, resumeCommand } from '../../core/errors/shell-command.js';
 import type { StanEventStore } from '../../core/event-store.js';
-import { maxReportedTimings, serveFailingEvents } from '../../core/failing-events.js';
-import type { RunningInstance } from '../../core/failing-events.js';
+import { serveFailingEvents } from '../../core/failing-events.js';
+import type { ReportedProblem } from '../../core/failing-events.js';
 import type { HandlerTiming } from '../../core/handler-timing.js';
 import { subscribeConcurrency } from '../../core/in-parallel.js';
 import { BatchInbox } from '../../core/inbox/batch-inbox.js';
@@ -42,6 +42,7 @@ import { logLine } from '../log/log.js';
 import { forcedCloseTimeoutMs, recordServerStop } from '../shutdown/drain-budget.js';
 import { ControlChannel } from './control-channel.js';
 import { CronJobs } from './cron-jobs.js';
+import { describeInstance } from './describe-instance.js';
 import { HandlerSubscription } from './handler-subscription.js';
 import type { HandlerLoad, ServerContext, Subscribed, SubscriptionState } from './handler-subscription.js';
 import { OptionalChannels } from './optional-channels.js';
@@ -132,30 +133,25 @@ export class Subscriptions {
       ...toReplayGroups(handlers).map((group, _, groups) => this.openReplayInbox(group, groups)),
     ]);
     await this.waitFor('its subscriptions', subscribing);
-    const { connection, control } = this.context.options;
-    const listTimings = (): NonNullable<RunningInstance['timings']> =>
-      handlers
-        .map((handler) => ({
-          service: handler.service,
-          subject: handler.subject,
-          timing: this.describeTiming(handler),
-        }))
-        .filter(({ timing }) => Object.keys(timing).length > 0)
-        .slice(0, maxReportedTimings);
-    const instance: RunningInstance = {
-      services: [...new Set(handlers.map(({ service }) => service))],
-      control,
-      // Read for each reply, since the next due times change.
-      get timings() {
-        const timings = listTimings();
-        return timings.length === 0 ? undefined : timings;
-      },
-    };
-    serveFailingEvents(this.driver, connection.driver === undefined ? connection.clusterId : '', instance, () =>
-      [...this.handlers.values()].map((subscription) => subscription.listFailingEvents()),
-    );
     if (!this.isDraining()) this.gates?.start();
     this.cronJobs.start();
+  }
+
+  /** Replies to `doctor` and the dashboard. Call it before `start()`, so that they can see what a slow start waits for. */
+  serveReports({ handlers }: CheckedHandlers, listProblems: () => readonly ReportedProblem[]): void {
+    const { options } = this.context;
+    const describe = (handler: SubscribableHandler): Parameters<typeof describeInstance>[1][number] => ({
+      service: handler.service,
+      subject: handler.subject,
+      timing: this.describeTiming(handler),
+      subscription: this.handlers.get(handler),
+    });
+    serveFailingEvents(
+      this.driver,
+      options.connection.driver === undefined ? options.connection.clusterId : '',
+      () => describeInstance(options, handlers.map(describe), listProblems()),
+      () => [...this.handlers.values()].map((subscription) => subscription.listFailingEvents()),
+    );
   }
 
   /** See `ServerStan.load()`. */

@@ -1,0 +1,63 @@
+import type { ReportedProblem, RunningInstance } from '../../core/failing-events.js';
+import type { HandlerTiming } from '../../core/handler-timing.js';
+import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
+import type { HandlerSubscription } from './handler-subscription.js';
+
+/** What an instance replies to `doctor` and the dashboard about itself. */
+export function describeInstance(
+  { connection: { clientId }, control }: ResolvedServerOptions,
+  handlers: readonly DescribedHandler[],
+  problems: readonly ReportedProblem[],
+): RunningInstance {
+  const timings = handlers
+    .filter(({ timing }) => Object.keys(timing).length > 0)
+    .map(({ service, subject, timing }) => ({ service, subject, timing }));
+  return {
+    clientId,
+    control,
+    services: [...new Set(handlers.map(({ service }) => service))],
+    timings: timings.length === 0 ? undefined : timings.slice(0, maxHandlers),
+    handlers: handlers.slice(0, maxHandlers).flatMap(({ service, subject, subscription }) => {
+      if (subscription === undefined) return [];
+      const { handler, running, waiting } = subscription.load();
+      return { service, subject, handler, running, waiting, failing: subscription.listFailingEvents().length };
+    }),
+    problems: problems
+      .flatMap((problem) => (problem.kind === undefined ? attribute(problem.text, handlers) : problem))
+      .slice(0, maxProblems),
+  };
+}
+
+interface DescribedHandler {
+  readonly service: string;
+  readonly subject: string;
+  readonly timing: HandlerTiming;
+  /** `undefined` while the server starts. */
+  readonly subscription: HandlerSubscription | undefined;
+}
+
+/** These keep the reply below the server's maximum payload. */
+const maxHandlers = 500;
+const maxProblems = 50;
+const maxTextLength = 1_500;
+
+/** Finds the subscription that a problem concerns. Problems quote their subject or rate limiter. */
+function attribute(fullText: string, handlers: readonly DescribedHandler[]): ReportedProblem[] {
+  const text = fullText.slice(0, maxTextLength);
+  for (const { service, subject, subscription } of handlers) {
+    const stall = subscription?.findStalls().find(({ work, cause }) => text.startsWith(work) && text.includes(cause));
+    if (stall !== undefined) return [{ text, kind: 'stall', service, subject, sequence: stall.sequence }];
+  }
+  const named = handlers.filter(({ subject }) => text.includes(`"${subject}"`));
+  // `doctor` reads pauses from the server, and they are no fault.
+  const isPaused = ({ subscription }: DescribedHandler): boolean =>
+    subscription !== undefined && subscription.state !== 'running' && subscription.resumeError === undefined;
+  if (named.some(isPaused)) return [];
+  const limited = handlers.filter(
+    ({ timing: { rateLimit } }) => rateLimit !== undefined && text.includes(`"${rateLimit}"`),
+  );
+  const [only, other] = named.length > 0 ? named : limited;
+  return [
+    only === undefined || other !== undefined ? { text } : { text, service: only.service, subject: only.subject },
+  ];
+}
