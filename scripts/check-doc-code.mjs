@@ -21,7 +21,7 @@ const packages = [
     'rxjs',
   ],
 ];
-const pages = ['README.md', ...list('docs'), ...list('docs/guide'), ...list('sample-app')];
+const pages = ['README.md', ...list('docs'), ...list('docs/guide'), ...list('docs/reference'), ...list('sample-app')];
 const globals = join(root, 'test', 'types', 'docs-globals.d.ts');
 
 const config = ts.readConfigFile(join(root, 'tsconfig.json'), (path) => readFileSync(path, 'utf8')).config;
@@ -89,7 +89,7 @@ function readBlocks(page) {
   const text = readFileSync(join(root, page), 'utf8');
   return [...text.matchAll(/^( *)```(?:ts|typescript)\b[^\n]*\n([\s\S]*?)^\1```/gm)].map((match, index) => ({
     page,
-    isComplete: index === 0 && page !== 'docs/tutorial.md' && !page.startsWith('sample-app'),
+    isComplete: index === 0 && !/^(docs\/tutorial|docs\/reference|sample-app)/.test(page),
     // Blocks that name their file, as `// orders.ts`, can import each other.
     path: join(root, `docs-${page.replaceAll(/\W/g, '-')}`, /^\/\/ (\S+\.ts)$/m.exec(match[2])?.[1] ?? `${index}.ts`),
     line: text.slice(0, match.index).split('\n').length + 1,

@@ -1,90 +1,158 @@
-// Writes docs/guide/options.md from the docstrings of the option types; `--check` fails if the page is not up to date.
+// Writes docs/reference/options.md from the docstrings of the option types; `--check` fails if the page is not up to date.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import prettier from 'prettier';
 import ts from 'typescript';
 
 const root = join(import.meta.dirname, '..');
-const page = join(root, 'docs', 'guide', 'options.md');
-const entryPoint = join(root, 'lib', 'index.ts');
+const page = join(root, 'docs', 'reference', 'options.md');
+const { entryPoints } = JSON.parse(readFileSync(join(root, 'typedoc.json'), 'utf8'));
 
-/** Sections of the page: heading, option type, and the prefix of its option names. */
-const sections = [
-  ['Connection', 'StanConnectionOptions', ''],
-  ['Reconnect', 'ReconnectOptions', 'reconnect.'],
-  ['Subscription', 'StanSubscriptionOptions', ''],
-  ['Retry', 'RetryOptions', 'retry.'],
-  ['Dead letter', 'DeadLetterOptions', 'deadLetter.'],
-  ['Version', 'VersionOptions', 'version.'],
-  ['Inbox', 'InboxOptions', 'inbox.'],
+/** What most services set. The page lists these first. */
+const commonOptions = {
+  'The service': ['service', 'store', 'outbox', 'contract', 'driver', 'drainTimeoutMs'],
+  'A handler': ['ackWaitMs', 'concurrency', 'maxDeliveries', 'backoffMs', 'inbox', 'version', 'lane', 'rateLimit'],
+};
 
-  ['Publishing', 'StanPublishOptions', ''],
-  ['Shutdown', 'StanDrainOptions', ''],
-  ['Server', 'StanServerOptions', ''],
-  ['Client', 'StanClientOptions', ''],
-  ['Module', 'StanServiceOptions', ''],
-];
+/** Heading -> option type -> prefix of its option names. Each option gets a heading, so that pages can link to it. */
+const serviceSections = {
+  'Service options': { StanClientOptions: '', StanServerOptions: '', StanServiceOptions: '', StanDrainOptions: '' },
+  'Handler options': { StanSubscriptionOptions: '' },
+  Retries: { RetryOptions: 'retry.', DeadLetterOptions: 'deadLetter.' },
+  'Inbox and version': { InboxOptions: 'inbox.', VersionOptions: 'version.' },
+  Connecting: { StanConnectionOptions: '', ReconnectOptions: 'reconnect.' },
+  Publishing: { StanPublishOptions: '' },
+};
 
-/** Options whose docstring repeats a section of the guide. The page links to that section instead. */
-const explainedInGuide = {
+/** The same, with one list item per option. An exported `…Options` type that is missing here gets its own section. */
+const otherSections = {
+  'emitAsync()': { StanEmitOptions: '' },
+  'startService()': { StartServiceOptions: '' },
+  'jetstream()': { JetStreamOptions: '', JetStreamStreamOptions: 'stream.', JetStreamNamedStreamOptions: 'declare[].' },
+  'Event stores': { PostgresEventStoreOptions: '', MongoEventStoreOptions: '' },
+  'fromPrisma()': { PrismaTransactionOptions: '' },
+  StanBatch: { StanBatchOptions: '' },
+  '@StanCron': { StanCronOptions: '' },
+  'defineEvents()': { ContractOptions: '' },
+  'server.pause()': { PauseOptions: '' },
+  StanHealthIndicator: { StanHealthOptions: '', HealthLagOptions: 'lag.' },
+  StanMetrics: { StanMetricsOptions: '' },
+  'openTelemetry()': { OpenTelemetryOptions: '' },
+  StanLag: { StanLagOptions: '' },
+  StanMonitoring: { StanMonitoringOptions: '' },
+  StanAdmin: { StanAdminOptions: '', StanAdminLimits: 'limits.', StanAdminRedaction: 'redact.' },
+  Dashboard: { StanDashboardOptions: '', StanDashboardSettings: '' },
+  'createAsyncApiDocument()': { AsyncApiOptions: '' },
+  'Test harness': { StanTestHarnessOptions: '' },
+  MemoryEventStore: { MemoryEventStoreOptions: '' },
+  StanBroker: { StanBrokerOptions: '', BrokerLimits: 'limits.', LmdbStoreOptions: 'lmdb.' },
+};
+
+/** Results of functions, variants of listed types, and Nest's usual fields of async modules. */
+const unlistedTypes = /^(Resolved|Broadcast|DurableQueue|ContractHandler|WaitForFact|StanModule)|AsyncOptions$/;
+
+/** Options whose docstring repeats a section of the manual. The page links to that section instead. */
+const explainedElsewhere = {
   sparesOutages: 'Keeps an [outage](failures.md#outages) from producing dead letters.',
   singleActive:
     'Extends the order of `lane` [to all instances](../ordering.md#ordering-across-instances). Needs JetStream 2.11 or later, a durable queue group, and `lane` or `concurrency: 1`.',
+  delayMs: '[Delays the event](../delayed-events.md). Not with `at`.',
+  ttlMs: 'The [time to live](scheduling.md#delayed-events).',
+};
+
+const introductions = {
+  'Handler options':
+    "A handler's options, which override the service's `subscription` one by one. `false` turns an option off.",
+  Retries: 'In-process retries of a failed delivery last as long as a quarter of its ack wait remains.',
+  StanBroker: '`lmdb.` marks the options of the file store.',
+  'Event stores': '`schema` and `migrate` are for Postgres, `prefix` and `lockWaitMs` for MongoDB.',
+  StanAdmin:
+    'It also takes `servers`, `driver`, `clusterId`, `clientId` and `connection`. On STAN, a `clientId` disables the lock on dead letters.',
 };
 
 const config = ts.readConfigFile(join(root, 'tsconfig.json'), (path) => readFileSync(path, 'utf8')).config;
 const { options } = ts.convertCompilerOptionsFromJson(config.compilerOptions, root);
-const program = ts.createProgram([entryPoint], { ...options, noEmit: true });
+const files = entryPoints.map((path) => join(root, path));
+const program = ts.createProgram(files, { ...options, noEmit: true });
 const checker = program.getTypeChecker();
 const exported = new Map(
-  checker
-    .getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(entryPoint)))
+  files
+    .flatMap((file) => checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(file))))
     .map((symbol) => [symbol.name, symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol]),
 );
 
-/** The docstrings of the other types only restate the heading, or the option that takes them. */
-const describedSections = new Set(['Subscription', 'Retry', 'Publishing', 'Server']);
-
+const listedTypes = new Set(Object.values({ ...serviceSections, ...otherSections }).flatMap(Object.keys));
+const remainingTypes = [...exported.keys()].filter(
+  (name) => name.endsWith('Options') && !listedTypes.has(name) && !unlistedTypes.test(name),
+);
 const seen = new Set();
 const text = [
   '# Options',
   '<!-- Written by `npm run docs:options` from the docstrings in lib/. -->',
-  '`StanModule.forRoot()` takes all of these options, and requires only `service`. The defaults shown are [its defaults](configuration.md#defaults). An unknown or invalid option fails the start with an error that names it. [`jetstream()`](../jetstream.md#streams) and [`StanBatch`](../batches.md) have their own options.',
-  ...sections.flatMap(([heading, typeName, prefix]) => describe(heading, typeName, prefix)),
-].join('\n\n');
+  'Most services need only these:',
+  Object.entries(commonOptions)
+    .map(
+      ([owner, names]) => `- **${owner}**: ${names.map((name) => `[\`${name}\`](#${name.toLowerCase()})`).join(', ')}`,
+    )
+    .join('\n'),
+  '`StanModule.forRoot()` takes the options up to [Publishing](#publishing), and requires only `service`. An unknown or invalid option fails the start. Names that end in `Ms` are milliseconds.',
+  ...Object.entries(serviceSections).flatMap(([heading, types]) => describeSection(heading, types, formatHeadings)),
+  ...Object.entries(otherSections).flatMap(([heading, types]) => describeSection(heading, types, formatList)),
+  ...remainingTypes.flatMap((name) => describeSection(name, { [name]: '' }, formatList)),
+]
+  .filter(Boolean)
+  .join('\n\n');
 const formatted = await prettier.format(text, { ...(await prettier.resolveConfig(page)), parser: 'markdown' });
 
 if (!process.argv.includes('--check')) writeFileSync(page, formatted);
 else if (readFileSync(page, 'utf8') !== formatted) {
-  console.error('docs/guide/options.md is not what the docstrings say: npm run docs:options');
+  console.error('docs/reference/options.md is not what the docstrings say: npm run docs:options');
   process.exitCode = 1;
 }
 
-function describe(heading, typeName, prefix) {
-  const symbol = exported.get(typeName);
-  if (!symbol) throw new Error(`lib/index.ts exports no ${typeName}`);
-  const own = checker
-    .getDeclaredTypeOfSymbol(symbol)
-    .getProperties()
-    .filter((property) => !seen.has(declarationOf(property)) && !isInternal(property))
-    // The module only makes it required.
-    .filter((property) => !(heading === 'Module' && property.name === 'service'));
-  const blocks = own.map((property) => {
-    seen.add(declarationOf(property));
-    return option(prefix, property);
-  });
-  return [
-    `## ${heading}`,
-    ...(describedSections.has(heading)
-      ? [plain(ts.displayPartsToString(symbol.getDocumentationComment(checker)))]
-      : []),
-    ...blocks,
-  ];
+function describeSection(heading, types, format) {
+  const byName = new Map();
+  for (const [typeName, prefix] of Object.entries(types)) {
+    const symbol = exported.get(typeName);
+    if (!symbol) throw new Error(`no entry point exports ${typeName}`);
+    for (const property of checker.getDeclaredTypeOfSymbol(symbol).getProperties()) {
+      const declaration = property.declarations?.[0];
+      const owner = declaration?.parent.name?.text;
+      // An inherited option belongs to the section of its own type.
+      if (seen.has(declaration) || isInternal(property) || (listedTypes.has(owner) && owner !== typeName)) continue;
+      seen.add(declaration);
+      const name = prefix + property.name;
+      if (!byName.has(name)) byName.set(name, readOption(name, property));
+    }
+  }
+  const common = format === formatHeadings ? Object.values(commonOptions).flat() : [];
+  const rank = ({ name }) => (common.includes(name) ? common.indexOf(name) : common.length);
+  const entries = [...byName.values()].sort((left, right) => rank(left) - rank(right));
+  return entries.length === 0 ? [] : [`## ${heading}`, introductions[heading], format(entries)];
 }
 
-function option(prefix, property) {
-  const tags = property.getJsDocTags(checker);
-  const tag = (name) => ts.displayPartsToString(tags.find((candidate) => candidate.name === name)?.text).trim();
+function formatHeadings(entries) {
+  return entries
+    .flatMap(({ name, type, range, defaultText, description }) => [
+      `### ${name}`,
+      [type, range, defaultText].filter(Boolean).join('; '),
+      description,
+    ])
+    .filter(Boolean)
+    .join('\n\n');
+}
+
+function formatList(entries) {
+  return entries
+    .map(({ name, range, defaultText, description }) => {
+      const summary = [range, defaultText].filter(Boolean).join('; ');
+      return `- **${name}**${summary && ` (${summary})`}${description && `: ${description.replaceAll('\n', ' ')}`}`;
+    })
+    .join('\n');
+}
+
+function readOption(name, property) {
+  const defaultTag = property.getJsDocTags(checker).find((tag) => tag.name === 'defaultValue');
   const type = checker.typeToString(
     checker.getNonNullableType(checker.getTypeOfSymbol(property)),
     undefined,
@@ -92,36 +160,27 @@ function option(prefix, property) {
   );
   // The "Source:" line of a docstring is for maintainers.
   const comment = plain(ts.displayPartsToString(property.getDocumentationComment(checker))).replace(
-    /\nSource: [^]*/,
+    /\sSource: [^]*/,
     '',
   );
   const [text, serviceDefault] = comment.split('\nWith `forRoot()`: ');
-  const [description, unit] = text.split('\nUnit: ');
-  const summary = [
+  const [, before, unit = '', after = ''] = /^([^]*?)(?:(?:^|\s)Unit:\s([^]*?)\.(\s[^]*)?)?$/.exec(text);
+  return {
+    name,
     // `any` says nothing, and a unit implies `number`.
-    type !== 'any' && !(type === 'number' && unit) && `\`${type}\``,
-    unit?.replace(/\.$/, ''),
-    describeDefault(tag('defaultValue'), serviceDefault?.replace(/\.$/, '')),
-  ];
-  return [
-    `### ${prefix}${property.name}`,
-    summary.filter(Boolean).join(' · '),
-    explainedInGuide[property.name] ?? description,
-  ]
-    .filter(Boolean)
-    .join('\n\n');
+    type: type !== 'any' && !(type === 'number' && unit) && `\`${type}\``,
+    range: unit.replaceAll('\n', ' ').replace(/^(milliseconds|count)(, |$)/, ''),
+    defaultText: describeDefault(ts.displayPartsToString(defaultTag?.text).trim(), serviceDefault?.replace(/\.$/, '')),
+    description: explainedElsewhere[name] ?? (before + after).trim(),
+  };
 }
 
 /** The default under `forRoot()` comes first, since that is the one most readers have. */
 function describeDefault(value, serviceDefault) {
   const isProse = /[a-z'] [a-z]/.test(value);
   const own = ['', 'undefined'].includes(value) ? undefined : isProse ? value : `\`${value}\``;
-  if (serviceDefault === undefined) return own && `default: ${own}`;
-  return `default: ${serviceDefault}${own === undefined ? '' : ` (without \`forRoot()\`: ${own})`}`;
-}
-
-function declarationOf(property) {
-  return property.declarations?.[0];
+  if (serviceDefault === undefined) return own && `default ${own}`;
+  return `default ${serviceDefault}${own === undefined ? '' : ` (without \`forRoot()\`: ${own})`}`;
 }
 
 function isInternal(property) {

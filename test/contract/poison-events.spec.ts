@@ -6,7 +6,7 @@ import { fresh } from '../support/fresh.js';
 import { startServiceApp } from '../support/service-app.js';
 import { eventually } from '../support/wait.js';
 
-/** Below the default, to save time. `POISON_MAX_DELIVERIES=10` measures and prints the table of docs/guide/failures.md. */
+/** Below the default, to save time. `POISON_MAX_DELIVERIES=10` prints the results that docs/reference/failures.md cites. */
 const maxDeliveries = Number(process.env['POISON_MAX_DELIVERIES'] ?? 6);
 const patiently = { timeoutMs: 90_000 };
 
