@@ -180,7 +180,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     });
     await subscriptions.cronJobs.prepare(checked);
     if (checked.store === undefined)
-      subscriptions.batchStore = await prepareBatchStore(this.diagnostics.app?.modules, options);
+      subscriptions.factory.batchStore = await prepareBatchStore(this.diagnostics.app?.modules, options);
     else
       await waitForPrepare(checked.store.prepare(), (text) => events.log.warn(text), {
         problems: subscriptions.problems,
@@ -295,12 +295,12 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
 
   /** How many entities are missing a version, so that their later events are parked; 0 without an event store. */
   openGapCount(): number {
-    return this.opened?.gates?.openGapCount ?? 0;
+    return this.opened?.factory.gates?.openGapCount ?? 0;
   }
 
   /** The parked events of this server's services, by stream; empty without an event store. Rejects if the store does. */
   async parkedByStream(): Promise<readonly ParkedStream[]> {
-    return (await this.opened?.gates?.parkedByStream()) ?? [];
+    return (await this.opened?.factory.gates?.parkedByStream()) ?? [];
   }
 
   /**

@@ -1,0 +1,258 @@
+import { systemClock } from '../../core/clock.js';
+import type { DeadLetterPublisher } from '../../core/delivery/dead-letter-publisher.js';
+import type { DeadLetter } from '../../core/delivery/dead-letter.js';
+import { DeadLetterRequests } from '../../core/delivery/dead-letter-requests.js';
+import type { DeliveryEvent, DeliveryPipelineSetup } from '../../core/delivery/delivery-event.js';
+import type { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
+import { Quota } from '../../core/delivery/quota.js';
+import type { DriverMessage } from '../../core/driver/driver.js';
+import { describeError } from '../../core/errors/describe.js';
+import { deadLetterCommand } from '../../core/errors/shell-command.js';
+import type { StanEventStore } from '../../core/event-store.js';
+import { BatchInbox } from '../../core/inbox/batch-inbox.js';
+import type { CountingEvent, Gate, GatedHandler } from '../../core/inbox/gated-handler.js';
+import { Gates } from '../../core/inbox/gates.js';
+import { HandleObserver } from '../../core/observe/handle-observer.js';
+import { GuardedTelemetry, isDeliveryObserved, parseTraceId } from '../../core/observe/telemetry.js';
+import { covers, isPattern } from '../../core/options/subject-patterns.js';
+import { createDecoder } from '../../core/payload/codec.js';
+import type { ProblemRegistry } from '../../core/problems.js';
+import { BatchScopes } from '../handlers/batch-scopes.js';
+import { exceptionClassifier } from '../handlers/exceptions.js';
+import { createDecode, requireStore } from '../handlers/handlers.js';
+import type { CheckedHandlers, SubscribableHandler } from '../handlers/handlers.js';
+import type { ReplayInbox } from '../handlers/replay-inbox.js';
+import type { Replay } from '../handlers/replay-inbox.js';
+import type { HandlerRunner, ObservedHandler } from '../handlers/run-handler.js';
+import { logLine } from '../log/log.js';
+import { HandlerSubscription } from './handler-subscription.js';
+import type { ServerContext, Subscribed } from './handler-subscription.js';
+
+/** Builds the subscriptions of a server's handlers and replay inboxes, and owns what their pipelines share. */
+export class HandlerFactory {
+  readonly deadLetterRequests = new DeadLetterRequests();
+  /** Set once a handler or one of its batches needs the event store. */
+  gates: Gates | undefined;
+  /** The event store, if the start has prepared it only for a batch. */
+  batchStore: StanEventStore | undefined;
+  private readonly handlers = new Map<SubscribableHandler, HandlerSubscription>();
+  private wildcardHandlers: readonly SubscribableHandler[] = [];
+  private readonly telemetry: GuardedTelemetry | undefined;
+  private readonly quotas = new Map<string | undefined, Quota>();
+  private state: 'open' | 'stopped' | 'closed' = 'open';
+  private ackWarnedAtMs = -Infinity;
+
+  constructor(
+    private readonly context: ServerContext,
+    private readonly runner: HandlerRunner,
+    private readonly problems: ProblemRegistry,
+    private readonly publisher: DeadLetterPublisher,
+  ) {
+    const { clock, options, events } = context;
+    // Limiters follow the real clock, so a test harness skips them.
+    for (const [name, limiter] of (clock.realTime === undefined ? options.rateLimiters : undefined) ?? [])
+      this.quotas.set(name, new Quota({ name, limiter, clock, problems, log: events.log }));
+    if (options.telemetry !== undefined)
+      this.telemetry = new GuardedTelemetry(options.telemetry, (error) => events.log.failed('the telemetry', error));
+  }
+
+  createSubscriptions(
+    { handlers, transactional, store }: CheckedHandlers,
+    withServiceRecords: ReadonlySet<SubscribableHandler>,
+  ): ReadonlyMap<SubscribableHandler, HandlerSubscription> {
+    this.wildcardHandlers = handlers.filter(({ subject }) => isPattern(subject));
+    const decoder = createDecoder(this.context.options.deserializer, (text) => this.context.events.log.warn(text));
+    const batchScopes = new BatchScopes(handlers, { clock: this.context.clock, problems: this.problems }, (handler) =>
+      this.openBatchInbox(handler, store ?? this.batchStore),
+    );
+    const observe = (handler: SubscribableHandler): ObservedHandler => ({
+      handler,
+      observer: new HandleObserver(this.telemetry),
+      batchScope: batchScopes.create(handler, async (previous) =>
+        this.runner.rerun(handler, createDecode(handler, decoder)(previous.delivery.message), previous),
+      ),
+    });
+    const gated = new Map(
+      transactional.map((handler) => [handler, this.toGatedHandler(observe(handler), withServiceRecords.has(handler))]),
+    );
+    if (store !== undefined) this.gates = this.createGates(store, [...gated.values()]);
+    for (const handler of handlers) {
+      const observed = observe(handler);
+      const gatedHandler = gated.get(handler);
+      const gate: Gate | undefined = gatedHandler === undefined ? undefined : this.gates?.createGate(gatedHandler);
+      const setup: DeliveryPipelineSetup = {
+        ...this.createPipelineSetup(handler, observed.observer),
+        quota: this.quotas.get(handler.options.rateLimit),
+        decode: createDecode(handler, decoder),
+        handle: gate ?? ((data, delivery) => this.runner.run(observed, delivery.message.sequence, data, delivery)),
+      };
+      this.handlers.set(handler, new HandlerSubscription(handler, setup, this.context));
+    }
+    return this.handlers;
+  }
+
+  /** Its pipeline only forwards dead letters to the pipelines of their handlers. */
+  createReplaySubscription(inbox: ReplayInbox): HandlerSubscription {
+    const common = this.createPipelineSetup(inbox, new HandleObserver(this.telemetry));
+    const setup: DeliveryPipelineSetup = {
+      ...common,
+      decode: ({ data }) => inbox.decode(data),
+      // The pipeline passes on the result of `decode`.
+      handle: (replay, delivery) =>
+        inbox.replay(replay as Replay, delivery, (handler, message, origin) =>
+          this.getPipeline(handler).take(message, origin),
+        ),
+      // A dead letter also waits while its handler has no free slot, which does not mean that the handler is slow.
+      emit: (event) => {
+        if (event.type !== 'ackWaitNear') common.emit(event);
+      },
+      // Successes are reported by the handler's own pipeline.
+      hasListeners: () => false,
+      storeDeadLetter: async (target, failed) => this.storeDeadLetter(target, await inbox.unwrap(failed)),
+    };
+    return new HandlerSubscription(inbox, setup, this.context);
+  }
+
+  /** Starts no more parked events, and no more pruning. */
+  async stop(): Promise<void> {
+    this.state = 'stopped';
+    await this.gates?.stop();
+  }
+
+  /** Call it when the session closes. */
+  close(): void {
+    this.state = 'closed';
+  }
+
+  private createPipelineSetup(
+    subscribed: Subscribed,
+    observer: HandleObserver,
+  ): Omit<DeliveryPipelineSetup, 'decode' | 'handle'> {
+    const { name, service, subject, options } = subscribed;
+    const { options: server, clock, events } = this.context;
+    return {
+      options,
+      service,
+      handlerName: name,
+      clientId: server.connection.clientId,
+      classifier: exceptionClassifier,
+      deadLetterRequests: server.control === undefined ? undefined : this.deadLetterRequests,
+      pattern: isPattern(subject) ? subject : undefined,
+      emit: (event) => {
+        observer.onDeliveryEvent(event);
+        events.onDeliveryEvent(event);
+      },
+      hasListeners: () => observer.wantsOutcomes || events.hub.has('handled') || isDeliveryObserved(),
+      getTraceId: ({ sequence, headerText }) => observer.getTraceId(sequence) ?? parseTraceId(headerText),
+      onCrashSuspect: (message) => this.warnOfCrashSuspect(subscribed, message),
+      onAckDropped: (message) => this.warnOfDroppedAck(subscribed, message),
+      storeDeadLetter: (target, deadLetter) => this.storeDeadLetter(target, deadLetter),
+      clock,
+    };
+  }
+
+  private getPipeline(handler: SubscribableHandler): DeliveryPipeline {
+    const subscription = this.handlers.get(handler);
+    if (subscription === undefined) throw new Error(`${handler.name} is not subscribed`);
+    return subscription.pipeline;
+  }
+
+  private createGates(store: StanEventStore, handlers: readonly GatedHandler[]): Gates {
+    const { options, clock, events } = this.context;
+    const setup = {
+      store,
+      clientId: options.connection.clientId,
+      clock,
+      problems: this.problems,
+      classifier: exceptionClassifier,
+      emit: (event: DeliveryEvent | CountingEvent) => events.onDeliveryEvent(this.withPattern(event)),
+      storeDeadLetter: (subject: string, deadLetter: DeadLetter) => this.storeDeadLetter(subject, deadLetter),
+    };
+    return new Gates(setup, handlers, (error) =>
+      events.log.error('polling the event store failed; it is retried', error),
+    );
+  }
+
+  private openBatchInbox(handler: SubscribableHandler, known: StanEventStore | undefined): BatchInbox {
+    const store = known ?? requireStore(this.context.options, `the option inbox of the StanBatch in ${handler.name}`);
+    const gates = (this.gates ??= this.createGates(store, []));
+    return new BatchInbox(store, gates, () => {
+      if (this.state === 'open') gates.start();
+    });
+  }
+
+  private toGatedHandler(observed: ObservedHandler, hasServiceRecords: boolean): GatedHandler {
+    const { handler, observer } = observed;
+    const { name, service, podName = service, subject, options } = handler;
+    return {
+      name,
+      service: hasServiceRecords ? service : podName,
+      subject,
+      options,
+      take: (message, origin) => this.getPipeline(handler).take(message, origin),
+      run: async (data, delivery, transaction) => {
+        const { sequence } = delivery.message;
+        try {
+          await this.runner.run(observed, sequence, data, delivery, transaction);
+          observer.end(sequence, 'acked');
+        } catch (error) {
+          observer.end(sequence, 'redelivery');
+          throw error;
+        }
+      },
+    };
+  }
+
+  /** Adds the handler's wildcard pattern to an event from a gate. */
+  private withPattern(event: DeliveryEvent | CountingEvent): DeliveryEvent | CountingEvent {
+    if (!('handler' in event)) return event;
+    const found = this.wildcardHandlers.find(
+      ({ name, subject }) => name === event.handler && covers(subject, event.subject),
+    );
+    return found === undefined ? event : { ...event, pattern: found.subject };
+  }
+
+  private async storeDeadLetter(subject: string, deadLetter: DeadLetter): Promise<void> {
+    const key = `dead letters on ${subject}`;
+    try {
+      await this.publisher.store(subject, deadLetter);
+      this.problems.clear(key);
+    } catch (error) {
+      const reason = describeError(error).message;
+      this.problems.report(
+        key,
+        `dead letters cannot be stored on "${subject}", so their events stay pending: ${reason}`,
+      );
+      throw error;
+    }
+  }
+
+  private warnOfCrashSuspect({ name, service, options }: Subscribed, message: DriverMessage): void {
+    const { subject, sequence, redeliveryCount } = message;
+    const canSkip = options.deadLetter !== undefined && this.context.options.control !== undefined;
+    const text =
+      `${name}: starting event ${sequence} of "${subject}", which was delivered ${redeliveryCount} times before without an ` +
+      'ack; if the process crashes now, this event may be the cause' +
+      (canSkip ? `: skip it with ${deadLetterCommand(subject, service, sequence)}` : '');
+    const fields = { subject, sequence, handler: name, delivery: redeliveryCount + 1 };
+    logLine(this.context.events.log, { level: 'warn', text, fields });
+  }
+
+  /** An automatic ack that a lost session drops needs no warning: the loss is logged, and the redelivery is acked again. */
+  private warnOfDroppedAck({ name, options }: Subscribed, { subject, sequence }: DriverMessage): void {
+    const nowMs = systemClock.nowMs();
+    if ((options.ackMode !== 'manual' && this.state !== 'closed') || nowMs - this.ackWarnedAtMs < ackWarningIntervalMs)
+      return;
+    this.ackWarnedAtMs = nowMs;
+    const reason =
+      this.state === 'closed'
+        ? 'the session has closed; at shutdown, ack in onModuleDestroy() or beforeApplicationShutdown()'
+        : 'its session was lost or its subscription was paused';
+    this.context.events.log.warn(
+      `${name}: the ack of event ${sequence} of "${subject}" was not sent, so the server delivers it again: ${reason}`,
+    );
+  }
+}
+
+/** Acks are dropped in batches, so not each one is logged. */
+const ackWarningIntervalMs = 10_000;

@@ -1,0 +1,78 @@
+import { systemClock } from '../../core/clock.js';
+import type { Driver } from '../../core/driver/driver.js';
+import { getControlSubject, getDeadLetterSubject } from '../../core/options/service.js';
+import type { ProblemRegistry } from '../../core/problems.js';
+import type { SubscribableHandler } from '../handlers/handlers.js';
+import type { ServerContext } from './handler-subscription.js';
+import { OptionalChannels } from './optional-channels.js';
+import type { Pauses } from './pauses.js';
+
+/** Opens the channels that a server needs before it subscribes, and reports the slow steps of its start. */
+export class Startup {
+  readonly optional: OptionalChannels;
+  private readonly driver: Driver;
+
+  constructor(
+    private readonly context: ServerContext,
+    private readonly problems: ProblemRegistry,
+  ) {
+    this.driver = context.driver;
+    this.optional = new OptionalChannels(problems, (text) => context.events.log.warn(text));
+  }
+
+  /**
+   * Opens channels in the order of their importance, since the server may limit their number: those of the handlers, those
+   * for dead letters, then the control channel. The pauses must be known before any handler receives an event.
+   */
+  async openChannels(handlers: readonly SubscribableHandler[], pauses: Pauses): Promise<void> {
+    const { service, control } = this.context.options;
+    const deadLetters = new Set(handlers.flatMap(({ options }) => options.deadLetter?.subject ?? []));
+    const isControlOptional = service !== undefined && control === getControlSubject(service);
+    if (isControlOptional || (deadLetters.size > 0 && this.driver.reserveChannel !== undefined))
+      await this.waitFor(
+        'the channels of its handlers',
+        this.optional.createRequiredChannels(this.driver, new Set(handlers.map(({ subject }) => subject))),
+      );
+    await this.waitFor(
+      'its dead-letter channels',
+      Promise.all([...deadLetters].map((subject) => this.openDeadLetterChannel(subject))),
+    );
+    const openPauses = async (): Promise<void> => {
+      if (control !== undefined) await this.driver.reserveChannel?.(control, 'control');
+      await pauses.open();
+    };
+    await this.waitFor(
+      `the server to deliver or store the pauses on "${control ?? ''}"`,
+      isControlOptional ? this.optional.open('pauses from other instances are not received', openPauses) : openPauses(),
+    );
+  }
+
+  /** Names a slow step of the start in health and the log, since the status is already `connected`. */
+  async waitFor<Result>(what: string, step: Promise<Result>): Promise<Result> {
+    const cancel = systemClock.after(slowStartStepMs, () => {
+      const text = `the start is waiting for ${what}`;
+      this.problems.report(step, text);
+      this.context.events.log.warn(text);
+    });
+    try {
+      return await step;
+    } finally {
+      cancel();
+      this.problems.clear(step);
+    }
+  }
+
+  /** Rejects if the broker may delete dead letters on this subject before they are read. */
+  private async openDeadLetterChannel(subject: string): Promise<void> {
+    const { service } = this.context.options;
+    // A service may start even if its default dead-letter subject is unusable.
+    const isDefault = service !== undefined && subject === getDeadLetterSubject(service);
+    if (!isDefault) await this.driver.assertKept?.(subject);
+    await this.optional.open('dead letters cannot be stored', async () => {
+      if (isDefault) await this.driver.assertKept?.(subject);
+      await this.driver.reserveChannel?.(subject, 'deadLetters');
+    });
+  }
+}
+
+const slowStartStepMs = 10_000;
