@@ -80,16 +80,20 @@ module.exports = {
       encodedData,
       folder('core/(publishing|driver|options|errors|payload)'),
     ]),
+    only('dead-letters', { path: folder('core/dead-letters') }, [
+      clock,
+      folder('core/(dead-letters|publishing|driver|options|errors|payload)'),
+    ]),
     only('delivery', { path: folder('core/delivery') }, [
       channelFacts,
       clock,
       '^lib/core/failing-events\\.ts$',
-      folder('core/(delivery|publishing|driver|options|errors|payload)'),
+      folder('core/(delivery|dead-letters|driver|options|errors|payload)'),
     ]),
     only('inbox', { path: folder('core/inbox') }, [
       clock,
       eventStore,
-      folder('core/(inbox|delivery|driver|options|errors|payload)'),
+      folder('core/(inbox|delivery|dead-letters|driver|options|errors|payload)'),
     ]),
     only('cron', { path: folder('core/cron') }, [
       clock,

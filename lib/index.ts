@@ -190,8 +190,8 @@ export type {
 } from './monitoring/index.js';
 
 // Dead letters
-export { decodePayload, parseDeadLetter, replaySubject } from './core/delivery/dead-letter.js';
-export type { DeadLetter, DeadLetterSubscription } from './core/delivery/dead-letter.js';
+export { decodePayload, parseDeadLetter, replaySubject } from './core/dead-letters/dead-letter.js';
+export type { DeadLetter, DeadLetterSubscription } from './core/dead-letters/dead-letter.js';
 
 // Errors
 export {

@@ -1,9 +1,9 @@
 import { ownSubscriptions, findServicePattern } from '../core/channel-info.js';
 import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-info.js';
-import { parseDeadLetterReference } from '../core/delivery/dead-letter-parts.js';
-import { parseDeadLetter, replayedSubject } from '../core/delivery/dead-letter.js';
-import { parseDeadLetterRequests } from '../core/delivery/dead-letter-requests.js';
-import type { DeadLetterRequest } from '../core/delivery/dead-letter-requests.js';
+import { parseDeadLetterReference } from '../core/dead-letters/dead-letter-parts.js';
+import { parseDeadLetter, replayedSubject } from '../core/dead-letters/dead-letter.js';
+import { parseDeadLetterRequests } from '../core/dead-letters/dead-letter-requests.js';
+import type { DeadLetterRequest } from '../core/dead-letters/dead-letter-requests.js';
 import { activePauses, parsePauses } from '../core/delivery/pauses.js';
 import { AdminError } from '../core/errors/admin.js';
 import { errorText, listed } from '../core/errors/describe.js';

@@ -1,5 +1,5 @@
 import { getControlSubject } from '../core/options/service.js';
-import { replaySubject } from '../core/delivery/dead-letter.js';
+import { replaySubject } from '../core/dead-letters/dead-letter.js';
 import { openCaughtUpStreams } from './open-streams.js';
 import type { MovedPosition } from './positions/service.js';
 import { readChannels } from './endpoints/channel-state.js';

@@ -2,7 +2,7 @@ import type { StanServiceOptions, StanSubscriptionOptions } from 'nestjs-stan';
 import { broadcast, NonRetriableException } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { expect, it } from 'vitest';
-import { replaySubject } from '../../lib/core/delivery/dead-letter.js';
+import { replaySubject } from '../../lib/core/dead-letters/dead-letter.js';
 import { contract, listenerFor } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
 import { runInPod } from '../support/pod.js';

@@ -1,5 +1,5 @@
-import { encodeDeadLetter, encodePayload } from '../../lib/core/delivery/dead-letter.js';
-import type { DeadLetter } from '../../lib/core/delivery/dead-letter.js';
+import { encodeDeadLetter, encodePayload } from '../../lib/core/dead-letters/dead-letter.js';
+import type { DeadLetter } from '../../lib/core/dead-letters/dead-letter.js';
 
 export function createDeadLetterBytes(fields: Partial<DeadLetter>): Buffer {
   return encodeDeadLetter({

@@ -3,7 +3,7 @@ import { durableQueue } from 'nestjs-stan';
 import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
 import type { PostgresEventStoreOptions, StanSql } from 'nestjs-stan/postgres';
 import type pg from 'pg';
-import { createDeadLetter, replaySubject } from '../../lib/core/delivery/dead-letter.js';
+import { createDeadLetter, replaySubject } from '../../lib/core/dead-letters/dead-letter.js';
 import type { Contract, Handle } from './contract.js';
 import { listenerFor } from './contract.js';
 import { fresh } from './fresh.js';

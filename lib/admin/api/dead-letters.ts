@@ -1,4 +1,4 @@
-import type { DeadLetter, DoneMarker } from '../../core/delivery/dead-letter.js';
+import type { DeadLetter, DoneMarker } from '../../core/dead-letters/dead-letter.js';
 import type { ActionResult, Page, PageQuery, PayloadView } from './common.js';
 
 /**

@@ -1,7 +1,7 @@
 import { getServiceName, isAcked } from '../../core/channel-info.js';
 import type { ChannelSource } from '../../core/channel-info.js';
-import { maxDeadLetterRequests, withRequests } from '../../core/delivery/dead-letter-requests.js';
-import type { DeadLetterRequest } from '../../core/delivery/dead-letter-requests.js';
+import { maxDeadLetterRequests, withRequests } from '../../core/dead-letters/dead-letter-requests.js';
+import type { DeadLetterRequest } from '../../core/dead-letters/dead-letter-requests.js';
 import { parsePauses } from '../../core/delivery/pauses.js';
 import type { StanPause } from '../../core/delivery/pauses.js';
 import type { Driver } from '../../core/driver/driver.js';

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
-import { parseDeadLetterPart } from '../../core/delivery/dead-letter-parts.js';
-import { causePrefix, newerDeadLetterVersion, parseDeadLetter } from '../../core/delivery/dead-letter.js';
-import { newestDeadLetterVersion, parseDoneMarker } from '../../core/delivery/dead-letter.js';
-import type { DeadLetter, DoneMarker } from '../../core/delivery/dead-letter.js';
+import { parseDeadLetterPart } from '../../core/dead-letters/dead-letter-parts.js';
+import { causePrefix, newerDeadLetterVersion, parseDeadLetter } from '../../core/dead-letters/dead-letter.js';
+import { newestDeadLetterVersion, parseDoneMarker } from '../../core/dead-letters/dead-letter.js';
+import type { DeadLetter, DoneMarker } from '../../core/dead-letters/dead-letter.js';
 import type { DeadLetterCause, DeadLetterGroup, StoredDeadLetter } from '../api/dead-letters.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
 

@@ -1,7 +1,7 @@
 import type { ChannelInfo } from '../../core/channel-info.js';
-import { DeadLetterAssembler, parseDeadLetterPart } from '../../core/delivery/dead-letter-parts.js';
-import { newerDeadLetterVersion, parseDeadLetter } from '../../core/delivery/dead-letter.js';
-import type { DoneMarker } from '../../core/delivery/dead-letter.js';
+import { DeadLetterAssembler, parseDeadLetterPart } from '../../core/dead-letters/dead-letter-parts.js';
+import { newerDeadLetterVersion, parseDeadLetter } from '../../core/dead-letters/dead-letter.js';
+import type { DoneMarker } from '../../core/dead-letters/dead-letter.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { inParallel } from '../../core/in-parallel.js';
 import { Mutex } from '../../core/synchronization.js';

@@ -1,5 +1,5 @@
-import { parseDeadLetterPart } from '../../core/delivery/dead-letter-parts.js';
-import { decodePayload, replaySubject } from '../../core/delivery/dead-letter.js';
+import { parseDeadLetterPart } from '../../core/dead-letters/dead-letter-parts.js';
+import { decodePayload, replaySubject } from '../../core/dead-letters/dead-letter.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { errorText } from '../../core/errors/describe.js';
 import { isObject } from '../../core/options/rules.js';

@@ -1,4 +1,4 @@
-import { decodePayload } from '../../core/delivery/dead-letter.js';
+import { decodePayload } from '../../core/dead-letters/dead-letter.js';
 import type { DeadLetterDetails, DeadLetterSummary, StoredDeadLetter } from '../api/dead-letters.js';
 import type { EventView } from '../shared/event-view.js';
 import { describeUnreadable, getGroupId, toCause, toGroupLabel } from './dead-letter-entry.js';

@@ -1,6 +1,6 @@
 import { getServiceName } from '../../core/channel-info.js';
 import type { ChannelInfo, ChannelSource } from '../../core/channel-info.js';
-import { replayedSubject, replaySubject } from '../../core/delivery/dead-letter.js';
+import { replayedSubject, replaySubject } from '../../core/dead-letters/dead-letter.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { listed } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';

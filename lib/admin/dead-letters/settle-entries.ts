@@ -1,4 +1,4 @@
-import { encodeDeadLetterReference } from '../../core/delivery/dead-letter-parts.js';
+import { encodeDeadLetterReference } from '../../core/dead-letters/dead-letter-parts.js';
 import {
   decodePayload,
   encodeDeadLetter,
@@ -6,8 +6,8 @@ import {
   encodePayload,
   originalHeaderText,
   replaySubject,
-} from '../../core/delivery/dead-letter.js';
-import type { DeadLetter, DoneAction } from '../../core/delivery/dead-letter.js';
+} from '../../core/dead-letters/dead-letter.js';
+import type { DeadLetter, DoneAction } from '../../core/dead-letters/dead-letter.js';
 import { AdminError } from '../../core/errors/admin.js';
 import type { StoredDeadLetter } from '../api/dead-letters.js';
 import { describeUnreadable } from './dead-letter-entry.js';

@@ -1,6 +1,6 @@
 import { getServiceName } from '../../core/channel-info.js';
 import type { ChannelInfo } from '../../core/channel-info.js';
-import { replaySubject } from '../../core/delivery/dead-letter.js';
+import { replaySubject } from '../../core/dead-letters/dead-letter.js';
 import { inParallel } from '../../core/in-parallel.js';
 import { getDeadLetterSubject } from '../../core/options/service.js';
 import type { DeadLetterQueueOverview, Overview, OverviewQuery } from '../api/overview.js';

@@ -1,7 +1,7 @@
 import { formatBytes } from '../../core/format.js';
 import { getServiceName } from '../../core/channel-info.js';
 import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-info.js';
-import { replayedSubject } from '../../core/delivery/dead-letter.js';
+import { replayedSubject } from '../../core/dead-letters/dead-letter.js';
 import { plural } from '../../core/errors/describe.js';
 import { formatShellCommand, formatShellOption, resumeCommand } from '../../core/errors/shell-command.js';
 import type { DelayedEventsProblem } from '../../drivers/jetstream/delayed/inspect-delayed-events.js';

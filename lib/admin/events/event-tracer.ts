@@ -7,8 +7,8 @@ import {
   parseDeadLetter,
   parseDoneMarker,
   replaySubject,
-} from '../../core/delivery/dead-letter.js';
-import type { DeadLetter, DoneMarker } from '../../core/delivery/dead-letter.js';
+} from '../../core/dead-letters/dead-letter.js';
+import type { DeadLetter, DoneMarker } from '../../core/dead-letters/dead-letter.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { AdminError } from '../../core/errors/admin.js';
 import type { FailingEvent } from '../../core/failing-events.js';

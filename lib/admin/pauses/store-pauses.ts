@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
-import { parseDeadLetterRequests } from '../../core/delivery/dead-letter-requests.js';
-import type { DeadLetterRequest } from '../../core/delivery/dead-letter-requests.js';
+import { parseDeadLetterRequests } from '../../core/dead-letters/dead-letter-requests.js';
+import type { DeadLetterRequest } from '../../core/dead-letters/dead-letter-requests.js';
 import { PauseHistory, encodeChangeHeader, encodePauses, parsePauses } from '../../core/delivery/pauses.js';
 import type { StanPause } from '../../core/delivery/pauses.js';
 import { readChannel, readLast } from '../shared/channel-reader.js';

@@ -1,8 +1,13 @@
 import { isUtf8 } from 'node:buffer';
 import { StringDecoder } from 'node:string_decoder';
-import { parseDeadLetterPart } from '../../core/delivery/dead-letter-parts.js';
-import { decodePayload, encodeDeadLetter, encodePayload, parseDeadLetter } from '../../core/delivery/dead-letter.js';
-import { newerDeadLetterVersion } from '../../core/delivery/dead-letter.js';
+import { parseDeadLetterPart } from '../../core/dead-letters/dead-letter-parts.js';
+import {
+  decodePayload,
+  encodeDeadLetter,
+  encodePayload,
+  parseDeadLetter,
+} from '../../core/dead-letters/dead-letter.js';
+import { newerDeadLetterVersion } from '../../core/dead-letters/dead-letter.js';
 import { decodeHeaders } from '../../core/payload/headers.js';
 import type { PayloadView } from '../api/common.js';
 import type { StanAdminRedaction } from '../api/options.js';

@@ -1,5 +1,5 @@
 import type { SubscriptionFacts } from '../../core/channel-info.js';
-import { replayedSubject } from '../../core/delivery/dead-letter.js';
+import { replayedSubject } from '../../core/dead-letters/dead-letter.js';
 import { getControlSubject } from '../../core/options/service.js';
 
 /** The start of the client ids that the commands and `StanAdmin` generate. */

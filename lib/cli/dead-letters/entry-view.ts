@@ -1,5 +1,5 @@
-import type { DeadLetter } from '../../core/delivery/dead-letter.js';
-import { causePrefix, decodePayload } from '../../core/delivery/dead-letter.js';
+import type { DeadLetter } from '../../core/dead-letters/dead-letter.js';
+import { causePrefix, decodePayload } from '../../core/dead-letters/dead-letter.js';
 import { plural } from '../../core/errors/describe.js';
 import { printable, printableLines, printableStack } from '../../core/errors/printable.js';
 import type { Column } from '../shared/output.js';

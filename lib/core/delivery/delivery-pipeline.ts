@@ -7,7 +7,7 @@ import type { StartAt } from '../options/subscription.js';
 import { DecodedEvent } from '../payload/codec.js';
 import { PeriodicTask } from '../periodic-task.js';
 import { ArrivalTime } from './arrival-time.js';
-import type { DeadLetterRequest } from './dead-letter-requests.js';
+import type { DeadLetterRequest } from '../dead-letters/dead-letter-requests.js';
 import { getMessageAttributes } from './delivery-event.js';
 import type { DeliveryPipelineSetup, DeliverySkippedEvent } from './delivery-event.js';
 import type { Delivery, Origin } from './delivery.js';

@@ -12,7 +12,7 @@ import type { FailureMemory } from './failure-memory.js';
 import { FailurePolicy } from './failure-policy.js';
 import type { FailureDecision } from './failure-policy.js';
 import { classifyFailure } from './classify-failure.js';
-import type { DeadLetterRequest } from './dead-letter-requests.js';
+import type { DeadLetterRequest } from '../dead-letters/dead-letter-requests.js';
 import { moveToDeadLetters } from './move-to-dead-letters.js';
 import type { FailureTally, OutageDetector } from './outage-detector.js';
 

@@ -1,7 +1,7 @@
 import type { DriverMessage } from '../driver/driver.js';
 import { DeadLetterFailedError } from '../errors/delivery.js';
-import { createDeadLetter } from './dead-letter.js';
-import type { DeadLetterInfo } from './dead-letter.js';
+import { createDeadLetter } from '../dead-letters/dead-letter.js';
+import type { DeadLetterInfo } from '../dead-letters/dead-letter.js';
 import type { DeliveryEvent, DeliveryPipelineSetup, DeliverySkippedEvent } from './delivery-event.js';
 
 /**

@@ -1,4 +1,4 @@
-import type { DeadLetterRequest } from './dead-letter-requests.js';
+import type { DeadLetterRequest } from '../dead-letters/dead-letter-requests.js';
 import { decodeHeaders, encodeHeaders } from '../payload/headers.js';
 
 /**

@@ -1,7 +1,7 @@
 import { backoffDelayMs } from '../backoff.js';
 import { systemClock } from '../clock.js';
 import type { Clock } from '../clock.js';
-import type { DeadLetter } from '../delivery/dead-letter.js';
+import type { DeadLetter } from '../dead-letters/dead-letter.js';
 import type { DeliveryEvent } from '../delivery/delivery-event.js';
 import type { FailureClassifier } from '../delivery/classify-failure.js';
 import { callWithPayload, isKey, keyExpected, unusableKey } from '../delivery/lane-reader.js';

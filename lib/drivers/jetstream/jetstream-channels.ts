@@ -3,7 +3,7 @@ import { errorText } from '../../core/errors/describe.js';
 import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../../core/channel-info.js';
 import { getServiceName } from '../../core/channel-info.js';
 import { StanError } from '../../core/errors/base.js';
-import { replayedSubject } from '../../core/delivery/dead-letter.js';
+import { replayedSubject } from '../../core/dead-letters/dead-letter.js';
 import { inParallel } from '../../core/in-parallel.js';
 import { MonitoringError } from '../../core/errors/stores-and-tools.js';
 import { covers } from '../../core/options/subject-patterns.js';

@@ -1,7 +1,7 @@
 import type { MessageHandler } from '@nestjs/microservices';
 
 import type { CronDeclaration } from '../../core/cron/cron-schedule.js';
-import { replaySubject } from '../../core/delivery/dead-letter.js';
+import { replaySubject } from '../../core/dead-letters/dead-letter.js';
 import type { Driver, DriverMessage, SubscriptionIdentity } from '../../core/driver/driver.js';
 import { listed } from '../../core/errors/describe.js';
 import { HandlerConflictError, InvalidOptionError, MessagePatternUnsupportedError } from '../../core/errors/options.js';

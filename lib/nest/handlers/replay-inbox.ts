@@ -1,6 +1,6 @@
 import type { Clock } from '../../core/clock.js';
-import { DeadLetterAssembler, parseDeadLetterReference } from '../../core/delivery/dead-letter-parts.js';
-import type { DeadLetterReference } from '../../core/delivery/dead-letter-parts.js';
+import { DeadLetterAssembler, parseDeadLetterReference } from '../../core/dead-letters/dead-letter-parts.js';
+import type { DeadLetterReference } from '../../core/dead-letters/dead-letter-parts.js';
 import {
   decodePayload,
   encodeDeadLetter,
@@ -10,8 +10,8 @@ import {
   parseDeadLetter,
   replaySubject,
   unwrapFailedReplay,
-} from '../../core/delivery/dead-letter.js';
-import type { DeadLetter } from '../../core/delivery/dead-letter.js';
+} from '../../core/dead-letters/dead-letter.js';
+import type { DeadLetter } from '../../core/dead-letters/dead-letter.js';
 import type { Delivery, Origin } from '../../core/delivery/delivery.js';
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 import { covers } from '../../core/options/subject-patterns.js';

@@ -1,6 +1,6 @@
 import { isDoneWithin } from '../../core/clock.js';
-import { parseDeadLetterRequests, withRequests } from '../../core/delivery/dead-letter-requests.js';
-import type { DeadLetterRequests } from '../../core/delivery/dead-letter-requests.js';
+import { parseDeadLetterRequests, withRequests } from '../../core/dead-letters/dead-letter-requests.js';
+import type { DeadLetterRequests } from '../../core/dead-letters/dead-letter-requests.js';
 import {
   PauseHistory,
   encodeChangeHeader,

@@ -1,7 +1,7 @@
 import { systemClock } from '../../core/clock.js';
-import type { DeadLetterPublisher } from '../../core/delivery/dead-letter-publisher.js';
-import type { DeadLetter } from '../../core/delivery/dead-letter.js';
-import { DeadLetterRequests } from '../../core/delivery/dead-letter-requests.js';
+import type { DeadLetterPublisher } from '../../core/dead-letters/dead-letter-publisher.js';
+import type { DeadLetter } from '../../core/dead-letters/dead-letter.js';
+import { DeadLetterRequests } from '../../core/dead-letters/dead-letter-requests.js';
 import type { DeliveryEvent, DeliveryPipelineSetup } from '../../core/delivery/delivery-event.js';
 import type { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
 import { Quota } from '../../core/delivery/quota.js';

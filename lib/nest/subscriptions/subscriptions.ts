@@ -2,8 +2,8 @@ import pLimit from 'p-limit';
 
 import { getServiceName } from '../../core/channel-info.js';
 import { isDoneWithin, systemClock } from '../../core/clock.js';
-import { DeadLetterPublisher } from '../../core/delivery/dead-letter-publisher.js';
-import { replaySubject } from '../../core/delivery/dead-letter.js';
+import { DeadLetterPublisher } from '../../core/dead-letters/dead-letter-publisher.js';
+import { replaySubject } from '../../core/dead-letters/dead-letter.js';
 import type { StanPause } from '../../core/delivery/pauses.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { DrainTimeoutError, StanClosedError } from '../../core/errors/connection.js';

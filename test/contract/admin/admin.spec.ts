@@ -3,7 +3,7 @@ import type { StanSubscriptionOptions } from 'nestjs-stan';
 import { StanAdmin } from 'nestjs-stan/admin';
 import type { StanAdminOptions } from 'nestjs-stan/admin';
 import { expect, it } from 'vitest';
-import { encodePayload } from '../../../lib/core/delivery/dead-letter.js';
+import { encodePayload } from '../../../lib/core/dead-letters/dead-letter.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract, emitAll, listenerFor, upTo } from '../../support/contract.js';
 import { createDeadLetterBytes } from '../../support/dead-letters.js';

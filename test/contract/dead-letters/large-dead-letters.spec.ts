@@ -1,8 +1,8 @@
 import { NonRetriableException, durableQueue } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 import { runDeadLetters } from '../../../lib/cli/dead-letters/run-dead-letters.js';
-import { encodeDeadLetterReference } from '../../../lib/core/delivery/dead-letter-parts.js';
-import { replaySubject } from '../../../lib/core/delivery/dead-letter.js';
+import { encodeDeadLetterReference } from '../../../lib/core/dead-letters/dead-letter-parts.js';
+import { replaySubject } from '../../../lib/core/dead-letters/dead-letter.js';
 import { contract, listenerFor } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
 import { testIo } from '../../support/test-io.js';

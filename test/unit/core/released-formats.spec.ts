@@ -4,9 +4,9 @@ import { describe, expect, it, vi } from 'vitest';
 import { encodeCronEvent, parseCronEvent } from '../../../lib/core/cron/cron-event.js';
 import { describeUnreadable, readMarker, toEntry } from '../../../lib/admin/dead-letters/dead-letter-entry.js';
 import { EventView } from '../../../lib/admin/shared/event-view.js';
-import { DeadLetterAssembler, parseDeadLetterReference } from '../../../lib/core/delivery/dead-letter-parts.js';
-import type { DeadLetter } from '../../../lib/core/delivery/dead-letter.js';
-import { decodePayload, originalHeaderText, parseDeadLetter } from '../../../lib/core/delivery/dead-letter.js';
+import { DeadLetterAssembler, parseDeadLetterReference } from '../../../lib/core/dead-letters/dead-letter-parts.js';
+import type { DeadLetter } from '../../../lib/core/dead-letters/dead-letter.js';
+import { decodePayload, originalHeaderText, parseDeadLetter } from '../../../lib/core/dead-letters/dead-letter.js';
 import { newerPausesVersion, parsePauses } from '../../../lib/core/delivery/pauses.js';
 import { decodeHeaders } from '../../../lib/core/payload/headers.js';
 

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { DeadLetterIndex, DeadLetterIndexes } from '../../../../lib/admin/dead-letters/dead-letter-index.js';
 import { groupEntries } from '../../../../lib/admin/dead-letters/groups.js';
 import { selectEntries } from '../../../../lib/admin/dead-letters/select-entries.js';
-import { encodeDoneMarker } from '../../../../lib/core/delivery/dead-letter.js';
+import { encodeDoneMarker } from '../../../../lib/core/dead-letters/dead-letter.js';
 import { createDeadLetterBytes } from '../../../support/dead-letters.js';
 
 /** An index of a channel in memory, whose driver counts the messages that it delivers. */

@@ -3,8 +3,8 @@ import { EventTracer } from '../../../../lib/admin/events/event-tracer.js';
 import { Deadline } from '../../../../lib/admin/shared/deadline.js';
 import { EventView } from '../../../../lib/admin/shared/event-view.js';
 import { Failures } from '../../../../lib/admin/shared/failures.js';
-import { encodePayload, parseDeadLetter } from '../../../../lib/core/delivery/dead-letter.js';
-import type { DeadLetter } from '../../../../lib/core/delivery/dead-letter.js';
+import { encodePayload, parseDeadLetter } from '../../../../lib/core/dead-letters/dead-letter.js';
+import type { DeadLetter } from '../../../../lib/core/dead-letters/dead-letter.js';
 import { createDeadLetterBytes } from '../../../support/dead-letters.js';
 
 const subject = 'ticket:created';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { decodePayload } from '../../../../lib/core/delivery/dead-letter.js';
+import { decodePayload } from '../../../../lib/core/dead-letters/dead-letter.js';
 import { EventStoreError } from '../../../../lib/core/errors/stores-and-tools.js';
 import { InvalidPayloadError } from '../../../../lib/core/errors/publish.js';
 import { UndecodablePayloadError } from '../../../../lib/core/errors/delivery.js';

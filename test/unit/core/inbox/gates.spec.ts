@@ -3,7 +3,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { resolveSubscriptionOptions } from '../../../../lib/core/options/resolve-subscription.js';
 import type { StanSubscriptionOptions } from '../../../../lib/core/options/subscription.js';
 import { StoreReadOnlyError } from '../../../../lib/core/errors/stores-and-tools.js';
-import { DeadLetterRequests } from '../../../../lib/core/delivery/dead-letter-requests.js';
+import { DeadLetterRequests } from '../../../../lib/core/dead-letters/dead-letter-requests.js';
 import { DeliveryPipeline } from '../../../../lib/core/delivery/delivery-pipeline.js';
 import type { HandlerDelivery } from '../../../../lib/core/delivery/delivery.js';
 import type { GatedHandler } from '../../../../lib/core/inbox/gated-handler.js';

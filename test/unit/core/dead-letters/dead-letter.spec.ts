@@ -7,9 +7,9 @@ import {
   encodePayload,
   toHeadersField,
   parseDeadLetter,
-} from '../../../../lib/core/delivery/dead-letter.js';
+} from '../../../../lib/core/dead-letters/dead-letter.js';
 import { describeError } from '../../../../lib/core/errors/describe.js';
-import type { DeadLetter } from '../../../../lib/core/delivery/dead-letter.js';
+import type { DeadLetter } from '../../../../lib/core/dead-letters/dead-letter.js';
 
 const deadLetter: DeadLetter = {
   version: 1,

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import type { DoneMarker } from '../../../../lib/core/delivery/dead-letter.js';
-import { encodeDoneMarker, parseDoneMarker, parseDeadLetter } from '../../../../lib/core/delivery/dead-letter.js';
+import type { DoneMarker } from '../../../../lib/core/dead-letters/dead-letter.js';
+import { encodeDoneMarker, parseDoneMarker, parseDeadLetter } from '../../../../lib/core/dead-letters/dead-letter.js';
 
 const marker: DoneMarker = {
   version: 1,

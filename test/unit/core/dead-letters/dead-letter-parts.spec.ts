@@ -5,9 +5,9 @@ import {
   parseDeadLetterPart,
   parseDeadLetterReference,
   splitDeadLetter,
-} from '../../../../lib/core/delivery/dead-letter-parts.js';
-import { DeadLetterPublisher } from '../../../../lib/core/delivery/dead-letter-publisher.js';
-import { createDeadLetter, encodeDeadLetter, parseDeadLetter } from '../../../../lib/core/delivery/dead-letter.js';
+} from '../../../../lib/core/dead-letters/dead-letter-parts.js';
+import { DeadLetterPublisher } from '../../../../lib/core/dead-letters/dead-letter-publisher.js';
+import { createDeadLetter, encodeDeadLetter, parseDeadLetter } from '../../../../lib/core/dead-letters/dead-letter.js';
 import { StanPublishOptions } from '../../../../lib/core/options/publish.js';
 import { getDefaults } from '../../../../lib/core/options/rules.js';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
