@@ -41,12 +41,10 @@ const text = await prettier.format(
     ...Object.entries(sections).flatMap(([severity, [heading, meaning]]) => [
       `## ${heading}`,
       meaning,
-      [
-        '| rule | meaning |\n|-|-|',
-        ...rules
-          .filter((rule) => rule.severity === severity)
-          .map((rule) => `| \`${rule.name}\` | ${rule.description} |`),
-      ].join('\n'),
+      rules
+        .filter((rule) => rule.severity === severity)
+        .map((rule) => `- \`${rule.name}\`: ${rule.description}`)
+        .join('\n'),
     ]),
   ].join('\n\n'),
   { ...(await prettier.resolveConfig(page)), filepath: page },

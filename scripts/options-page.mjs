@@ -45,8 +45,11 @@ const otherSections = {
   'createAsyncApiDocument()': { AsyncApiOptions: '' },
   'Test harness': { StanTestHarnessOptions: '' },
   MemoryEventStore: { MemoryEventStoreOptions: '' },
-  StanBroker: { StanBrokerOptions: '', BrokerLimits: 'limits.', LmdbStoreOptions: 'lmdb.' },
+  'File store of the embedded broker': { LmdbStoreOptions: '' },
 };
+
+/** Listed with their defaults only: they mirror the settings of the real servers. */
+const brokerTypes = { StanBrokerOptions: '', BrokerLimits: 'limits.' };
 
 /** Results of functions, variants of listed types, and Nest's usual fields of async modules. */
 const unlistedTypes = /^(Resolved|Broadcast|DurableQueue|ContractHandler|WaitForFact|StanModule)|AsyncOptions$/;
@@ -64,7 +67,7 @@ const introductions = {
   'Handler options':
     "A handler's options, which override the service's `subscription` one by one. `false` turns an option off.",
   Retries: 'In-process retries of a failed delivery last as long as a quarter of its ack wait remains.',
-  StanBroker: '`lmdb.` marks the options of the file store.',
+  StanBroker: 'The API documentation of `StanBrokerOptions` describes these options, shown here with their defaults:',
   'Event stores': '`schema` and `migrate` are for Postgres, `prefix` and `lockWaitMs` for MongoDB.',
   StanAdmin:
     'It also takes `servers`, `driver`, `clusterId`, `clientId` and `connection`. On STAN, a `clientId` disables the lock on dead letters.',
@@ -81,7 +84,7 @@ const exported = new Map(
     .map((symbol) => [symbol.name, symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol]),
 );
 
-const listedTypes = new Set(Object.values({ ...serviceSections, ...otherSections }).flatMap(Object.keys));
+const listedTypes = new Set(Object.values({ ...serviceSections, ...otherSections, brokerTypes }).flatMap(Object.keys));
 const remainingTypes = [...exported.keys()].filter(
   (name) => name.endsWith('Options') && !listedTypes.has(name) && !unlistedTypes.test(name),
 );
@@ -98,6 +101,7 @@ const text = [
   '`StanModule.forRoot()` takes the options up to [Publishing](#publishing), and requires only `service`. An unknown or invalid option fails the start. Names that end in `Ms` are milliseconds.',
   ...Object.entries(serviceSections).flatMap(([heading, types]) => describeSection(heading, types, formatHeadings)),
   ...Object.entries(otherSections).flatMap(([heading, types]) => describeSection(heading, types, formatList)),
+  ...describeSection('StanBroker', brokerTypes, formatNames),
   ...remainingTypes.flatMap((name) => describeSection(name, { [name]: '' }, formatList)),
 ]
   .filter(Boolean)
@@ -151,6 +155,12 @@ function formatList(entries) {
     .join('\n');
 }
 
+function formatNames(entries) {
+  return entries
+    .map(({ name, defaultText }) => `**${name}**${defaultText ? ` (${defaultText.replace('default ', '')})` : ''}`)
+    .join(', ');
+}
+
 function readOption(name, property) {
   const defaultTag = property.getJsDocTags(checker).find((tag) => tag.name === 'defaultValue');
   const type = checker.typeToString(
@@ -169,7 +179,7 @@ function readOption(name, property) {
     name,
     // `any` says nothing, and a unit implies `number`.
     type: type !== 'any' && !(type === 'number' && unit) && `\`${type}\``,
-    range: unit.replaceAll('\n', ' ').replace(/^(milliseconds|count)(, |$)/, ''),
+    range: unit.replaceAll('\n', ' ').replace(/^(milliseconds|count|bytes)(, (?!in whole)|$)/, ''),
     defaultText: describeDefault(ts.displayPartsToString(defaultTag?.text).trim(), serviceDefault?.replace(/\.$/, '')),
     description: explainedElsewhere[name] ?? (before + after).trim(),
   };
