@@ -301,6 +301,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
       this.clientEvents.onConnectionEvent(event, driver, isFirstConnect && this.mayRetry(sinceMs, event.error));
     });
     this.connection = opened;
+    opened.open();
     opened.connected.then(
       () => {
         this.missed = undefined;

@@ -33,6 +33,22 @@ async function channelTexts(t: Contract, subject: string): Promise<string[]> {
 }
 
 contract('a client in a Nest app', (t) => {
+  it('opens one connection when a status subscriber publishes on "connecting"', async () => {
+    const client = new ClientStan(clientOptions(t));
+    cleanUpAfterTest(() => client.close());
+    const subject = fresh('status');
+    const statuses: string[] = [];
+    const published: Promise<unknown>[] = [];
+    client.status.subscribe((status) => {
+      statuses.push(status);
+      if (status === 'connecting') published.push(client.emitAsync(subject, status));
+    });
+    const first = client.emitAsync(subject, 'first');
+    expect(client.pending().count).toBe(2);
+    await Promise.all([first, ...published]);
+    expect(statuses).toEqual(['connecting', 'connected']);
+  });
+
   it.each(['microservice', 'hybrid app'])(
     'G51 lets running handlers publish while a %s stops, and then disconnects',
     async (kind) => {

@@ -1,3 +1,4 @@
+import { queueMicrotask } from '../clock.js';
 import type { Clock } from '../clock.js';
 import type { StanError } from '../errors/base.js';
 import { driverFactoryKey } from '../options/connection.js';
@@ -398,8 +399,14 @@ export class DriverEvents {
     return () => this.listeners.delete(listener);
   }
 
+  /** A warning may arise in the middle of any operation, and a listener may publish, so it is delivered afterwards. */
   emit(event: DriverEvent): void {
-    for (const listener of [...this.listeners]) listener(event);
+    const listeners = [...this.listeners];
+    const deliver = (): void => {
+      for (const listener of listeners) listener(event);
+    };
+    if (event.type === 'warning') queueMicrotask(deliver);
+    else deliver();
   }
 }
 

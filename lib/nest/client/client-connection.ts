@@ -9,8 +9,9 @@ import { PublishLedger } from '../../core/publishing/publish-ledger.js';
  */
 export class ClientConnection {
   readonly ledger: PublishLedger;
+  private resolveConnected!: (connecting: Promise<void>) => void;
   /** Resolves when the first session is open. */
-  readonly connected: Promise<void>;
+  readonly connected = new Promise<void>((resolve) => (this.resolveConnected = resolve));
   /** True once it will open no further session. */
   isOver = false;
   hasConnected = false;
@@ -32,7 +33,11 @@ export class ClientConnection {
       stopTracking();
       stopForwarding();
     };
-    this.connected = driver.connect();
+  }
+
+  /** Call it once the client knows this connection: it emits `connecting` at once, and a listener may publish. */
+  open(): void {
+    this.resolveConnected(this.driver.connect());
   }
 
   /** Fails pending publishes and closes the connection. Listeners still receive its last events. Never rejects. */

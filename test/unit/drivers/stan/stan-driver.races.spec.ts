@@ -149,6 +149,7 @@ describe('a driver with subscriptions', () => {
     const { clients, events } = await subscribedDriver();
     const denied = new Error('\'Permissions Violation for Publish to "_INBOX.1"\'');
     for (let times = 0; times < 3; times += 1) clients[0]!.nc?.emit('permission_error', denied);
+    await nextTurn();
     const [warning, ...others] = events.filter(({ type }) => type === 'warning');
     expect(warning).toMatchObject({ error: { message: expect.stringContaining('add "_INBOX.>"') as string } });
     expect(others).toEqual([]);
