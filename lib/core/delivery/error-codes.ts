@@ -11,13 +11,10 @@ export const errorCodes: Readonly<Record<string, LibraryCodes>> = {
       ...['ABORT_ERR', 'AbortError', 'TimeoutError', 'UND_ERR_SOCKET', 'UND_ERR_ABORTED'],
     ],
   },
-  /** Nest, axios, got and the AWS SDK. */
-  http: {
-    read: ({ status, statusCode, code, response, $metadata }) => [
-      ...[status, statusCode, code],
-      ...[response?.status, response?.statusCode, $metadata?.httpStatusCode],
-    ],
-    outage: [408, 429, 502, 503, 504, 'ERR_CANCELED'],
+  http: { read: readHttpStatuses, outage: [408, 429, 502, 503, 504, 'ERR_CANCELED'] },
+  /** The app's own exception, such as `BadRequestException(error.message)`, has a status whatever went wrong. */
+  httpReply: {
+    read: (error) => (hasHttpReply(error) ? readHttpStatuses(error) : []),
     // Not 403, with which some APIs enforce a rate limit, nor 500, which may relay the outage of a third service.
     rejected: [400, 404, 405, 409, 410, 413, 415, 422],
   },
@@ -119,6 +116,16 @@ export const errorCodes: Readonly<Record<string, LibraryCodes>> = {
   },
 };
 
+/** Nest, axios, got and the AWS SDK. */
+function readHttpStatuses({ status, statusCode, code, response, $metadata }: ErrorFields): unknown[] {
+  return [status, statusCode, code, response?.status, response?.statusCode, $metadata?.httpStatusCode];
+}
+
+/** Nest's `HttpException` has a `response` too, which is the one to send. */
+function hasHttpReply({ getStatus, response, headers, requestId, $metadata }: ErrorFields): boolean {
+  return getStatus === undefined && (response ?? headers ?? requestId ?? $metadata) !== undefined;
+}
+
 interface LibraryCodes {
   /** The places where the library puts a code. */
   readonly read: (error: ErrorFields) => readonly unknown[];
@@ -139,6 +146,9 @@ export interface ErrorFields {
   readonly details?: unknown;
   readonly status?: unknown;
   readonly statusCode?: unknown;
+  readonly getStatus?: unknown;
+  readonly headers?: unknown;
+  readonly requestId?: unknown;
   readonly response?: ErrorFields | null;
   readonly meta?: ErrorFields | null;
   readonly driverAdapterError?: { readonly cause?: { readonly originalCode?: unknown } | null } | null;

@@ -38,8 +38,8 @@ function isNamedLikeOutage({ name, code }: ErrorFields): boolean {
 }
 
 function isOutageMessage(message: string): boolean {
-  // In "Cannot read properties of undefined (reading 'timeout')" the word is an identifier.
-  const text = message.slice(0, maxMessageLength).replace(/(['"`])\w+\1|\w\.\w+/g, ' ');
+  // In "Cannot read properties of undefined (reading 'timeout')" and "timeout must be a number", the word is an identifier.
+  const text = message.slice(0, maxMessageLength).replace(/(['"`])\w+\1|\w\.\w+|\b\w+ (?:must|should) /g, ' ');
   return systemCode.test(text) || outagePhrase.test(text) || statusInText.test(text);
 }
 
@@ -63,6 +63,7 @@ const outagePhrase = new RegExp(
     'connection (?:is |was |has been )?(?:closed|ended|error|failed|lost|refused|reset|terminated)',
     '(?:lost|terminating|too many) connections?|too many clients',
     "(?:cannot|can't|could not|failed to|unable to) (?:connect|reach)|not connected",
+    "stream isn't writeable|the client is (?:closed|offline)|socket closed unexpectedly",
     'network error|socket hang up|fetch failed|server selection|pool cleared|max retries per request',
     'database system is (?:starting up|shutting down|in recovery)',
     'read-only transaction|no responders|no subscribers listening',

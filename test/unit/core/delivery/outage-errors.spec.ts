@@ -1,4 +1,4 @@
-import { HttpException, ServiceUnavailableException } from '@nestjs/common';
+import { BadRequestException, HttpException, ServiceUnavailableException } from '@nestjs/common';
 import { expect, it } from 'vitest';
 import { isOutageError } from '../../../../lib/core/delivery/outage-errors.js';
 
@@ -49,6 +49,10 @@ it.each<[string, unknown]>([
   ['no responders', errorWith({ name: 'RequestError', cause: errorWith({ name: 'NoResponders' }) })],
   ['a full publish buffer', errorWith({ code: 'STAN_PUBLISH_BUFFER_FULL' })],
   ['a cause behind status 400', new HttpException('failed', 400, { cause: errorWith({ code: 'ECONNRESET' }) })],
+  ["the message of the app's own status 400", new BadRequestException('connect ECONNREFUSED 127.0.0.1:5432')],
+  ["the message of the app's own error class", errorWith({ statusCode: 422, message: 'Query read timeout' })],
+  ['a disconnected ioredis', new Error("Stream isn't writeable and enableOfflineQueue options is false")],
+  ['a disconnected node-redis', new Error('The client is offline')],
   ['the message of a status 500', new HttpException('upstream connection refused', 500)],
 ])('recognizes an outage from %s', (_source, error) => {
   expect(isOutageError(error)).toBe(true);
@@ -68,6 +72,8 @@ it.each<[string, unknown]>([
   ['a key that MongoDB quotes', errorWith({ name: 'MongoServerError', code: 11000, message: 'dup key: timed out' })],
   ['a value that Prisma quotes', errorWith({ code: 'P2002', message: 'reason: rate limited' })],
   ['a row that Prisma 7 quotes', prismaError('23514', 'Failing row contains (gateway timeout)')],
+  ['a reply that axios quotes', errorWith({ response: { status: 400 }, message: 'invalid timeout' })],
+  ['a reply that an SDK quotes', errorWith({ statusCode: 404, headers: {}, message: 'no such rate limit' })],
   ['a validation message', new HttpException('timeout must be a number', 400)],
   ['a malformed statement', errorWith({ code: '08P01', routine: 'exec_bind_message' })],
   ["another library's code 8 or 50", new AggregateError([errorWith({ code: 8 }), errorWith({ code: 50 })])],
