@@ -1,4 +1,4 @@
-import { Expect, ExpectDurationMs, ExpectGiven, ExpectOneOf } from './rules.js';
+import { Expect, ExpectDurationMs, ExpectGiven, ExpectOneOf, maxInt64DurationMs } from './rules.js';
 import type { Resolved } from './rules.js';
 
 /** @publicApi */
@@ -69,7 +69,7 @@ export class VersionOptions {
    * Unit: milliseconds, from 1.
    * @defaultValue 60000
    */
-  @ExpectDurationMs({ min: 1 })
+  @ExpectDurationMs({ min: 1, max: maxInt64DurationMs })
   readonly gapWarnMs?: number = 60_000;
 }
 

@@ -317,8 +317,8 @@ export const maxInt32 = 2_147_483_647;
 /** The longest whole number of seconds, in milliseconds, that fits a Node.js timer. */
 export const maxWholeSecondsMs = 2_147_483_000;
 
-/** The longest time span, in milliseconds, that a start position can reach back: it travels as int64 nanoseconds. */
-export const maxAgoMs = 9_000_000_000_000;
+/** The longest duration, in milliseconds, that a server can store: it counts int64 nanoseconds. */
+export const maxInt64DurationMs = 9_000_000_000_000;
 
 /**
  * The maximum subject length in bytes. The server disconnects a client whose protocol line exceeds 4096 bytes, and the

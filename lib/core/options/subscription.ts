@@ -12,7 +12,7 @@ import {
   ExpectWholeNumber,
   ExpectWholeSecondsMs,
   isObject,
-  maxAgoMs,
+  maxInt64DurationMs,
   maxInt32,
   maxSubjectBytes,
 } from './rules.js';
@@ -114,7 +114,7 @@ export class DeadLetterOptions {
 /** What a start position has to be, completing "expected …". */
 export const startAtExpected =
   'exactly one of "new", "lastReceived", "first", { sequence } from 1, { time } not in the future, ' +
-  `{ agoMs } from 0 to ${maxAgoMs}`;
+  `{ agoMs } from 0 to ${maxInt64DurationMs}`;
 
 const maxBackoffSteps = 100;
 const maxBackoffMs = 30 * 24 * 3_600_000;
@@ -350,14 +350,15 @@ export function isStartAt(value: unknown): value is StartAt {
 
 function isLegalPart(name: string | undefined, part: unknown): boolean {
   if (name === 'sequence') return Number.isSafeInteger(part) && (part as number) >= 1;
-  if (name === 'agoMs') return Number.isSafeInteger(part) && (part as number) >= 0 && (part as number) <= maxAgoMs;
+  if (name === 'agoMs')
+    return Number.isSafeInteger(part) && (part as number) >= 0 && (part as number) <= maxInt64DurationMs;
   return name === 'time' && part instanceof Date && isPast(part.getTime());
 }
 
 /** False for an invalid date, too: its time is NaN. */
 function isPast(timeMs: number): boolean {
   const agoMs = Date.now() - timeMs;
-  return agoMs >= 0 && agoMs <= maxAgoMs;
+  return agoMs >= 0 && agoMs <= maxInt64DurationMs;
 }
 
 /** A frozen copy that shares nothing with the caller's object, its Date included. */

@@ -2,6 +2,7 @@ import { isDate } from 'node:util/types';
 
 import type { PublishSchedule } from '../driver/driver.js';
 import { InvalidOptionError } from '../errors/options.js';
+import { maxInt64DurationMs } from '../options/rules.js';
 import { jetStreamChoice } from '../options/subject-patterns.js';
 import { assertSubject } from '../options/subscription.js';
 import type { StanEmitOptions } from '../payload/headers.js';
@@ -10,8 +11,6 @@ import type { StanEmitOptions } from '../payload/headers.js';
 const minDueTimeMs = Date.UTC(1678, 0);
 const maxDueTimeMs = Date.UTC(2262, 0);
 const minTtlMs = 1_000;
-/** The server counts nanoseconds in 64 bits. */
-const maxTtlMs = 9_000_000_000_000;
 
 /**
  * Reads the delay and the TTL from the options of `emitAsync()`; `undefined` if there are none. NATS Streaming supports neither.
@@ -66,8 +65,8 @@ function assertTtl(ttlMs: unknown, isStan: boolean, owner: string): void {
     const expected = `nothing on NATS Streaming, whose channels have limits of their own; it needs ${jetStreamChoice}`;
     throw new InvalidOptionError('ttlMs', expected, ttlMs, { owner });
   }
-  if (!(typeof ttlMs === 'number' && ttlMs >= minTtlMs && ttlMs <= maxTtlMs))
-    throw new InvalidOptionError('ttlMs', `milliseconds from ${minTtlMs} to ${maxTtlMs}`, ttlMs, { owner });
+  if (!(typeof ttlMs === 'number' && ttlMs >= minTtlMs && ttlMs <= maxInt64DurationMs))
+    throw new InvalidOptionError('ttlMs', `milliseconds from ${minTtlMs} to ${maxInt64DurationMs}`, ttlMs, { owner });
 }
 
 function resolveDueTime(delayMs: unknown, at: unknown, owner: string): number | undefined {

@@ -1,5 +1,11 @@
 import { handledSubjectProblem } from '../../core/options/subscription.js';
-import { Expect, ExpectDurationMs, ExpectObject, ExpectWholeNumber } from '../../core/options/rules.js';
+import {
+  Expect,
+  ExpectDurationMs,
+  ExpectObject,
+  ExpectWholeNumber,
+  maxInt64DurationMs,
+} from '../../core/options/rules.js';
 
 /** The server's own default. */
 export const defaultDuplicateWindowMs = 120_000;
@@ -30,20 +36,21 @@ export class JetStreamStreamOptions {
   @Expect('1, 3 or 5', (value) => value === 1 || value === 3 || value === 5)
   readonly replicas?: 1 | 3 | 5 = 1;
   /**
-   * How long an event is kept. No limit if omitted.
-   * Unit: milliseconds, 100 to 2147483647.
+   * How long an event is kept. No limit if omitted. In `stream`, it does not apply to dead letters and pauses.
+   * Unit: milliseconds, 100 to 9000000000000 (285 years).
    * Source: nats-server 2.15.2 server/stream.go (checkStreamCfg: at least 100 ms).
    * @defaultValue undefined
    */
-  @ExpectDurationMs({ min: 100 })
+  @ExpectDurationMs({ min: 100, max: maxInt64DurationMs })
   readonly maxAgeMs?: number | undefined = undefined;
   /**
-   * The maximum number of events in a stream; the oldest are dropped first. No limit if omitted.
+   * The maximum number of events in a stream; the oldest are dropped first. No limit if omitted. In `stream`, it does not
+   * apply to dead letters and pauses.
    * Unit: count, from 1.
    * Source: nats-server 2.15.2 server/stream.go (StreamConfig.MaxMsgs).
    * @defaultValue undefined
    */
-  @ExpectWholeNumber({ min: 1 })
+  @ExpectWholeNumber({ min: 1, max: Number.MAX_SAFE_INTEGER })
   readonly maxMessages?: number | undefined = undefined;
   /**
    * The maximum size of a stream, including headers; the oldest events are dropped first. No limit if omitted.
@@ -51,16 +58,16 @@ export class JetStreamStreamOptions {
    * Source: nats-server 2.15.2 server/stream.go (StreamConfig.MaxBytes).
    * @defaultValue undefined
    */
-  @ExpectWholeNumber({ min: 1 })
+  @ExpectWholeNumber({ min: 1, max: Number.MAX_SAFE_INTEGER })
   readonly maxBytes?: number | undefined = undefined;
   /**
    * The duplicate window: how long the server recognizes an event that is resent after a lost ack. Keep it above
    * `publishTimeoutMs`.
-   * Unit: milliseconds, 100 to 2147483647; at most `maxAgeMs`.
+   * Unit: milliseconds, 100 to 9000000000000 (285 years); at most `maxAgeMs`.
    * Source: nats-server 2.15.2 server/stream.go (StreamDefaultDuplicatesWindow).
    * @defaultValue 120000
    */
-  @ExpectDurationMs({ min: 100 })
+  @ExpectDurationMs({ min: 100, max: maxInt64DurationMs })
   readonly duplicateWindowMs?: number = defaultDuplicateWindowMs;
 }
 

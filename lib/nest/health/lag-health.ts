@@ -77,17 +77,17 @@ export class HealthLagOptions {
   @Expect('an array of { subject, queueGroup, durableName }', isSubscriptions)
   readonly subscriptions?: readonly HealthSubscription[];
   /**
-   * Health is `degraded` if any subscription is behind by more events than this. Unit: events, 0 to 2147483647.
+   * Health is `degraded` if any subscription is behind by more events than this. Unit: events, from 0.
    * @defaultValue undefined
    */
-  @ExpectWholeNumber({ min: 0 })
+  @ExpectWholeNumber({ min: 0, max: Number.MAX_SAFE_INTEGER })
   readonly degradedAbove?: number;
   /**
    * Health is `down` if any subscription is behind by more events than this. Only for readiness probes, and only if
-   * other instances can take the traffic. Unit: events, 0 to 2147483647.
+   * other instances can take the traffic. Unit: events, from 0.
    * @defaultValue undefined
    */
-  @ExpectWholeNumber({ min: 0 })
+  @ExpectWholeNumber({ min: 0, max: Number.MAX_SAFE_INTEGER })
   readonly downAbove?: number;
 }
 
