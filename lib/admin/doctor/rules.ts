@@ -342,7 +342,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
           ? {
               subject,
               finding: `their stream deletes these ${what} after some time`,
-              remedy: 'give them a stream of their own, without max_age',
+              remedy: 'give them a stream of their own, without max_age: nats stream edit <stream> --max-age=0s',
             }
           : {
               subject,

@@ -1,9 +1,10 @@
 import { nsPerMs } from '../../core/clock.js';
+import type { ChannelPurpose } from '../../core/driver/driver.js';
 import { UnusedStreamOptionsError } from '../../core/errors/options.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import type { StreamConfig } from './jetstream-api.js';
 import type { JetStreamStreamOptions, ResolvedJetStreamOptions } from './jetstream-options.js';
-import { createStreamConfig, findDeclared, smallStreamKey } from './stream-config.js';
+import { createStreamConfig, findDeclared, purposeKey, smallStreamKey } from './stream-config.js';
 
 /**
  * A stream limit: its key in the configuration, the factor from the option's unit, and the flag of `nats stream edit`.
@@ -39,13 +40,21 @@ export function findDifferences(
   options: ResolvedJetStreamOptions,
   subject: string,
   existing: StreamConfig,
+  knownPurpose: ChannelPurpose | undefined,
 ): StreamDifference[] {
   const declared = findDeclared(options, subject);
   const wanted = createStreamConfig(options, subject);
   const { given } = declared?.settings ?? options.stream;
   const isSmall = existing.metadata?.[smallStreamKey] !== undefined;
   const compared = given.filter((option) => !isSmall || option !== 'maxBytes');
-  const differences = compared.flatMap((option) => compareLimit(option, wanted, existing) ?? []);
+  // A stream that also has other subjects holds events.
+  const isDedicated = declared === undefined && existing.subjects?.join() === subject;
+  const purpose = isDedicated ? (knownPurpose ?? existing.metadata?.[purposeKey]) : undefined;
+  const differences = compared.flatMap((option) =>
+    purpose !== undefined && (option === 'maxAgeMs' || option === 'maxMessages')
+      ? (findInheritedLimit(option, wanted, existing, purpose) ?? [])
+      : (compareLimit(option, wanted, existing) ?? []),
+  );
   const missing = declared?.name === existing.name ? compareSubjects(declared.subjects, existing) : undefined;
   return missing === undefined ? differences : [...differences, missing];
 }
@@ -66,6 +75,22 @@ function compareLimit(
     flag: flag(wanted / unit),
     isRaise: found > 0 && wanted > found,
   };
+}
+
+/** A service's own stream that has the limit meant for events. Any other limit is an operator's choice. */
+function findInheritedLimit(
+  option: 'maxAgeMs' | 'maxMessages',
+  forEvents: StreamConfig,
+  existing: StreamConfig,
+  purpose: string,
+): StreamDifference | undefined {
+  const { setting, unit, flag } = limits[option];
+  const { [setting]: found = 0 } = existing;
+  if (found <= 0 || found !== forEvents[setting]) return undefined;
+  const none = option === 'maxAgeMs' ? 0 : -1;
+  const change = { [setting]: none, metadata: { ...existing.metadata, [purposeKey]: purpose } };
+  const wanted = 'no limit for dead letters and pauses';
+  return { option, wanted, existing: found / unit, change, flag: flag(none), isRaise: true };
 }
 
 function compareSubjects(

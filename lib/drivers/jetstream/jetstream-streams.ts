@@ -246,7 +246,10 @@ export class JetStreamStreams {
       }
       found = await this.findOwner(stored);
     }
-    found ??= await this.create(stored, { ...createStreamConfig(this.options, stored), ...settings });
+    found ??= await this.create(stored, {
+      ...createStreamConfig(this.options, stored, this.purposes.get(stored)),
+      ...settings,
+    });
     this.mappings.set(subject, stored);
     return this.remember(stored, found);
   }
@@ -282,7 +285,8 @@ export class JetStreamStreams {
     const { name } = config;
     if (this.compared.has(name)) return config;
     this.compared.add(name);
-    const raises = findDifferences(this.options, subject, config).filter(({ isRaise }) => isRaise);
+    const purpose = this.purposes.get(subject);
+    const raises = findDifferences(this.options, subject, config, purpose).filter(({ isRaise }) => isRaise);
     let updated = config;
     let reason: string | undefined;
     if (this.options.existing === 'update' && raises.length > 0) {
@@ -293,7 +297,7 @@ export class JetStreamStreams {
         reason = errorText(error);
       }
     }
-    const remaining = findDifferences(this.options, subject, updated);
+    const remaining = findDifferences(this.options, subject, updated, purpose);
     if (remaining.length > 0) this.onWarning(toWarning(name, remaining, this.options, reason));
     return updated;
   }

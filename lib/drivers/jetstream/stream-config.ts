@@ -21,13 +21,20 @@ export function createSingleSubjectConfig(
   subject: string,
   purpose?: ChannelPurpose,
 ): StreamConfig {
-  const config = toConfig(options.streamName(subject), [subject], options.stream);
-  if (purpose === undefined || purpose === 'deadLetters') return config;
+  const name = options.streamName(subject);
+  if (purpose === undefined) return toConfig(name, [subject], options.stream);
+  // Dead letters, replays and pauses must not expire with the events. `maxBytes` stays, since an account may require it.
+  const unlimited = toConfig(name, [subject], { ...options.stream, maxAgeMs: undefined, maxMessages: undefined });
+  const config = { ...unlimited, metadata: { [purposeKey]: purpose } };
+  if (purpose === 'deadLetters') return config;
   const small = smallStreams[purpose];
   // A stream reserves its `max_bytes` of the account's quota. Without a limit it reserves nothing.
   if ((options.stream.maxBytes ?? 0) <= small.max_bytes) return config;
-  return { ...config, ...small, metadata: { [smallStreamKey]: purpose } };
+  return { ...config, ...small, metadata: { ...config.metadata, [smallStreamKey]: purpose } };
 }
+
+/** The metadata key of a stream that holds a service's own state, for the processes that do not know its subjects. */
+export const purposeKey = 'nestjs-stan.purpose';
 
 /** The metadata key of a stream that is smaller than `maxBytes` on purpose. */
 export const smallStreamKey = 'nestjs-stan.small';

@@ -27,11 +27,13 @@ export class Startup {
   async openChannels(handlers: readonly SubscribableHandler[], pauses: Pauses): Promise<void> {
     const { service, control } = this.context.options;
     const deadLetters = new Set(handlers.flatMap(({ options }) => options.deadLetter?.subject ?? []));
+    // A handler of dead letters must not give their stream the limits of events.
+    const eventSubjects = handlers.map(({ subject }) => subject).filter((subject) => !deadLetters.has(subject));
     const isControlOptional = service !== undefined && control === getControlSubject(service);
     if (isControlOptional || (deadLetters.size > 0 && this.driver.reserveChannel !== undefined))
       await this.waitFor(
         'the channels of its handlers',
-        this.optional.createRequiredChannels(this.driver, new Set(handlers.map(({ subject }) => subject))),
+        this.optional.createRequiredChannels(this.driver, new Set(eventSubjects)),
       );
     await this.waitFor(
       'its dead-letter channels',

@@ -32,6 +32,85 @@ contract(
       return { client, warnings };
     };
 
+    it('creates a stream with limits beyond those of a timer and of 32 bits', async () => {
+      const yearMs = 365 * 86_400_000;
+      const stream = { maxAgeMs: yearMs, duplicateWindowMs: yearMs, maxMessages: 2 ** 32, maxBytes: 2 ** 31 };
+      const { client } = await clientWith({ stream });
+      const subject = fresh('audit');
+      await client.emitAsync(subject, 1);
+      const { streams } = await operator();
+      expect((await streams.info(await streams.find(subject))).config).toMatchObject({
+        max_age: yearMs * 1e6,
+        duplicate_window: yearMs * 1e6,
+        max_msgs: 2 ** 32,
+        max_bytes: 2 ** 31,
+      });
+    });
+
+    describe("a service's own stream", () => {
+      const stream = { maxAgeMs: 600_000, maxMessages: 10 };
+      const start = async (service: string, existing: 'keep' | 'update', subjects = [fresh('order')]) => {
+        const controllers = subjects.map((subject) => listenerFor(subject, {}, () => undefined));
+        const control = `${service}:control`;
+        const { log } = await t.app({
+          server: { service, control, driver: jetstream({ stream, existing }) },
+          controllers,
+        });
+        return log.filter(({ level }) => level === 'warn').map(({ text }) => text);
+      };
+
+      it('does not get the limits of events, even if a handler reads it or another client publishes to it', async () => {
+        const service = fresh('orders');
+        expect(await start(service, 'keep', [fresh('order'), `${service}:dead`])).toEqual([]);
+        const { streams } = await operator();
+        for (const suffix of ['dead', 'dead.replay', 'control']) {
+          const { config } = await streams.info(await streams.find(`${service}:${suffix}`));
+          expect(config, suffix).toMatchObject({ max_age: 0, max_msgs: -1 });
+        }
+        const { client, warnings } = await clientWith({ stream });
+        await client.emitAsync(`${service}:dead`, 1);
+        expect(warnings).toEqual([]);
+      });
+
+      it("that has the limits of events is reported, and loses them with existing: 'update'", async () => {
+        const service = fresh('orders');
+        const now = await makeStream({
+          name: service,
+          subjects: [`${service}:dead`],
+          max_age: 600 * secondNs,
+          max_msgs: 10,
+        });
+        expect(await start(service, 'keep')).toEqual([
+          expect.stringContaining(`nats stream edit ${service} --max-age=0s --max-msgs=-1`),
+        ]);
+        expect(await start(service, 'update')).toEqual([]);
+        expect(await now()).toMatchObject({ max_age: 0, max_msgs: -1 });
+      });
+
+      it('keeps a limit that an operator has chosen', async () => {
+        const service = fresh('orders');
+        const now = await makeStream({ name: service, subjects: [`${service}:dead`], max_age: 300 * secondNs });
+        expect(await start(service, 'update')).toEqual([]);
+        expect(await now()).toMatchObject({ max_age: 300 * secondNs });
+      });
+    });
+
+    it('sends the first events once when the warning about a large one makes a listener publish', async () => {
+      const [name, subject] = [fresh('orders'), fresh('order')];
+      await makeStream({ name, subjects: [subject], max_msg_size: 2_000 });
+      const client = await t.client();
+      const logged: Promise<unknown>[] = [];
+      client.on('warning', () => void logged.push(client.emitAsync(subject, 'warned')));
+      const results = await Promise.allSettled([
+        client.emitAsync(subject, 'x'.repeat(5_000), { key: 'a' }),
+        client.emitAsync(subject, 'small', { key: 'b' }),
+      ]);
+      await Promise.all(logged);
+      expect(results.map(({ status }) => status)).toEqual(['rejected', 'fulfilled']);
+      const stored = await (await t.rawClient()).readAll(subject);
+      expect(stored.map((message) => message.getRawData().toString())).toEqual(['"small"', '"warned"']);
+    });
+
     describe('a stream', () => {
       const stream = { maxAgeMs: 60_000, maxMessages: 10, duplicateWindowMs: 30_000 };
 
