@@ -1,3 +1,5 @@
+import { jetstreamManager } from '@nats-io/jetstream';
+import { connect } from '@nats-io/transport-node';
 import { durableQueue, RetryLaterException } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../support/cleanup.js';
@@ -16,10 +18,10 @@ contract(
       const client = await t.client();
       const started: string[] = [];
       const release = latch();
-      const join = async (handle: (entry: string) => unknown = () => undefined) => {
+      const join = async (handle: (entry: string) => unknown = () => undefined, clientId = fresh('ledger')) => {
         const proxy = await startTcpProxy(() => t.broker.port);
         const app = await t.app({
-          server: { servers: proxy.url, reconnect: { initialDelayMs: 20 }, drainTimeoutMs: 100 },
+          server: { clientId, servers: proxy.url, reconnect: { initialDelayMs: 20 }, drainTimeoutMs: 100 },
           controllers: [listenerFor(subject, options, (entry: string) => (started.push(entry), handle(entry)))],
         });
         cleanUpAfterTest(() => release.open());
@@ -33,7 +35,21 @@ contract(
       const hangAt = (stuck: string) => (entry: string) => (entry === stuck ? release.promise : undefined);
       const emit = (...entries: string[]) => emitAll(client, subject, entries);
       const untilStarted = (...entries: string[]) => eventually(() => expect(started).toEqual(entries));
-      return { join, hangAt, emit, started, untilStarted };
+      /** Like 459d449: rewrites the ack-wait entry, pulls one event, and does not announce itself. */
+      const joinAsEarlierRelease = async () => {
+        const connection = await connect({ servers: t.broker.url });
+        cleanUpAfterTest(() => connection.close());
+        const { streams, consumers } = await jetstreamManager(connection);
+        const stream = await streams.find(subject);
+        const [{ name, config }] = await consumers.list(stream).next();
+        const metadata = { ...config.metadata, 'nestjs-stan.ack-wait': String(config.ack_wait) };
+        await consumers.update(stream, name, { metadata });
+        const reply = `_INBOX.${fresh('old')}`;
+        connection.subscribe(reply, { callback: (_, message) => void started.push(message.json()) });
+        connection.publish(`$JS.API.CONSUMER.MSG.NEXT.${stream}.${name}`, '{"batch":1}', { reply });
+        await connection.flush();
+      };
+      return { join, joinAsEarlierRelease, hangAt, emit, started, untilStarted };
     }
 
     it('come first when the only instance restarts after a crash', async () => {
@@ -42,8 +58,54 @@ contract(
       await emit('a', 'b', 'c');
       await untilStarted('a', 'b');
       crashed.proxy.refuse();
-      await join();
+      await join(undefined, crashed.clientId);
       await untilStarted('a', 'b', 'b', 'c');
+    });
+
+    it('stay with a disconnected member when another member starts', async () => {
+      const { join, hangAt, emit, untilStarted } = await createGroup();
+      const disconnected = await join(hangAt('a'));
+      await emit('a', 'b');
+      await untilStarted('a');
+      disconnected.proxy.refuse();
+      await join();
+      await untilStarted('a', 'b');
+    });
+
+    it('stay with a disconnected member when the first member restarts', async () => {
+      const { join, hangAt, emit, untilStarted } = await createGroup();
+      const first = await join(hangAt('a'));
+      await emit('a');
+      await untilStarted('a');
+      const second = await join(hangAt('b'));
+      await emit('b', 'c');
+      await untilStarted('a', 'b');
+      for (const { proxy } of [first, second]) proxy.refuse();
+      await join(undefined, first.clientId);
+      await untilStarted('a', 'b', 'c');
+    });
+
+    it.each([0, 1])('stay with a member of an earlier release that has seen %i restarts', async (restarts) => {
+      const { join, joinAsEarlierRelease, emit, untilStarted } = await createGroup();
+      const canary = await join();
+      await canary.close();
+      await joinAsEarlierRelease();
+      if (restarts > 0) await (await join(undefined, canary.clientId)).close();
+      await emit('a', 'b');
+      await untilStarted('a');
+      await join(undefined, canary.clientId);
+      await untilStarted('a', 'b');
+    });
+
+    it('come first after a crash when the instance took over an idle consumer', async () => {
+      const { join, hangAt, emit, untilStarted } = await createGroup();
+      await (await join()).close();
+      const crashed = await join(hangAt('a'));
+      await emit('a', 'b');
+      await untilStarted('a');
+      crashed.proxy.refuse();
+      await join(undefined, crashed.clientId);
+      await untilStarted('a', 'a', 'b');
     });
 
     it.each([1, 8])('come first when one is lost with the connection, at maxInFlight %i', async (maxInFlight) => {
@@ -92,7 +154,7 @@ contract(
       await untilStarted('deferred');
       await quietFor(50);
       await first.close();
-      await join();
+      await join(undefined, first.clientId);
       await emit('next');
       await eventually(() => started.length > 1);
       expect(started).toEqual(['deferred', 'next']);

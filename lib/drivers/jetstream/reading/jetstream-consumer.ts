@@ -23,7 +23,9 @@ import {
   getDeliverySettings,
   getConsumerLimits,
   getAckWaitMetadata,
+  getSoleReader,
   serviceConsumer,
+  withSoleReader,
 } from './service-consumer.js';
 
 /** How long a consumer without a durable name outlives its last client. Long enough to survive a server restart. */
@@ -99,12 +101,9 @@ export async function openConsumer(
     if (request.durableName !== undefined) assertMigrated(target, request);
     try {
       const start = await startInCopy(api, target.stream, request.subject, await startAt());
-      const consumer = await putWithinLimits(
-        api,
-        target.stream.name,
-        createConsumerConfig(target, request, start),
-        'create',
-      );
+      const soleReader = target.group === undefined ? undefined : target.clientId;
+      const config = withSoleReader(createConsumerConfig(target, request, start), soleReader);
+      const consumer = await putWithinLimits(api, target.stream.name, config, 'create');
       return { consumer, isNew: true };
     } catch (error) {
       // Another member of the group has just created it.
@@ -222,29 +221,41 @@ async function reuseConsumer(
   if (isReading) return restoreSettings(api, stream, info, { ...content, ack_wait: limits.ack_wait });
   const settings = { ...limits, ...content, ...getPinSettings(request) };
   const ownMetadata = { ...getAckWaitMetadata(settings), ...getReaderMetadata(target, request) };
-  const metadata = { ...config.metadata, ...ownMetadata, ...getMembersMetadata(target) };
-  const wanted = { ...config, ...settings, metadata };
+  const wanted = withSoleReader(
+    { ...config, ...settings, metadata: { ...config.metadata, ...ownMetadata } },
+    undefined,
+  );
   // A missing ack-wait entry is no reason to update: this user may lack the permission.
-  const recorded: Readonly<Record<string, string>> = { ...getAckWaitMetadata(settings), ...config.metadata };
-  const isRecorded = Object.entries(ownMetadata).every(([name, value]) => recorded[name] === value);
+  const recorded: Readonly<Record<string, string>> = {
+    ...getAckWaitMetadata(settings),
+    ...withSoleReader(config, undefined).metadata,
+  };
+  const isCurrent =
+    hasAll(config, settings) && Object.entries(ownMetadata).every(([name, value]) => recorded[name] === value);
   // As on STAN, a returning client gets its unacked events immediately.
-  const expire = (): Promise<ConsumerInfo> => expireAckWait(api, stream, wanted, clock);
   if (isHurried && request.queueGroup === undefined && !(await hasOtherReader(api, info, target.inbox)))
-    return expire();
-  const { group } = target;
-  const areMembersKnown = config.metadata?.[consumerMetadata.members] === group?.subject;
-  if (isHurried && areMembersKnown && info.num_waiting === 0) {
-    const expired = await group?.runIfAlone(expire)?.catch(ignoreIfForbidden);
-    if (expired !== undefined) return expired;
+    return expireAckWait(api, stream, wanted, clock);
+  const update = (next: ConsumerConfig): Promise<ConsumerInfo> =>
+    putWithinLimits(api, stream, next, 'update').catch((error: unknown) => {
+      // A member of a queue group can read without the permission to update its consumer.
+      if (isCurrent && isForbidden(error)) return info;
+      throw error;
+    });
+  const { group, clientId } = target;
+  const soleReader = getSoleReader(config);
+  if (soleReader === clientId) {
+    const own = withSoleReader(wanted, clientId);
+    const expire = (): Promise<ConsumerInfo> => expireAckWait(api, stream, own, clock);
+    const expired =
+      isHurried && info.num_waiting === 0 ? await group?.runIfAlone(expire)?.catch(ignoreIfForbidden) : undefined;
+    return expired ?? (isCurrent ? info : update(own));
   }
-  const update = (): Promise<ConsumerInfo> => putWithinLimits(api, stream, wanted, 'update');
-  if (!hasAll(config, settings) || !isRecorded) return update();
-  if (areMembersKnown || group === undefined) return info;
-  // Only the next start needs the entry.
-  return update().catch(() => info);
+  // A reader of any release has a pull request open or holds an event.
+  const isUnread = info.num_waiting === 0 && info.num_ack_pending === 0;
+  const claimed = isUnread ? group?.runIfAlone(() => update(withSoleReader(wanted, clientId))) : undefined;
+  return claimed ?? (isCurrent && soleReader === undefined ? info : update(wanted));
 }
 
-/** A member of a queue group can read without the permission to update its consumer. */
 function ignoreIfForbidden(error: unknown): undefined {
   if (!isForbidden(error)) throw error;
 }
@@ -252,8 +263,7 @@ function ignoreIfForbidden(error: unknown): undefined {
 /** Keeps the next start from redelivering deferred events early. Rejects with a `JetStreamApiError`. */
 export async function keepPendingEventsDeferred(api: JetStreamApi, stream: string, consumer: string): Promise<void> {
   const { config } = await api.consumerInfo(stream, consumer);
-  const { [consumerMetadata.members]: members, ...metadata } = config.metadata ?? {};
-  if (members !== undefined) await api.putConsumer(stream, { ...config, metadata }, 'update');
+  if (getSoleReader(config) !== undefined) await api.putConsumer(stream, withSoleReader(config, undefined), 'update');
 }
 
 /** Reverts external changes to a consumer that is being read. */
@@ -352,10 +362,6 @@ function getReaderMetadata(
   return queueGroup === undefined ? { [consumerMetadata.reader]: inbox } : {};
 }
 
-function getMembersMetadata({ group }: ConsumerTarget): Record<string, string> {
-  return group === undefined ? {} : { [consumerMetadata.members]: group.subject };
-}
-
 function createConsumerConfig(
   target: ConsumerTarget,
   request: DriverSubscriptionRequest,
@@ -373,7 +379,6 @@ function createConsumerConfig(
     metadata: {
       ...config.metadata,
       ...getReaderMetadata(target, request),
-      ...getMembersMetadata(target),
       ...(after !== undefined && { [consumerMetadata.after]: after }),
     },
   };

@@ -12,11 +12,8 @@ export const consumerMetadata = {
   group: 'nestjs-stan.group',
   /** The inbox of the reading process, outside of a queue group. */
   reader: 'nestjs-stan.reader',
-  /**
-   * The subject on which the members of the queue group announce themselves. Without it, pending events are left to their
-   * ack wait: a member of an earlier release may hold them, or the last member has deferred them.
-   */
-  members: 'nestjs-stan.members',
+  /** The client id of the only member that reads a queue group's consumer; see `withSoleReader()`. */
+  soleReader: 'nestjs-stan.sole-reader',
   /** The ack wait that the service last asked for, in nanoseconds, in case the setting is changed externally. */
   ackWait: 'nestjs-stan.ack-wait',
   /** The creation time of the deleted consumer whose position this one continues. */
@@ -77,6 +74,24 @@ export function getDeliverySettings(
 
 export function getAckWaitMetadata({ ack_wait: ackWaitNs }: Pick<ConsumerLimits, 'ack_wait'>): Record<string, string> {
   return { [consumerMetadata.ackWait]: String(ackWaitNs) };
+}
+
+/**
+ * Records the only reader of a queue group's consumer, or that there is none. Any other member erases the record before it
+ * reads. Earlier releases do not know the key, but rewrite an ack-wait entry that is spelled differently, which voids it too.
+ */
+export function withSoleReader(config: ConsumerConfig, clientId: string | undefined): ConsumerConfig {
+  const { [consumerMetadata.soleReader]: before, ...metadata } = config.metadata ?? {};
+  if (clientId === undefined)
+    return before === undefined ? config : { ...config, metadata: { ...metadata, ...getAckWaitMetadata(config) } };
+  const record = { [consumerMetadata.soleReader]: clientId, [consumerMetadata.ackWait]: `${config.ack_wait}.0` };
+  return { ...config, metadata: { ...metadata, ...record } };
+}
+
+export function getSoleReader({ metadata = {} }: ConsumerConfig): string | undefined {
+  return metadata[consumerMetadata.ackWait]?.endsWith('.0') === true
+    ? metadata[consumerMetadata.soleReader]
+    : undefined;
 }
 
 interface ServiceLimits {
