@@ -17,7 +17,8 @@ import { harnessDefaults } from './harness-options.js';
 
 /**
  * Starts the app and resolves once it is listening. `StanModule.forRoot()` connects to the harness's broker regardless
- * of its options and the environment, so a test cannot reach another server. If it rejects, the app is closed.
+ * of its options and the environment, and `process.env.NATS_URL` names that broker during the start. If it rejects, the app
+ * is closed.
  */
 export async function startApp(
   options: HarnessAppOptions,
@@ -54,6 +55,7 @@ export async function startApp(
       onServer(own);
     },
   };
+  const restoreUrl = overrideNatsUrl(url);
   try {
     return await testEnvironment.run(surroundings, () =>
       startWithin(options, connection, { ...harness, onServer }, () => own),
@@ -63,7 +65,26 @@ export async function startApp(
     // The error of the start is the one that explains the failure.
     for (const closable of closables.reverse()) await closable.close().catch(() => undefined);
     throw error;
+  } finally {
+    restoreUrl();
   }
+}
+
+/** The URLs of the apps that are starting, since tests may run concurrently, and the value before the first of them. */
+const starting: { readonly urls: string[]; original: string | undefined } = { urls: [], original: undefined };
+
+/** For the app's other NATS clients, such as Nest's own transport. Returns the function that restores the variable. */
+function overrideNatsUrl(url: string): () => void {
+  const { urls } = starting;
+  if (urls.length === 0) starting.original = process.env['NATS_URL'];
+  urls.push(url);
+  process.env['NATS_URL'] = url;
+  return () => {
+    urls.splice(urls.indexOf(url), 1);
+    const value = urls.at(-1) ?? starting.original;
+    if (value === undefined) delete process.env['NATS_URL'];
+    else process.env['NATS_URL'] = value;
+  };
 }
 
 type Closable = Pick<HarnessApp, 'close'>;

@@ -31,6 +31,24 @@ async function start(options: StanTestHarnessOptions): Promise<StanTestHarness> 
   return harness;
 }
 
+describe('process.env.NATS_URL', () => {
+  it.each(['nats://production.invalid:4222', undefined])(
+    'names an embedded broker while concurrent apps start, and is %s again afterwards',
+    async (original) => {
+      vi.stubEnv('NATS_URL', original);
+      cleanUpAfterTest(() => void vi.unstubAllEnvs());
+      const seen: unknown[] = [];
+      const providers = [{ provide: 'url', useFactory: () => seen.push(process.env['NATS_URL']) }];
+      const harnesses = await Promise.all(
+        ['a', 'b'].map((name) => start({ module: createService(name, { providers }) })),
+      );
+      const urls = harnesses.map(({ broker }) => broker.url);
+      expect(seen).toEqual([expect.toBeOneOf(urls), expect.toBeOneOf(urls)]);
+      expect(process.env['NATS_URL']).toBe(original);
+    },
+  );
+});
+
 describe('a failed start in the harness', () => {
   function createFailingService() {
     const seen = { client: undefined as ClientStan | undefined, onModuleDestroy: vi.fn() };
