@@ -48,6 +48,15 @@ export class ConsumerNotices {
     if (why !== undefined && advice !== undefined) this.warn(why, advice);
   }
 
+  /** Call it when a new durable starts at the first event of its stream. */
+  reportPredecessor(stream: string, { name, ack_floor: floor }: ConsumerInfo): void {
+    const sequence = floor?.stream_seq ?? 0;
+    this.warn(
+      `it starts at the first event, although the consumer "${name}" of the stream "${stream}" has acked up to ${sequence}`,
+      `if this service replaces that consumer, stop it, delete its new consumer with "nestjs-stan forget", and set startAt: { sequence: ${sequence + 1} }`,
+    );
+  }
+
   reportLost(consumer: ConsumerInfo, stream: StreamInfo): void {
     const { config, state } = stream;
     // In a stream with several subjects the missing events may belong to any of them.

@@ -10,6 +10,7 @@ import { ConsumerNotices } from './consumer-notices.js';
 import { DeliveryFilter } from './delivery-filter.js';
 import { PullRequests, heartbeatMs } from './pull-requests.js';
 import type { RequestHost } from './pull-requests.js';
+import { findPredecessor } from './find-predecessor.js';
 import { FollowedStream } from './followed-stream.js';
 import type { NewStart } from './followed-stream.js';
 import { IdleChecks } from './idle-checks.js';
@@ -277,6 +278,10 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     });
     assertPinningSupported(consumer, request);
     if (newStart !== undefined && isNew) this.notices.reportRecreated(newStart);
+    if (isFirst && isNew && request.durableName !== undefined && request.startAt === 'first' && hasEvents(consumer)) {
+      const predecessor = await findPredecessor(api, stream.config.name, request).catch(() => undefined);
+      if (predecessor !== undefined) this.notices.reportPredecessor(stream.config.name, predecessor);
+    }
     this.requests.applyLimits(consumer.config);
     if (isFirst) this.notices.reportLimits(consumer.config);
     this.notices.recordPause(

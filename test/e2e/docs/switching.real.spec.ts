@@ -1,0 +1,90 @@
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { connect } from '@nats-io/transport-node';
+import { NestFactory } from '@nestjs/core';
+import { startService } from 'nestjs-stan';
+import { describe, expect, it, vi } from 'vitest';
+import { cleanUpAfterTest } from '../../support/cleanup.js';
+import { upTo } from '../../support/contract.js';
+import { connectRawClient } from '../../support/raw-client.js';
+import { findRealServer, startRealServer } from '../../support/real-server.js';
+import type { ServerKind } from '../../support/real-server.js';
+import { eventually } from '../../support/wait.js';
+import { root, writePageFiles } from './page-files.js';
+
+const page = await readFile(join(root, 'docs/switching.md'), 'utf8');
+const folder = await writePageFiles('switching', page);
+const folderWithoutStartAt = await writePageFiles('switching-first', page.replace('startAt: { sequence: 21 }', ''));
+
+async function startServer(kind: ServerKind) {
+  const server = await startRealServer({ kind });
+  cleanUpAfterTest(() => server.stop());
+  vi.stubEnv('NATS_URL', server.url);
+  vi.stubEnv('NATS_CLUSTER_ID', server.clusterId);
+  cleanUpAfterTest(() => void vi.unstubAllEnvs());
+  return server;
+}
+
+/** Resolves once the page's service has handled order 21. */
+async function runNewService(file: string) {
+  const { AppModule, Payments } = await import(file);
+  const warnings: string[] = [];
+  const logger = { log: () => undefined, error: () => undefined, warn: (text: string) => void warnings.push(text) };
+  const app = await NestFactory.create(AppModule, { logger, abortOnError: false });
+  cleanUpAfterTest(() => app.close());
+  await startService(app, { enableShutdownHooks: false });
+  const { charged } = app.get(Payments);
+  await eventually(() => charged.includes(21));
+  return { charged, warnings };
+}
+
+/** A push consumer as the JetStream plugin creates it, which has acked 20 of 21 orders. */
+async function runOldJetStreamService() {
+  const old = await connect({ servers: (await startServer('jetstream')).url });
+  cleanUpAfterTest(() => old.close());
+  const request = (subject: string, body: object) => old.request(subject, JSON.stringify(body), { timeout: 10_000 });
+  const name = 'payments-durable-order_created';
+  await request('$JS.API.STREAM.CREATE.orders', { name: 'orders', subjects: ['order.*'] });
+  const subscription = old.subscribe('payments-messages', { callback: (_, message) => void message.respond('+ACK') });
+  const config = { durable_name: name, filter_subject: 'order.created', deliver_subject: 'payments-messages' };
+  await request(`$JS.API.CONSUMER.CREATE.orders.${name}`, {
+    stream_name: 'orders',
+    config: { ...config, ack_policy: 'explicit' },
+  });
+  for (const id of upTo(20)) await request('order.created', { id });
+  await eventually(async () => {
+    const info = await request(`$JS.API.CONSUMER.INFO.orders.${name}`, {});
+    expect(info.json()).toMatchObject({ ack_floor: { stream_seq: 20 } });
+  });
+  await subscription.drain();
+  await request('order.created', { id: 21 });
+}
+
+const hasServers = findRealServer('stan') !== undefined && findRealServer('jetstream') !== undefined;
+
+describe.skipIf(!hasServers)('docs/switching.md (needs npm run server:install)', () => {
+  it('on STAN, handles only the event that waited for the old listener', async () => {
+    const server = await startServer('stan');
+    const [old, shop] = [await connectRawClient(server), await connectRawClient(server)];
+    const options = old.stan.subscriptionOptions().setDurableName('payments-durable').setDeliverAllAvailable();
+    let handledCount = 0;
+    old.stan.subscribe('order:created', 'payments-group', options).on('message', () => (handledCount += 1));
+    for (const id of upTo(20)) await shop.publish('order:created', JSON.stringify({ id }));
+    await eventually(() => handledCount === 20);
+    await old.close();
+    await shop.publish('order:created', JSON.stringify({ id: 21 }));
+
+    expect((await runNewService(join(folder, 'stan.module.ts'))).charged).toEqual([21]);
+  });
+
+  it("on JetStream, handles only the event above the old consumer's ack floor", async () => {
+    await runOldJetStreamService();
+    expect(await runNewService(join(folder, 'jetstream.module.ts'))).toEqual({ charged: [21], warnings: [] });
+  });
+
+  it('on JetStream, names the old consumer and the position if startAt is missing', async () => {
+    await runOldJetStreamService();
+    const { warnings } = await runNewService(join(folderWithoutStartAt, 'jetstream.module.ts'));
+    expect(warnings[0]).toMatch(/"payments-durable-order_created" of the stream "orders".*startAt: \{ sequence: 21 \}/);
+  });
+});
