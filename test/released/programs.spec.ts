@@ -18,6 +18,10 @@ const programs = [
     ...['postgres-outbox', 'mongodb-outbox', 'delayed-events', 'batch'],
     ...['instances', 'dead-letters-add', 'outbox-envelope'],
   ].map((name) => ({ release: '459d449', name })),
+  ...[
+    ...['large-dead-letters', 'recurring-events', 'backoff', 'nats-headers', 'failures', 'rate-limits'],
+    ...['admin', 'postgres-store', 'mongodb-store', 'dashboard'],
+  ].map((name) => ({ release: '604da4b', name })),
 ];
 
 describe.skipIf(!hasServers)('programs of earlier releases (needs npm run server:install)', () => {
