@@ -1,9 +1,7 @@
 /* Names that the code blocks in the docs assume the reader's app defines; see scripts/check-doc-code.mjs. */
 import type { INestApplication, Type } from '@nestjs/common';
-import type { ClientStan, EventContract, ServerStan, StanContext, StanServerOptions } from 'nestjs-stan';
+import type { ClientStan, ServerStan, StanContext, StanServerOptions } from 'nestjs-stan';
 import type { StanTestHarness } from 'nestjs-stan/testing';
-
-type Payments = Record<'payment:received', { amount: number; currency: string }>;
 
 declare global {
   const AppModule: Type;
@@ -11,12 +9,7 @@ declare global {
   const OrdersModule: Type;
   const TicketsModule: Type;
   const MailModule: Type;
-  const ShippingModule: Type;
-  class Parcels {
-    ids: string[];
-  }
   const harness: StanTestHarness;
-  const payments: EventContract<Payments, Payments>;
   class Database {
     isDown: boolean;
   }
@@ -58,11 +51,6 @@ declare global {
     constructor(options: { adapter: unknown });
     $transaction<T>(work: (tx: Prisma.TransactionClient) => Promise<T>, options?: object): Promise<T>;
   }
-  class ShipOrder {
-    constructor(id: string);
-    readonly id: string;
-  }
-  const commandBus: { execute(command: object): Promise<unknown> };
   const Sentry: { withIsolationScope<T>(run: () => T): T; captureException(error: unknown): void };
   function save(...what: unknown[]): Promise<void>;
   function charge(order: OrderPlaced): Promise<void>;
