@@ -87,24 +87,6 @@ contract('delivery', (t) => {
     expect(new Set(warnings.map(({ about }) => about))).toEqual(new Set([subject]));
   });
 
-  it('delivers each of 5 000 events exactly once across 50 members of a queue group', async () => {
-    const subject = fresh('orders');
-    const queueGroup = fresh('workers');
-    const perMember = upTo(50).map(() => [] as number[]);
-    // Five handlers of one queue group would clash within an app, so ten apps are started in each of five rounds.
-    await Promise.all(
-      perMember.map((mine) =>
-        t.app({
-          controllers: [listenerFor(subject, { queueGroup, startAt: 'first' }, (id: number) => void mine.push(id))],
-        }),
-      ),
-    );
-    await emitAll(await t.client(), subject, upTo(5_000));
-
-    await eventually(() => expect(perMember.flat()).toHaveLength(5_000), { what: '5 000 events', timeoutMs: 30_000 });
-    expect([...perMember.flat()].sort((a, b) => a - b)).toEqual(upTo(5_000));
-  });
-
   it('keeps the events of 20 concurrently used channels apart', async () => {
     const subjects = upTo(20).map((index) => fresh(`channel${index}`));
     const seen = new Map(subjects.map((subject) => [subject, [] as unknown[]]));

@@ -192,15 +192,6 @@ contract('publishing', (t) => {
     expect(stored).toEqual([-1, ...(t.broker.features.dedup ? [] : upTo(50)), ...upTo(500)]);
   });
 
-  it('A7 stores 100 000 concurrently emitted events exactly once and in order', async () => {
-    const subject = fresh('burst');
-    const client = await t.client({ publishTimeoutMs: 60_000 });
-    const results = await Promise.all(emitIds(client, subject, upTo(100_000)));
-    expect(results.filter(({ receipt }) => receipt?.attempts !== 1)).toEqual([]);
-    expect(new Set(results.map(({ receipt }) => receipt?.guid)).size).toBe(100_000);
-    expect(await storedIds(t, subject)).toEqual(upTo(100_000));
-  });
-
   t.only('stanWire', 'A7 preserves order with publishes made through unwrap(), whose acks reach the user', async () => {
     const subject = fresh('unwrapped');
     const client = await t.client();

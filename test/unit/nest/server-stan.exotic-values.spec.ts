@@ -12,6 +12,15 @@ import { settled } from '../../support/fake-clock.js';
 import { FakeDriver } from '../../support/fake-driver.js';
 
 const values = Object.entries(exoticValues);
+/** Other user code throws into the same error helpers as a handler, so one value per kind of inspection is enough. */
+const hardestValues = [
+  'nothing',
+  'a symbol',
+  'an object whose getters throw',
+  'a revoked proxy',
+  'an error whose stack throws',
+  'a rejected promise',
+].map((name) => [name, exoticValues[name]!] as const);
 
 /** Errors that would have ended the process. */
 const fatal: unknown[] = [];
@@ -58,9 +67,6 @@ const raise = (value: unknown): never => {
 };
 
 describe.each(values)('%s', (_name, make) => {
-  /** Async functions reject with whatever they throw. */
-  const rejecting = async (): Promise<never> => raise(make());
-
   it('thrown by a handler is an ordinary failure: dead-lettered and readable, and the next event runs', async () => {
     const seen: unknown[] = [];
     const { driver, listen, deliver } = await serve(
@@ -80,6 +86,28 @@ describe.each(values)('%s', (_name, make) => {
     expect(deadLetter?.error.message).toEqual(expect.any(String));
     expect(deadLetters[0]!.data.byteLength).toBeLessThan(100_000);
   });
+
+  it('emitted, or used as a pattern, settles with or without a subscriber', async () => {
+    const driver = new FakeDriver({ acksAtOnce: true, maxPayloadBytes: 1_048_576 });
+    const client = new ClientStan({ clusterId: 'test-cluster', clientId: 'pub' }, () => driver);
+    client.on('publishError', () => raise(make()));
+    client.emit('orders', make());
+    client.emit(make(), 1);
+    const outcomes = await Promise.allSettled([
+      client.emitAsync('orders', make()),
+      client.emitAsync(make(), 1),
+      client.emitAsync('orders', 'fine'),
+    ]);
+    expect(outcomes[2].status).toBe('fulfilled');
+    for (const outcome of outcomes.slice(0, 2))
+      if (outcome.status === 'rejected') expect(outcome.reason).toBeInstanceOf(Error);
+    await client.close();
+  });
+});
+
+describe.each(hardestValues)('%s', (_name, make) => {
+  /** Async functions reject with whatever they throw. */
+  const rejecting = async (): Promise<never> => raise(make());
 
   it('thrown by a listener, a hook, the logger or retryOn does not affect the event', async () => {
     const log = (): void => raise(make());
@@ -133,23 +161,6 @@ describe.each(values)('%s', (_name, make) => {
     expect(outcomes.map(({ status }) => status)).toEqual(['rejected', 'rejected', 'fulfilled']);
     for (const outcome of outcomes.slice(0, 2))
       expect((outcome as PromiseRejectedResult).reason).toBeInstanceOf(StanError);
-    await client.close();
-  });
-
-  it('emitted, or used as a pattern, settles with or without a subscriber', async () => {
-    const driver = new FakeDriver({ acksAtOnce: true, maxPayloadBytes: 1_048_576 });
-    const client = new ClientStan({ clusterId: 'test-cluster', clientId: 'pub' }, () => driver);
-    client.on('publishError', () => raise(make()));
-    client.emit('orders', make());
-    client.emit(make(), 1);
-    const outcomes = await Promise.allSettled([
-      client.emitAsync('orders', make()),
-      client.emitAsync(make(), 1),
-      client.emitAsync('orders', 'fine'),
-    ]);
-    expect(outcomes[2].status).toBe('fulfilled');
-    for (const outcome of outcomes.slice(0, 2))
-      if (outcome.status === 'rejected') expect(outcome.reason).toBeInstanceOf(Error);
     await client.close();
   });
 

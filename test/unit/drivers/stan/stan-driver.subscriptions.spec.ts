@@ -25,7 +25,7 @@ describe('a subscription', () => {
 
   it('requires connect() to have been called', async () => {
     const broker = await startBroker();
-    const harness = new DriverHarness(broker.port);
+    const harness = new DriverHarness(broker.port, { reconnect: { firstConnectTimeoutMs: 100 } });
     await expect(harness.subscribe()).rejects.toBeInstanceOf(NotConnectedError);
     await expect(harness.subscribe()).rejects.toThrow('subscribe');
   });
