@@ -3,7 +3,9 @@ import { createRequire } from 'node:module';
 import { join, resolve } from 'node:path';
 import { defineConfig } from 'vitest/config';
 import pkg from './package.json' with { type: 'json' };
+import { slow, weekly } from './test/selection.js';
 import LongestFilesFirst from './test/support/longest-files-first.js';
+import { isGate } from './test/support/scope.js';
 import ShuffledFiles from './test/support/shuffled-files.js';
 
 /** The tests import the library by its public names, from source: no build is needed to run them. */
@@ -20,7 +22,7 @@ export const fromSource = {
 };
 
 /**
- * With `TEST_PACKAGE=APP` all projects test the package installed in the folder APP, as `npm run test:released` does.
+ * With `TEST_PACKAGE=APP` all projects test the package installed in the folder APP, as `scripts/test-released.mjs` does.
  * Imports of internal modules still use the source.
  */
 const appWithPackage = process.env['TEST_PACKAGE'];
@@ -53,7 +55,7 @@ const fromPackage = (app: string) => {
 
 const isCi = process.env['CI'] === 'true';
 
-/** With `TEST_NEST=FOLDER` the tests use the Nest that is installed there, as `npm run test:nest-versions` does. */
+/** With `TEST_NEST=FOLDER` the tests use the Nest that is installed there, as `scripts/test-nest-versions.mjs` does. */
 const folderWithNest = process.env['TEST_NEST'];
 const withNestFrom = (folder: string) => {
   const installed = createRequire(resolve(folder, 'package.json'));
@@ -85,31 +87,29 @@ const suite = (name: string, options: SuiteOptions) => ({
     setupFiles: ['reflect-metadata'],
     hookTimeout: 60_000,
     ...options,
+    exclude: [...(options.exclude ?? []), ...(isGate ? (weekly[name] ?? []) : [])],
   },
 });
 
-/** Files that need a real server; `npm test` leaves them out, `npm run test:real` and CI run them. */
+/** Files that need a real server; `npm test` leaves them out. */
 const realServer = 'test/**/*.real.spec.ts';
 
 /** The one end-to-end run of `npm test`: both services of the sample as processes, with Postgres. */
 const sample = 'test/e2e/sample-app/counting.spec.ts';
 
-/** A minute or two each. CI runs the crashes on a real server for every commit, and on the embedded broker weekly. */
+/** A minute or two each. The crashes run weekly. */
 const course = 'test/e2e/course/course.spec.ts';
 const crashes = 'test/e2e/sample-app/crashes.spec.ts';
 
-/**
- * They run weekly. In the gate, live-move.spec.ts and commands.spec.ts cover a whole migration and its kills, and the demos
- * run on the embedded broker.
- */
+/** They run weekly. In the gate, live-move.spec.ts covers a whole migration, and the tutorial runs the demos. */
 const longRuns = ['test/faults/migrate/whole-move.spec.ts', 'test/e2e/demos/demos.real.spec.ts'];
 
 /**
- * The gate runs every contract test on nats-server, and only these on the embedded JetStream: the rules of the broker
+ * The gate runs every contract test on nats-server, and only these on the embedded JetStream: the main rules of the broker
  * itself, and each file with tests that nats-server cannot run. The whole suite runs on it weekly.
  */
 const embeddedJetStreamShort = [
-  'test/contract/jetstream/**/*.spec.ts',
+  'test/contract/jetstream/{dedup,nak-and-progress,streams-and-consumers}.spec.ts',
   'test/contract/{acknowledging,delivery,durables,queue-groups,redelivery}.spec.ts',
   ...readdirSync(join(import.meta.dirname, 'test/contract'), { recursive: true, encoding: 'utf8' })
     .map((path) => `test/contract/${path.replaceAll('\\', '/')}`)
@@ -129,15 +129,32 @@ const storesAlone = 'test/contract/event-store/stores.spec.ts';
 /** These compare timer-dependent traces of two servers, which diverge when other tests delay the timers. */
 const traces = 'test/contract/differential/traces.real.spec.ts';
 
-/** Clients in other languages speak only the STAN protocol. Only the real server has a SQL store. */
+/** Only the real server has a SQL store. The gate runs the embedded broker's faults in `faults-embedded-short`. */
 const isOnSqlStore = process.env['TEST_STORE'] === 'sql';
-const stanBrokers = { TEST_BROKERS: isOnSqlStore ? 'real' : 'embedded,real' };
+const stanBrokers = { TEST_BROKERS: isOnSqlStore || isGate ? 'real' : 'embedded,real' };
 
 /** Does nothing without `TEST_STORE=sql`. */
 const globalSetup = ['test/support/postgres/sql-store.setup.ts'];
 
 /** Fails a file that leaves a timer or a connection of the library open. */
 const withLeakCheck = ['reflect-metadata', 'test/support/leak-check.setup.ts'];
+
+const unit: SuiteOptions = {
+  testTimeout: 30_000,
+  isolate: false,
+  include: ['test/unit/**/*.spec.ts'],
+  setupFiles: [...withLeakCheck, 'test/support/property-seed.setup.ts'],
+};
+
+const notOnEmbedded = [realServer, jetStreamOnly, storesAlone];
+const contract: SuiteOptions = {
+  testTimeout: 120_000,
+  isolate: false,
+  include: ['test/contract/**/*.spec.ts'],
+  exclude: notOnEmbedded,
+  setupFiles: withLeakCheck,
+  env: { TEST_BROKERS: 'embedded' },
+};
 
 /** The JSON report for `.ci/run`. */
 const reportFile = process.env['TEST_REPORT_FILE'];
@@ -146,7 +163,7 @@ export default defineConfig({
   test: {
     reporters: [
       'default',
-      './scripts/slowest-files-reporter.mjs',
+      './scripts/timing-reporter.mjs',
       ...(reportFile ? [['json', { outputFile: reportFile }] as ['json', object]] : []),
     ],
     // The suites mostly wait for ack waits and processes, so there are more workers than cores.
@@ -157,18 +174,13 @@ export default defineConfig({
     sequence: { sequencer: process.env['TEST_SHUFFLE'] ? ShuffledFiles : LongestFilesFirst },
     coverage: { provider: 'v8', include: ['lib/**/*.ts'], reporter: ['text-summary', 'json-summary', 'html'] },
     projects: [
-      suite('unit', {
-        testTimeout: 30_000,
-        isolate: false,
-        setupFiles: [...withLeakCheck, 'test/support/property-seed.setup.ts'],
-      }),
-      suite('contract', {
-        testTimeout: 120_000,
-        isolate: false,
-        setupFiles: withLeakCheck,
-        exclude: [realServer, jetStreamOnly, storesAlone],
-        env: { TEST_BROKERS: 'embedded' },
-      }),
+      suite('unit', unit),
+      suite('contract', contract),
+      // The same files, split between `npm test` and the gate.
+      suite('unit-quick', { ...unit, exclude: slow.unit }),
+      suite('unit-slow', { ...unit, include: slow.unit }),
+      suite('contract-quick', { ...contract, exclude: [...notOnEmbedded, ...slow.contract] }),
+      suite('contract-slow', { ...contract, include: slow.contract }),
       suite('stores', {
         testTimeout: 120_000,
         include: ['test/stores/**/*.spec.ts', storesAlone],
@@ -221,8 +233,7 @@ export default defineConfig({
         testTimeout: 120_000,
         isolate: false,
         include: embeddedJetStreamShort,
-        // These two wait for minutes in real time, and nats-server runs them.
-        exclude: [realServer, storesAlone, 'test/contract/jetstream/reconfigured-{online,offline}.spec.ts'],
+        exclude: [realServer, storesAlone],
         env: { TEST_BROKERS: 'embedded-jetstream' },
       }),
       suite('faults-jetstream', {
@@ -238,6 +249,11 @@ export default defineConfig({
         exclude: longRuns,
         env: stanBrokers,
         globalSetup,
+      }),
+      suite('faults-embedded-short', {
+        testTimeout: 300_000,
+        include: ['test/faults/publish-outage.spec.ts'],
+        env: { TEST_BROKERS: 'embedded' },
       }),
       suite('long', { testTimeout: 300_000, include: longRuns, env: stanBrokers }),
       suite('released', { testTimeout: 120_000, isolate: false }),

@@ -8,7 +8,7 @@ const projects = [...config.matchAll(/\bsuite\('([\w-]+)'/g)].map(([, name]) => 
 const stray = ['lib', 'test', 'sample-app', 'bench', 'examples']
   .flatMap((folder) => listFiles(folder))
   .filter((path) => /\.(spec|test)\.[cm]?[jt]sx?$/.test(path))
-  .filter((path) => !path.startsWith('test/consumers/')) // run by test:consumers, where they are installed
+  .filter((path) => !path.startsWith('test/consumers/')) // run by test-consumers.mjs, where they are installed
   .filter((path) => !projects.some((name) => path.startsWith(`test/${name}/`) && path.endsWith('.spec.ts')));
 
 for (const path of stray)

@@ -1,4 +1,4 @@
-// The ways to install the package that `npm run test:consumers` tries with the README's example: which Nest, npm or pnpm, from
+// The ways to install the package that test-consumers.mjs tries with the README's example: which Nest, npm or pnpm, from
 // a tarball or from git.
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
-// `npm run docs:screenshot`: stages an incident on a real nats-server and Postgres, and saves the dashboard's overview as
-// docs/dashboard.png. With `-- --all FOLDER` it saves every screen there instead: light, dark and 375 px wide.
+// After `npm run build`: stages an incident on a real nats-server and Postgres, and saves the dashboard's overview as
+// docs/dashboard.png. With `--all FOLDER` it saves every screen there instead: light, dark and 375 px wide.
 import 'reflect-metadata';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';

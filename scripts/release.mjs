@@ -1,4 +1,4 @@
-// `npm run release -- 0.3.0` dates the changelog's "Unreleased" section, sets the version, checks that the package can
+// `node scripts/release.mjs 0.3.0` dates the changelog's "Unreleased" section, sets the version, checks that the package can
 // be packed, commits and tags. Publishing is a separate step: npm publish.
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -16,7 +16,7 @@ const date = new Date().toISOString().slice(0, 10);
 writeFileSync(changelog, text.replace('\n## Unreleased\n', `\n## ${version} (${date})\n`));
 run('npm', 'version', version, '--no-git-tag-version');
 run('npm', 'run', 'build:package');
-run('npm', 'run', 'pack:check');
+run('node', join(root, 'scripts', 'check-package.mjs'));
 run('node', join(root, 'scripts', 'api-check.mjs'), '--write', version);
 run('git', 'add', join('test', 'released', version));
 run('git', 'commit', '-am', `Release ${version}`);

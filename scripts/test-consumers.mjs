@@ -4,8 +4,9 @@
 // NODES. Their `run:…` scripts run what was compiled. The example also runs in the apps of `scripts/consumer-installs.mjs`:
 // other versions of Nest and pnpm. Needs the npm registry.
 //
-// `--only NAME` runs one consumer; `--tarball FILE` takes a package packed before (`npm run pack:check` leaves one in
-// .cache/nestjs-stan.tgz), and leaves dist/ alone; `--all` runs every app, and each way to install with each Nest, from git too.
+// `--only NAME`, repeatable, selects consumers; `--tarball FILE` takes a package packed before (check-package.mjs leaves
+// one in .cache/nestjs-stan.tgz), and leaves dist/ alone; `--all` runs every app, and each way to install with each Nest,
+// from git too.
 import { spawn, spawnSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
@@ -20,7 +21,7 @@ const {
   tarball: given,
   all = false,
 } = parseArgs({
-  options: { only: { type: 'string' }, tarball: { type: 'string' }, all: { type: 'boolean' } },
+  options: { only: { type: 'string', multiple: true }, tarball: { type: 'string' }, all: { type: 'boolean' } },
 }).values;
 const work = mkdtempSync(join(tmpdir(), 'nestjs-stan-consumers-'));
 const children = new Set();
@@ -43,12 +44,13 @@ let failures = 0;
 const consumers = join(root, 'test', 'consumers');
 const names = readdirSync(consumers).filter(
   (name) =>
-    existsSync(join(consumers, name, 'package.json')) && (only ? only === name : all || !ALIKE_TO_OTHERS.has(name)),
+    existsSync(join(consumers, name, 'package.json')) &&
+    (only ? only.includes(name) : all || !ALIKE_TO_OTHERS.has(name)),
 );
 // Installs mostly wait for the registry, so they run concurrently. The checks run sequentially.
 const installed = new Map(names.map((name) => [name, install(name)]));
 for (const one of installed.values()) one.catch(() => undefined); // Reported below, in order.
-const installs = listInstalls(all).filter(({ name }) => !only || only === name);
+const installs = listInstalls(all).filter(({ name }) => !only || only.includes(name));
 const made = new Map(installs.map((one) => [one, makeApp(one)]));
 for (const one of made.values()) one.catch(() => undefined);
 for (const name of names) await report(name, async () => check(name, await installed.get(name)));

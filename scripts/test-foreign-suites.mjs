@@ -1,5 +1,5 @@
 // Runs the test suites of the official STAN clients against nats-streaming-server and against the embedded broker,
-// which is put on the PATH under that name: `npm run test:foreign-suites -- --suite-dir FOLDER`. Exits with 1 if a test
+// which is put on the PATH under that name: `node scripts/test-foreign-suites.mjs --suite-dir FOLDER`. Exits with 1 if a test
 // fails only on the embedded broker, unless foreign-suites/differences.mjs lists it.
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
@@ -14,7 +14,7 @@ import { cache, NotHereError, root } from './foreign-suites/work-folder.mjs';
 
 const suites = [goSuite, javascriptSuite, pythonSuite, javaSuite];
 const names = suites.map(({ name }) => name);
-const usage = `usage: npm run test:foreign-suites -- [--suite-dir FOLDER] [--only ${names.join('|')}]…
+const usage = `usage: node scripts/test-foreign-suites.mjs [--suite-dir FOLDER] [--only ${names.join('|')}]…
   --suite-dir  folder with clones of ${names.slice(1).join(', ')} (also FOREIGN_SUITES_DIR); stan.go comes from the Go module proxy
   --only       runs this suite alone; may be given several times`;
 

@@ -1,5 +1,5 @@
 // Runs the tests of lib/nest/patches on the oldest supported Nest and on the newest release of each major version.
-// Only Nest's own packages are installed, into .cache/nest-versions. Other versions: `npm run test:nest-versions -- 12.3.0`.
+// Only Nest's own packages are installed, into .cache/nest-versions. Other versions: `node scripts/test-nest-versions.mjs 12.3.0`.
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

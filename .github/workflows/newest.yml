@@ -5,6 +5,14 @@ on:
   schedule: [{ cron: '17 4 * * 1' }]
   workflow_dispatch:
 jobs:
+  # The gate, with the tests and steps that it leaves out for each commit.
+  full-gate:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/setup
+      - run: bash .ci/run --full
   installs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
@@ -14,7 +22,7 @@ jobs:
       - uses: actions/setup-node@v4
         with: { node-version: 20.20.2, cache: npm }
       - run: npm ci
-      - run: npm run test:consumers -- --all
+      - run: node scripts/test-consumers.mjs --all
   contract:
     runs-on: ubuntu-latest
     timeout-minutes: 60
@@ -49,7 +57,7 @@ jobs:
       - uses: ./.github/actions/setup
       - run: npm ci
       - run: npm run server:install
-      - run: npm run test:nemesis -- --minutes 20 ${{ matrix.options }}
+      - run: node scripts/nemesis.mjs --minutes 20 ${{ matrix.options }}
   crashes:
     runs-on: ubuntu-latest
     timeout-minutes: 30
@@ -68,11 +76,11 @@ jobs:
       fail-fast: false
       matrix:
         command:
-          - MIGRATE_SEEDS=4 npm run test:long
+          - MIGRATE_SEEDS=4 npx vitest run --project long --project contract-embedded-jetstream
           - POSITION_SEEDS=24 npx vitest run --project faults test/faults/migrate/positions.spec.ts
           - DIFFERENTIAL_TRACES=80 npx vitest run --project traces
           - CRASH_KILLS=25 npx vitest run --project stress test/stress/broker
-          - npm run test:matrix
+          - MATRIX=. npx vitest run --project faults test/faults/matrix
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/setup
@@ -103,7 +111,8 @@ jobs:
         run: git clone --depth 1 https://github.com/nats-io/${{ matrix.suite }} "$RUNNER_TEMP/${{ matrix.suite }}"
       - run: npm ci
       - run: npm run server:install
-      - run: npm run test:foreign-suites -- --suite-dir "$RUNNER_TEMP" --only ${{ matrix.suite }}
+      - run: npm run build:package
+      - run: node scripts/test-foreign-suites.mjs --suite-dir "$RUNNER_TEMP" --only ${{ matrix.suite }}
   # Checks only that the benchmarks run: timings on a shared machine mean little.
   benchmarks:
     runs-on: ubuntu-latest

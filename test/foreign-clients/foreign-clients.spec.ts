@@ -3,6 +3,7 @@ import { beforeAll, describe, expect, it } from 'vitest';
 import { describeBrokers } from '../support/brokers.js';
 import { listenerFor } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
+import { isGate } from '../support/scope.js';
 import { startStanApp, startStanClient } from '../support/stan-app.js';
 import { eventually } from '../support/wait.js';
 import { goClient, pythonClient } from './toolchains.js';
@@ -43,10 +44,12 @@ function readReply(reply: string): URLSearchParams {
   return new URLSearchParams(reply.slice(prefix.length));
 }
 
-describe.each([
+const clients = [
   { client: goClient, more: { 'publish refused': true, 'second client refused': 'stan: clientID already registered' } },
   { client: pythonClient, more: {} },
-])('$client.name', async ({ client, more }) => {
+];
+
+describe.each(isGate ? clients.slice(0, 1) : clients)('$client.name', async ({ client, more }) => {
   const isAvailable = await client.isAvailable();
   if (!isAvailable && inCi) throw new Error(`${client.tool} is missing in CI`);
   const title = isAvailable ? 'publishes, subscribes, resumes a durable' : `(skipped: no ${client.tool} here)`;

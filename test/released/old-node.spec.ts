@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 
 const app = process.env['TEST_PACKAGE'];
 
-describe.skipIf(app === undefined)('the packed package, in a CommonJS app (needs npm run test:released)', () => {
+describe.skipIf(app === undefined)('the packed package, in a CommonJS app (needs scripts/test-released.mjs)', () => {
   const load = (...flags: string[]) =>
     spawnSync(process.execPath, [...flags, '-e', "require('nestjs-stan'); console.log('loaded')"], {
       cwd: app,

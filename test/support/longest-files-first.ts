@@ -15,6 +15,7 @@ const longest = [
   'test/e2e/sample-app/page.spec.ts',
   'test/e2e/sample-app/npm-start.spec.ts',
   'test/contract/event-store/stores.spec.ts',
+  'test/faults/matrix/matrix.real.spec.ts',
   'test/faults/fail-over.real.spec.ts',
   'test/faults/migrate/positions.spec.ts',
   'test/faults/reconnects.spec.ts',

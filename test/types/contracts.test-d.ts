@@ -1,5 +1,5 @@
 /* eslint-disable @typescript-eslint/no-empty-object-type, @typescript-eslint/no-unused-expressions, @typescript-eslint/no-unused-vars -- only the types are of interest */
-/* Compile-time tests of typed events. Run by `npm run typecheck`, and on Nest 11 by `npm run test:consumers`. */
+/* Compile-time tests of typed events. Run by `npm run typecheck`, and on Nest 11 by `scripts/test-consumers.mjs`. */
 import { Controller } from '@nestjs/common';
 import { ClientProxy, ClientsModule, Ctx, Payload } from '@nestjs/microservices';
 import type { EmittedBy, EventMapOf, HandledBy, PublishReceipt, StanSubscriptionOptions, SubjectOf } from 'nestjs-stan';

@@ -12,7 +12,7 @@ import { freePort } from '../../support/free-port.js';
 import { bundleProgram } from '../../support/processes/bundle.js';
 import { eventually } from '../../support/wait.js';
 
-/** The compiled services: separate processes cannot run the sources. `npm run test:e2e` builds them. */
+/** The compiled services: separate processes cannot run the sources. `npm run build` builds them. */
 export const programs = join(
   process.env['NESTJS_STAN_DIST'] ?? join(import.meta.dirname, '..', '..', '..', 'dist'),
   'sample-app',

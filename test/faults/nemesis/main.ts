@@ -1,5 +1,5 @@
 // The nemesis runs a publisher and two consumers as processes against a real server, injects a seeded sequence of
-// faults, and checks the recorded history: `npm run test:nemesis -- --minutes 10 --seed 42`. `--topology
+// faults, and checks the recorded history: `node scripts/nemesis.mjs --minutes 10 --seed 42`. `--topology
 // cluster|ft|behind-nats` uses several servers. `--broker jetstream` uses nats-server, with three replicas in a
 // cluster.
 import { mkdtempSync, rmSync } from 'node:fs';

@@ -1,0 +1,116 @@
+/**
+ * Which files `npm test` and the gate leave out. A file that is not listed here runs in both, so a new test needs no
+ * entry unless it is slow. The evidence of a rule in docs/protocol.md must stay in the gate, on a real server.
+ */
+const specs = (folder: string, names: readonly string[]): string[] =>
+  names.map((name) => `test/${folder}/${name.endsWith('/') ? `${name}**/*` : name}.spec.ts`);
+
+/**
+ * Left out of `npm test`, and run by the gate. They wait in real time, start a database or generate many inputs, or they
+ * test tools that a service does not load.
+ */
+export const slow = {
+  unit: specs('unit', [
+    'admin/',
+    'asyncapi/',
+    'broker/',
+    'cli/',
+    'core/{encoded-data,released-formats}',
+    'core/cron/cron-schedule',
+    'core/outbox/relay',
+    'core/payload/{headers,long-strings}',
+    'core/publishing/publish-ledger.property',
+    'dashboard/',
+    'drivers/jetstream/delayed/',
+    'drivers/jetstream/jetstream-driver.scripted',
+    'drivers/stan/stan-driver.sessions',
+    'migrate/',
+    'models/',
+    'nest/patches/nest-copies.two-copies',
+    'options-objects',
+    'scripts/',
+    'secrets',
+    'testing/stan-test-harness.{clock,jetstream,schedules}',
+  ]),
+  contract: specs('contract', [
+    'admin/',
+    'batches',
+    'cli/',
+    'connect-errors',
+    'dashboard',
+    'dead-letters/{failing-events,large-dead-letters,replay-to-handler}',
+    'event-store/',
+    'ignored-acks',
+    'lost-sessions',
+    'observe/',
+    'outages',
+    'outbox',
+    'pause',
+    'recurring-events',
+    'rejected-events',
+    'service-roles',
+    'sources',
+    'vendor-versions',
+    'volume',
+  ]),
+};
+
+/** They test Nest's pipeline or a database, so the embedded broker is enough. */
+const brokerIndependent = specs('contract', [
+  'cli/{doctor-database,find-in-event-store}',
+  'contracts',
+  'event-store/{rounded-ids,transactions}',
+  'filters',
+  'interceptors',
+  'observe/opentelemetry-metrics',
+  'other-transports',
+]);
+
+/** Left out of the gate, by project. The weekly workflow runs them with `bash .ci/run --full`. */
+export const weekly: Readonly<Record<string, readonly string[]>> = {
+  // The gate runs these features on JetStream and on the embedded STAN broker.
+  'contract-real': [
+    ...brokerIndependent,
+    ...specs('contract', [
+      'added-handlers',
+      'admin/admin',
+      'batches',
+      'cli/{forget,forget-database,payloads,tail}',
+      'dashboard',
+      'dead-letters/{failing-events,replay-to-handler}',
+      'event-store/{version-gate,version-gate-faults}',
+      'headers/outbox-envelope',
+      'observe/{channels,metrics,tracing}',
+      'outages',
+      'outbox',
+      'outbox-relay',
+      'pause',
+      'rejected-events',
+      'service-roles',
+      'sources',
+      'user-code',
+    ]),
+  ],
+  'contract-jetstream': brokerIndependent,
+  // Each ledger kills many processes, so it runs on one of the two servers.
+  faults: specs('faults', [
+    '{batches-under-kills,billing-ledger,outbox-ledger}',
+    'delayed-events-ledger.real',
+    'migrate/!(live-move)',
+  ]),
+  'faults-jetstream': specs('faults', ['exactly-once-under-kills']),
+  e2e: specs('e2e', [
+    // The tutorial runs these programs.
+    'demos/demos',
+    'sample-app/{npm-start,publish-and-listen}',
+    // The gate runs these on the real server.
+    'sample-app/observability',
+    'service-processes',
+    // Faults of the embedded broker's file store.
+    'cli/disk-full',
+    'store-migration/',
+  ]),
+  'e2e-real': specs('e2e', ['infra/command-lines.real', 'sample-app/crashes.real']),
+  'foreign-clients': specs('foreign-clients', ['after-migration', 'nats-headers']),
+  stress: specs('stress', ['broker/store-crash']),
+};
