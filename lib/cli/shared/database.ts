@@ -10,7 +10,7 @@ import type { MongoClientLike } from '../../stores/mongodb/adapters.js';
 import type { MongoDatabase } from '../../stores/mongodb/driver.js';
 import { isPrefix } from '../../stores/mongodb/mongo-event-store.options.js';
 import { createMongoAdmin } from '../../stores/mongodb/store-admin.js';
-import { fromPg } from '../../stores/postgres/adapters.js';
+import { fromPg } from '../../stores/postgres/adapters/pg.js';
 import type { ReadRows } from '../../stores/postgres/event-records.js';
 import { isSchemaName } from '../../stores/postgres/postgres-event-store.options.js';
 import { createPostgresAdmin } from '../../stores/postgres/store-admin.js';

@@ -1,5 +1,5 @@
 import type { EventRecords, RecordedEvent } from '../../core/event-records.js';
-import type { SqlRow } from './adapters.js';
+import type { SqlRow } from './adapters/adapter.js';
 import { quoted } from './migrations.js';
 import { getCells, toTextList } from './rows.js';
 

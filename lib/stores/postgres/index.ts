@@ -2,33 +2,20 @@
 export { PostgresEventStore } from './postgres-event-store.js';
 export { migrateModes } from './postgres-event-store.options.js';
 export type { MigrateMode, PostgresEventStoreOptions } from './postgres-event-store.options.js';
-export {
-  fromDrizzle,
-  fromKnex,
-  fromKysely,
-  fromMikroOrm,
-  fromPg,
-  fromPrisma,
-  fromTransactionHost,
-  fromTypeOrm,
-} from './adapters.js';
-export type {
-  DrizzleDatabaseLike,
-  DrizzleTransactionLike,
-  KnexLike,
-  KnexTransactionLike,
-  KyselyLike,
-  KyselyTransactionLike,
-  MikroOrmLike,
-  MikroOrmManagerLike,
-  PgClientLike,
-  PgPoolLike,
-  PrismaClientLike,
-  PrismaTransactionLike,
-  PrismaTransactionOptions,
-  SqlRow,
-  StanSql,
-  TransactionHostLike,
-  TypeOrmDataSourceLike,
-  TypeOrmManagerLike,
-} from './adapters.js';
+export type { SqlRow, StanSql } from './adapters/adapter.js';
+export { fromDrizzle } from './adapters/drizzle.js';
+export type { DrizzleDatabaseLike, DrizzleTransactionLike } from './adapters/drizzle.js';
+export { fromKnex } from './adapters/knex.js';
+export type { KnexLike, KnexTransactionLike } from './adapters/knex.js';
+export { fromKysely } from './adapters/kysely.js';
+export type { KyselyLike, KyselyTransactionLike } from './adapters/kysely.js';
+export { fromMikroOrm } from './adapters/mikro-orm.js';
+export type { MikroOrmLike, MikroOrmManagerLike } from './adapters/mikro-orm.js';
+export { fromPg } from './adapters/pg.js';
+export type { PgClientLike, PgPoolLike } from './adapters/pg.js';
+export { fromPrisma } from './adapters/prisma.js';
+export type { PrismaClientLike, PrismaTransactionLike, PrismaTransactionOptions } from './adapters/prisma.js';
+export { fromTransactionHost } from './adapters/transaction-host.js';
+export type { TransactionHostLike } from './adapters/transaction-host.js';
+export { fromTypeOrm } from './adapters/typeorm.js';
+export type { TypeOrmDataSourceLike, TypeOrmManagerLike } from './adapters/typeorm.js';

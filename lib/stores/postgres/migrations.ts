@@ -102,8 +102,9 @@ export function schemaStatement(schema: string): string {
   );
 }
 
+/** Runs a PL/pgSQL statement under the migration lock. A line that ends with a semicolon is joined with the next. */
 export function locked(statement: string): string {
-  return `DO $$ BEGIN PERFORM pg_advisory_xact_lock(${migrationLock}); ${statement}; END $$`;
+  return `DO $$ BEGIN PERFORM pg_advisory_xact_lock(${migrationLock}); ${statement.replace(/;\n\s*/g, '; ')}; END $$`;
 }
 
 /** The schema name may be a reserved word, such as "user". */

@@ -23,48 +23,107 @@ export function outboxStatements(schema: string): string[] {
   // CREATE INDEX IF NOT EXISTS would lock the table even if the index exists.
   const createIndex = (index: string, definition: string, kind = 'INDEX'): string =>
     `IF to_regclass('${name}.${index}') IS NULL THEN CREATE ${kind} ${index} ON ${name}.outbox ${definition}; END IF`;
-  const insert = `INSERT INTO ${name}.outbox (service, subject, id, key, headers, payload, ttl_ms, added_at, due_at)
-           VALUES (p_service, p_subject, p_id, p_key, p_headers, p_payload, p_ttl_ms, p_added_at, p_due_at)`;
   return [
     // Rows are deleted once acked. The default scale factor would delay vacuuming while many delayed events wait.
     `CREATE TABLE IF NOT EXISTS ${name}.outbox (
-       position bigint GENERATED ALWAYS AS IDENTITY, service text NOT NULL, subject text NOT NULL, id text NOT NULL, key text,
-       headers text NOT NULL, payload bytea NOT NULL, ttl_ms bigint, added_at bigint NOT NULL, due_at bigint,
-       refusals int NOT NULL DEFAULT 0, error text, PRIMARY KEY (id, position))
-       WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 10000)`,
+       position bigint GENERATED ALWAYS AS IDENTITY,
+       service text NOT NULL,
+       subject text NOT NULL,
+       id text NOT NULL,
+       key text,
+       headers text NOT NULL,
+       payload bytea NOT NULL,
+       ttl_ms bigint,
+       added_at bigint NOT NULL,
+       due_at bigint,
+       refusals int NOT NULL DEFAULT 0,
+       error text,
+       PRIMARY KEY (id, position)
+     ) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 10000)`,
     createIndex('outbox_ready', '(service, position) WHERE due_at IS NULL'),
     createIndex('outbox_due', '(service, due_at) WHERE due_at IS NOT NULL'),
     createIndex('outbox_refused', '(service, key) WHERE error IS NOT NULL'),
     createIndex('outbox_delayed', `(service, subject, id) WHERE ${isDelayed}`, 'UNIQUE INDEX'),
-    // Both functions assign to `ignored`, because PERFORM would run a whole query.
-    // Most transactions have one key, and skip the loop.
-    // Without enable_seqscan = off, a plan cached while the table was empty scans all of a backlog at every commit.
-    `CREATE OR REPLACE FUNCTION ${name}.outbox_number() RETURNS trigger LANGUAGE plpgsql SET enable_seqscan = off AS $number$
-       DECLARE buckets bigint := ${keyBuckets}; ignored text; BEGIN
-       IF buckets = ${toBit('NEW.key')} THEN ignored := pg_advisory_xact_lock(${bucketLockClass}, ${toBucket('NEW.key')}); ELSIF
-         buckets <> 0 THEN
-         FOR b IN 0..63 LOOP IF (buckets >> b) & 1 = 1 THEN ignored := pg_advisory_xact_lock(${bucketLockClass}, b); END IF; END
-         LOOP; ignored := set_config('${keyBucketsSetting}', '0', true); END IF; UPDATE ${name}.outbox
-       SET position = DEFAULT WHERE ctid = NEW.ctid; RETURN NULL; END $number$`,
-    `IF NOT EXISTS (SELECT 1 FROM pg_catalog.pg_trigger
-                     WHERE tgrelid = CAST('${name}.outbox' AS regclass) AND tgname = 'outbox_number') THEN
-       CREATE CONSTRAINT TRIGGER outbox_number AFTER INSERT ON ${name}.outbox DEFERRABLE INITIALLY DEFERRED
-         FOR EACH ROW WHEN (NEW.key IS NOT NULL) EXECUTE FUNCTION ${name}.outbox_number(); END IF`,
-    // A function, because Postgres caches its plans. Planning the same statement at every add() costs more than running it.
-    // Its parameters are named, since the adapters for Knex and MikroORM rewrite `$1`.
-    `CREATE OR REPLACE FUNCTION ${name}.outbox_add(p_service text, p_subject text, p_id text, p_key text, p_headers text,
-       p_payload bytea, p_ttl_ms bigint, p_added_at bigint, p_due_at bigint, p_required_id text, p_previous_id text,
-       OUT opened int, OUT added int, OUT transaction_id text) LANGUAGE plpgsql AS $add$ DECLARE ignored text; BEGIN
-       opened := 0; IF ${isOpen('p_required_id', 'p_previous_id')} THEN
-         IF p_due_at IS NULL THEN ${insert}; ELSE ${insert}
-           ON CONFLICT (service, subject, id) WHERE ${isDelayed} DO UPDATE SET headers = EXCLUDED.headers,
-             payload = EXCLUDED.payload, ttl_ms = EXCLUDED.ttl_ms, added_at = EXCLUDED.added_at,
-             due_at = EXCLUDED.due_at; END IF; ignored := set_config('${keyBucketsSetting}',
-           CAST(${keyBuckets} | COALESCE(${toBit('p_key')}, 0) AS text), true); opened := 1; END
-       IF; added := opened; transaction_id := txid_current(); END $add$`,
+    createNumberFunction(name),
+    `IF NOT EXISTS (
+       SELECT 1 FROM pg_catalog.pg_trigger
+        WHERE tgrelid = CAST('${name}.outbox' AS regclass) AND tgname = 'outbox_number'
+     ) THEN
+       CREATE CONSTRAINT TRIGGER outbox_number AFTER INSERT ON ${name}.outbox
+         DEFERRABLE INITIALLY DEFERRED
+         FOR EACH ROW WHEN (NEW.key IS NOT NULL)
+         EXECUTE FUNCTION ${name}.outbox_number();
+     END IF`,
+    createAddFunction(name),
     // Created last: if it exists, everything else does.
-    `CREATE TABLE IF NOT EXISTS ${name}.outbox_relays (service text PRIMARY KEY, owner text NOT NULL, until timestamptz NOT NULL)`,
+    `CREATE TABLE IF NOT EXISTS ${name}.outbox_relays (
+       service text PRIMARY KEY,
+       owner text NOT NULL,
+       until timestamptz NOT NULL
+     )`,
   ].map(locked);
+}
+
+/**
+ * Most transactions have one key, and skip the loop. Results are assigned to `ignored`, because PERFORM would run a whole query.
+ * Without `enable_seqscan = off`, a plan cached while the table was empty scans all of a backlog at every commit.
+ */
+function createNumberFunction(schema: string): string {
+  return `CREATE OR REPLACE FUNCTION ${schema}.outbox_number() RETURNS trigger
+    LANGUAGE plpgsql SET enable_seqscan = off AS $number$
+    DECLARE
+      buckets bigint := ${keyBuckets};
+      ignored text;
+    BEGIN
+      IF buckets = ${toBit('NEW.key')} THEN
+        ignored := pg_advisory_xact_lock(${bucketLockClass}, ${toBucket('NEW.key')});
+      ELSIF buckets <> 0 THEN
+        FOR b IN 0..63 LOOP
+          IF (buckets >> b) & 1 = 1 THEN
+            ignored := pg_advisory_xact_lock(${bucketLockClass}, b);
+          END IF;
+        END LOOP;
+        ignored := set_config('${keyBucketsSetting}', '0', true);
+      END IF;
+      UPDATE ${schema}.outbox SET position = DEFAULT WHERE ctid = NEW.ctid;
+      RETURN NULL;
+    END $number$`;
+}
+
+/**
+ * A function, because Postgres caches its plans: planning the statement at every `add()` costs more than running it. Its
+ * parameters are named, since the adapters for Knex and MikroORM rewrite `$1`.
+ */
+function createAddFunction(schema: string): string {
+  const insert = `INSERT INTO ${schema}.outbox (service, subject, id, key, headers, payload, ttl_ms, added_at, due_at)
+          VALUES (p_service, p_subject, p_id, p_key, p_headers, p_payload, p_ttl_ms, p_added_at, p_due_at)`;
+  return `CREATE OR REPLACE FUNCTION ${schema}.outbox_add(
+      p_service text, p_subject text, p_id text, p_key text, p_headers text, p_payload bytea,
+      p_ttl_ms bigint, p_added_at bigint, p_due_at bigint, p_required_id text, p_previous_id text,
+      OUT opened int, OUT added int, OUT transaction_id text
+    ) LANGUAGE plpgsql AS $add$
+    DECLARE
+      ignored text;
+    BEGIN
+      opened := 0;
+      IF ${isOpen('p_required_id', 'p_previous_id')} THEN
+        IF p_due_at IS NULL THEN
+          ${insert};
+        ELSE
+          ${insert}
+          ON CONFLICT (service, subject, id) WHERE ${isDelayed} DO UPDATE SET
+            headers = EXCLUDED.headers,
+            payload = EXCLUDED.payload,
+            ttl_ms = EXCLUDED.ttl_ms,
+            added_at = EXCLUDED.added_at,
+            due_at = EXCLUDED.due_at;
+        END IF;
+        ignored := set_config('${keyBucketsSetting}', CAST(${keyBuckets} | COALESCE(${toBit('p_key')}, 0) AS text), true);
+        opened := 1;
+      END IF;
+      added := opened;
+      transaction_id := txid_current();
+    END $add$`;
 }
 
 /** A refused event has a `due_at` too: the time of its next attempt. */

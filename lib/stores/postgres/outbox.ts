@@ -7,7 +7,7 @@ import type {
   OutboxStore,
 } from '../../core/outbox-store.js';
 import { scanTimeoutMs, startTimeoutMs, withStoreTimeout } from '../../core/store-timeout.js';
-import type { SqlRow, StanSql } from './adapters.js';
+import type { SqlRow, StanSql } from './adapters/adapter.js';
 import { arrayParameter, toArrayLiteral } from './array-parameters.js';
 import type { BackgroundSql, Query } from './background-sql.js';
 import { quoted } from './migrations.js';
@@ -33,7 +33,7 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
   ) {
     this.schema = quoted(options.schema);
     // In the select list, because a function in FROM takes much longer to plan. As text, because Prisma cannot read a record.
-    this.addStatement = `SELECT CAST(${this.schema}.outbox_add($1, $2, $3, $4, $5, $6,
+    this.addStatement = `SELECT CAST(${this.schema}.outbox_add($1, $2, $3, $4, $5, decode($6, 'base64'),
       CAST($7 AS bigint), CAST($8 AS bigint), CAST($9 AS bigint), $10, $11) AS text) AS outcome`;
   }
 
@@ -80,7 +80,8 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
       id,
       key ?? null,
       headerText,
-      payload,
+      // pg-native would send a Buffer as text, in which Postgres interprets backslashes.
+      payload.toString('base64'),
       ttlMs ?? null,
       addedAtMs,
       dueAtMs ?? null,

@@ -1,3 +1,6 @@
+import { discardKnexConnection, guardKnexPool } from './pool-guards.js';
+import type { KnexConnection } from './pool-guards.js';
+
 /** The pool of pg clients below an adapter. */
 export interface ConnectionPool {
   /** The library's own object. Several adapters may share it. */
@@ -59,33 +62,43 @@ export function wrapPgPool(candidate: unknown): ConnectionPool | undefined {
       const endAttempt = (): void => created?.connection?.stream?.destroy();
       signal.addEventListener('abort', endAttempt);
       const client = await connecting.finally(() => signal.removeEventListener('abort', endAttempt));
-      return { client, release: (error) => client.release(error) };
+      return { client, release: (error) => releasePgClient(client, error) };
     },
   };
+}
+
+/** With an error, closes the connection, even if a statement is running. */
+export function releasePgClient(client: { release(error?: Error): void }, error?: Error): void {
+  client.release(error);
+  // With the option `pipeline`, pg would wait for the statement.
+  const { pipeline, connection } = client as PgSocketOwner;
+  if (error !== undefined && pipeline === true) connection?.stream?.destroy();
+}
+
+interface PgSocketOwner {
+  readonly pipeline?: boolean;
+  readonly connection?: { readonly stream?: { destroy(): void } };
 }
 
 interface PgPool {
   readonly options?: { readonly max?: unknown };
   readonly connect: () => Promise<PgClient & { release(error?: Error): void }>;
   /** Private in pg-pool 3. `connect()` appends a new client synchronously. */
-  readonly _clients?: readonly { readonly connection?: { readonly stream?: { destroy(): void } } }[];
+  readonly _clients?: readonly PgSocketOwner[];
 }
 
 /** Returns `undefined` for anything but a `Knex` with a pool of pg clients. */
 export function wrapKnexPool(knex: unknown): ConnectionPool | undefined {
   const { client, isTransaction } = (knex ?? {}) as { readonly client?: KnexClient; readonly isTransaction?: boolean };
   if (isTransaction === true || client?.driverName !== 'pg' || typeof client.pool?.max !== 'number') return undefined;
+  guardKnexPool(client.pool);
   return {
     identity: client.pool,
     size: client.pool.max,
     connect: async () => {
       const connection = await client.acquireConnection();
       const release = (error?: Error): void => {
-        if (error !== undefined) {
-          // The pool drops a connection with this mark, which Knex itself sets only after the socket has closed.
-          connection.__knex__disposed = error;
-          connection.end?.().catch(() => undefined);
-        }
+        if (error !== undefined) discardKnexConnection(connection, error);
         void client.releaseConnection(connection);
       };
       return { client: connection, release };
@@ -96,6 +109,6 @@ export function wrapKnexPool(knex: unknown): ConnectionPool | undefined {
 interface KnexClient {
   readonly driverName?: string;
   readonly pool?: { readonly max?: unknown };
-  acquireConnection(): Promise<PgClient & { end?(): Promise<void>; __knex__disposed?: unknown }>;
+  acquireConnection(): Promise<PgClient & KnexConnection>;
   releaseConnection(connection: unknown): Promise<void>;
 }

@@ -1,5 +1,5 @@
 import type { EntityVersion, ParkedEvent, ParkedGap, ParkedStream } from '../../core/event-store.js';
-import type { SqlRow } from './adapters.js';
+import type { SqlRow } from './adapters/adapter.js';
 import { DatabaseError } from './database-error.js';
 
 /**

@@ -1,7 +1,7 @@
 import { runsSuffix } from '../../core/options/service.js';
 import { recordKinds } from '../../core/service-records.js';
 import type { ServiceRecords, ServiceSelector } from '../../core/service-records.js';
-import type { SqlRow } from './adapters.js';
+import type { SqlRow } from './adapters/adapter.js';
 import { quoted } from './migrations.js';
 import { toTextList } from './rows.js';
 

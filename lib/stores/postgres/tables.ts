@@ -1,5 +1,5 @@
 import { StoreSchemaError } from '../../core/errors/stores-and-tools.js';
-import type { StanSql } from './adapters.js';
+import type { StanSql } from './adapters/adapter.js';
 import type { Query } from './background-sql.js';
 import { DatabaseError, insufficientPrivilege } from './database-error.js';
 import {

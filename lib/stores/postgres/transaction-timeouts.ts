@@ -1,6 +1,6 @@
 import { TransactionTimeoutError } from '../../core/errors/stores-and-tools.js';
 import type { TransactionLimit } from '../../core/event-store.js';
-import type { StanSql } from './adapters.js';
+import type { StanSql } from './adapters/adapter.js';
 import { toDatabaseError } from './database-error.js';
 import { getCells } from './rows.js';
 

@@ -1,21 +1,9 @@
-import { MikroORM } from '@mikro-orm/postgresql';
-import { ClsPluginTransactional, TransactionHost } from '@nestjs-cls/transactional';
-import { TransactionalAdapterTypeOrm } from '@nestjs-cls/transactional-adapter-typeorm';
-import { Global, Module } from '@nestjs/common';
-import type { DynamicModule } from '@nestjs/common';
-import { NestFactory } from '@nestjs/core';
 import { drizzle } from 'drizzle-orm/node-postgres';
-import knex from 'knex';
-import { CamelCasePlugin, Kysely, ParseJSONResultsPlugin, PostgresDialect } from 'kysely';
-import { ClsModule } from 'nestjs-cls';
 import { UnfinishedHandlerError } from 'nestjs-stan';
 import type { StanEventStore } from 'nestjs-stan';
 import {
   PostgresEventStore,
   fromDrizzle,
-  fromKnex,
-  fromKysely,
-  fromMikroOrm,
   fromPg,
   fromPrisma,
   fromTransactionHost,
@@ -27,9 +15,9 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { inspect } from 'node:util';
 import pg from 'pg';
-import { DataSource } from 'typeorm';
 import type { EntityManager } from 'typeorm';
 import { afterAll, describe, expect, it } from 'vitest';
+import { createLibraries } from '../../support/postgres/adapters.js';
 import { createPrismaClient } from '../../support/postgres/prisma-client.mjs';
 import type { PrismaTransaction } from '../../support/postgres/prisma-client.mjs';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
@@ -45,50 +33,13 @@ afterAll(async () => {
   for (const close of atEnd) await close();
 });
 
-/** A pool as an app would create it, without an error listener. */
-function ownPool(url = postgres.url): pg.Pool {
-  const pool = new pg.Pool({ connectionString: url });
-  atEnd.push(() => pool.end());
-  return pool;
-}
+const libraries = createLibraries((close) => atEnd.push(close));
+const { createDataSource, createHost } = libraries;
 
 /** Each adapter over the real library. */
-const adapters: Record<string, (url?: string) => StanSql<unknown> | Promise<StanSql<unknown>>> = {
-  pg: (url = postgres.url) => fromPg<pg.PoolClient>(ownPool(url)),
-  TypeORM: async (url = postgres.url) => fromTypeOrm(await createDataSource(url)),
-  Drizzle: (url = postgres.url) => fromDrizzle(drizzle(ownPool(url))),
-  'Kysely with plugins that change its results': (url = postgres.url) => {
-    const pool = new pg.Pool({ connectionString: url });
-    pool.on('error', () => undefined);
-    const plugins = [new CamelCasePlugin(), new ParseJSONResultsPlugin()];
-    const db = new Kysely<object>({ dialect: new PostgresDialect({ pool }), plugins });
-    atEnd.push(() => db.destroy());
-    return fromKysely(db);
-  },
-  Knex: (url = postgres.url) => {
-    const db = knex({ client: 'pg', connection: url });
-    atEnd.push(() => db.destroy());
-    return fromKnex(db);
-  },
-  Prisma: (url = postgres.url) => {
-    const prisma = createPrismaClient(url);
-    atEnd.push(() => prisma.$disconnect());
-    return fromPrisma(prisma);
-  },
-  MikroORM: async (url = postgres.url) => {
-    const orm = await MikroORM.init({
-      clientUrl: url,
-      entities: [],
-      discovery: { warnWhenNoEntities: false },
-    });
-    atEnd.push(() => orm.close());
-    return fromMikroOrm(orm);
-  },
-  'a TransactionHost of @nestjs-cls/transactional': async (url = postgres.url) => {
-    const dataSource = await createDataSource(url);
-    return fromTransactionHost(await createTransactionHost(dataSource), fromTypeOrm(dataSource).query);
-  },
-};
+const adapters = Object.fromEntries(
+  Object.entries(libraries.adapters).map(([name, create]) => [name, (url = postgres.url) => create(url)]),
+);
 
 const idleBackends = `SELECT pid FROM pg_stat_activity WHERE state = 'idle in transaction'`;
 
@@ -138,6 +89,8 @@ async function failThenSucceed<Tx>(store: MemoryEventStore<Tx>, write: (tx: Tx) 
 }
 
 for (const [name, adapter] of Object.entries(adapters)) {
+  // These differ from their forms without `pool` only in the store's own transactions, which have tests below.
+  if (name === 'Prisma' || name === 'Kysely') continue;
   describe(`PostgresEventStore over ${name}`, () => {
     const schema = postgres.schema();
     let made: Promise<StanEventStore> | undefined;
@@ -339,17 +292,7 @@ for (const [name, adapter] of Object.entries(adapters)) {
 }
 
 describe('a round of the outbox relay', () => {
-  const hiddenPools = ['Prisma', 'Kysely with plugins that change its results'];
-  const withPool: typeof adapters = {
-    'Prisma and its pool': (url) => {
-      const pool = ownPool(url);
-      return fromPrisma(createPrismaClient(pool), { pool });
-    },
-    'Kysely and its pool': (url) => {
-      const pool = ownPool(url);
-      return fromKysely(new Kysely<object>({ dialect: new PostgresDialect({ pool }) }), { pool });
-    },
-  };
+  const hiddenPools = ['Prisma without pool', 'Kysely without pool'];
   const schema = postgres.schema();
   const open = async (sql: StanSql<unknown>) => {
     const store = new PostgresEventStore(sql, { schema });
@@ -358,7 +301,7 @@ describe('a round of the outbox relay', () => {
     return { store, inspect: (signal?: AbortSignal) => outbox.round((round) => round.inspect('a', []), signal) };
   };
 
-  for (const [name, adapter] of Object.entries({ ...adapters, ...withPool })) {
+  for (const [name, adapter] of Object.entries(adapters)) {
     it(`does not queue behind waiting handlers, with ${name}`, async () => {
       const { store, inspect } = await open(await adapter());
       const finish: (() => void)[] = [];
@@ -417,7 +360,7 @@ describe('a round of the outbox relay', () => {
 describe('a TransactionHost', () => {
   it('rejects later writes through the host by a handler whose run was given up', async () => {
     const dataSource = await createDataSource(postgres.url);
-    const host = await createTransactionHost(dataSource);
+    const host = await createHost(dataSource);
     const { sql, insert, texts } = await createTable(() => fromTransactionHost(host, fromTypeOrm(dataSource).query));
     const failure = new UnfinishedHandlerError('ticket:updated', 1, 1_000);
     const resumed = latch();
@@ -684,32 +627,3 @@ async function createTable(adapter: () => StanSql<unknown> | Promise<StanSql<unk
     (await postgres.pool.query<{ text: string }>(`SELECT text FROM ${table}`)).rows.map(({ text }) => text);
   return { sql, insert, texts };
 }
-
-async function createDataSource(url: string, extra: object = {}): Promise<DataSource> {
-  const dataSource = await new DataSource({ type: 'postgres', url, extra }).initialize();
-  atEnd.push(() => dataSource.destroy());
-  return dataSource;
-}
-
-/** The host that an app with nestjs-cls injects. */
-async function createTransactionHost(dataSource: DataSource): Promise<TransactionHost<TransactionalAdapterTypeOrm>> {
-  const plugin = new ClsPluginTransactional({
-    imports: [databaseModule(dataSource)],
-    adapter: new TransactionalAdapterTypeOrm({
-      dataSourceToken: DataSource,
-      defaultTxOptions: { isolationLevel: 'READ COMMITTED' },
-    }),
-  });
-  const app = await NestFactory.createApplicationContext(ClsModule.forRoot({ plugins: [plugin] }), { logger: false });
-  atEnd.push(() => app.close());
-  return app.get(TransactionHost);
-}
-
-function databaseModule(dataSource: DataSource): DynamicModule {
-  const provider = { provide: DataSource, useValue: dataSource };
-  return { module: DatabaseModule, providers: [provider], exports: [provider] };
-}
-
-@Global()
-@Module({})
-class DatabaseModule {}

@@ -1,0 +1,41 @@
+import { InvalidOptionError } from '../../../core/errors/options.js';
+import { guardPgPool } from '../pool-guards.js';
+import { registerPool, wrapPgPool } from '../pools.js';
+import type { PoolGetter } from '../pools.js';
+import { SpareConnection } from '../spare-connection.js';
+
+// The adapters' types are structural, so none of the packages is imported and the app chooses the versions.
+
+/**
+ * A Postgres adapter: runs transactions and statements through the app's database library.
+ * @publicApi
+ */
+export interface StanSql<Tx> {
+  /** Runs `work` in one READ COMMITTED transaction. If `work` rejects, rolls back and rejects with the same error. */
+  transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T>;
+  /**
+   * Runs one statement with the placeholders `$1`, `$2` …, and returns its rows (for a write, those of `RETURNING`).
+   */
+  query(tx: Tx, text: string, values: readonly unknown[]): Promise<readonly SqlRow[]>;
+}
+
+/** @publicApi */
+export type SqlRow = Readonly<Record<string, unknown>>;
+
+/** Completes an adapter with what the store does about its pool. */
+export function createAdapter<Tx>(getPool: PoolGetter, sql: StanSql<Tx>): StanSql<Tx> {
+  const spare = new SpareConnection(getPool);
+  return registerPool<StanSql<Tx>>(
+    { ...sql, transaction: (work) => spare.run((steps) => sql.transaction(steps), work) },
+    getPool,
+  );
+}
+
+/** @throws InvalidOptionError (STAN_INVALID_OPTION) */
+export function readPoolOption(given: unknown, owner: string): PoolGetter {
+  if (given === undefined) return Object.assign(() => undefined, { hiddenBy: owner });
+  const pool = wrapPgPool(given);
+  if (pool === undefined) throw new InvalidOptionError('pool', 'a Pool of pg', given, { owner });
+  guardPgPool(given);
+  return () => pool;
+}

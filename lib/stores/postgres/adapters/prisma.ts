@@ -1,0 +1,44 @@
+import { createAdapter, readPoolOption } from './adapter.js';
+import type { SqlRow, StanSql } from './adapter.js';
+import { transact } from './transact.js';
+
+/**
+ * Adapter for a `PrismaClient`. Handlers get an interactive transaction.
+ * @publicApi
+ */
+export function fromPrisma<Tx extends PrismaTransactionLike>(
+  prisma: PrismaClientLike<Tx>,
+  options: PrismaTransactionOptions = {},
+): StanSql<Tx> {
+  const { pool, ...limits } = options;
+  const query = async (tx: Tx, text: string, values: readonly unknown[]) =>
+    (await tx.$queryRawUnsafe(text, ...values)) as readonly SqlRow[];
+  return createAdapter(readPoolOption(pool, 'fromPrisma()'), {
+    transaction: (work) =>
+      transact((steps) => prisma.$transaction(steps, { ...limits, isolationLevel: 'ReadCommitted' }), work, query),
+    query,
+  });
+}
+
+/** @publicApi */
+export interface PrismaTransactionLike {
+  $queryRawUnsafe(text: string, ...values: unknown[]): Promise<unknown>;
+}
+
+/** @publicApi */
+export interface PrismaTransactionOptions {
+  /** Unit: milliseconds. Prisma's default is 5000; keep it above the duration of your slowest handler. */
+  readonly timeout?: number;
+  /** How long to wait for a connection. Unit: milliseconds. */
+  readonly maxWait?: number;
+  /** The pg `Pool` that was given to `PrismaPg`. With it the store keeps a connection free, and closes silent ones. */
+  readonly pool?: object;
+}
+
+/** @publicApi */
+export interface PrismaClientLike<Tx extends PrismaTransactionLike> {
+  $transaction<T>(
+    work: (tx: Tx) => Promise<T>,
+    options: PrismaTransactionOptions & { isolationLevel: 'ReadCommitted' },
+  ): Promise<T>;
+}

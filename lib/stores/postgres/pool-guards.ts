@@ -1,0 +1,76 @@
+/*
+ * The ORMs return a connection to the pool even if their ROLLBACK has timed out, and its next user would commit the open
+ * transaction. So a connection stays in their pools only if it is idle and outside a transaction.
+ */
+
+/** Applies that rule to a pg `Pool`, and keeps a lost connection from crashing the process. Idempotent. */
+export function guardPgPool(pool: unknown): void {
+  if (!isEmitter(pool) || guardedPools.has(pool)) return;
+  guardedPools.add(pool);
+  ignoreErrors(pool);
+  pool.on('acquire', ignoreErrors);
+  // The pool drops a client that is ending.
+  pool.on('release', (error: unknown, client: PgClientState) => {
+    if (!error && isInDoubt(client)) close(client);
+  });
+}
+
+/** Applies that rule to Knex's pool. Idempotent. */
+export function guardKnexPool(pool: unknown): void {
+  if (!isEmitter(pool) || guardedPools.has(pool)) return;
+  guardedPools.add(pool);
+  pool.on('release', (connection: KnexConnection) => {
+    if (connection.__knex__disposed === undefined && isInDoubt(connection))
+      discardKnexConnection(connection, new Error('it was released during a statement or a transaction'));
+  });
+}
+
+export function discardKnexConnection(connection: KnexConnection, reason: Error): void {
+  // The pool drops a connection with this mark, which Knex itself sets only after the socket has closed.
+  connection.__knex__disposed = reason;
+  close(connection);
+}
+
+/**
+ * Adds the `error` listener without which pg crashes the process when Postgres closes a connection. The error can be ignored:
+ * the pool drops an idle connection, and on any other the next statement fails. Idempotent.
+ */
+export function ignoreErrors(poolOrClient: unknown): void {
+  if (!isEmitter(poolOrClient) || withListener.has(poolOrClient)) return;
+  withListener.add(poolOrClient);
+  poolOrClient.on('error', () => undefined);
+}
+
+function isInDoubt(client: PgClientState): boolean {
+  const status = client.getTransactionStatus?.();
+  // Between a statement's error and the server's next message, the client is neither ready nor busy.
+  const isBusy = client.readyForQuery === false && client._activeQuery !== null;
+  return isBusy || status === 'T' || status === 'E';
+}
+
+function close(client: PgClientState): void {
+  client.end?.().catch(() => undefined);
+}
+
+const guardedPools = new WeakSet<object>();
+const withListener = new WeakSet<object>();
+
+interface PgClientState {
+  readonly readyForQuery?: boolean;
+  readonly _activeQuery?: unknown;
+  /** Missing in older versions of pg. */
+  getTransactionStatus?(): string | null;
+  end?(): Promise<void>;
+}
+
+export interface KnexConnection extends PgClientState {
+  __knex__disposed?: unknown;
+}
+
+interface Emitter {
+  on(event: string, listener: (...args: never[]) => void): unknown;
+}
+
+export function isEmitter(value: unknown): value is Emitter {
+  return typeof value === 'object' && value !== null && typeof (value as Partial<Emitter>).on === 'function';
+}

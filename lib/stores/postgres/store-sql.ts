@@ -1,0 +1,92 @@
+import { AsyncResource } from 'node:async_hooks';
+
+import { pollTimeoutMs, storeTimeoutMs, withStoreTimeout } from '../../core/store-timeout.js';
+import type { SqlRow, StanSql } from './adapters/adapter.js';
+import { BackgroundSql } from './background-sql.js';
+import type { Query } from './background-sql.js';
+import { DatabaseError, toDatabaseError } from './database-error.js';
+import { quoted } from './migrations.js';
+import { detectTimeout, isConnectionGone } from './transaction-timeouts.js';
+import { UndoLog } from './undo-log.js';
+
+/** Runs the statements and transactions of a `PostgresEventStore` through its adapter. */
+export class StoreSql<Tx> implements StanSql<Tx> {
+  /** Quoted, for use in statements. */
+  readonly schema: string;
+  readonly background: BackgroundSql<Tx>;
+  readonly undoLog = new UndoLog<Tx>(this);
+
+  /** @param read - runs one statement in the store's `transaction()`, which a subclass may wrap */
+  constructor(
+    private readonly adapter: StanSql<Tx>,
+    readonly schemaName: string,
+    readonly read: Query,
+  ) {
+    this.schema = quoted(schemaName);
+    this.background = new BackgroundSql(adapter);
+  }
+
+  transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T> {
+    return this.adapter.transaction(work);
+  }
+
+  query(tx: Tx, text: string, values: readonly unknown[]): Promise<readonly SqlRow[]> {
+    return this.adapter.query(tx, text, values).catch((error: unknown) => {
+      throw toDatabaseError(error, text);
+    });
+  }
+
+  /** Runs a transaction that may contain a handler. If it fails, its records do not stay, and neither do its locks. */
+  async runTracked<T>(work: (tx: Tx) => Promise<T>): Promise<T> {
+    const run = { begunAtMs: Infinity, isDone: false, isGone: false };
+    // Within the async context of `work`, a `TransactionHost` would join the transaction that is to be ended.
+    const outside = new AsyncResource('PostgresEventStore');
+    let ending: Promise<void> | undefined;
+    const endSession = (id: string): Promise<void> => (ending = outside.runInAsyncScope(() => this.endSession(id)));
+    try {
+      return await this.adapter.transaction(async (tx) => {
+        run.begunAtMs = performance.now();
+        const result = await this.undoLog.during(tx, work, endSession, () => (run.isGone = true));
+        run.isDone = true;
+        return result;
+      });
+    } catch (error) {
+      const tookMs = performance.now() - run.begunAtMs;
+      await ending;
+      if (error instanceof DatabaseError && error.code === readOnlyTransaction)
+        await this.assertPrimary(storeTimeoutMs);
+      const isGone = run.isGone || (run.isDone && isConnectionGone(error));
+      throw (isGone ? await detectTimeout(this, error, tookMs) : undefined) ?? error;
+    }
+  }
+
+  /** Runs periodic work, which must neither queue behind handlers nor hang on a silent connection. */
+  poll<T>(work: (query: Query) => Promise<T>, timeoutMs = pollTimeoutMs): Promise<T> {
+    const settings = { statement_timeout: String(timeoutMs) };
+    return withStoreTimeout(({ signal }) => this.background.transaction(work, { signal, settings }), { timeoutMs });
+  }
+
+  assertPrimary(timeoutMs: number): Promise<void> {
+    return withStoreTimeout(
+      ({ signal }) => this.background.transaction(() => Promise.resolve(), { signal, mustBeWritable: true }),
+      { timeoutMs },
+    );
+  }
+
+  /**
+   * Ends a transaction from another connection. Closing its own connection would not do: Postgres notices that only when the
+   * running statement ends. Never rejects.
+   * @param id - a value of `transactionId`
+   */
+  private async endSession(id: string): Promise<void> {
+    const text = `SELECT pg_terminate_backend(pid) AS ended FROM pg_catalog.pg_stat_activity
+                   WHERE concat(backend_xid, ' ', pid) = $1`;
+    const [transaction = '', pid] = id.split(' ');
+    // `backend_xid` has no epoch.
+    const values = [`${BigInt.asUintN(32, BigInt(transaction))} ${pid}`];
+    await this.poll((query) => query(text, values), storeTimeoutMs).catch(() => undefined);
+  }
+}
+
+/** `read_only_sql_transaction` */
+const readOnlyTransaction = '25006';

@@ -1,0 +1,106 @@
+import type { Advance, EntityVersion, VersionedEntity } from '../../core/event-store.js';
+import { migrationLock } from './migrations.js';
+import { getCells } from './rows.js';
+import type { StoreSql } from './store-sql.js';
+import { transactionId } from './undo-log.js';
+import type { Statement } from './undo-log.js';
+
+/** The table `versions`: the last version of each entity that a consumer has applied. */
+export class PostgresVersions<Tx> {
+  constructor(private readonly sql: StoreSql<Tx>) {}
+
+  async advance(tx: Tx, entity: VersionedEntity): Promise<Advance> {
+    const { version, first, mode, unknownKey } = entity;
+    // RETURNING reads the row after acquiring its lock, so it sees a park that committed in the meantime.
+    const [advanced] = await this.sql.query(tx, this.advanceStatement(entity), toEntityValues(entity));
+    if (advanced !== undefined) {
+      this.sql.undoLog.add(tx, advanced, this.stepBack(entity));
+      return Number(getCells(advanced)[0]) > version ? 'nextAndParked' : 'next';
+    }
+    if (mode === 'latest') return 'stale';
+    const [stored] = await this.sql.query(
+      tx,
+      `SELECT version FROM ${this.sql.schema}.versions WHERE consumer = $1 AND stream = $2 AND key = $3`,
+      toEntityValues(entity).slice(0, 3),
+    );
+    if (stored !== undefined) return Number(getCells(stored)[0]) >= version ? 'stale' : 'early';
+    const begins = unknownKey === 'any' && version > first && (await this.tryCreateEntity(tx, entity, version));
+    return begins ? 'next' : 'early';
+  }
+
+  async skip(tx: Tx, { consumer, stream, key, version }: EntityVersion): Promise<void> {
+    const { schema } = this.sql;
+    const values = [consumer, stream, key, version];
+    await this.sql.query(
+      tx,
+      `INSERT INTO ${schema}.versions AS stored (consumer, stream, key, version) VALUES ($1, $2, $3, $4)
+         ON CONFLICT (consumer, stream, key) DO UPDATE SET version = GREATEST(stored.version, EXCLUDED.version)`,
+      values,
+    );
+    await this.sql.query(
+      tx,
+      `DELETE FROM ${schema}.parked WHERE consumer = $1 AND stream = $2 AND key = $3 AND version <= $4`,
+      values,
+    );
+  }
+
+  private advanceStatement({ version, first, mode }: VersionedEntity): string {
+    const { schema } = this.sql;
+    if (mode === 'latest') {
+      return `INSERT INTO ${schema}.versions AS stored (consumer, stream, key, version) VALUES ($1, $2, $3, $4)
+                ON CONFLICT (consumer, stream, key) DO UPDATE SET version = EXCLUDED.version
+                 WHERE stored.version < EXCLUDED.version RETURNING parked_to, ${transactionId}`;
+    }
+    // An early event finds no row, so it does not wait for the transaction of its predecessor.
+    if (version > first) {
+      return `UPDATE ${schema}.versions SET version = $4
+               WHERE consumer = $1 AND stream = $2 AND key = $3 AND version = CAST($4 AS bigint) - 1
+               RETURNING parked_to, ${transactionId}`;
+    }
+    return `WITH beginning AS MATERIALIZED (SELECT pg_advisory_xact_lock(${this.entityLockKey()}))
+            INSERT INTO ${schema}.versions AS stored (consumer, stream, key, version)
+              SELECT ${entityPlaceholders}, CAST($4 AS bigint) FROM beginning
+              ON CONFLICT (consumer, stream, key) DO UPDATE SET version = EXCLUDED.version
+               WHERE stored.version + 1 = EXCLUDED.version RETURNING parked_to, ${transactionId}`;
+  }
+
+  /** Inserts an entity's row without waiting. Returns false if it exists, or if another transaction is inserting it. */
+  async tryCreateEntity(tx: Tx, entity: EntityVersion, version: number): Promise<boolean> {
+    const { schema } = this.sql;
+    const [created] = await this.sql.query(
+      tx,
+      // DO NOTHING alone would wait for a transaction that has updated the existing row.
+      `INSERT INTO ${schema}.versions (consumer, stream, key, version)
+         SELECT ${entityPlaceholders}, CAST($4 AS bigint)
+          WHERE NOT EXISTS (SELECT 1 FROM ${schema}.versions WHERE consumer = $1 AND stream = $2 AND key = $3)
+            AND pg_try_advisory_xact_lock(${this.entityLockKey()})
+         ON CONFLICT DO NOTHING RETURNING ${transactionId}`,
+      toEntityValues({ ...entity, version }),
+    );
+    if (created === undefined) return false;
+    this.sql.undoLog.add(tx, created, this.stepBack({ ...entity, version }));
+    return true;
+  }
+
+  /** The statement that undoes a recorded version. */
+  private stepBack(entity: EntityVersion): Statement {
+    return [
+      `UPDATE ${this.sql.schema}.versions SET version = version - 1
+        WHERE consumer = $1 AND stream = $2 AND key = $3 AND version = $4`,
+      toEntityValues(entity),
+    ];
+  }
+
+  /** The key of an advisory lock that stands in for an entity's row, which cannot be locked before it exists. */
+  private entityLockKey(): string {
+    const name = `jsonb_build_array('${this.sql.schemaName}', ${entityPlaceholders})`;
+    return `hashtextextended(CAST(${name} AS text), ${migrationLock})`;
+  }
+}
+
+/** Explicit casts, since Postgres cannot always infer the parameter types. */
+const entityPlaceholders = 'CAST($1 AS text), CAST($2 AS text), CAST($3 AS text)';
+
+export function toEntityValues({ consumer, stream, key, version }: EntityVersion): unknown[] {
+  return [consumer, stream, key, version];
+}
