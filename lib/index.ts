@@ -63,6 +63,7 @@ export type { ContractOptions } from './core/payload/contract-rules.js';
 // Schedules
 export { StanCron, type StanCronOptions } from './nest/stan-cron.js';
 export type { StanCronEvent } from './core/cron/cron-event.js';
+export type { StanScheduleOverride } from './core/options/cron.js';
 export type { CronInfo, HandlerTiming } from './core/handler-timing.js';
 
 // Contracts

@@ -19,6 +19,7 @@ import type {
   PauseRequest,
   ResumeRequest,
 } from './api/overview.js';
+import type { StanAdminSchedules } from './api/schedules.js';
 import type { StanAdminDelayed, StanAdminOutbox, StanAdminParked } from './api/waiting.js';
 import { DeadLetterIndexes } from './dead-letters/dead-letter-index.js';
 import { DeadLetters } from './dead-letters/dead-letters.js';
@@ -27,6 +28,7 @@ import { EventSearch } from './events/find-events.js';
 import { forget } from './forget.js';
 import { pause, resume } from './pauses/change-pause.js';
 import { listPauses } from './pauses/list-pauses.js';
+import { Schedules } from './schedules.js';
 import * as is from './shared/arguments.js';
 import type { AdminContext } from './shared/context.js';
 import { EventView } from './shared/event-view.js';
@@ -49,6 +51,7 @@ export class StanAdmin {
   readonly outbox: StanAdminOutbox;
   readonly parked: StanAdminParked;
   readonly delayed: StanAdminDelayed;
+  readonly schedules: StanAdminSchedules;
   private readonly context: AdminContext;
   private readonly indexes: DeadLetterIndexes;
   private readonly doctor: Doctor;
@@ -63,6 +66,7 @@ export class StanAdmin {
     this.outbox = new Outbox(context);
     this.parked = new Parked(context.stores);
     this.delayed = new Delayed(context);
+    this.schedules = new Schedules(context, this.indexes);
   }
 
   /** The findings of `doctor`, all subscriptions, and counts. A source that is down is listed in `unavailable`. */

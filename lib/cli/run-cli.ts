@@ -111,6 +111,11 @@ const commands: readonly CliCommand[] = [
     run: async (argv, io) => (await import('./paused.js')).runPaused(argv, io),
   },
   {
+    name: 'schedules',
+    help: 'list the @StanCron jobs, or run one now',
+    run: async (argv, io) => (await import('./schedules.js')).runSchedules(argv, io),
+  },
+  {
     name: 'forget',
     help: 'remove the durables of a stopped service',
     run: async (argv, io) => (await import('./forget.js')).runForget(argv, io),

@@ -1,3 +1,5 @@
+import type { RunningInstance } from './failing-events.js';
+
 /**
  * The options that decide when a handler runs. Each is present only if it is set.
  * @publicApi
@@ -31,6 +33,18 @@ export function parseHandlerTiming(value: unknown): HandlerTiming {
     ...(isDelays && { backoffMs: backoffMs as number[] }),
     ...(isText(rateLimit) && { rateLimit }),
   };
+}
+
+/** The schedules in the replies of running instances. */
+export function listReportedSchedules(
+  instances: readonly RunningInstance[],
+): (CronInfo & { readonly service: string; readonly subject: string })[] {
+  return instances
+    .flatMap(({ timings = [] }) => timings)
+    .flatMap(({ service, subject, timing }) => {
+      const { cron } = parseHandlerTiming(timing);
+      return cron !== undefined && isText(service) && isText(subject) ? { ...cron, service, subject } : [];
+    });
 }
 
 function isText(value: unknown): value is string {

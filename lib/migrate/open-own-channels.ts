@@ -1,4 +1,4 @@
-import { getControlSubject } from '../core/options/service.js';
+import { getControlSubject, getSchedulesSubject } from '../core/options/service.js';
 import { replaySubject } from '../core/dead-letters/dead-letter.js';
 import { openCaughtUpStreams } from './open-streams.js';
 import type { MovedPosition } from './positions/service.js';
@@ -9,23 +9,27 @@ import type { Endpoints } from './endpoints/endpoints.js';
 export interface OpenedChannel {
   readonly channel: string;
   /** What a service writes to the channel. */
-  readonly takes: 'dead letters' | 'pauses';
+  readonly takes: 'dead letters' | 'pauses' | 'stored schedules';
   /** Why the channel could not be opened. */
   readonly failure: MigrationError | undefined;
 }
 
 /**
- * Opens the dead-letter and control channels of a migrated service. While they are closed, a failed event stays unacked
+ * Opens the dead-letter, control and schedule-list channels of a migrated service. While they are closed, a failed event stays unacked
  * and is retried, and the service may fail to start. The dead-letter channel is found through the service's replay
- * subscription, the control channel through its name.
+ * subscription, the others through their names.
  */
 export async function openOwnChannels(endpoints: Endpoints, moved: readonly MovedPosition[]): Promise<OpenedChannel[]> {
   const listened = new Set(moved.map(({ channel }) => channel));
-  const controls = new Set(moved.map(({ queueGroup, durableName }) => getControlSubject(queueGroup ?? durableName)));
+  const named = new Map<string, OpenedChannel['takes']>();
+  for (const { queueGroup, durableName } of moved) {
+    named.set(getControlSubject(queueGroup ?? durableName), 'pauses');
+    named.set(getSchedulesSubject(queueGroup ?? durableName), 'stored schedules');
+  }
   const opened: OpenedChannel[] = [];
   for (const { channel, stream } of await readChannels(endpoints)) {
-    const isControl = controls.has(channel.name);
-    if (stream?.stage !== 'copying' || (!isControl && !listened.has(replaySubject(channel.name)))) continue;
+    const takes = named.get(channel.name) ?? (listened.has(replaySubject(channel.name)) ? 'dead letters' : undefined);
+    if (stream?.stage !== 'copying' || takes === undefined) continue;
     const failure = await openCaughtUpStreams(endpoints, channel.name).then(
       () => undefined,
       (error: unknown) => {
@@ -33,7 +37,7 @@ export async function openOwnChannels(endpoints: Endpoints, moved: readonly Move
         throw error;
       },
     );
-    opened.push({ channel: channel.name, takes: isControl ? 'pauses' : 'dead letters', failure });
+    opened.push({ channel: channel.name, takes, failure });
   }
   return opened;
 }

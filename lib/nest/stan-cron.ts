@@ -1,4 +1,5 @@
 import { InvalidOptionError } from '../core/errors/options.js';
+import type { CronDeclaration } from '../core/options/cron.js';
 import { assertObjectIfSet } from '../core/options/rules.js';
 import type { StanSubscriptionOptions } from '../core/options/subscription.js';
 import { cronKey } from './metadata/handler-metadata.js';
@@ -22,13 +23,24 @@ export function StanCron(
 ): MethodDecorator {
   const owner = '@StanCron()';
   assertObjectIfSet(options, owner);
-  const { timeZone, ...subscription } = { ...options };
-  // The spelling of croner and of several other libraries.
-  if ('timezone' in subscription)
-    throw new InvalidOptionError('timezone', 'a known option', subscription.timezone, { owner, nearest: 'timeZone' });
-  const withSchedule = { ...subscription, [cronKey]: { expression, timeZone } };
+  const { timeZone, noOverlap = false, ...subscription } = { ...options };
+  for (const [name, value] of Object.entries(subscription)) {
+    const nearest = otherNames.get(name);
+    if (nearest !== undefined) throw new InvalidOptionError(name, 'a known option', value, { owner, nearest });
+  }
+  if (typeof noOverlap !== 'boolean') throw new InvalidOptionError('noOverlap', 'true or false', noOverlap, { owner });
+  const declaration: CronDeclaration = { expression, timeZone, noOverlap, isOff: false };
+  const withSchedule = { ...subscription, [cronKey]: declaration };
   return StanEventPattern(subject, withSchedule, transport);
 }
+
+/** The options of croner and `@nestjs/schedule` that have another name here. */
+const otherNames = new Map([
+  ['timezone', 'timeZone'],
+  ['utcOffset', 'timeZone'],
+  ['waitForCompletion', 'noOverlap'],
+  ['disabled', 'schedules of StanModule.forRoot()'],
+]);
 
 /**
  * The options of a handler, and a time zone. Unless they are set here, `startAt` is `'new'`, and `sparesOutages`, `lane`,
@@ -41,4 +53,10 @@ export interface StanCronOptions extends StanSubscriptionOptions {
    * @defaultValue 'UTC'
    */
   readonly timeZone?: string;
+  /**
+   * Skips a due time, with a warning, while the previous run has not ended in any instance. A run that waits for a retry
+   * has not ended. Needs JetStream, and `ackMode` other than `'onDelivery'`.
+   * @defaultValue false
+   */
+  readonly noOverlap?: boolean;
 }

@@ -72,6 +72,12 @@ export interface StanTestHarnessOptions {
    */
   readonly broker?: 'jetstream' | StanBrokerOptions;
   /**
+   * `false` switches off every `@StanCron` schedule, also in apps that are added later, so that `advance()` does not stop
+   * at their due times. The jobs still handle `emit()`.
+   * @defaultValue true
+   */
+  readonly schedules?: boolean;
+  /**
    * How long to wait for a fact. The timeline is also printed after 4 s, because Jest and Vitest time out after 5 s.
    * Unit: milliseconds of real time.
    * @defaultValue 5000
@@ -88,7 +94,7 @@ export interface StanTestHarnessOptions {
  * The options of `StanTestHarness.addApp()`. Set one of `module`, `moduleFor` and `app`.
  * @publicApi
  */
-export type HarnessAppOptions = Omit<StanTestHarnessOptions, 'broker' | 'timeoutMs'>;
+export type HarnessAppOptions = Omit<StanTestHarnessOptions, 'broker' | 'schedules' | 'timeoutMs'>;
 
 /** The default options of the harness. @publicApi */
 export const harnessDefaults = {

@@ -49,6 +49,7 @@ export class StanTestHarness {
     private readonly timeoutMs: number,
     /** The default driver on a JetStream broker. */
     private readonly driver: StanDriverChoice | undefined,
+    private readonly hasSchedules: boolean,
   ) {
     this.clock = new HarnessClock(broker, timeoutMs);
     this.log = new FactLog(this.clock);
@@ -62,10 +63,15 @@ export class StanTestHarness {
     const wanted = options.broker === 'jetstream' ? { jetstream: true } : options.broker;
     assertObjectIfSet(wanted, 'StanTestHarness', 'broker');
     assertObjectIfSet(options.server, 'StanTestHarness', 'server');
+    const { schedules = true } = options;
+    if (typeof schedules !== 'boolean')
+      throw new InvalidOptionError('schedules', 'true or false; put overrides in server.schedules', schedules, {
+        owner: 'StanTestHarness',
+      });
     const driver = wanted?.jetstream === true ? (options.server?.driver ?? (await chooseJetStream())) : undefined;
     const decoder = createDecoder(options.server?.deserializer);
     const broker = await StanBroker.start({ port: 0, clock: 'virtual', ...wanted });
-    const harness = new StanTestHarness(broker, options.timeoutMs ?? harnessDefaults.timeoutMs, driver);
+    const harness = new StanTestHarness(broker, options.timeoutMs ?? harnessDefaults.timeoutMs, driver, schedules);
     observeBroker(broker, harness.log, (...event) => decoder.decode(...event));
     harness.stopObserving = observeRejectedPublishes(broker, harness.log);
     try {
@@ -86,15 +92,23 @@ export class StanTestHarness {
     const { broker, driver } = this;
     this.appCount += 1;
     const connection = { broker, url: broker.url, clusterId: broker.clusterId };
-    const app = await startApp(options, connection, {
+    const servers: ServerStan[] = [];
+    const own = this.hasSchedules ? options : { ...options, server: { ...options.server, schedules: false as const } };
+    const app = await startApp(own, connection, {
       clientId: this.appCount === 1 ? 'app' : `app-${this.appCount}`,
       driver,
-      onServer: (server) => this.watch(server),
+      onServer: (server) => {
+        servers.push(server);
+        this.watch(server);
+      },
       onOutbox: (outbox) => this.clock.addOutbox(outbox),
       onDriverReplaced: () => this.log.remark(driverReplaced),
       openControl: (subject) => this.openControl(subject),
     });
     this.apps.push(app);
+    for (const { subject, cron } of servers.flatMap((server) => server.subscriptions()))
+      if (cron !== undefined)
+        this.log.remark(`${subject} is due at ${cron.nextDueAt}; schedules follow only advance()`);
     return app;
   }
 

@@ -12,7 +12,8 @@ import { driverFor } from '../../lib/drivers/choose-driver.js';
 import { stanOptionNames } from '../../lib/drivers/stan/stan-option-names.js';
 import { contract } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
-import { eventually } from '../support/wait.js';
+import { runCommand } from '../support/run-command.js';
+import { eventually, latch } from '../support/wait.js';
 
 contract(
   'recurring events',
@@ -26,10 +27,11 @@ contract(
           runs.push({ dueAt, headers: context.getMetadata() });
         }
       }
+      const service = fresh('billing');
       const store = t.broker.features.dedup ? undefined : new MemoryEventStore();
       const start = (server: Partial<StanServerOptions> = {}) =>
-        t.app({ controllers: [Jobs], server: { store, subscription: durableQueue('billing'), ...server } });
-      return { subject, runs, start };
+        t.app({ controllers: [Jobs], server: { store, subscription: durableQueue(service), ...server } });
+      return { subject, service, runs, start };
     }
 
     it('run once per due time across two instances, as JSON regardless of the deserializer', async () => {
@@ -70,10 +72,72 @@ contract(
       expect(runs.map(({ dueAt }) => dueAt)).toEqual([`${new Date().getUTCFullYear()}-01-01T00:00:00.000Z`]);
     });
 
+    it('take their expression and time zone from the option schedules', async () => {
+      const { subject, start } = createJob('0 2 * * *', { timeZone: 'Europe/Berlin' });
+      const getCron = async (override) =>
+        (await start({ schedules: { [subject]: override } })).server.subscriptions()[0]?.cron;
+      expect(await getCron('0 3 * * *')).toMatchObject({ expression: '0 3 * * *', timeZone: 'Europe/Berlin' });
+      expect(await getCron({ timeZone: 'Asia/Tokyo' })).toMatchObject({
+        expression: '0 2 * * *',
+        timeZone: 'Asia/Tokyo',
+      });
+      expect(await getCron(undefined)).toMatchObject({ expression: '0 2 * * *', timeZone: 'Europe/Berlin' });
+      expect(await getCron(false)).toBeUndefined();
+      await expect(getCron({ timezone: 'UTC' })).rejects.toThrow('option "schedules"');
+      await expect(start({ schedules: { [`${subject}x`]: false } })).rejects.toThrow(`did you mean`);
+    });
+
+    it('warn if another service has another schedule for the subject', async () => {
+      const first = createJob('0 0 1 1 *');
+      await first.start();
+      const { log } = await createJob('0 0 1 7 *', {}, first.subject).start();
+      const clash = `"${first.service}" also schedules "${first.subject}"`;
+      await eventually(() => log.some(({ level, text }) => level === 'warn' && text.includes(clash)));
+    });
+
+    it('use dueAt as the inbox id of an event that was emitted without one', async () => {
+      const { subject, runs, start } = createJob('0 0 1 1 *', { inbox: { id: 'header' }, concurrency: 1 });
+      await start({ store: new MemoryEventStore() });
+      const client = await t.client();
+      for (const dueAt of ['first', 'first', 'second']) await client.emitAsync(subject, { dueAt });
+      await eventually(() => runs.length >= 2);
+      expect(runs.map(({ dueAt }) => dueAt)).toEqual(['first', 'second']);
+    });
+
+    t.only('dedup', 'with noOverlap, skip due times while any instance runs the job', async () => {
+      const [subject, service, released] = [fresh('jobs'), fresh('billing'), latch()];
+      let runCount = 0;
+      @Controller()
+      class Jobs {
+        @StanCron(subject, '* * * * * *', { noOverlap: true })
+        async run(): Promise<void> {
+          runCount += 1;
+          await released.promise;
+        }
+      }
+      const start = () => t.app({ controllers: [Jobs], server: { subscription: durableQueue(service) } });
+      const apps = [await start(), await start()];
+      const listSkips = () => apps.flatMap(({ log }) => log).filter(({ text }) => text.includes('skipped the run'));
+      // The time since the last ack follows the broker's clock.
+      await t.eventually(() => runCount > 0 && listSkips().length >= 4, { timeoutMs: 15_000 });
+      expect(runCount).toBe(1);
+      expect(await runCommand(t.broker, 'schedules', 'run', subject)).toMatchObject({
+        exitCode: 2,
+        err: expect.stringContaining('its previous run has not ended'),
+      });
+      released.open();
+      await t.eventually(() => runCount > 1, { timeoutMs: 15_000 });
+    });
+
+    t.only('stanWire', 'fail to start with noOverlap', async () => {
+      await expect(createJob('0 2 * * *', { noOverlap: true }).start()).rejects.toThrow(/"noOverlap".*needs JetStream/);
+    });
+
     it.each<[string, string, StanCronOptions, RegExp]>([
       ['an invalid expression', '0 25 * * *', {}, /"expression" of Jobs.run/],
       ['an unknown time zone', '0 2 * * *', { timeZone: 'Mars/Olympus' }, /"timeZone" of Jobs.run/],
       ['no queue group', '0 2 * * *', { queueGroup: false }, /"queueGroup" of Jobs.run.*durable queue group/],
+      ['noOverlap and an ack on delivery', '0 2 * * *', { noOverlap: true, ackMode: 'onDelivery' }, /"ackMode"/],
       ['no durable', '0 2 * * *', { durableName: false }, /"durableName" of Jobs.run.*durable queue group/],
     ])('fail to start with %s', async (_title, expression, options, message) => {
       await expect(createJob(expression, options).start()).rejects.toThrow(message);

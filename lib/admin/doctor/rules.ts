@@ -1,4 +1,5 @@
 import { formatBytes } from '../../core/format.js';
+import { getSchedulesSubject } from '../../core/options/service.js';
 import { getServiceName } from '../../core/channel-info.js';
 import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-info.js';
 import { replayedSubject } from '../../core/dead-letters/dead-letter.js';
@@ -439,6 +440,7 @@ function withoutOwnChannels(
   return channels.filter(
     ({ subject }) =>
       !isControlSubject(subject) &&
+      !subject.endsWith(getSchedulesSubject('')) &&
       !deadLetters.has(subject) &&
       !replayed.has(subject) &&
       replayedSubject(subject) === undefined,

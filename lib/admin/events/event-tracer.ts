@@ -27,10 +27,12 @@ import type { Failures } from '../shared/failures.js';
 import { isToolReader } from '../shared/internal-subscriptions.js';
 import { ignoreUnavailable, readChannels, requireChannel } from '../shared/session.js';
 
-interface TraceSetup {
+export interface TraceSetup {
   readonly channel: ChannelInfo;
   /** The only dead-letter subject to check. */
-  readonly queue: string | undefined;
+  readonly queue?: string | undefined;
+  /** All channels, if the caller has already listed them. */
+  readonly channels?: readonly ChannelInfo[];
   readonly failures: Failures;
   readonly deadline: Deadline;
 }
@@ -81,7 +83,7 @@ export class EventTracer {
       this.mayMissDeadLetters = true;
       failures.onUnavailable(name);
     };
-    const all = queue === undefined ? await readChannels(source, onUnavailable) : [];
+    const all = queue === undefined ? (this.setup.channels ?? (await readChannels(source, onUnavailable))) : [];
     const known =
       queue === undefined ? findDeadLetterChannels(all) : [await requireChannel(source, queue, ignoreUnavailable)];
     const channels = new Set([...known, ...findDeadLetterChannels(all, /dead/i)]);

@@ -3,6 +3,7 @@ import type { Driver } from '../driver/driver.js';
 import type { StanEventStore } from '../event-store.js';
 import { inTransaction } from '../inbox/gated-handler.js';
 import { encodeCronEvent, parseCronEvent } from './cron-event.js';
+import type { EncodedCronEvent } from './cron-event.js';
 import type { CronSchedule } from './cron-schedule.js';
 
 /**
@@ -28,16 +29,34 @@ export class CronChannel {
   async publishOnce(dueMs: number, assertCurrent: () => void): Promise<void> {
     const dueAt = new Date(dueMs).toISOString();
     const isMissing = async (): Promise<boolean> => ((await this.readLast())?.timeMs ?? -Infinity) < dueMs;
-    const { store } = this.setup;
+    const { store, subject, schedule, warn } = this.setup;
+    const publish = (): Promise<void> => publishAttempt(this.setup, subject, encodeCronEvent(subject, schedule, dueAt));
+    // Checked first: the run that keeps the job busy may be this due time, published by another instance.
+    const isOverlap = await this.wasBusySince(dueMs);
     if (!(await isMissing())) return;
     assertCurrent();
-    if (store === undefined) return this.publish(dueAt);
+    if (isOverlap) {
+      warn(`skipped the run of "${subject}" at ${dueAt}, because the previous run had not ended`);
+      return;
+    }
+    if (store === undefined) return publish();
     await this.whileLocked(store, dueAt, async () => {
+      // An attempt that expired while it waited for a connection must release it at once, or later ones expire too.
+      assertCurrent();
       // The previous holder of the lock may have published, and then failed to commit.
       if (!(await isMissing())) return;
       assertCurrent();
-      await this.publish(dueAt);
+      await publish();
     });
+  }
+
+  /** A run that ended after the due time counts too, or a restart would make up a time that was skipped. */
+  private async wasBusySince(dueMs: number): Promise<boolean> {
+    const { readIdleMs, clock } = this.setup;
+    if (readIdleMs === undefined) return false;
+    const askedAtMs = clock.epochMs();
+    const idleMs = await readIdleMs();
+    return idleMs === undefined || askedAtMs - idleMs > dueMs;
   }
 
   private async readLast(): Promise<ReturnType<typeof parseCronEvent> | undefined> {
@@ -65,26 +84,28 @@ export class CronChannel {
       if (await store.recordInbox(tx, `${service}/${subject}#cron`, dueAt, Date.now())) await run(work);
     }).finally(() => (open.count -= 1));
   }
+}
 
-  /** A single attempt: resending after a lost ack would store a second copy on STAN. */
-  private publish(dueAt: string): Promise<void> {
-    const { driver, subject, schedule } = this.setup;
-    const { data, headerText } = encodeCronEvent(subject, schedule, dueAt);
-    return new Promise((resolve, reject) => {
-      const timer = this.setup.realTime.startTimer(ackTimeoutMs, () => {
-        driver.checkServer?.(subject);
-        reject(new Error(`the server sent no ack within ${ackTimeoutMs} ms`));
-      });
-      timer.unref();
-      const done: Parameters<Driver['publish']>[2] = (error) => {
-        timer.cancel();
-        if (error === undefined) resolve();
-        else reject(error.cause);
-      };
-      // The event has its own id, so the driver does not use this one to deduplicate.
-      driver.publish(subject, data, done, headerText, 0);
+/** A single attempt: resending after a lost ack would store a second copy on STAN. */
+export function publishAttempt(
+  { driver, realTime }: Pick<CronChannelSetup, 'driver' | 'realTime'>,
+  subject: string,
+  { data, headerText }: EncodedCronEvent,
+): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const timer = realTime.startTimer(ackTimeoutMs, () => {
+      driver.checkServer?.(subject);
+      reject(new Error(`the server sent no ack within ${ackTimeoutMs} ms`));
     });
-  }
+    timer.unref();
+    const done: Parameters<Driver['publish']>[2] = (error) => {
+      timer.cancel();
+      if (error === undefined) resolve();
+      else reject(error.cause);
+    };
+    // The event has its own id, so the driver does not use this one to deduplicate.
+    driver.publish(subject, data, done, headerText, 0);
+  });
 }
 
 export interface CronChannelSetup {
@@ -96,6 +117,9 @@ export interface CronChannelSetup {
   readonly emptyAfterMs: number;
   /** Set if the broker does not deduplicate. */
   readonly store: StanEventStore | undefined;
+  /** Set with `noOverlap`. Resolves with the time since the last run ended, or `undefined` while one has not. */
+  readonly readIdleMs?: (() => Promise<number | undefined>) | undefined;
+  readonly warn: (text: string) => void;
   /** The clock of the due times. */
   readonly clock: Pick<Clock, 'epochMs' | 'startTimer'>;
   /** The clock of timeouts and retries. */

@@ -6,6 +6,7 @@ import { PeriodicTask } from '../periodic-task.js';
 import type { ProblemRegistry } from '../problems.js';
 import { CronChannel, maxClockSkewMs } from './cron-channel.js';
 import type { CronChannelSetup } from './cron-channel.js';
+import type { StoredSchedules } from './stored-schedules.js';
 
 /**
  * Publishes the due times of one schedule. Every instance runs one, and there is no leader. Of the due times that could
@@ -46,8 +47,13 @@ export class CronPublisher {
   stop(): void {
     this.isStopped = true;
     this.poll.stop();
-    this.timer?.cancel();
+    this.stopTimer();
     this.setup.problems.clear(this);
+  }
+
+  /** Call it when the stored schedule has been read, which may be long after the start. */
+  checkForMissed(): void {
+    this.pending ??= 'unknown';
   }
 
   /** Publishes what is due now. Resolves once those attempts have ended. Never rejects. */
@@ -67,17 +73,23 @@ export class CronPublisher {
     if (isRestart || nowMs >= this.nextMs) {
       this.pending = isRestart ? 'unknown' : schedule.latest(this.nextMs - 1, nowMs);
       this.nextMs = schedule.next(nowMs);
-      this.startTimer();
+      this.stopTimer();
     }
+    // The clock of a test stops for every timer, so a paused schedule has none.
+    if (this.timer === undefined && !isPaused()) this.startTimer();
     const { pending } = this;
     // Health already shows a pause and a lost connection.
     if (isPaused() || !driver.isReady()) problems.clear(this);
     else if (pending !== undefined && !this.attempts.has(pending)) this.attempts.set(pending, this.attempt(pending));
   }
 
+  private stopTimer(): void {
+    this.timer?.cancel();
+    this.timer = undefined;
+  }
+
   private startTimer(): void {
     const { clock } = this.setup;
-    this.timer?.cancel();
     this.timer = clock.startTimer(Math.min(Math.max(0, this.nextMs - clock.epochMs()), maxTimerMs), () => {
       if (clock.epochMs() < this.nextMs) this.startTimer();
       else this.check();
@@ -99,14 +111,25 @@ export class CronPublisher {
       return;
     }
     this.attempts.delete(due);
-    if (due !== 'unknown') this.publishedMs = Math.max(this.publishedMs, due);
+    if (due !== 'unknown') {
+      this.publishedMs = Math.max(this.publishedMs, due);
+      this.setup.stored?.markAsRun(subject);
+    }
     if (this.pending === due) this.pending = undefined;
     if (problems.clear(this)) log(`the schedule of "${subject}" is published again`);
     this.check();
   }
 
   private async findMissed(): Promise<void> {
-    const positionMs = await this.channel.readPosition();
+    const { subject, stored } = this.setup;
+    const [lastMs, record] = await Promise.all([this.channel.readPosition(), stored?.get(subject)]);
+    let positionMs = lastMs;
+    if (record?.hasRun === false) {
+      const sinceMs = Date.parse(record.since);
+      if (lastMs !== undefined && lastMs > sinceMs) stored?.markAsRun(subject);
+      // The first stored schedule of a subject may have run before, under a release that stored none.
+      else if (lastMs === undefined || record.isChanged) positionMs = sinceMs;
+    }
     if (positionMs === undefined || this.pending !== 'unknown') return;
     this.pending = this.setup.schedule.latest(positionMs, this.checkedAtMs);
   }
@@ -141,7 +164,7 @@ export interface CronPublisherSetup extends CronChannelSetup {
   readonly isPaused: () => boolean;
   readonly problems: ProblemRegistry;
   readonly log: (text: string) => void;
-  readonly warn: (text: string) => void;
+  readonly stored?: Pick<StoredSchedules, 'get' | 'markAsRun'> | undefined;
 }
 
 const retryMs = 1_000;

@@ -16,7 +16,7 @@ export class CronSchedule {
    * @param owner - the handler, for error messages
    * @throws InvalidOptionError (STAN_INVALID_OPTION)
    */
-  static async parse({ expression, timeZone = 'UTC' }: CronDeclaration, owner: string): Promise<CronSchedule> {
+  static async parse({ expression, timeZone = 'UTC' }: ScheduleText, owner: string): Promise<CronSchedule> {
     if (!isTimeZone(timeZone))
       throw new InvalidOptionError('timeZone', 'an IANA time zone, such as "Europe/Berlin"', timeZone, { owner });
     const expected = 'a cron expression of five fields, or six with seconds, such as "0 2 * * *"';
@@ -25,6 +25,12 @@ export class CronSchedule {
       throw new InvalidOptionError('expression', expected, expression, { owner });
     const { Cron } = await import('croner');
     const fields = expression.trim().replaceAll(/\s+/g, ' ');
+    const [, , hour, , month, weekday] = fields.split(' ');
+    // AWS requires a "?" as its day or weekday. With seconds first, these are the hour and the month.
+    if (weekday !== undefined && (hour === '?' || month === '?')) {
+      const reason = 'this "?" shows the format of AWS, which ends with the year: remove the last field';
+      throw new InvalidOptionError('expression', `${expected} (${reason})`, expression, { owner });
+    }
     let schedule: CronSchedule;
     let firstMs: number;
     try {
@@ -40,6 +46,27 @@ export class CronSchedule {
     }
     if (firstMs !== Infinity) return schedule;
     throw new InvalidOptionError('expression', 'an expression that is due at some time', expression, { owner });
+  }
+
+  /** Warnings about text that is valid, but means something else to other schedulers or to its author. */
+  listAmbiguities(): string[] {
+    const { expression, timeZone } = this;
+    const [day = '', , weekday = ''] = expression.split(' ').slice(-3);
+    const warnings: string[] = [];
+    if (/^(?!utc|gmt)[a-z]{3}$/i.test(timeZone)) {
+      const resolved = new Intl.DateTimeFormat('en', { timeZone }).resolvedOptions().timeZone;
+      warnings.push(`the time zone "${timeZone}" is read as ${resolved}; use an IANA name, such as "Europe/London"`);
+    }
+    if (day === '?' && /(^|,)\d/.test(weekday))
+      warnings.push(`in "${expression}" the weekday 1 is Monday, but in Quartz and AWS it is Sunday; use names: MON`);
+    // crontab requires both to match if one begins with "*", and `@nestjs/schedule` if one has all values.
+    const isEither = ![day, weekday].some((field) => /^([*?]?$|\+)/.test(field));
+    if (isEither && (/^(\*|1-31$)/.test(day) || /^(\*|(0-[67]|1-7|sun-sat)$)/i.test(weekday)))
+      warnings.push(
+        `"${expression}" is due if its day or its weekday matches, while some schedulers require both; put "+" ` +
+          'before the weekday for that',
+      );
+    return warnings;
   }
 
   /** The first due time after `afterMs`; Infinity if there is none. */
@@ -61,8 +88,8 @@ export class CronSchedule {
   }
 }
 
-/** The arguments of `@StanCron`, not yet validated. */
-export interface CronDeclaration {
+/** Not yet validated. */
+interface ScheduleText {
   readonly expression: unknown;
   readonly timeZone: unknown;
 }

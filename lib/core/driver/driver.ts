@@ -193,7 +193,7 @@ export interface StreamLimits {
   readonly duplicateWindowMs: number;
 }
 
-export type LastEvent = Pick<DriverMessage, 'timestampNs' | 'headerText'>;
+export type LastEvent = Pick<DriverMessage, 'timestampNs' | 'headerText' | 'data'>;
 
 /** A broker's names and capabilities. */
 export interface BrokerNames {

@@ -1,4 +1,5 @@
 import { InvalidOptionError } from '../errors/options.js';
+import { isObject } from './rules.js';
 import { isPattern } from './subject-patterns.js';
 import type { ResolvedSubscriptionOptions, StanSubscriptionOptions } from './subscription.js';
 
@@ -17,10 +18,57 @@ export const cronDefaults: StanSubscriptionOptions = {
 };
 
 /**
+ * Replaces the schedule in a `@StanCron` decorator: an expression, the fields to replace, or `false` to switch it off.
+ * @publicApi
+ */
+export type StanScheduleOverride =
+  string | false | { readonly expression?: string | undefined; readonly timeZone?: string | undefined };
+
+export type ScheduleOverrides = false | Readonly<Record<string, StanScheduleOverride | undefined>>;
+
+/** The arguments of `@StanCron`. `CronSchedule` validates the expression and the time zone. */
+export interface CronDeclaration {
+  readonly expression: unknown;
+  readonly timeZone: unknown;
+  readonly noOverlap: boolean;
+  readonly isOff: boolean;
+}
+
+export function isScheduleOverrides(value: unknown): boolean {
+  const isOverride = (one: unknown = false): boolean =>
+    isObject(one)
+      ? Object.keys(one).every((name) => name === 'expression' || name === 'timeZone')
+      : one === false || typeof one === 'string';
+  return value === false || (isObject(value) && !(value instanceof Map) && Object.values(value).every(isOverride));
+}
+
+/** Applies the server's option `schedules` to the declaration of a job. */
+export function overrideSchedule(
+  declared: CronDeclaration,
+  subject: string,
+  overrides: ScheduleOverrides = {},
+): CronDeclaration {
+  const override = overrides === false ? false : (overrides[subject] ?? {});
+  if (override === false) return { ...declared, isOff: true };
+  if (typeof override === 'string') return { ...declared, expression: override };
+  const { expression = declared.expression, timeZone = declared.timeZone } = override;
+  return { ...declared, expression, timeZone };
+}
+
+/**
  * Rejects a subscription that would not run a schedule once per service.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
-export function assertSchedulable(subject: string, options: ResolvedSubscriptionOptions, owner: string): void {
+export function assertSchedulable(
+  subject: string,
+  { noOverlap }: CronDeclaration,
+  options: ResolvedSubscriptionOptions,
+  owner: string,
+): void {
+  if (noOverlap && options.ackMode === 'onDelivery')
+    throw new InvalidOptionError('ackMode', 'an ack at the end of the run, which noOverlap waits for', 'onDelivery', {
+      owner,
+    });
   if (isPattern(subject))
     throw new InvalidOptionError('subject', 'a subject without wildcards, since @StanCron publishes to it', subject, {
       owner,

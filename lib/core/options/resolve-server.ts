@@ -63,6 +63,7 @@ export function resolveServerOptions(input: StanServerOptions, names: DriverOpti
     ...shared,
     subscription: defaults,
     rateLimiters: given.rateLimiters === undefined ? undefined : new Map(Object.entries(given.rateLimiters)),
+    schedules: given.schedules,
     deserializer,
     store,
     lag,

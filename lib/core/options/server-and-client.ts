@@ -2,6 +2,8 @@ import type { LagOf, SubscriptionLag } from '../channel-info.js';
 import type { StanEventStore } from '../event-store.js';
 import { StanConnectionOptions } from './connection.js';
 import type { ResolvedConnectionOptions } from './connection.js';
+import { isScheduleOverrides } from './cron.js';
+import type { ScheduleOverrides, StanScheduleOverride } from './cron.js';
 import { isServiceName, serviceNameExpected } from './service.js';
 import { StanPublishOptions } from './publish.js';
 import type { PublishReceipt, ResolvedPublishOptions, StanPublishContract } from './publish.js';
@@ -81,6 +83,12 @@ export class OwnServerOptions {
    */
   @Expect('an object of limiters by name, each with a method consume()', isLimiters)
   readonly rateLimiters?: Readonly<Record<string, StanRateLimiter>>;
+  /**
+   * Overrides `@StanCron` schedules by subject: an expression, `{ expression, timeZone }`, or `false` to switch one off.
+   * With `schedules: false` this process publishes no due time at all. The handlers stay subscribed.
+   */
+  @Expect('false, or an object with an expression, { expression, timeZone } or false by subject', isScheduleOverrides)
+  readonly schedules?: false | Readonly<Record<string, StanScheduleOverride | undefined>>;
   /**
    * STAN only: a `StanLag`, used to detect events that retention limits dropped unread. They are logged and emitted as
    * `eventsLost`. `forRoot()` creates one from `NATS_MONITORING_URL`, and `StanMetrics` passes on its own.
@@ -176,6 +184,7 @@ export interface ResolvedServerOptions {
   readonly deserializer: StanDeserializer | undefined;
   readonly store: StanEventStore | (() => StanEventStore) | undefined;
   readonly rateLimiters: ReadonlyMap<string, StanRateLimiter> | undefined;
+  readonly schedules?: ScheduleOverrides | undefined;
   readonly control: string | undefined;
   readonly publishOnly: boolean;
   readonly telemetry: StanTelemetry | undefined;

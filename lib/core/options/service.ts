@@ -17,6 +17,11 @@ export function getControlSubject(service: string): string {
   return `${service}:control`;
 }
 
+/** The subject on which a service stores its `@StanCron` schedules. */
+export function getSchedulesSubject(service: string): string {
+  return `${service}:cron-schedules`;
+}
+
 /** The subject of a service's dead letters. */
 export function getDeadLetterSubject(service: string): string {
   return `${service}:dead`;

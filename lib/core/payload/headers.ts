@@ -63,6 +63,9 @@ export const dueTimeField = '_due';
 /** Marks an event that a schedule has published, with its expression and time zone. Like `_due`, it is no header. */
 export const cronField = '_cron';
 
+/** Marks a manual run, with the time up to which its schedule had been published; empty if it had not begun. */
+export const cronPositionField = '_after';
+
 const newerPrefix = /^stan-headers\/\d+(?=\?)/;
 
 /** The maximum length of encoded headers, prefix included. They are ASCII, so characters equal bytes. */

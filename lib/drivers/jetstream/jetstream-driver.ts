@@ -287,7 +287,8 @@ export class JetStreamDriver implements Driver {
     const event = await unlessMissing(request);
     if (event === undefined) return undefined;
     const headerText = toHeaderText(Buffer.from(event.message.hdrs ?? '', 'base64').toString('latin1'));
-    return { timestampNs: Date.parse(event.message.time) * nsPerMs, headerText };
+    const data = Buffer.from(event.message.data ?? '', 'base64');
+    return { timestampNs: Date.parse(event.message.time) * nsPerMs, headerText, data };
   }
 
   private async requestWithRetry<Result>(subject: string, request: () => Promise<Result>): Promise<Result> {

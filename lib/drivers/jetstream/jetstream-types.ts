@@ -64,5 +64,11 @@ export type EventSelector =
 
 /** The response to `STREAM.MSG.GET`, which the package does not export. */
 export interface StoredEvent {
-  readonly message: { readonly subject: string; readonly seq: number; readonly time: string; readonly hdrs?: string };
+  readonly message: {
+    readonly subject: string;
+    readonly seq: number;
+    readonly time: string;
+    readonly hdrs?: string;
+    readonly data?: string;
+  };
 }

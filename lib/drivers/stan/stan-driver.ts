@@ -158,8 +158,8 @@ export class StanDriver implements Driver {
     let onArrival: () => void;
     const arrived = new Promise<void>((resolve) => (onArrival = resolve));
     const request = createProbeRequest(subject, 'lastReceived');
-    const subscription = await this.subscribe(request, ({ timestampNs, headerText }) => {
-      last = { timestampNs, headerText };
+    const subscription = await this.subscribe(request, ({ timestampNs, headerText, data }) => {
+      last = { timestampNs, headerText, data };
       onArrival();
     });
     await isDoneWithin(emptyAfterMs, arrived, this.reconnector.clock);

@@ -1,6 +1,6 @@
 import type { MessageHandler } from '@nestjs/microservices';
 
-import type { CronDeclaration } from '../../core/cron/cron-schedule.js';
+import { decodeCronEvent } from '../../core/cron/cron-event.js';
 import { replaySubject } from '../../core/dead-letters/dead-letter.js';
 import type { Driver, DriverMessage, SubscriptionIdentity } from '../../core/driver/driver.js';
 import { listed } from '../../core/errors/describe.js';
@@ -9,7 +9,8 @@ import type { StanEventStore } from '../../core/event-store.js';
 import { getInboxConsumer } from '../../core/inbox/inbox-gate.js';
 import { assertBackoffWithin } from '../../core/options/backoff.js';
 import { resolveUngroupedDefaults } from '../../core/options/broadcast.js';
-import { assertSchedulable, cronDefaults } from '../../core/options/cron.js';
+import { assertSchedulable, cronDefaults, overrideSchedule } from '../../core/options/cron.js';
+import type { CronDeclaration } from '../../core/options/cron.js';
 import { assertSubscribable, resolveSubscriptionOptions } from '../../core/options/resolve-subscription.js';
 import { covers, overlaps } from '../../core/options/subject-patterns.js';
 import { isEventStore } from '../../core/options/server-and-client.js';
@@ -24,6 +25,7 @@ import type { ContractRules } from '../../core/payload/contract-rules.js';
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
 import { contractKey } from '../event-contract.js';
 import { assertPattern, cronKey, patternText } from '../metadata/handler-metadata.js';
+import { testEnvironment } from '../module/test-environment.js';
 import type { RegisteredHandler } from './handler-registry.js';
 
 /**
@@ -132,7 +134,8 @@ function toSubscribable(
   const subject = assertPattern(pattern, name);
   if (!handler.isEventHandler) throw new MessagePatternUnsupportedError('@MessagePattern', subject);
   // Only `@StanCron` sets this key.
-  const cron = handler.options[cronKey] as CronDeclaration | undefined;
+  const declared = handler.options[cronKey] as CronDeclaration | undefined;
+  const cron = declared === undefined ? undefined : overrideSchedule(declared, subject, server.schedules);
   const inherited = {
     ...serviceDefaults(server, subject, handler.options),
     ...server.subscription,
@@ -149,7 +152,7 @@ function toSubscribable(
     defaults,
     createOptionLocation('handler', name, stanOptionNames),
   );
-  if (cron !== undefined) assertSchedulable(subject, options, name);
+  if (cron !== undefined) assertSchedulable(subject, cron, options, name);
   assertKnownLimiter(options, server, name);
   const { hasPatterns } = server.connection.driver ?? {};
   assertSubscribable({ subject, subscription: options, connection: server.connection, where: name, hasPatterns });
@@ -258,9 +261,17 @@ function resolveCronStore(
   options: ResolvedServerOptions,
   handlers: readonly SubscribableHandler[],
 ): StanEventStore | undefined {
-  const scheduled = handlers.find(({ cron }) => cron !== undefined);
-  if (scheduled === undefined || options.connection.driver !== undefined) return undefined;
-  return requireStore(options, `the @StanCron of ${scheduled.name} on NATS Streaming`);
+  const scheduled = handlers.filter(({ cron }) => cron?.isOff === false);
+  if (scheduled[0] === undefined || options.connection.driver !== undefined) return undefined;
+  const inHarness = (remedy: string): string =>
+    testEnvironment.getStore() === undefined ? '' : ` (pass the test harness ${remedy}, or schedules: false)`;
+  const exclusive = scheduled.find(({ cron }) => cron?.noOverlap === true);
+  if (exclusive !== undefined) {
+    const expected = `false on NATS Streaming, since it needs JetStream${inHarness("broker: 'jetstream'")}`;
+    throw new InvalidOptionError('noOverlap', expected, true, { owner: exclusive.name });
+  }
+  const remedy = inHarness("server: { store: new MemoryEventStore() }, broker: 'jetstream'");
+  return requireStore(options, `the @StanCron of ${scheduled[0].name} on NATS Streaming`, remedy);
 }
 
 /** With `inbox` or `version`, the event store counts the runs of an event. */
@@ -271,8 +282,12 @@ function assertRunsAreKept({ name, options }: SubscribableHandler, store: StanEv
 }
 
 /** @throws InvalidOptionError (STAN_INVALID_OPTION) */
-export function requireStore({ store }: Pick<ResolvedServerOptions, 'store'>, neededBy: string): StanEventStore {
-  const expected = `a StanEventStore, which ${neededBy} needs`;
+export function requireStore(
+  { store }: Pick<ResolvedServerOptions, 'store'>,
+  neededBy: string,
+  remedy = '',
+): StanEventStore {
+  const expected = `a StanEventStore, which ${neededBy} needs${remedy}`;
   const found: unknown = typeof store === 'function' ? store() : store;
   if (!isEventStore(found)) throw new InvalidOptionError('store', expected, found, { owner: 'ServerStan' });
   return found;
@@ -335,9 +350,10 @@ function getDeduplicationScope(handler: SubscribableHandler): string | readonly 
  * a contract. The result is a {@link DecodedEvent} if the deserializer also returned headers.
  */
 export function createDecode(
-  { contract, cron }: SubscribableHandler,
+  { contract, cron, options }: SubscribableHandler,
   decoder: Decoder,
 ): (message: Pick<DriverMessage, 'subject' | 'sequence' | 'data' | 'text' | 'headerText'>) => unknown {
+  if (cron !== undefined && options.inbox?.id === 'header') return decodeCronEvent;
   const decode: (message: Pick<DriverMessage, 'subject' | 'data' | 'text' | 'headerText'>) => unknown =
     decoder === jsonCodec || cron !== undefined
       ? decodeJsonMessage

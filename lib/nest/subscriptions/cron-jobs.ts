@@ -1,7 +1,14 @@
+import { ownSubscriptions } from '../../core/channel-info.js';
 import { realTimeOf } from '../../core/clock.js';
+import type { CronChannelSetup } from '../../core/cron/cron-channel.js';
 import { CronPublisher } from '../../core/cron/cron-publisher.js';
 import { CronSchedule } from '../../core/cron/cron-schedule.js';
+import { StoredSchedules } from '../../core/cron/stored-schedules.js';
+import { printable } from '../../core/errors/printable.js';
+import { queryInstances } from '../../core/failing-events.js';
+import { listReportedSchedules } from '../../core/handler-timing.js';
 import type { CronInfo } from '../../core/handler-timing.js';
+import { assertKnownNames } from '../../core/options/rules.js';
 import type { ProblemRegistry } from '../../core/problems.js';
 import type { CheckedHandlers, SubscribableHandler } from '../handlers/handlers.js';
 import type { ServerContext } from './handler-subscription.js';
@@ -9,6 +16,7 @@ import type { ServerContext } from './handler-subscription.js';
 /** The schedules of a server's `@StanCron` handlers. */
 export class CronJobs {
   private readonly publishers = new Map<SubscribableHandler, CronPublisher>();
+  private readonly stored = new Map<string, StoredSchedules>();
   private isStopped = false;
 
   constructor(
@@ -22,24 +30,32 @@ export class CronJobs {
    * @throws InvalidOptionError (STAN_INVALID_OPTION)
    */
   async prepare({ handlers, store }: CheckedHandlers): Promise<void> {
-    const { driver, clock, options, events } = this.context;
+    const { options, events } = this.context;
+    const subjects = handlers.flatMap(({ cron, subject }) => (cron === undefined ? [] : subject));
+    if (options.schedules !== false)
+      assertKnownNames(subjects, options.schedules ?? {}, { owner: 'ServerStan', path: 'schedules' });
     for (const handler of handlers) {
       const { cron, name, subject, service } = handler;
       if (cron === undefined) continue;
+      const { isOff, noOverlap } = cron;
+      const schedule = await CronSchedule.parse(cron, name);
+      const { expression, timeZone } = schedule;
+      // Other processes of the service may publish the schedules that this one does not.
+      const stored = options.schedules === false ? undefined : this.getStored(service);
+      stored?.declare({ subject, expression, timeZone, noOverlap, isOff });
+      const log = (text: string): void => events.log.log(`${name}: ${text}`);
+      const warn = (text: string): void => events.log.warn(`${name}: ${text}`);
+      if (isOff) {
+        log(`the schedule of "${subject}" is switched off by the option schedules`);
+        continue;
+      }
+      for (const text of schedule.listAmbiguities()) warn(text);
       const publisher = new CronPublisher({
-        subject,
-        service,
-        schedule: await CronSchedule.parse(cron, name),
-        driver,
-        // The broker of a test harness runs in this process.
-        emptyAfterMs: clock.scheduleTime === undefined ? 1_000 : 50,
+        ...this.createSetup(service),
+        ...{ subject, schedule, stored, problems: this.problems, log, warn },
         store: options.connection.driver === undefined ? store : undefined,
-        clock: clock.scheduleTime ?? clock,
-        realTime: realTimeOf(clock),
+        readIdleMs: noOverlap ? () => this.readIdleMs(handler) : undefined,
         isPaused: () => !this.isReceiving(handler),
-        problems: this.problems,
-        log: (text) => events.log.log(`${name}: ${text}`),
-        warn: (text) => events.log.warn(`${name}: ${text}`),
       });
       this.publishers.set(handler, publisher);
     }
@@ -47,12 +63,14 @@ export class CronJobs {
 
   /** Call it after subscribing: a new durable would miss an event that is published before it exists. */
   start(): void {
-    if (!this.isStopped) for (const publisher of this.publishers.values()) publisher.start();
+    if (this.isStopped) return;
+    for (const part of [...this.stored.values(), ...this.publishers.values()]) part.start();
+    if (this.publishers.size > 0) void this.warnOfSharedSubjects();
   }
 
   stop(): void {
     this.isStopped = true;
-    for (const publisher of this.publishers.values()) publisher.stop();
+    for (const part of [...this.stored.values(), ...this.publishers.values()]) part.stop();
   }
 
   getInfo(handler: SubscribableHandler): CronInfo | undefined {
@@ -62,5 +80,52 @@ export class CronJobs {
   /** Publishes what is due now. Never rejects. */
   async flush(): Promise<void> {
     await Promise.all([...this.publishers.values()].map((publisher) => publisher.flush()));
+  }
+
+  private getStored(service: string): StoredSchedules {
+    const onRead = (): void => this.publishers.forEach((publisher) => publisher.checkForMissed());
+    const warn = (text: string): void => this.context.events.log.warn(text);
+    const stored = this.stored.get(service) ?? new StoredSchedules({ ...this.createSetup(service), onRead, warn });
+    this.stored.set(service, stored);
+    return stored;
+  }
+
+  private createSetup(
+    service: string,
+  ): Pick<CronChannelSetup, 'service' | 'emptyAfterMs' | 'clock' | 'realTime'> & Pick<ServerContext, 'driver'> {
+    const { driver, clock } = this.context;
+    // The broker of a test harness runs in this process.
+    const emptyAfterMs = clock.scheduleTime === undefined ? 1_000 : 50;
+    return { service, driver, emptyAfterMs, clock: clock.scheduleTime ?? clock, realTime: realTimeOf(clock) };
+  }
+
+  /** The consumer is shared, so it shows the runs of all instances. */
+  private async readIdleMs({ subject, service }: SubscribableHandler): Promise<number | undefined> {
+    const channel = await this.context.driver.channels?.channel(subject);
+    const [consumer] = channel === undefined ? [] : ownSubscriptions(channel, service);
+    if (consumer === undefined) return Infinity;
+    return consumer.total > 0 ? undefined : (consumer.sinceAckMs ?? Infinity);
+  }
+
+  /** Of two services that clash, the one that starts later finds the other. */
+  private async warnOfSharedSubjects(): Promise<void> {
+    const { driver, options, events } = this.context;
+    const { connection } = options;
+    const { instances } = await queryInstances(driver, connection.driver === undefined ? connection.clusterId : '');
+    const reported = listReportedSchedules(instances);
+    for (const [{ name, subject, service }, { info }] of this.isStopped ? [] : this.publishers) {
+      const other = reported.find(
+        (one) =>
+          one.subject === subject &&
+          one.service !== service &&
+          (one.expression !== info.expression || one.timeZone !== info.timeZone),
+      );
+      if (other === undefined) continue;
+      const clash = printable(`"${other.service}" also schedules "${subject}", for "${other.expression}"`);
+      events.log.warn(
+        `${name}: the service ${clash}, so both jobs run at the times of both schedules; give each job a subject of ` +
+          `its own, such as "${service}.${subject}"`,
+      );
+    }
   }
 }

@@ -126,6 +126,29 @@ it('a migrated service can publish to its control channel immediately, and recei
   });
 });
 
+it('plan and service warn that a schedule stops until its channel is opened', async () => {
+  const migration = await MigrationFixture.start('embedded');
+  const [channel, name] = [fresh('invoices.export'), fresh('billing')];
+  const list = `${name}:cron-schedules`;
+  const onStan = await migration.stanDriver(fresh('command'));
+  await publish(onStan, channel, 1);
+  const schedules = [{ subject: channel, expression: '0 2 * * *', timeZone: 'UTC', since: new Date().toISOString() }];
+  const data = Buffer.from(JSON.stringify({ version: 1, schedules }));
+  await new Promise((resolve) => onStan.publish(list, data, resolve, '', 1));
+  await new TrackedService(migration, { channel, durableName: name, queueGroup: name }).runToEnd('stan', 1, 1);
+  const warning = `its schedule of ${channel} stops until "migrate open --channel ${channel}"`;
+  expect((await migrate(migration, 'plan')).output).toContain(warning);
+  await migration.startCopying();
+  for (const one of [channel, list]) await migration.waitUntilCaughtUp(one);
+  const { output } = await migrate(migration, 'service', name);
+  expect(output).toContain(warning);
+  expect(output).toContain(`${list} is open for stored schedules`);
+  expect(await migrate(migration, 'back', name)).toMatchObject({ code: 0 });
+  expect(await migrate(migration, 'service', name)).toMatchObject({ code: 0 });
+  expect(await migrate(migration, 'open', '--channel', channel)).toMatchObject({ code: 0 });
+  expect((await migrate(migration, 'plan')).output).not.toContain(warning);
+});
+
 it('a non-durable subscriber keeps a channel closed, unless the operator explicitly leaves it on STAN', async () => {
   const migration = await MigrationFixture.start('embedded');
   const channel = fresh('ticket:created');

@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, vi } from 'vitest';
 import { encodeCronEvent, parseCronEvent } from '../../../lib/core/cron/cron-event.js';
+import { parseSchedules } from '../../../lib/core/cron/stored-schedules.js';
 import { describeUnreadable, readMarker, toEntry } from '../../../lib/admin/dead-letters/dead-letter-entry.js';
 import { EventView } from '../../../lib/admin/shared/event-view.js';
 import { DeadLetterAssembler, parseDeadLetterReference } from '../../../lib/core/dead-letters/dead-letter-parts.js';
@@ -98,6 +99,22 @@ describe('recurring events that a release published', () => {
 
   it('equal those of this release, so that both deduplicate each other in a rolling deploy', () => {
     expect(encodeCronEvent(subject, schedule, dueAt)).toEqual({ headerText, data: Buffer.from(payload) });
+  });
+});
+
+describe('schedules that a release stored', () => {
+  const { list, manualRun } = read('stored-schedules/1.json') as Record<'list' | 'manualRun', Record<string, string>>;
+
+  it('are parsed completely', () => {
+    expect(parseSchedules(toBytes(list))).toEqual(list.schedules);
+  });
+
+  it('resume from the position in a manual run', () => {
+    const event = { headerText: manualRun.headerText!, timestampNs: 0 };
+    expect(parseCronEvent(event, { expression: '0 2 * * *', timeZone: 'Europe/Berlin' })).toEqual({
+      timeMs: Date.parse(manualRun.position!),
+      isOfOtherSchedule: false,
+    });
   });
 });
 

@@ -3,11 +3,12 @@ import { Payload } from '@nestjs/microservices';
 import type { StanCronEvent } from 'nestjs-stan';
 import { ServerStan, StanCron, StanModule } from 'nestjs-stan';
 import { MemoryEventStore, StanTestHarness } from 'nestjs-stan/testing';
+import type { StanTestHarnessOptions } from 'nestjs-stan/testing';
 import { describe, expect, it } from 'vitest';
 import { BillingModule } from '../../../examples/billing/billing.module.js';
 import { Accounts, PaymentProvider } from '../../../examples/billing/stand-ins.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
-import { quietFor } from '../../support/wait.js';
+import { latch, quietFor } from '../../support/wait.js';
 
 const hourMs = 3_600_000;
 const dayMs = 24 * hourMs;
@@ -16,7 +17,7 @@ describe.each([
   ['STAN', {}],
   ['JetStream', { broker: 'jetstream' }],
 ] as const)('schedules in a harness on %s', (_name, options) => {
-  async function startJob(expression: string) {
+  async function startJob(expression: string, more: Partial<StanTestHarnessOptions> = {}) {
     const runs: string[] = [];
     @Controller()
     class Jobs {
@@ -27,9 +28,9 @@ describe.each([
     }
     @Module({ imports: [StanModule.forRoot({ service: 'jobs', store: new MemoryEventStore() })], controllers: [Jobs] })
     class JobsModule {}
-    const harness = await StanTestHarness.start({ module: JobsModule, ...options });
+    const harness = await StanTestHarness.start({ module: JobsModule, ...options, ...more });
     cleanUpAfterTest(() => harness.close());
-    return { harness, runs };
+    return { harness, runs, JobsModule };
   }
 
   it('fire at each due time of advance(), also more than 24 days ahead', async () => {
@@ -47,6 +48,32 @@ describe.each([
     expect(runs).toHaveLength(3);
   });
 
+  it('do not stop the clock while they are paused, and fire again after a resume', async () => {
+    const { harness, runs } = await startJob('* * * * * *');
+    await harness.get(ServerStan).pause({ subject: 'jobs' });
+    await harness.advance('30d');
+    await harness.get(ServerStan).resume({ subject: 'jobs' });
+    await harness.advance('3s');
+    expect(runs).toHaveLength(4);
+  });
+
+  it('are all switched off by schedules: false, need no store then, and still handle emit()', async () => {
+    const { harness, runs, JobsModule } = await startJob('* * * * * *', {
+      schedules: false,
+      server: { store: undefined },
+    });
+    await harness.addApp({ module: JobsModule });
+    await harness.advance('30d');
+    await harness.emit('jobs', { dueAt: 'now' });
+    await harness.handled('jobs');
+    expect(runs).toEqual(['now']);
+  });
+
+  it('name advance() when a test waits for a run in vain', async () => {
+    const { harness } = await startJob('0 2 * * *');
+    await expect(harness.handled('jobs', undefined, { timeoutMs: 1 })).rejects.toThrow('follow only advance()');
+  });
+
   it('catch up on the latest due time after a pause', async () => {
     const { harness, runs } = await startJob('0 * * * *');
     await harness.get(ServerStan).pause({ subject: 'jobs' });
@@ -56,6 +83,47 @@ describe.each([
     await harness.settle();
     await harness.handled('jobs');
     expect(runs).toEqual([new Date(Math.floor(harness.broker.clock.nowMs() / hourMs) * hourMs).toISOString()]);
+  });
+});
+
+describe('a schedule with noOverlap in a harness', () => {
+  it('skips the due times of a blocked run, and no others', async () => {
+    const released = latch();
+    let runCount = 0;
+    @Controller()
+    class Jobs {
+      @StanCron('jobs', '* * * * * *', { noOverlap: true })
+      async run(): Promise<void> {
+        runCount += 1;
+        if (runCount === 3) await released.promise;
+      }
+    }
+    @Module({ imports: [StanModule.forRoot({ service: 'jobs' })], controllers: [Jobs] })
+    class JobsModule {}
+    const harness = await StanTestHarness.start({ module: JobsModule, broker: 'jetstream' });
+    cleanUpAfterTest(() => harness.close());
+    await harness.advance('6s');
+    expect(runCount).toBe(3);
+    released.open();
+    await harness.acked('jobs', undefined, { times: 3 });
+    await harness.advance('2s');
+    expect(runCount).toBe(5);
+  });
+});
+
+describe('a schedule that cannot work in a harness on STAN', () => {
+  it.each([
+    [{}, "server: { store: new MemoryEventStore() }, broker: 'jetstream', or schedules: false"],
+    [{ noOverlap: true }, "broker: 'jetstream', or schedules: false"],
+  ])('with the options %j, fails the start with the options of the harness', async (options, remedy) => {
+    @Controller()
+    class Jobs {
+      @StanCron('jobs', '0 2 * * *', options)
+      run(): void {}
+    }
+    @Module({ imports: [StanModule.forRoot({ service: 'jobs' })], controllers: [Jobs] })
+    class JobsModule {}
+    await expect(StanTestHarness.start({ module: JobsModule })).rejects.toThrow(`pass the test harness ${remedy}`);
   });
 });
 

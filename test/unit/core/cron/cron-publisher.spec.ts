@@ -1,6 +1,8 @@
 import { describe, expect, it } from 'vitest';
+import { encodeManualRun } from '../../../../lib/core/cron/cron-event.js';
 import { CronPublisher } from '../../../../lib/core/cron/cron-publisher.js';
 import { CronSchedule } from '../../../../lib/core/cron/cron-schedule.js';
+import { StoredSchedules } from '../../../../lib/core/cron/stored-schedules.js';
 import type { LastEvent, PublishAttemptDone } from '../../../../lib/core/driver/driver.js';
 import type { StanEventStore } from '../../../../lib/core/event-store.js';
 import { ProblemRegistry } from '../../../../lib/core/problems.js';
@@ -13,7 +15,10 @@ const never = new Promise<never>(() => undefined);
 /** A subject that deduplicates nothing, and the instances that publish to it. The clock starts at 00:00:01. */
 class Service {
   readonly clock = new FakeClock();
-  readonly events: (LastEvent & { readonly dueAt: string })[] = [];
+  readonly events: (Omit<LastEvent, 'data'> & { readonly dueAt: string })[] = [];
+  /** The messages on the subject of the stored schedules. */
+  readonly lists: Buffer[] = [];
+  isListForbidden = false;
   isConnected = true;
   isPaused = false;
   beforeReadReply: () => Promise<unknown> = () => Promise.resolve();
@@ -28,10 +33,49 @@ class Service {
     this.events.push({ dueAt: ' '.repeat(14) + 'other', headerText: '', timestampNs: this.clock.epochMs() * 1e6 });
   }
 
-  async start({ expression = '* * * * *', store = undefined as StanEventStore | undefined, skewMs = 0 } = {}) {
+  /** Like `StanAdmin.schedules.run()`. */
+  runNow(): void {
+    const dueAt = new Date(this.clock.epochMs()).toISOString();
+    const { headerText } = encodeManualRun(
+      'jobs',
+      { expression: '* * * * *', timeZone: 'UTC' },
+      dueAt,
+      this.events.at(-1),
+    );
+    this.events.push({ dueAt, headerText, timestampNs: this.clock.epochMs() * 1e6 });
+  }
+
+  async start({
+    expression = '* * * * *',
+    store = undefined as StanEventStore | undefined,
+    skewMs = 0,
+    isOff = false,
+    storesList = true,
+    readIdleMs = undefined as (() => Promise<number | undefined>) | undefined,
+  } = {}) {
     const { clock } = this;
     const instance = { skewMs, problems: new ProblemRegistry(clock), warnings: [] as string[] };
+    const stored = new StoredSchedules({
+      ...{ service: 'billing', emptyAfterMs: 0, clock, realTime: clock },
+      driver: {
+        isReady: () => true,
+        maxDataBytes: () => 1_000,
+        readLast: async () => {
+          if (this.isListForbidden) throw new Error('permission denied');
+          return this.lists.map((data) => ({ data, headerText: '', timestampNs: 0 })).at(-1);
+        },
+        publish: (_subject, data, done) => {
+          this.lists.push(data as Buffer);
+          queueMicrotask(() => done(undefined, ''));
+        },
+      },
+      onRead: () => publisher.checkForMissed(),
+      warn: (text) => instance.warnings.push(text),
+    });
+    stored.declare({ subject: 'jobs', expression, timeZone: 'UTC', noOverlap: false, isOff });
     const publisher = new CronPublisher({
+      stored: storesList ? stored : undefined,
+      readIdleMs,
       subject: 'jobs',
       service: 'billing',
       schedule: await CronSchedule.parse({ expression, timeZone: undefined }, 'Jobs.run'),
@@ -59,9 +103,10 @@ class Service {
       log: () => undefined,
       warn: (text) => instance.warnings.push(text),
     });
-    publisher.start();
+    if (storesList) stored.start();
+    if (!isOff) publisher.start();
     await settled();
-    return Object.assign(instance, { stop: () => publisher.stop() });
+    return Object.assign(instance, { stop: () => [publisher, stored].forEach((part) => part.stop()) });
   }
 }
 
@@ -99,6 +144,142 @@ describe('CronPublisher', () => {
     await service.start({ expression });
     await service.start({ expression });
     expect(service.published).toEqual(expected);
+  });
+
+  it('catches up on the first due time if the service was down then', async () => {
+    const service = new Service();
+    (await service.start()).stop();
+    await service.clock.advance(1.5 * minuteMs);
+    await service.start();
+    expect(service.published).toEqual(['01:00']);
+  });
+
+  it('catches up on the first due time of a changed schedule, but on none before the change', async () => {
+    const service = new Service();
+    service.emitManually();
+    (await service.start()).stop();
+    await service.clock.advance(3 * minuteMs);
+    (await service.start({ expression: '*/2 * * * *' })).stop();
+    expect(service.published).toEqual(['other']);
+    await service.clock.advance(2 * minuteMs);
+    await service.start({ expression: '*/2 * * * *' });
+    expect(service.published).toEqual(['other', '04:00']);
+  });
+
+  it('does not repeat a run whose event retention has removed', async () => {
+    const service = new Service();
+    const first = await service.start();
+    await service.clock.advance(1.5 * minuteMs);
+    first.stop();
+    service.events.length = 0;
+    await service.start();
+    expect(service.published).toEqual([]);
+  });
+
+  it('catches up on a time that a release without stored schedules has missed', async () => {
+    const service = new Service();
+    const old = await service.start({ storesList: false });
+    await service.clock.advance(minuteMs);
+    old.stop();
+    await service.clock.advance(2 * minuteMs);
+    await service.start();
+    expect(service.published).toEqual(['01:00', '03:00']);
+  });
+
+  it('starts with its next time after it was switched off', async () => {
+    const service = new Service();
+    const first = await service.start();
+    await service.clock.advance(minuteMs);
+    first.stop();
+    (await service.start({ isOff: true })).stop();
+    await service.clock.advance(2 * minuteMs);
+    await service.start();
+    expect(service.published).toEqual(['01:00']);
+  });
+
+  it('keeps the stored schedule of a newer deploy when its own first run is recorded', async () => {
+    const service = new Service();
+    await service.start();
+    await service.start({ expression: '0 0 1 1 *' });
+    await service.clock.advance(minuteMs);
+    expect(service.published).toEqual(['01:00']);
+    expect(JSON.parse(String(service.lists.at(-1))).schedules).toMatchObject([
+      { expression: '0 0 1 1 *', hasRun: false },
+    ]);
+  });
+
+  it('warns once while the stored schedules cannot be read, and catches up afterwards', async () => {
+    const service = new Service();
+    (await service.start()).stop();
+    await service.clock.advance(minuteMs);
+    service.isListForbidden = true;
+    const { warnings, problems } = await service.start();
+    await service.clock.advance(25_000);
+    expect([service.published, problems.list()]).toEqual([[], []]);
+    service.isListForbidden = false;
+    await service.clock.advance(12_000);
+    expect(service.published).toEqual(['01:00']);
+    expect(warnings).toEqual([expect.stringMatching(/"billing:cron-schedules".*permission denied/)]);
+  });
+
+  it.each([
+    ['{"version":2}', 'newer release'],
+    ['{"id":1}', 'not a list of schedules'],
+  ])('runs, but does not overwrite %s on the subject of the stored schedules', async (content, reason) => {
+    const service = new Service();
+    service.lists.push(Buffer.from(content));
+    const { warnings } = await service.start();
+    await service.clock.advance(minuteMs);
+    expect([service.published, service.lists.length]).toEqual([['01:00'], 1]);
+    expect(warnings).toEqual([expect.stringContaining(reason)]);
+  });
+
+  it.each([
+    ['its first time', 0, ['03:01', '03:01', '03:00']],
+    ['a later time', minuteMs, ['01:00', '04:01', '04:01', '04:00']],
+  ])('still catches up on %s after manual runs, and only once', async (_title, upMs, expected) => {
+    const service = new Service();
+    const first = await service.start();
+    await service.clock.advance(upMs);
+    first.stop();
+    await service.clock.advance(3 * minuteMs);
+    service.runNow();
+    service.runNow();
+    (await service.start()).stop();
+    expect(service.published).toEqual(expected);
+    service.runNow();
+    await service.start();
+    expect(service.published).toHaveLength(expected.length + 1);
+  });
+
+  it('with noOverlap, skips a time at which a run had not ended, and a restart does not make it up', async () => {
+    const service = new Service();
+    let endedAtMs: number | undefined = 0;
+    const readIdleMs = async () => (endedAtMs === undefined ? undefined : service.clock.epochMs() - endedAtMs);
+    const { warnings } = await service.start({ readIdleMs });
+    await service.clock.advance(minuteMs);
+    endedAtMs = undefined;
+    await service.clock.advance(minuteMs);
+    endedAtMs = service.clock.epochMs();
+    await service.start({ readIdleMs });
+    await service.clock.advance(minuteMs);
+    expect(service.published).toEqual(['01:00', '03:00']);
+    expect(warnings).toEqual([expect.stringMatching(/skipped the run of "jobs" at .*T00:02:00/)]);
+  });
+
+  it('releases a connection without reading if the attempt expired while it waited', async () => {
+    const service = new Service();
+    const store = new MemoryEventStore();
+    const waiting: (() => void)[] = [];
+    store.transaction = (work) => new Promise<void>((resolve) => waiting.push(resolve)).then(() => work({} as never));
+    store.recordInbox = async () => true;
+    await service.start({ store });
+    await service.clock.advance(minuteMs + 10_000);
+    let readCount = 0;
+    service.beforeReadReply = async () => (readCount += 1);
+    waiting[0]!();
+    await settled();
+    expect(readCount).toBe(0);
   });
 
   it('resumes from the time at which another publisher stored the last event', async () => {

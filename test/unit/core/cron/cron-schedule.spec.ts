@@ -49,6 +49,47 @@ describe('CronSchedule', () => {
   });
 });
 
+describe('CronSchedule and the expressions of other schedulers', () => {
+  /** Friday. */
+  const fromMs = Date.parse('2027-01-01T00:00:00Z');
+
+  it.each([
+    ['@nestjs/schedule', '0 */30 9-17 * * *', '01-01T09:00'],
+    ['@nestjs/schedule', '0 0 * * 7', '01-03T00:00'],
+    ['crontab', '30 4 13 * MON', '01-04T04:30'],
+    ['crontab', '0 0 */2 * +MON', '01-11T00:00'],
+    ['Kubernetes', '@weekly', '01-03T00:00'],
+    ['Kubernetes', '0 ? * * *', '01-01T01:00'],
+    ['Quartz', '0 15 10 L * ?', '01-31T10:15'],
+    ['Quartz', '0 15 10 ? * FRI#3', '01-15T10:15'],
+    ['AWS, without the year', '0 18 ? * MON-FRI', '01-01T18:00'],
+  ])('keeps the meaning that %s gives "%s", without a warning', async (_source, expression, first) => {
+    const schedule = await parse(expression);
+    expect([schedule.next(fromMs), schedule.listAmbiguities()]).toEqual([Date.parse(`2027-${first}Z`), []]);
+  });
+
+  it.each([
+    ['@nestjs/schedule', '@weekdays', 'five fields'],
+    ['crontab', '@reboot', 'not supported'],
+    ['Kubernetes', 'CRON_TZ=UTC 0 2 * * *', 'illegal characters'],
+    ['Quartz', '0 0/5 * * * ?', '*/step'],
+    ['Quartz', '0 15 10 * * ? 2027', '7 parts'],
+    ['AWS', '0 10 * * ? *', 'format of AWS'],
+    ['AWS', '0 18 ? * MON-FRI *', 'format of AWS'],
+  ])('rejects what %s writes as "%s", with the reason', async (_source, expression, reason) => {
+    await expect(parse(expression)).rejects.toThrow(reason);
+  });
+
+  it.each([
+    ['0 0 12 ? * 2', 'UTC', 'in Quartz and AWS it is Sunday'],
+    ['0 0 */2 * 1', 'UTC', 'its day or its weekday'],
+    ['0 0 13 * 0-6', 'UTC', 'its day or its weekday'],
+    ['0 2 * * *', 'BST', 'is read as Asia/Dhaka'],
+  ])('warns that "%s" in %s is ambiguous', async (expression, timeZone, warning) => {
+    expect((await parse(expression, timeZone)).listAmbiguities()).toEqual([expect.stringContaining(warning)]);
+  });
+});
+
 describe('CronSchedule and daylight saving time', () => {
   it.each([
     ['fires a skipped time when the gap ends', '30 2 * * *', '2027-03-28', ['01:00']],

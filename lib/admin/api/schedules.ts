@@ -1,0 +1,73 @@
+import type { ActionResult, Page, PageQuery, UnavailableSource } from './common.js';
+import type { EventState } from './events.js';
+
+/**
+ * The `@StanCron` jobs of all services, including stopped ones. On STAN it needs `monitoring`.
+ * @publicApi
+ */
+export interface StanAdminSchedules {
+  /** Sorted by service and subject. */
+  list(query?: ScheduleQuery): Promise<SchedulePage>;
+  /**
+   * Runs a job now, without moving its schedule. Resolves once the event is stored.
+   * @throws AdminError (STAN_NOT_FOUND) if the subject has no schedule; (STAN_REJECTED) if a job with `noOverlap` is running
+   */
+  run(request: ScheduleRunRequest): Promise<ScheduleRunResult>;
+}
+
+/** @publicApi */
+export interface ScheduleQuery extends PageQuery {
+  readonly service?: string | undefined;
+  readonly subject?: string | undefined;
+}
+
+/** @publicApi */
+export interface SchedulePage extends Page<ScheduleItem> {
+  readonly unavailable: readonly UnavailableSource[];
+}
+
+/**
+ * One job of one service. Times are in ISO 8601 and UTC.
+ * @publicApi
+ */
+export interface ScheduleItem {
+  readonly service: string;
+  readonly subject: string;
+  readonly expression: string;
+  readonly timeZone: string;
+  readonly noOverlap: boolean;
+  /** `off`: switched off by the option `schedules`. `stopped`: no running instance has this schedule. */
+  readonly state: 'active' | 'off' | 'stopped';
+  /** Only if it is `active`. */
+  readonly nextDueAt?: string | undefined;
+  /** Absent if the job has never run, or retention has removed the event. */
+  readonly lastRun?: ScheduleRun | undefined;
+}
+
+/**
+ * The last event of a job.
+ * @publicApi
+ */
+export interface ScheduleRun {
+  readonly sequence: number;
+  readonly storedAt: string;
+  /** True unless a schedule has published it. */
+  readonly isManual: boolean;
+  /** `sent` while it is running. */
+  readonly state: EventState;
+  /** Why it is `failing` or `dead-lettered`. */
+  readonly error?: string | undefined;
+}
+
+/** @publicApi */
+export interface ScheduleRunRequest {
+  readonly subject: string;
+  /** Rejects the request unless the job belongs to this service. */
+  readonly service?: string | undefined;
+}
+
+/** @publicApi */
+export interface ScheduleRunResult extends ActionResult {
+  /** The payload's `dueAt` and the event's id: the time of the request. */
+  readonly dueAt: string;
+}

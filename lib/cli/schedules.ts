@@ -1,0 +1,53 @@
+import type { ScheduleItem } from '../admin/index.js';
+import { formatTime } from '../admin/shared/format.js';
+import { printUnavailable, printWarnings, withAdmin } from './shared/admin.js';
+import type { CliIo } from './shared/cli-io.js';
+import { printLine } from './shared/cli-io.js';
+import type { ConnectionFlags } from './shared/connection.js';
+import { addConnectionFlags } from './shared/connection.js';
+import { printJson, printTable } from './shared/output.js';
+import { createProgram, onRun, runProgram, toSubject } from './shared/program.js';
+
+interface ScheduleFlags extends ConnectionFlags {
+  readonly service?: string;
+  readonly json?: boolean;
+}
+
+/** Runs `nestjs-stan schedules`: lists the `@StanCron` jobs, or runs one now. */
+export function runSchedules(argv: readonly string[], io: CliIo): Promise<number> {
+  const program = createProgram('schedules', 'Lists the @StanCron jobs, or runs one now.', io);
+
+  const list = addConnectionFlags(program.command('list').description('list the jobs, each with its last run'), io)
+    .option('--service <name>', 'only this service')
+    .option('--json', 'print JSON');
+  onRun(list, async (flags: ScheduleFlags) => {
+    const query = { service: flags.service, limit: Number.MAX_SAFE_INTEGER };
+    const { items, unavailable } = await withAdmin(flags, io, (admin) => admin.schedules.list(query));
+    if (flags.json === true) printJson(io, items);
+    else if (items.length > 0) printTable(io, columns, items.map(toCells));
+    else io.stderr.write('no service has a schedule\n');
+    return printUnavailable(io, unavailable) ? 1 : 0;
+  });
+
+  const run = addConnectionFlags(program.command('run').description('run a job now; its schedule does not move'), io)
+    .argument('<subject>', 'the subject of the job', toSubject)
+    .option('--service <name>', 'fail unless the job belongs to this service');
+  onRun(run, async (subject: string, flags: ScheduleFlags) => {
+    const { service } = flags;
+    const { dueAt, warnings } = await withAdmin(flags, io, (admin) => admin.schedules.run({ subject, service }));
+    printWarnings(io, warnings);
+    printLine(io.stdout, `published a run of "${subject}" with dueAt ${dueAt}; "schedules list" shows its result`);
+  });
+
+  return runProgram(program, argv, io);
+}
+
+const columns = ['SUBJECT', 'SERVICE', 'SCHEDULE', 'NEXT', 'LAST RUN', 'RESULT'].map((title) => ({ title }));
+
+function toCells({ subject, service, expression, timeZone, state, nextDueAt, lastRun }: ScheduleItem): string[] {
+  const job = [subject, service, `${expression} (${timeZone})`, formatTime(nextDueAt ?? state)];
+  if (lastRun === undefined) return [...job, 'none', ''];
+  const { storedAt, isManual, error } = lastRun;
+  const result = error === undefined ? lastRun.state : `${lastRun.state}: ${error}`;
+  return [...job, formatTime(storedAt) + (isManual ? ' (manual)' : ''), result];
+}
