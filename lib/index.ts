@@ -35,6 +35,7 @@ export type { StanServiceAsyncOptions } from './nest/stan.module.js';
 // The client that publishes
 export { ClientStan } from './nest/client-stan.js';
 export { StanRecord, StanRecordBuilder } from './core/publishing/outgoing-event.js';
+export type { StanSendOptions } from './nest/requests/send-request.js';
 export type { PublishErrorEvent, StanClientEvents } from './nest/events/client-events.js';
 export { InjectStanClient, StanModule, getStanClientToken } from './nest/stan.module.js';
 export type {
@@ -113,6 +114,7 @@ export type {
   HandleAbout,
   HandleOutcome,
   PublishAbout,
+  RequestAttributes,
   StanTelemetry,
 } from './core/options/server-and-client.js';
 export type { StanPublishContract, StanPublishOptions, PublishReceipt } from './core/options/publish.js';
@@ -260,4 +262,5 @@ export {
   type PublishFailureDetails,
   type PublishTimeoutFacts,
 } from './core/errors/publish.js';
+export { NoReplyError, NoRespondersError } from './core/errors/requests.js';
 export { StanError, type StanErrorCode } from './core/errors/base.js';

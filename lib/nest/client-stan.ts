@@ -1,7 +1,6 @@
 import type { OnApplicationBootstrap, OnApplicationShutdown } from '@nestjs/common';
 import { ClientProxy } from '@nestjs/microservices';
 import type { ReadPacket, WritePacket } from '@nestjs/microservices';
-import { throwError } from 'rxjs';
 import type { Observable } from 'rxjs';
 
 import { backoffDelayMs } from '../core/backoff.js';
@@ -14,7 +13,7 @@ import {
   NotConnectedError,
   StanClosedError,
 } from '../core/errors/connection.js';
-import { MessagePatternUnsupportedError } from '../core/errors/options.js';
+import { plural } from '../core/errors/describe.js';
 import { GuardedTelemetry, getServerAddress } from '../core/observe/telemetry.js';
 import { PublishObserver } from '../core/observe/publish-observer.js';
 import { resolveClientOptions } from '../core/options/resolve-server.js';
@@ -25,7 +24,7 @@ import type { StanEmitOptions } from '../core/payload/headers.js';
 import type { PublishReceipt } from '../core/options/publish.js';
 import type { StanRecord } from '../core/publishing/outgoing-event.js';
 import { assertCancelable } from '../core/publishing/publish-timing.js';
-import { Publisher, patternText } from '../core/publishing/publisher.js';
+import { Publisher } from '../core/publishing/publisher.js';
 import { brokerNamesOf, driverFor } from '../drivers/choose-driver.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
 import { ClientConnection } from './client/client-connection.js';
@@ -37,10 +36,12 @@ import type { StanClientEvents } from './events/client-events.js';
 import { checkListener } from './events/event-hub.js';
 import { SafeLogger } from './log/log.js';
 import { assertPattern } from './metadata/handler-metadata.js';
+import { sendRequest } from './requests/send-request.js';
+import type { RequestSender, StanSendOptions } from './requests/send-request.js';
 import { forcedCloseTimeoutMs, getRemainingDrainMs } from './shutdown/drain-budget.js';
 
 /**
- * The Nest client that publishes events. A publish succeeds only when the server has acknowledged that it is stored.
+ * The Nest client that publishes events and sends requests. A publish succeeds only when the server has acknowledged that it is stored.
  *
  * It connects on the first event, on `connect()`, or when the application has started, whichever comes first; an
  * unreachable broker does not block the start, and is retried until the client is closed. It closes in `onApplicationShutdown`, after the handlers of `ServerStan`
@@ -57,6 +58,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   private readonly logger = new SafeLogger(ClientStan.name);
   private readonly options: ResolvedClientOptions;
   private readonly publisher: Publisher;
+  private readonly requestSender: RequestSender;
   private readonly clientEvents: ClientEvents;
   private connection: ClientConnection | undefined;
   private closing: Promise<void> | undefined;
@@ -72,6 +74,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     this.logger.wantFields(this.options.logFields);
     this.clientEvents = new ClientEvents(this.options.connection, this.logger);
     this.publisher = this.makePublisher();
+    this.requestSender = this.makeRequestSender();
     registerIdleClient(this.options.connection);
   }
 
@@ -94,7 +97,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   }
 
   /**
-   * Waits up to `drainTimeoutMs` for pending publishes, fails the rest with `StanClosedError`, and closes the session.
+   * Waits up to `drainTimeoutMs` for pending publishes and replies, fails the rest with `StanClosedError`, and closes the session.
    * Later publishes fail with `StanClosedError`. Idempotent, callable at any time; never rejects.
    */
   close(): Promise<void> {
@@ -158,11 +161,13 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   }
 
   /**
-   * Request-reply is not supported: a call does not compile, and through `ClientProxy` it errors with
-   * `MessagePatternUnsupportedError`.
+   * Sends a request over core NATS for each subscription to the result, and emits every reply. A request is neither
+   * stored nor retried. The observable errors with the handler's `RpcException`, or with a `StanError` such as
+   * `NoRespondersError` or `NoReplyError`. To send headers, pass a `NatsRecord` from Nest's `NatsRecordBuilder` as `data`.
    */
-  override send<TResult = never>(pattern: never): Observable<TResult> {
-    return throwError(() => new MessagePatternUnsupportedError('send()', patternText(pattern)));
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any -- Nest's defaults
+  override send<TResult = any, TInput = any>(pattern: unknown, data: TInput, options?: StanSendOptions): Observable<TResult> {
+    return sendRequest(this.requestSender, pattern, data, options) as Observable<TResult>;
   }
 
   /**
@@ -235,8 +240,12 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   }
 
   protected publish(packet: ReadPacket, callback: (packet: WritePacket) => void): () => void {
-    callback({ err: new MessagePatternUnsupportedError('send()', patternText(packet.pattern)), isDisposed: true });
-    return () => undefined;
+    const subscription = this.send<unknown>(packet.pattern, packet.data).subscribe({
+      next: (response) => callback({ response }),
+      error: (err: unknown) => callback({ err, isDisposed: true }),
+      complete: () => callback({ isDisposed: true }),
+    });
+    return () => subscription.unsubscribe();
   }
 
   private get isStan(): boolean {
@@ -277,14 +286,34 @@ export class ClientStan<TEvents extends Record<string, any> = any>
       toSubject: assertPattern,
       dispatchHook: {
         isSet: () => this.onDispatchHook !== undefined,
-        getMetadata: (pattern, data) =>
-          (this.createPacket(pattern, data) as ReadPacket & { readonly metadata?: unknown }).metadata,
+        getMetadata: (pattern, data) => this.getDispatchMetadata(pattern, data),
       },
       isClosed: () => this.closing !== undefined,
       isStan: this.isStan,
       ledger: () => this.connection?.ledger,
       openLedger: () => this.openConnection().ledger,
     });
+  }
+
+  private makeRequestSender(): RequestSender {
+    const { requestTimeoutMs, telemetry } = this.options;
+    return {
+      timeoutMs: requestTimeoutMs,
+      telemetry:
+        telemetry?.request === undefined
+          ? undefined
+          : new GuardedTelemetry(telemetry, (error) => this.logger.failed('the telemetry', error)),
+      getMetadata: (pattern, data) =>
+        this.onDispatchHook === undefined ? undefined : this.getDispatchMetadata(pattern, data),
+      openClient: () => {
+        if (this.closing !== undefined) throw new StanClosedError('send a request');
+        return this.openConnection().openRequests();
+      },
+    };
+  }
+
+  private getDispatchMetadata(pattern: unknown, data: unknown): unknown {
+    return (this.createPacket(pattern, data) as ReadPacket & { readonly metadata?: unknown }).metadata;
   }
 
   /** Returns the current connection. Opens one on first use, and again after one has failed to connect. */
@@ -340,7 +369,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
 
   private async drainAndClose(drainTimeoutMs = this.options.drainTimeoutMs): Promise<void> {
     const isDrained = await isDoneWithin(drainTimeoutMs, this.drain());
-    if (!isDrained) this.logger.warn(new DrainTimeoutError(drainTimeoutMs, 0, this.pending().count).message);
+    if (!isDrained) this.warnOfUndrained(drainTimeoutMs);
     this.publisher.abort();
     this.missed?.retry?.cancel();
     this.missed = undefined;
@@ -350,10 +379,17 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     else await connection.close(isDrained ? undefined : forcedCloseTimeoutMs);
   }
 
+  private warnOfUndrained(timeoutMs: number): void {
+    const [publishes, requests] = [this.pending().count, this.connection?.requests?.openCount ?? 0];
+    if (publishes > 0 || requests === 0) this.logger.warn(new DrainTimeoutError(timeoutMs, 0, publishes).message);
+    if (requests > 0) this.logger.warn(`not drained within ${timeoutMs} ms: ${plural(requests, 'request')} still open`);
+  }
+
   private async drain(): Promise<void> {
     // Events that are still being serialized must reach the ledger first.
     await this.publisher.drain();
     await this.connection?.ledger.drain();
+    await this.connection?.requests?.drain();
   }
 }
 

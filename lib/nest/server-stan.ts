@@ -30,6 +30,8 @@ import type { ProcessingHooks } from './handlers/run-handler.js';
 import { SafeLogger } from './log/log.js';
 import { patchNest, serverHooksKey } from './patches/registration.js';
 import type { ServerHooks } from './patches/registration.js';
+import { splitHandlers } from './requests/request-handlers.js';
+import { RequestServer } from './requests/request-server.js';
 import { AppShutdown } from './shutdown/app-shutdown.js';
 import { STAN_TRANSPORT } from './stan-event-pattern.js';
 import type { HandlerLoad } from './subscriptions/handler-subscription.js';
@@ -39,7 +41,7 @@ import type { SubscriptionInfo } from './subscriptions/subscriptions.js';
 
 /**
  * The Nest transport that receives events: one subscription per `@EventPattern` handler, and each event is acked when
- * its handler has finished. Pass it to Nest as `strategy`.
+ * its handler has finished. With `answerRequests` it also runs `@MessagePattern` handlers. Pass it to Nest as `strategy`.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) from the constructor, naming the option
  * @publicApi
  */
@@ -54,7 +56,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   healthSources: Partial<Record<'client' | 'outbox', { problems(): readonly string[] }>> = {};
   /** The steps of this server in the shutdown of its app. @internal */
   readonly appShutdown: AppShutdown = new AppShutdown({
-    drain: () => this.opened?.drain() ?? this.closeOnce(),
+    drain: () => (this.opened === undefined ? this.closeOnce() : this.drain()),
     close: () => this.close(),
     closeSession: () => this.closeOnce(),
     onFailure: (error) => this.serverEvents.log.failed('a shutdown step', error),
@@ -67,6 +69,8 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   private readonly nestStartHook = this.onProcessingStartHook;
   private clock = systemClock;
   private opened: Subscriptions | undefined;
+  /** Set if there are request handlers. */
+  private requests: RequestServer | undefined;
   private closing: Promise<void> | undefined;
   private hasListened = false;
   private isListening = false;
@@ -165,14 +169,18 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   }
 
   private async start(): Promise<void> {
-    const checked = checkHandlers(this.registry.handlers, this.options);
-    this.diagnostics.beforeConnect(checked, this.transportId);
+    const { eventHandlers, requestHandlers } = splitHandlers(this.registry.handlers, this.options);
+    const checked = checkHandlers(eventHandlers, this.options);
+    this.diagnostics.beforeConnect(checked, this.transportId, requestHandlers.length > 0);
     await this.reopen();
 
     const { clock, options, serverEvents: events } = this;
     const driver = this.makeDriver(options.connection, clock);
     const subscriptions = new Subscriptions({ driver, clock, options, events }, this.runner);
     this.opened = subscriptions;
+    const setup = { options, log: () => events.log, hooks: () => this.getProcessingHooks() };
+    const requests = requestHandlers.length === 0 ? undefined : new RequestServer(driver, requestHandlers, setup);
+    this.requests = requests;
     // Added after the listeners of the subscriptions, so that the app's listeners see their updated state.
     driver.on((event) => {
       if (event.type === 'status') this._status$.next(event.status);
@@ -188,14 +196,15 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     await driver.connect();
 
     const { clientId } = this.options.connection;
-    const handlers = plural(checked.handlers.length, 'handler');
+    const handlers = plural(eventHandlers.length + requestHandlers.length, 'handler');
     this.serverEvents.log.log(`connected as "${clientId}", subscribing ${handlers}`);
-    const resolved = await resolvePodDurables(checked, this.registry.handlers, options, driver, (text) =>
+    const resolved = await resolvePodDurables(checked, eventHandlers, options, driver, (text) =>
       events.log.warn(text),
     );
     await this.serverEvents.findLostEvents(resolved.handlers);
     subscriptions.serveReports(resolved, () => this.listReportedProblems());
     await subscriptions.start(resolved);
+    await requests?.start();
     this.serverEvents.log.log(`listening as "${clientId}" with ${handlers}`);
     this.diagnostics.afterSubscribe(resolved, driver);
   }
@@ -218,9 +227,13 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
    * again after them, so an override must be idempotent too.
    */
   close(): Promise<void> {
-    if (this.appShutdown.takeDeferredClose() && this.opened !== undefined) return this.opened.drain();
+    if (this.appShutdown.takeDeferredClose() && this.opened !== undefined) return this.drain();
     this.isListening = false;
     return this.closeOnce();
+  }
+
+  private async drain(): Promise<void> {
+    await Promise.all([this.opened?.drain(), this.requests?.drain()]);
   }
 
   private closeOnce(): Promise<void> {
@@ -229,6 +242,8 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   }
 
   private async closeSession(): Promise<void> {
+    if (this.requests !== undefined) await this.drain();
+    this.requests = undefined;
     if (this.opened === undefined) this._status$.next('closed');
     else await this.opened.close();
     this.opened = undefined;
@@ -356,6 +371,11 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   /** The option `publishOnly`. @internal */
   get publishOnly(): boolean {
     return this.options.publishOnly;
+  }
+
+  /** The option `answerRequests`. @internal */
+  get answerRequests(): boolean {
+    return this.options.answerRequests;
   }
 
   /** The option `driver`, so that a test can publish with the same one. @internal */

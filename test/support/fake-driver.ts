@@ -168,6 +168,11 @@ export interface FakeRestore {
  * synchronously.
  */
 export class FakeDriver implements Driver {
+  /** Requests are tested against brokers. */
+  get core(): never {
+    throw new Error('FakeDriver has no core NATS');
+  }
+
   /** Counts sessions from 1; 0 before the first one. */
   session = 0;
   /** Every publish attempt that reached the fake, in order of sending. */

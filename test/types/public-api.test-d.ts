@@ -96,8 +96,7 @@ export class Publisher {
     expectTypeOf(this.events.emit('ticket:created', { id: 1 })).toEqualTypeOf<Observable<PublishReceipt>>();
     expectTypeOf(this.billing.status).toEqualTypeOf<Observable<StanStatus>>();
     expectTypeOf(this.proxy.emit('ticket:created', {})).toExtend<Observable<unknown>>();
-    // @ts-expect-error: an event bus is one-way
-    this.events.send('sum', [1, 2]);
+    expectTypeOf(this.events.send<number>('sum', [1, 2], { timeoutMs: 500 })).toEqualTypeOf<Observable<number>>();
   }
 }
 

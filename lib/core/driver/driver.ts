@@ -6,6 +6,7 @@ import type { ResolvedConnectionOptions, StanDriverChoice } from '../options/con
 import type { StartAt } from '../options/subscription.js';
 import type { EncodedData } from '../encoded-data.js';
 import type { ChannelSource } from '../channel-info.js';
+import type { CoreNats } from './core-nats.js';
 
 /**
  * The interface between the delivery rules (`core/`) and one broker's client (`drivers/*`).
@@ -25,6 +26,9 @@ export interface Driver {
 
   /** Maps subjects to streams, if one stream can store several subjects. Without it, each subject is ordered on its own. */
   readonly streamRouter?: StreamRouter;
+
+  /** Requests and replies on the same connection. */
+  readonly core: CoreNats;
 
   /** True while a session is up and its transport is connected: a publish now is sent at once. */
   isReady(): boolean;

@@ -88,7 +88,8 @@ export interface HandlerConflictFacts {
 }
 
 /**
- * Two handlers have the same subject, queue group and durable name, so they would split the events between them.
+ * Two handlers have the same subject, queue group and durable name, so they would split the events between them. Or
+ * two request handlers have overlapping patterns.
  * @publicApi
  */
 export class HandlerConflictError extends StanError {
@@ -100,19 +101,27 @@ export class HandlerConflictError extends StanError {
   readonly queueGroup: string | undefined;
   readonly durableName: string | undefined;
 
-  constructor(facts: HandlerConflictFacts, options?: ErrorOptions) {
+  constructor(facts: HandlerConflictFacts, { overlappingRequests, ...options }: HandlerConflictOptions = {}) {
     const { firstHandler, secondHandler, subject, queueGroup, durableName } = facts;
-    super(
-      `${firstHandler} and ${secondHandler} both handle "${subject}" with queue group ${named(queueGroup)} and durable name ` +
-        `${named(durableName)}: each event would reach only one of them; give one of them a queueGroup or durableName of its own`,
-      options,
-    );
+    const conflict =
+      overlappingRequests === undefined
+        ? `both handle "${subject}" with queue group ${named(queueGroup)} and durable name ${named(durableName)}: ` +
+          'each event would reach only one of them; give one of them a queueGroup or durableName of its own'
+        : `have the overlapping patterns "${overlappingRequests}" and "${subject}": either could reply to a request; ` +
+          'change one of the patterns';
+    super(`${firstHandler} and ${secondHandler} ${conflict}`, options);
     this.firstHandler = firstHandler;
     this.secondHandler = secondHandler;
     this.subject = subject;
     this.queueGroup = queueGroup;
     this.durableName = durableName;
   }
+}
+
+/** Used only in the message. */
+interface HandlerConflictOptions extends ErrorOptions {
+  /** For request handlers: the pattern of the first one. */
+  readonly overlappingRequests?: string;
 }
 
 function named(name: string | undefined): string {
@@ -122,13 +131,14 @@ function named(name: string | undefined): string {
 const alternatives = {
   // A decorator prefixes the pattern with its method: `Orders.created: get_order`.
   '@MessagePattern': (pattern: string) =>
+    'to reply to requests over NATS, set answerRequests: true, and use a method that handles no events; ' +
     `if another transport of this app handles it, name that transport: @MessagePattern('${pattern.replace(/^\S+: /, '')}', Transport.TCP); ` +
     'for events use @EventPattern or @StanEventPattern',
   'send()': () => 'use emit() or emitAsync(), and a client of another transport (NATS, TCP, HTTP) for requests',
 } as const;
 
 /**
- * Request-reply was used on this transport: `@MessagePattern` on a handler, or `send()` on a client.
+ * A handler has `@MessagePattern`, but its server lacks the option `answerRequests`, or its method also handles events.
  * @publicApi
  */
 export class MessagePatternUnsupportedError extends StanError {

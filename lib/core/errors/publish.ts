@@ -123,8 +123,13 @@ export class PublishBufferFullError extends StanError {
   }
 }
 
+/** Used only in the message. */
+interface MessageKindOptions extends ErrorOptions {
+  readonly kind?: 'event' | 'request' | 'reply';
+}
+
 /**
- * An event exceeds the server's `max_payload`. Nothing was sent.
+ * An event or a request exceeds the server's `max_payload`. Nothing was sent.
  * @publicApi
  */
 export class PayloadTooLargeError extends StanError {
@@ -134,10 +139,10 @@ export class PayloadTooLargeError extends StanError {
     readonly subject: string,
     readonly sizeBytes: number,
     readonly limitBytes: number,
-    options?: ErrorOptions,
+    { kind = 'event', ...options }: MessageKindOptions = {},
   ) {
     super(
-      `the event for "${subject}" has ${sizeBytes} bytes, but the server's limit is ${limitBytes}; ` +
+      `the ${kind} for "${subject}" has ${sizeBytes} bytes, but the server's limit is ${limitBytes}; ` +
         `send a reference to the data, or raise the server's max_payload`,
       options,
     );
@@ -145,7 +150,7 @@ export class PayloadTooLargeError extends StanError {
 }
 
 /**
- * The data of an event could not be turned into bytes. Nothing was sent.
+ * The data of an event or a request could not be turned into bytes. Nothing was sent.
  * @publicApi
  */
 export class SerializationFailedError extends StanError {
@@ -153,12 +158,10 @@ export class SerializationFailedError extends StanError {
 
   constructor(
     readonly reason: string,
-    options?: ErrorOptions,
+    { kind = 'event', ...options }: MessageKindOptions = {},
   ) {
-    super(
-      `the data of the event cannot be serialized: ${reason}; emit plain JSON data, or plug in a serializer`,
-      options,
-    );
+    const advice = kind === 'event' ? 'emit plain JSON data, or plug in a serializer' : 'send plain JSON data';
+    super(`the data of the ${kind} cannot be serialized: ${reason}; ${advice}`, options);
   }
 }
 
@@ -172,9 +175,9 @@ export class InvalidHeadersError extends StanError {
   constructor(
     readonly subject: string,
     readonly reason: string,
-    options?: ErrorOptions,
+    { kind = 'event', ...options }: MessageKindOptions = {},
   ) {
-    super(`the headers of the event for "${subject}" cannot be sent: ${reason}`, options);
+    super(`the headers of the ${kind} for "${subject}" cannot be sent: ${reason}`, options);
   }
 }
 

@@ -5,7 +5,7 @@ import type { DeliveryEvent } from '../delivery/delivery-event.js';
 import type { DriverEvent } from '../driver/driver.js';
 import { ignoreRejection } from '../errors/describe.js';
 import type { CountingEvent } from '../inbox/gated-handler.js';
-import type { HandleAbout, HandleOutcome, PublishAbout, StanTelemetry } from '../options/server-and-client.js';
+import type { HandleAbout, HandleOutcome, PublishAbout, RequestAttributes, StanTelemetry } from '../options/server-and-client.js';
 import { decodeHeaders } from '../payload/headers.js';
 
 /** Isolates the user's telemetry: its errors are only reported, and the wrapped operation runs exactly once. */
@@ -23,6 +23,10 @@ export class GuardedTelemetry {
 
   handle(attributes: HandleAbout, run: () => Promise<void>): Promise<void> {
     return this.around(run, (once) => this.telemetry.handle(attributes, attributes.headers, once));
+  }
+
+  request(attributes: RequestAttributes, headers: Map<string, string>, run: () => Promise<void>): Promise<void> {
+    return this.around(run, (once) => this.telemetry.request?.(attributes, headers, once));
   }
 
   settled(attributes: HandleAbout, outcome: HandleOutcome): void {

@@ -69,6 +69,7 @@ export function resolveServerOptions(input: StanServerOptions, names: DriverOpti
     lag,
     service,
     publishOnly,
+    answerRequests: given.answerRequests ?? false,
     control: control ?? (service === undefined ? undefined : getControlSubject(service)),
   });
 }
@@ -81,8 +82,9 @@ export function resolveServerOptions(input: StanServerOptions, names: DriverOpti
 export function resolveClientOptions(input: StanClientOptions, names: DriverOptionNames): ResolvedClientOptions {
   const location = createOptionLocation('client', 'ClientStan', names);
   assertKnownOptions(clientOptionGroups, input, location);
-  const { serializer, contract } = readKnownOptions(OwnClientOptions, input, location);
-  return Object.freeze({ ...resolveSharedParts(input, names, location), serializer, contract });
+  const { serializer, contract, ...own } = readKnownOptions(OwnClientOptions, input, location);
+  const { requestTimeoutMs } = { ...getDefaults(OwnClientOptions), ...own };
+  return Object.freeze({ ...resolveSharedParts(input, names, location), serializer, contract, requestTimeoutMs });
 }
 
 function resolveSharedParts(input: object, names: DriverOptionNames, location: OptionLocation) {

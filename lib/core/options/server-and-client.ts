@@ -108,6 +108,13 @@ export class OwnServerOptions {
    */
   @Expect('true or false', (value) => typeof value === 'boolean')
   readonly publishOnly?: boolean = false;
+  /**
+   * Replies to requests over core NATS, with every `@MessagePattern` handler that names no other transport. Without it,
+   * such a handler fails the start.
+   * @defaultValue false
+   */
+  @Expect('true or false', (value) => typeof value === 'boolean')
+  readonly answerRequests?: boolean = false;
 }
 
 /**
@@ -156,6 +163,13 @@ export class OwnClientOptions {
   /** A contract from `defineEvents()`. Payloads are validated before they are sent, and other subjects are rejected. */
   @Expect('a contract made by defineEvents()', (value) => hasMethod(value, 'toWire'))
   readonly contract?: StanPublishContract;
+  /**
+   * How long `send()` waits for the connection and the first reply, and then for each further reply.
+   * Unit: milliseconds, from 1.
+   * @defaultValue 10000
+   */
+  @ExpectDurationMs({ min: 1 })
+  readonly requestTimeoutMs?: number = 10_000;
 }
 
 /**
@@ -187,6 +201,7 @@ export interface ResolvedServerOptions {
   readonly schedules?: ScheduleOverrides | undefined;
   readonly control: string | undefined;
   readonly publishOnly: boolean;
+  readonly answerRequests: boolean;
   readonly telemetry: StanTelemetry | undefined;
   readonly logFields: boolean | undefined;
   readonly lag: StanLagSource | undefined;
@@ -198,6 +213,7 @@ export interface ResolvedClientOptions {
   readonly drainTimeoutMs: number;
   readonly serializer: StanSerializer | undefined;
   readonly contract: StanPublishContract | undefined;
+  readonly requestTimeoutMs: number;
   readonly telemetry: StanTelemetry | undefined;
   readonly logFields: boolean | undefined;
 }
@@ -312,10 +328,22 @@ export type HandleOutcome =
   'acked' | 'unacked' | 'retry' | 'redelivery' | 'givenUp' | 'lost' | 'deadLettered' | 'deadLetterFailed';
 
 /**
+ * The attributes of a request, for telemetry. Never includes the payload.
+ * @publicApi
+ */
+export interface RequestAttributes {
+  /** `client` around `send()`, `server` around the handler. */
+  readonly role: 'client' | 'server';
+  readonly subject: string;
+  /** On the server: the handler's subject, which may have wildcards. */
+  readonly pattern?: string;
+}
+
+/**
  * The interface for tracing, for server and client alike; `openTelemetry()` of `nestjs-stan/opentelemetry` is one.
  *
- * `publish` and `handle` call `run` at once, inside their own context, and return its result. If they throw, the error is
- * logged, and `run` is called unless they have done so.
+ * `publish`, `handle` and `request` call `run` at once, inside their own context, and return its result. If they throw, the
+ * error is logged, and `run` is called unless they have done so.
  * @publicApi
  */
 export interface StanTelemetry {
@@ -327,4 +355,6 @@ export interface StanTelemetry {
   handle<T>(about: HandleAbout, headers: ReadonlyMap<string, string>, run: () => T): T;
   /** Called once after each run with the outcome for the event; `about` is the object that `handle` got. */
   settled?(about: HandleAbout, outcome: HandleOutcome): void;
+  /** Wraps a request until its last reply. Header names are lower case, and a client may add headers. */
+  request?<T>(attributes: RequestAttributes, headers: Map<string, string>, run: () => T): T;
 }

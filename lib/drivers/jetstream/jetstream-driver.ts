@@ -30,6 +30,7 @@ import { IncompatibleDependencyError } from '../../core/errors/options.js';
 import { CancelFailedError } from '../../core/errors/publish.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import type { EncodedData } from '../../core/encoded-data.js';
+import { CoreClient } from '../shared/core-client.js';
 import { ReconnectDelay } from '../shared/reconnect-delay.js';
 import { Reconnector } from '../shared/reconnector.js';
 import type { DriverDependencies } from '../shared/reconnector.js';
@@ -39,6 +40,7 @@ import { findDurableProblem } from './reading/durable-problem.js';
 import { GroupPresence } from './reading/group-presence.js';
 import { JetStreamApi, JetStreamApiError, parseJsonObject, unlessMissing } from './jetstream-api.js';
 import { JetStreamChannels } from './jetstream-channels.js';
+import { createJetStreamCore } from './jetstream-core.js';
 import {
   closeConnection,
   getInboxPrefix,
@@ -76,6 +78,7 @@ export class JetStreamDriver implements Driver {
   /** Each stream has a leader of its own [JS-PUB-3]. */
   readonly ordersAcksBySubject = true;
   readonly channels: JetStreamChannels;
+  readonly core: CoreClient;
   readonly streamRouter: StreamRouter;
   private readonly reconnector: Reconnector;
   private readonly id = randomUUID().replaceAll('-', '');
@@ -145,8 +148,11 @@ export class JetStreamDriver implements Driver {
       },
     });
     this.streamRouter = this.publisher;
+    const transport = createJetStreamCore(() => this.connection && this.flushedConnection(), { isUp: host.isUp, inboxPrefix: this.inboxPrefix });
+    this.core = new CoreClient(transport, this.reconnector, options.connectTimeoutMs);
     this.serverErrors = new ServerErrors(this.reconnector, this.publisher, {
       servers: options.servers,
+      core: this.core,
       apiPrefix: this.api.prefix,
       inboxPrefix: this.inboxPrefix,
     });

@@ -1,4 +1,5 @@
 import { ConnectFailedError, SubscribeFailedError } from '../../core/errors/connection.js';
+import type { CoreClient } from '../shared/core-client.js';
 import { classifyConnectError } from '../shared/nats-errors.js';
 import type { Reconnector } from '../shared/reconnector.js';
 import type { JetStreamPublisher } from './publishing/jetstream-publisher.js';
@@ -13,6 +14,7 @@ export const advisories = ['PAUSE', 'MAX_DELIVERIES'].map((kind) => `$JS.EVENT.A
 
 interface ServerErrorsSetup {
   readonly servers: readonly string[];
+  readonly core: CoreClient;
   readonly apiPrefix: string;
   readonly inboxPrefix: string;
 }
@@ -34,7 +36,7 @@ export class ServerErrors {
 
   /** Forbidden API requests are ignored here, since the client rejects them itself. */
   handle(error: Error): void {
-    const { servers, apiPrefix, inboxPrefix } = this.setup;
+    const { servers, core, apiPrefix, inboxPrefix } = this.setup;
     const { subject } = error as { readonly subject?: string };
     if (error.name !== 'PermissionViolationError' || subject === undefined) {
       const { advice } = classifyConnectError(error.message) ?? {};
@@ -43,7 +45,10 @@ export class ServerErrors {
       return;
     }
     const isPublish = (error as { readonly operation?: string }).operation === 'publish';
-    if (isPublish && !subject.startsWith('$JS.')) this.publisher.rejectForbidden(subject, error.message);
+    if (!isPublish && core.onRefused(subject)) return;
+    if (isPublish && subject.startsWith('_INBOX') && core.isResponder)
+      this.reportForbidden(subject.replace(/\..*/, '.>'), 'its callers get no replies');
+    else if (isPublish && !subject.startsWith('$JS.')) this.publisher.rejectForbidden(subject, error.message);
     else if (isPublish && subject.startsWith('$JS.ACK.'))
       this.reportForbidden('$JS.ACK.>', 'handled events are redelivered');
     else if (subject.includes('.CONSUMER.MSG.NEXT.'))

@@ -25,10 +25,12 @@ import {
 import { IncompatibleDependencyError } from '../../core/errors/options.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import type { EncodedData } from '../../core/encoded-data.js';
+import { CoreClient } from '../shared/core-client.js';
 import { Reconnector } from '../shared/reconnector.js';
 import type { FailedAttempt, DriverDependencies } from '../shared/reconnector.js';
 import { DataLimit } from './publish-message.js';
 import type { VendorConnect } from './stan-client.js';
+import { createStanCore } from './stan-core.js';
 import { hasDuplicateInProcess, registerClient } from './stan-error-mapping.js';
 import { StanSession } from './stan-session.js';
 import type { StanSessionListener } from './stan-session.js';
@@ -62,6 +64,7 @@ const permissionProblemMs = 120_000;
 
 /** The driver for node-nats-streaming. It has one client id and one session at a time, and replaces a lost session. */
 export class StanDriver implements Driver {
+  readonly core: CoreClient;
   private readonly reconnector: Reconnector;
   private readonly vendorConnect: VendorConnect | undefined;
   private readonly subscriptions: StanSubscriptions;
@@ -86,6 +89,8 @@ export class StanDriver implements Driver {
     const host = { isUp: () => this.isReady(), onGivenUp: () => this.unregister() };
     this.reconnector = new Reconnector(options.reconnect, host, surroundings);
     this.subscriptions = new StanSubscriptions(options, this.reconnector, () => this.session);
+    const transport = createStanCore(() => this.session);
+    this.core = new CoreClient(transport, this.reconnector, options.connectTimeoutMs);
   }
 
   isReady(): boolean {
@@ -260,6 +265,7 @@ export class StanDriver implements Driver {
     const serverChanged = this.lastSession !== undefined && !session.isAtSameServerAs(this.lastSession);
     this.lastSession = session;
     this.session = session;
+    this.core.resubscribe();
     this.reconnector.markUp();
     return serverChanged;
   }
@@ -341,6 +347,7 @@ export class StanDriver implements Driver {
   }
 
   private reportForbidden(subject: string, action: 'publish' | 'subscribe'): void {
+    if (action === 'subscribe' && this.core.onRefused(subject)) return;
     const isForAcks = action === 'subscribe' && subject.endsWith('.>');
     const timeoutEffect = isForAcks ? 'publishes time out' : 'the request times out';
     const effect = subject === '_INBOX.>' ? 'handled events are redelivered' : timeoutEffect;

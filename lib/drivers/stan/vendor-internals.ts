@@ -105,9 +105,17 @@ export interface NatsConnection extends EventEmitter {
 
   // Public methods.
   requestOne(subject: string, body: Buffer, options: object, timeoutMs: number, done: (reply: unknown) => void): void;
-  publish(subject: string, data: Buffer, reply?: string): void;
+  publish(subject: string, data: Buffer | string, reply?: string): void;
   /** Messages arrive as latin1 strings. */
   subscribe(subject: string, onMessage: (text: string) => void): number;
+  subscribe(
+    subject: string,
+    options: { readonly queue: string | undefined },
+    onMessage: (text: string, reply: string | undefined, subject: string) => void,
+  ): number;
+  unsubscribe(sid: number): void;
+  drainSubscription(sid: number, done: (error: unknown) => void): void;
+  flush(done: (error: unknown) => void): void;
   close(): void;
 }
 

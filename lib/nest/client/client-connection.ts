@@ -2,6 +2,7 @@ import { systemClock } from '../../core/clock.js';
 import type { Driver, DriverEvent } from '../../core/driver/driver.js';
 import type { ResolvedClientOptions } from '../../core/options/server-and-client.js';
 import { PublishLedger } from '../../core/publishing/publish-ledger.js';
+import { RequestClient } from '../requests/request-client.js';
 
 /**
  * One connection of a client and its publish ledger, from the first connect attempt until it is closed or stops
@@ -15,6 +16,8 @@ export class ClientConnection {
   /** True once it will open no further session. */
   isOver = false;
   hasConnected = false;
+  /** Set by the first request. */
+  requests: RequestClient | undefined;
   private readonly stopListening: () => void;
 
   constructor(
@@ -40,10 +43,15 @@ export class ClientConnection {
     this.resolveConnected(this.driver.connect());
   }
 
-  /** Fails pending publishes and closes the connection. Listeners still receive its last events. Never rejects. */
+  openRequests(): RequestClient {
+    return (this.requests ??= new RequestClient(this.driver));
+  }
+
+  /** Fails pending publishes and requests, and closes the connection. Listeners still receive its last events. Never rejects. */
   async close(withinMs?: number): Promise<void> {
     this.isOver = true;
     this.ledger.close();
+    this.requests?.close();
     await this.driver.close(withinMs);
     this.stopListening();
   }

@@ -23,8 +23,8 @@ import { checkSharedClientId } from './shared-client-id.js';
  */
 const checks: { readonly beforeConnect: readonly Check[]; readonly afterSubscribe: readonly Check<Connected>[] } = {
   beforeConnect: [
-    function noHandlers({ handlers, hasProblems, warn }) {
-      if (handlers.length === 0 && !hasProblems)
+    function noHandlers({ hasHandlers, hasProblems, warn }) {
+      if (!hasHandlers && !hasProblems)
         warn('no handler: no controller of this app has a method with @StanEventPattern or @EventPattern for it');
     },
     function emptiedPayloads({ handlers, warn }) {
@@ -79,9 +79,10 @@ export class Diagnostics {
     this.notStarted = undefined;
   }
 
-  beforeConnect(checked: CheckedHandlers, transportId: unknown): void {
-    const hasProblems = this.findProblems(transportId, checked.handlers.length > 0).length > 0;
-    for (const check of checks.beforeConnect) void check({ ...checked, hasProblems, warn: this.warn });
+  beforeConnect(checked: CheckedHandlers, transportId: unknown, hasRequestHandlers: boolean): void {
+    const hasHandlers = checked.handlers.length > 0 || hasRequestHandlers;
+    const hasProblems = this.findProblems(transportId, hasHandlers).length > 0;
+    for (const check of checks.beforeConnect) void check({ ...checked, hasHandlers, hasProblems, warn: this.warn });
   }
 
   afterSubscribe(checked: CheckedHandlers, driver: Driver): void {
@@ -130,7 +131,7 @@ export class Diagnostics {
   }
 }
 
-type Check<Known = { readonly hasProblems: boolean }> = (
+type Check<Known = { readonly hasHandlers: boolean; readonly hasProblems: boolean }> = (
   server: CheckedHandlers & Known & { readonly warn: (text: string) => void },
 ) => void | Promise<void>;
 

@@ -53,12 +53,14 @@ export function findOtherTransportHandlers(
   );
 }
 
-/** The handlers that name this server's transport id, as `Class.method`. */
-export function findHandlers(modules: NestModules, transportId: unknown): string[] {
+/** The handlers that name this server's transport id, and the request handlers that it runs, as `Class.method`. */
+export function findHandlers(modules: NestModules, transportId: unknown, answerRequests: boolean): string[] {
+  const isOwn = (found: NestPatterns | undefined): boolean =>
+    answerRequests && found?.isMessageHandler === true ? isFor(found, transportId) : found?.transport === transportId;
   const prototypes = listPrototypes([...modules.values()], 'controllers');
   return prototypes.flatMap((prototype) =>
     listMethods(prototype)
-      .filter(({ method }) => getNestPatterns(method)?.transport === transportId)
+      .filter(({ method }) => isOwn(getNestPatterns(method)))
       .map(({ key }) => `${getClassName(prototype)}.${key}`),
   );
 }

@@ -11,6 +11,11 @@ export async function checkNatsTransport(
   driver: Pick<Driver, 'findRespondingStream'>,
   warn: (text: string) => void,
 ): Promise<void> {
+  for (const { name } of handlers.filter(({ isMessageHandler, isShared }) => isMessageHandler && isShared))
+    warn(
+      `${name} names no transport, so Nest's NATS transport runs it, too: a request may be handled twice if both use ` +
+        'one server; pass STAN_TRANSPORT or Transport.NATS to its @MessagePattern',
+    );
   if (driver.findRespondingStream === undefined) return;
   for (const { name, patterns, isShared, isMessageHandler } of handlers) {
     if (!isMessageHandler) {

@@ -80,9 +80,10 @@ export class ServiceDiagnostics {
 
   private checkHandlersStarted(modules: ModulesContainer): void {
     const { server } = this;
-    const names = findHandlers(modules, server.transportId);
+    const names = findHandlers(modules, server.transportId, server.answerRequests);
     if (names.length === 0 || server.isAttached() || server.publishOnly || this.isDelegated) return;
-    const problem = `${names.join(', ')} get no events: start the app with startService(app, port)`;
+    const missed = server.answerRequests ? 'events or requests' : 'events';
+    const problem = `${names.join(', ')} get no ${missed}: start the app with startService(app, port)`;
     server.setNotStarted(problem);
     this.log.error(problem);
   }

@@ -2,7 +2,7 @@ import type { Attributes, Counter, Histogram, MeterProvider } from '@opentelemet
 
 import { systemClock } from '../../core/clock.js';
 import { PublishRefusedError, PublishTimeoutError } from '../../core/errors/publish.js';
-import type { HandleAbout, HandleOutcome, PublishAbout, StanTelemetry } from '../../core/options/server-and-client.js';
+import type { HandleAbout, HandleOutcome, PublishAbout, RequestAttributes, StanTelemetry } from '../../core/options/server-and-client.js';
 import { BoundedSubjects } from '../bounded-subjects.js';
 import { errorType, handleAttributes, publishAttributes } from './event-attributes.js';
 import { onSettled } from './event-tracing.js';
@@ -65,6 +65,10 @@ export class EventMetrics implements StanTelemetry {
         this.runs.set(info, attributes);
       });
     return this.tracing.handle(info, headers, counted);
+  }
+
+  request<T>(attributes: RequestAttributes, headers: Map<string, string>, run: () => T): T {
+    return this.tracing.request === undefined ? run() : this.tracing.request(attributes, headers, run);
   }
 
   settled(info: HandleAbout, outcome: HandleOutcome): void {

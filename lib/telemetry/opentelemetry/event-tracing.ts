@@ -21,11 +21,11 @@ import type {
 } from '@opentelemetry/api';
 
 import { describeError } from '../../core/errors/describe.js';
-import type { HandleAbout, HandleOutcome, PublishAbout, StanTelemetry } from '../../core/options/server-and-client.js';
+import type { HandleAbout, HandleOutcome, PublishAbout, RequestAttributes, StanTelemetry } from '../../core/options/server-and-client.js';
 import { isPromise } from '../../core/payload/codec.js';
 import { errorType, handleAttributes, publishAttributes } from './event-attributes.js';
 
-/** Spans around publishes and runs of handlers. */
+/** Spans around publishes, runs of handlers and requests. */
 export class EventTracing implements StanTelemetry {
   private readonly provider: TracerProvider | undefined;
   private readonly propagator: NonNullable<OpenTelemetryOptions['propagator']>;
@@ -95,6 +95,28 @@ export class EventTracing implements StanTelemetry {
     this.runs.delete(info);
     if (outcome === 'deadLettered') open.span.addEvent('dead_lettered', open.endedAt);
     open.span.end(open.endedAt);
+  }
+
+  request<T>({ role, subject, pattern = subject }: RequestAttributes, headers: Map<string, string>, run: () => T): T {
+    const isClient = role === 'client';
+    const parent = isClient ? context.active() : this.propagator.extract(ROOT_CONTEXT, headers, headerGetter);
+    const operation = isClient ? 'send' : 'process';
+    const attributes = {
+      'messaging.system': 'nats',
+      'messaging.operation.name': operation,
+      'messaging.destination.name': subject,
+    };
+    const kind = isClient ? SpanKind.CLIENT : SpanKind.SERVER;
+    const span = this.tracer().startSpan(`${operation} ${pattern}`, { kind, attributes }, parent);
+    const own = trace.setSpan(parent, span);
+    if (isClient) this.propagator.inject(own, headers, headerAdder);
+    return onSettled(
+      () => context.with(own, run),
+      (error) => {
+        recordFailure(span, error);
+        span.end();
+      },
+    );
   }
 
   private tracer(): Tracer {

@@ -8,7 +8,6 @@ import {
   DuplicateClientIdError,
   InvalidOptionError,
   InvalidSubjectError,
-  MessagePatternUnsupportedError,
   NotConnectedError,
   PublishTimeoutError,
   SerializationFailedError,
@@ -191,11 +190,10 @@ describe('emit', () => {
 });
 
 describe('requests', () => {
-  it('are rejected, with an alternative suggested', async () => {
-    const { client } = makeClient();
-    // @ts-expect-error -- it does not compile either
-    const sent = client.send('sum', [1, 2]);
-    await expect(firstValueFrom(sent)).rejects.toBeInstanceOf(MessagePatternUnsupportedError);
+  it('open no connection if their subject is illegal', async () => {
+    const { client, drivers } = makeClient();
+    await expect(firstValueFrom(client.send('a b', [1, 2]))).rejects.toBeInstanceOf(InvalidSubjectError);
+    expect(drivers).toEqual([]);
   });
 });
 

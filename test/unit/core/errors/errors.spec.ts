@@ -6,9 +6,10 @@ import * as connection from '../../../../lib/core/errors/connection.js';
 import * as delivery from '../../../../lib/core/errors/delivery.js';
 import * as options from '../../../../lib/core/errors/options.js';
 import * as publish from '../../../../lib/core/errors/publish.js';
+import * as requests from '../../../../lib/core/errors/requests.js';
 import * as storesAndTools from '../../../../lib/core/errors/stores-and-tools.js';
 
-const errors = { StanError: base.StanError, ...connection, ...delivery, ...options, ...publish, ...storesAndTools };
+const errors = { StanError: base.StanError, ...connection, ...delivery, ...options, ...publish, ...requests, ...storesAndTools };
 
 const cause = new Error('the cause');
 const servers = ['nats://app:secret@127.0.0.1:4222', 'nats://token@10.0.0.1:4222'];
@@ -129,6 +130,16 @@ const table: Record<base.StanErrorCode, Row> = {
     ),
     retryable: false,
     says: ['Tickets.created', 'Tickets.updated', '"ticket:created"', '"orders"', '(none)', 'queueGroup'],
+  },
+  STAN_NO_RESPONDERS: {
+    error: new errors.NoRespondersError('price.get', { cause }),
+    retryable: true,
+    says: ['"price.get"', '@MessagePattern'],
+  },
+  STAN_NO_REPLY: {
+    error: new errors.NoReplyError('price.get', 'the connection was lost', { cause }),
+    retryable: true,
+    says: ['"price.get"', 'the connection was lost', 'may have run'],
   },
   STAN_MESSAGE_PATTERN_UNSUPPORTED: {
     error: new errors.MessagePatternUnsupportedError('send()', 'ticket:get', { cause }),

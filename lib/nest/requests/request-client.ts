@@ -1,0 +1,224 @@
+import { randomUUID } from 'node:crypto';
+import type { Observer } from 'rxjs';
+
+import { afterRealTime, systemClock } from '../../core/clock.js';
+import type { CoreMessage, HeaderList } from '../../core/driver/core-nats.js';
+import type { Driver, DriverEvent } from '../../core/driver/driver.js';
+import { NotConnectedError, StanClosedError } from '../../core/errors/connection.js';
+import { errorText } from '../../core/errors/describe.js';
+import { SerializationFailedError } from '../../core/errors/publish.js';
+import { NoReplyError, NoRespondersError } from '../../core/errors/requests.js';
+import { isObject } from '../../core/options/rules.js';
+import { IdleSignal } from '../../core/synchronization.js';
+import { noStreamHeader, toMetadata } from './request-headers.js';
+
+/** The open requests of one client connection, and the inbox that receives their replies. A request is sent at most once. */
+export class RequestClient {
+  private readonly inbox: string;
+  /** By id, which is also the last token of the reply subject. */
+  private readonly open = new Map<string, OpenRequest>();
+  private readonly idle = new IdleSignal(() => this.open.size === 0);
+  private isListening = false;
+  /** Why the driver has given up connecting. */
+  private gaveUpWith: unknown;
+
+  constructor(private readonly driver: Driver) {
+    this.inbox = `${driver.core.inboxPrefix}.${randomUUID().replaceAll('-', '')}.`;
+    driver.on((event) => this.onDriverEvent(event));
+    driver.core
+      .listen(`${this.inbox}*`, undefined, (message) => this.receive(message))
+      .then(
+        () => {
+          this.isListening = true;
+          this.sendWaiting();
+        },
+        (error: unknown) => this.giveUp(error),
+      );
+  }
+
+  /**
+   * Sends a request, as soon as there is a connection. Returns the function that stops waiting for replies.
+   * @throws SerializationFailedError, NotConnectedError
+   */
+  send(outgoing: OutgoingRequest, observer: Observer<unknown>): () => void {
+    const { subject, headers, timeoutMs } = outgoing;
+    if (this.gaveUpWith !== undefined) throw new NotConnectedError(toAction(subject), { cause: this.gaveUpWith });
+    // Unguessable, so that a responder cannot reply to the requests for other services.
+    const id = randomUUID();
+    const unsent = { text: this.serialize(outgoing, id), headers: [noStreamHeader, ...headers] };
+    const request: OpenRequest = { id, subject, timeoutMs, observer, unsent, stream: undefined, cancelTimer: undefined };
+    this.open.set(id, request);
+    this.restartTimer(request);
+    this.sendIfReady(request);
+    return () => this.remove(request);
+  }
+
+  /** Resolves once no request is open. */
+  drain(): Promise<void> {
+    return this.idle.wait();
+  }
+
+  get openCount(): number {
+    return this.open.size;
+  }
+
+  close(): void {
+    for (const request of [...this.open.values()]) {
+      const { subject, unsent } = request;
+      const action = unsent === undefined ? `receive the reply from "${subject}"` : toAction(subject);
+      this.fail(request, new StanClosedError(action));
+    }
+  }
+
+  private serialize({ pattern, data, headers }: OutgoingRequest, id: string): string {
+    const metadata = this.driver.core.hasHeaders || headers.length === 0 ? undefined : toMetadata(headers);
+    try {
+      return JSON.stringify({ pattern, data, id, metadata });
+    } catch (cause) {
+      throw new SerializationFailedError(errorText(cause), { kind: 'request', cause });
+    }
+  }
+
+  private sendIfReady(request: OpenRequest): void {
+    const { id, subject, unsent } = request;
+    if (unsent === undefined || !this.isListening || !this.driver.isReady()) return;
+    request.unsent = undefined;
+    try {
+      this.driver.core.publish(subject, unsent.text, unsent.headers, this.inbox + id);
+    } catch (error) {
+      this.fail(request, error);
+    }
+  }
+
+  private sendWaiting(): void {
+    for (const request of this.open.values()) this.sendIfReady(request);
+  }
+
+  private onDriverEvent(event: DriverEvent): void {
+    if (event.type === 'gaveUp') this.giveUp(event.error);
+    else if (event.type === 'transportLost' || event.type === 'sessionLost') this.failSent();
+    else this.sendWaiting();
+  }
+
+  private failSent(): void {
+    for (const request of [...this.open.values()])
+      if (request.unsent === undefined) this.fail(request, new NoReplyError(request.subject, 'the connection was lost'));
+  }
+
+  private giveUp(cause: unknown): void {
+    this.gaveUpWith ??= cause;
+    this.failSent();
+    for (const request of [...this.open.values()])
+      this.fail(request, new NotConnectedError(toAction(request.subject), { cause }));
+  }
+
+  private receive(message: CoreMessage): void {
+    const request = this.open.get(message.subject.slice(this.inbox.length));
+    if (request === undefined) return;
+    if (isNoResponders(message)) {
+      this.fail(request, new NoRespondersError(request.subject));
+      return;
+    }
+    const body = parseReply(message.text);
+    if (isStreamRefusal(body)) {
+      request.stream = body.stream;
+      return;
+    }
+    const { observer } = request;
+    const { err, response, isDisposed } = isNestReply(body, request.id) ? body : { response: body, isDisposed: true };
+    // As in Nest, a falsy `err` is no error.
+    if (err) this.fail(request, err);
+    else if (isDisposed === true) {
+      this.remove(request);
+      if (response !== undefined) observer.next(response);
+      observer.complete();
+    } else {
+      this.restartTimer(request);
+      observer.next(response);
+    }
+  }
+
+  private restartTimer(request: OpenRequest): void {
+    request.cancelTimer?.();
+    request.cancelTimer = afterRealTime(systemClock, request.timeoutMs, () =>
+      this.fail(request, this.createTimeoutError(request)),
+    );
+  }
+
+  private createTimeoutError({ subject, timeoutMs, unsent, stream }: OpenRequest): Error {
+    if (unsent !== undefined) return new NotConnectedError(`${toAction(subject)} within ${timeoutMs} ms`);
+    const hint =
+      stream === undefined ? '' : `, and the stream "${stream}" captures this subject, which hides a missing service`;
+    return new NoReplyError(subject, `it timed out after ${timeoutMs} ms${hint}`);
+  }
+
+  private fail(request: OpenRequest, error: unknown): void {
+    this.remove(request);
+    request.observer.error(error);
+  }
+
+  private remove({ id, cancelTimer }: OpenRequest): void {
+    if (!this.open.delete(id)) return;
+    cancelTimer?.();
+    this.idle.check();
+  }
+}
+
+interface OutgoingRequest {
+  readonly subject: string;
+  readonly pattern: unknown;
+  readonly data: unknown;
+  readonly headers: HeaderList;
+  readonly timeoutMs: number;
+}
+
+interface OpenRequest extends Pick<OutgoingRequest, 'subject' | 'timeoutMs'> {
+  readonly id: string;
+  readonly observer: Observer<unknown>;
+  /** Set while it waits for the connection. */
+  unsent: { readonly text: string; readonly headers: HeaderList } | undefined;
+  /** The stream that has refused to store it. */
+  stream: string | undefined;
+  cancelTimer: (() => void) | undefined;
+}
+
+interface NestReply {
+  readonly err?: unknown;
+  readonly response?: unknown;
+  readonly isDisposed?: unknown;
+}
+
+const nestReplyKeys: ReadonlySet<string> = new Set(['id', 'err', 'response', 'isDisposed', 'status']);
+
+function toAction(subject: string): string {
+  return `send the request to "${subject}"`;
+}
+
+function isNoResponders(message: CoreMessage): boolean {
+  try {
+    return message.text === '' && message.headers?.code === 503;
+  } catch {
+    // Malformed headers do not come from the server.
+    return false;
+  }
+}
+
+/** A plain responder may reply with text. */
+function parseReply(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return text;
+  }
+}
+
+function isNestReply(body: unknown, id: string): body is NestReply {
+  if (!isObject(body) || !Object.keys(body).every((key) => nestReplyKeys.has(key))) return false;
+  return 'isDisposed' in body || ('id' in body && body.id === id);
+}
+
+/** A JetStream publish ack with an error. */
+function isStreamRefusal(body: unknown): body is { readonly stream: string } {
+  if (!isObject(body) || !('stream' in body) || !('error' in body)) return false;
+  return typeof body.stream === 'string' && isObject(body.error) && 'err_code' in body.error;
+}

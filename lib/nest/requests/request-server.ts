@@ -1,0 +1,186 @@
+import { NatsContext } from '@nestjs/microservices';
+
+import { isDoneWithin } from '../../core/clock.js';
+import type { CoreHeaders, CoreMessage } from '../../core/driver/core-nats.js';
+import type { Driver } from '../../core/driver/driver.js';
+import { DrainTimeoutError, StanClosedError } from '../../core/errors/connection.js';
+import { ignoreRejection, plural } from '../../core/errors/describe.js';
+import { GuardedTelemetry } from '../../core/observe/telemetry.js';
+import { isObject } from '../../core/options/rules.js';
+import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
+import { isPromise } from '../../core/payload/codec.js';
+import { IdleSignal } from '../../core/synchronization.js';
+import type { ProcessingHooks } from '../handlers/run-handler.js';
+import type { SafeLogger } from '../log/log.js';
+import { ReplyStream } from './reply-stream.js';
+import type { ReplyChannel } from './reply-stream.js';
+import type { RequestHandler } from './request-handlers.js';
+import { eventIdHeader, MetadataHeaders, noStreamHeader, toHeaderMap } from './request-headers.js';
+
+/** Runs the `@MessagePattern` handlers of a server on its driver's connection, from `listen()` to `close()`. */
+export class RequestServer implements ReplyChannel {
+  connectionLosses = 0;
+  private readonly running = new Set<ReplyStream>();
+  private readonly idle = new IdleSignal(() => this.running.size === 0);
+  private readonly telemetry: GuardedTelemetry | undefined;
+  private readonly warnedHandlers = new Set<RequestHandler>();
+  private subscriptions: Promise<() => Promise<void>>[] = [];
+  private draining: Promise<void> | undefined;
+  private isStopped = false;
+
+  constructor(
+    readonly driver: Driver,
+    private readonly handlers: readonly RequestHandler[],
+    private readonly setup: RequestServerSetup,
+  ) {
+    const { telemetry } = setup.options;
+    if (telemetry?.request !== undefined)
+      this.telemetry = new GuardedTelemetry(telemetry, (error) => this.log.failed('the telemetry', error));
+    driver.on(({ type }) => {
+      if (type === 'transportLost' || type === 'sessionLost' || type === 'serverSilent') this.connectionLosses += 1;
+    });
+  }
+
+  get log(): SafeLogger {
+    return this.setup.log();
+  }
+
+  /** Resolves once the broker has all subscriptions. */
+  async start(): Promise<void> {
+    if (this.draining !== undefined) throw new StanClosedError('listen');
+    this.subscriptions = this.handlers.map((handler) =>
+      this.driver.core.listen(handler.subject, handler.queue, (message) => this.receive(handler, message)),
+    );
+    await Promise.all(this.subscriptions);
+    for (const handler of this.handlers) void this.warnOfCapturingStream(handler);
+  }
+
+  /** Takes no new requests, and gives those that have arrived `drainTimeoutMs`. Idempotent; never rejects. */
+  drain(): Promise<void> {
+    this.draining ??= this.stop();
+    return this.draining;
+  }
+
+  onEnded(replies: ReplyStream): void {
+    this.running.delete(replies);
+    this.idle.check();
+  }
+
+  private async stop(): Promise<void> {
+    const { drainTimeoutMs } = this.setup.options;
+    if (this.running.size > 0)
+      this.log.log(`stopping: waiting up to ${drainTimeoutMs} ms for ${plural(this.running.size, 'running request')}`);
+    const unsubscribed = Promise.allSettled(this.subscriptions.map(async (subscription) => (await subscription)()));
+    await isDoneWithin(
+      drainTimeoutMs,
+      unsubscribed.then(() => this.idle.wait()),
+    );
+    this.isStopped = true;
+    if (this.running.size > 0) this.log.warn(new DrainTimeoutError(drainTimeoutMs, this.running.size, 0).message);
+    for (const replies of this.running) replies.reject(stoppedMessage);
+  }
+
+  private receive(handler: RequestHandler, message: CoreMessage): void {
+    let request: Request | undefined;
+    try {
+      request = parseRequest(message);
+    } catch {
+      new ReplyStream(this, handler.name, message.replyTo, undefined).reject('The request is not valid JSON');
+      return;
+    }
+    if (request === undefined) {
+      this.warnOfEvent(handler);
+      return;
+    }
+    const replies = new ReplyStream(this, handler.name, message.replyTo, request.id);
+    this.running.add(replies);
+    if (this.isStopped) replies.reject(stoppedMessage);
+    else void this.handle(handler, message.subject, request, replies);
+  }
+
+  /** Never rejects. */
+  private async handle(
+    { callback, subject: pattern }: RequestHandler,
+    subject: string,
+    { data, headers }: Request,
+    replies: ReplyStream,
+  ): Promise<void> {
+    // Leaves the async context of the socket, which all requests would share.
+    await Promise.resolve();
+    const context = new NatsContext([subject, headers]);
+    const run = (): Promise<void> => replies.send(() => callback(data, context));
+    const hooks = this.setup.hooks();
+    const runWithHooks = hooks === undefined ? run : (): Promise<void> => this.runBetween(hooks, context, run);
+    const info = { role: 'server', subject, pattern } as const;
+    // A failure has been sent to the caller. Only telemetry needs the rejection.
+    ignoreRejection(this.telemetry?.request(info, toHeaderMap(headers), runWithHooks) ?? runWithHooks());
+  }
+
+  /** The handler runs exactly once, even if the start hook fails before it has called `done`. */
+  private runBetween(hooks: ProcessingHooks, context: NatsContext, run: () => Promise<void>): Promise<void> {
+    const callHook = (name: 'start' | 'end', done?: () => Promise<void>): void => {
+      const onFailure = (error: unknown): void => {
+        this.log.failed(`the processing ${name} hook`, error);
+        void done?.();
+      };
+      try {
+        // The hooks take any context of Nest.
+        const returned = hooks[name]?.(hooks.transportId, context as never, done as never);
+        if (isPromise(returned)) returned.then(undefined, onFailure);
+      } catch (error) {
+        onFailure(error);
+      }
+    };
+    return new Promise((resolve, reject) => {
+      let outcome: Promise<void> | undefined;
+      const runAndEnd = (): Promise<void> => run().finally(() => callHook('end'));
+      callHook('start', () => (outcome ??= runAndEnd().then(resolve, reject)));
+    });
+  }
+
+  private warnOfEvent(handler: RequestHandler): void {
+    if (this.warnedHandlers.has(handler)) return;
+    this.warnedHandlers.add(handler);
+    this.log.warn(
+      `${handler.name} ignores events on "${handler.subject}": call it with send(), or handle them with @StanEventPattern`,
+    );
+  }
+
+  private async warnOfCapturingStream({ name, subject }: RequestHandler): Promise<void> {
+    const stream = await this.driver.findRespondingStream?.(subject).catch(() => undefined);
+    if (stream === undefined) return;
+    this.log.warn(
+      `${name}: the stream "${stream}" captures requests to "${subject}", so callers other than ClientStan get its ack ` +
+        'as the reply; remove the subject from the stream, or use another subject for the requests',
+    );
+  }
+}
+
+interface RequestServerSetup {
+  readonly options: ResolvedServerOptions;
+  readonly log: () => SafeLogger;
+  readonly hooks: () => ProcessingHooks | undefined;
+}
+
+interface Request {
+  /** `undefined` if it comes from a plain NATS client. */
+  readonly id: string | number | undefined;
+  readonly data: unknown;
+  readonly headers: CoreHeaders | undefined;
+}
+
+const stoppedMessage = 'The service stopped before it had replied';
+
+/** Every reply repeats the id. Nest has the same limit. */
+const maxIdLength = 256;
+
+/** Returns `undefined` for an event. Throws if the body or the headers are malformed. */
+function parseRequest({ replyTo, text, headers }: CoreMessage): Request | undefined {
+  if (replyTo === '' || headers?.has(eventIdHeader) === true) return undefined;
+  headers?.delete(noStreamHeader[0]);
+  const body: unknown = text === '' ? undefined : JSON.parse(text);
+  const { pattern, data, id, metadata } = (isObject(body) ? body : {}) as Record<string, unknown>;
+  const isId = typeof id === 'number' || (typeof id === 'string' && id.length <= maxIdLength);
+  if (pattern === undefined || !isId) return { id: undefined, data: body, headers };
+  return { id, data, headers: headers ?? (isObject(metadata) ? new MetadataHeaders(metadata) : undefined) };
+}
