@@ -1,4 +1,4 @@
-// Runs the tests of lib/nest/patches on the oldest supported Nest and on the newest release of each major version.
+// Runs the tests of the patches and of requests on the oldest supported Nest and on the newest release of each major version.
 // Only Nest's own packages are installed, into .cache/nest-versions. Other versions: `node scripts/test-nest-versions.mjs 12.3.0`.
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -7,13 +7,14 @@ import { join } from 'node:path';
 const root = join(import.meta.dirname, '..');
 const ranges = process.argv.length > 2 ? process.argv.slice(2) : ['11.0.0', '11', '12'];
 const packages = ['common', 'core', 'microservices', 'platform-express'].map((name) => `@nestjs/${name}`);
-const tests = ['test/unit/nest/patches', 'test/unit/nest/metadata'];
+const tests = ['test/unit/nest/patches', 'test/unit/nest/metadata', 'test/contract/requests/replies.spec.ts'];
+const projects = ['--project', 'unit', '--project', 'contract'];
 
 const results = ranges.map((range) => {
   const folder = join(root, '.cache', 'nest-versions', encodeURIComponent(range));
   if (!install(range, folder)) return { isPassed: false, text: `Nest ${range}: the installation failed` };
   const versions = packages.slice(1, 3).map((name) => `${name} ${readVersion(folder, name)}`);
-  const vitest = [join(root, 'node_modules', 'vitest', 'vitest.mjs'), 'run', '--project', 'unit', '--maxWorkers=1'];
+  const vitest = [join(root, 'node_modules', 'vitest', 'vitest.mjs'), 'run', ...projects, '--maxWorkers=1'];
   // The report file of .ci/run counts the main test run, which this one would overwrite.
   const isPassed = run(process.execPath, [...vitest, ...tests], root, { TEST_NEST: folder, TEST_REPORT_FILE: '' });
   return { isPassed, text: `Nest ${range} (${versions.join(', ')}): ${isPassed ? 'passed' : 'FAILED'}` };

@@ -82,7 +82,9 @@ export class ReplyStream {
   private write(packet: Packet, failure?: unknown): void {
     if (this.isEnded) return;
     const { driver, connectionLosses } = this.channel;
-    if (packet.err === undefined && (this.lossesAtFirstReply ?? connectionLosses) !== connectionLosses) {
+    const mayHaveGap = (this.lossesAtFirstReply ?? connectionLosses) !== connectionLosses;
+    // While disconnected, the error would be lost like the replies.
+    if (mayHaveGap && packet.err === undefined && driver.isReady()) {
       this.reject('The service lost its connection between two replies');
       return;
     }
