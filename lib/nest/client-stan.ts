@@ -166,7 +166,11 @@ export class ClientStan<TEvents extends Record<string, any> = any>
    * `NoRespondersError` or `NoReplyError`. To send headers, pass a `NatsRecord` from Nest's `NatsRecordBuilder` as `data`.
    */
   // eslint-disable-next-line @typescript-eslint/no-explicit-any -- Nest's defaults
-  override send<TResult = any, TInput = any>(pattern: unknown, data: TInput, options?: StanSendOptions): Observable<TResult> {
+  override send<TResult = any, TInput = any>(
+    pattern: unknown,
+    data: TInput,
+    options?: StanSendOptions,
+  ): Observable<TResult> {
     return sendRequest(this.requestSender, pattern, data, options) as Observable<TResult>;
   }
 

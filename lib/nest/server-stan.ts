@@ -198,9 +198,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     const { clientId } = this.options.connection;
     const handlers = plural(eventHandlers.length + requestHandlers.length, 'handler');
     this.serverEvents.log.log(`connected as "${clientId}", subscribing ${handlers}`);
-    const resolved = await resolvePodDurables(checked, eventHandlers, options, driver, (text) =>
-      events.log.warn(text),
-    );
+    const resolved = await resolvePodDurables(checked, eventHandlers, options, driver, (text) => events.log.warn(text));
     await this.serverEvents.findLostEvents(resolved.handlers);
     subscriptions.serveReports(resolved, () => this.listReportedProblems());
     await subscriptions.start(resolved);

@@ -78,7 +78,10 @@ contract(
       proxy.restore();
       await eventually(async () => (await firstValueFrom(server.status)) === 'connected');
       values.next(3);
-      expect(await failure).toEqual({ status: 'error', message: 'The service lost its connection between two replies' });
+      expect(await failure).toEqual({
+        status: 'error',
+        message: 'The service lost its connection between two replies',
+      });
       expect(seen).toEqual([1]);
     });
   },

@@ -5,7 +5,13 @@ import type { DeliveryEvent } from '../delivery/delivery-event.js';
 import type { DriverEvent } from '../driver/driver.js';
 import { ignoreRejection } from '../errors/describe.js';
 import type { CountingEvent } from '../inbox/gated-handler.js';
-import type { HandleAbout, HandleOutcome, PublishAbout, RequestAttributes, StanTelemetry } from '../options/server-and-client.js';
+import type {
+  HandleAbout,
+  HandleOutcome,
+  PublishAbout,
+  RequestAttributes,
+  StanTelemetry,
+} from '../options/server-and-client.js';
 import { decodeHeaders } from '../payload/headers.js';
 
 /** Isolates the user's telemetry: its errors are only reported, and the wrapped operation runs exactly once. */

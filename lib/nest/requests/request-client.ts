@@ -46,7 +46,15 @@ export class RequestClient {
     // Unguessable, so that a responder cannot reply to the requests for other services.
     const id = randomUUID();
     const unsent = { text: this.serialize(outgoing, id), headers: [noStreamHeader, ...headers] };
-    const request: OpenRequest = { id, subject, timeoutMs, observer, unsent, stream: undefined, cancelTimer: undefined };
+    const request: OpenRequest = {
+      id,
+      subject,
+      timeoutMs,
+      observer,
+      unsent,
+      stream: undefined,
+      cancelTimer: undefined,
+    };
     this.open.set(id, request);
     this.restartTimer(request);
     this.sendIfReady(request);
@@ -102,7 +110,8 @@ export class RequestClient {
 
   private failSent(): void {
     for (const request of [...this.open.values()])
-      if (request.unsent === undefined) this.fail(request, new NoReplyError(request.subject, 'the connection was lost'));
+      if (request.unsent === undefined)
+        this.fail(request, new NoReplyError(request.subject, 'the connection was lost'));
   }
 
   private giveUp(cause: unknown): void {

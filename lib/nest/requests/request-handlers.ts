@@ -35,7 +35,10 @@ export interface RequestHandler {
   readonly callback: MessageHandler;
 }
 
-function toRequestHandler(handler: RegisteredHandler, { service, subscription }: ResolvedServerOptions): RequestHandler {
+function toRequestHandler(
+  handler: RegisteredHandler,
+  { service, subscription }: ResolvedServerOptions,
+): RequestHandler {
   const { pattern, callback, name = `@MessagePattern(${patternText(pattern)})` } = handler;
   const { queueGroup } = subscription;
   const queue = handler.options['queue'] ?? service ?? (typeof queueGroup === 'string' ? queueGroup : 'nestjs-stan');

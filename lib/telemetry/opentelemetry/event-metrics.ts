@@ -2,7 +2,13 @@ import type { Attributes, Counter, Histogram, MeterProvider } from '@opentelemet
 
 import { systemClock } from '../../core/clock.js';
 import { PublishRefusedError, PublishTimeoutError } from '../../core/errors/publish.js';
-import type { HandleAbout, HandleOutcome, PublishAbout, RequestAttributes, StanTelemetry } from '../../core/options/server-and-client.js';
+import type {
+  HandleAbout,
+  HandleOutcome,
+  PublishAbout,
+  RequestAttributes,
+  StanTelemetry,
+} from '../../core/options/server-and-client.js';
 import { BoundedSubjects } from '../bounded-subjects.js';
 import { errorType, handleAttributes, publishAttributes } from './event-attributes.js';
 import { onSettled } from './event-tracing.js';

@@ -21,7 +21,13 @@ import type {
 } from '@opentelemetry/api';
 
 import { describeError } from '../../core/errors/describe.js';
-import type { HandleAbout, HandleOutcome, PublishAbout, RequestAttributes, StanTelemetry } from '../../core/options/server-and-client.js';
+import type {
+  HandleAbout,
+  HandleOutcome,
+  PublishAbout,
+  RequestAttributes,
+  StanTelemetry,
+} from '../../core/options/server-and-client.js';
 import { isPromise } from '../../core/payload/codec.js';
 import { errorType, handleAttributes, publishAttributes } from './event-attributes.js';
 

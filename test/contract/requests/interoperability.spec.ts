@@ -93,10 +93,14 @@ contract(
     it('emits the reply of a plain responder as the only value', async () => {
       const subject = fresh('price');
       const plain = await connectPlainClient();
-      plain.subscribe(subject, { callback: (_, message) => void message.respond(message.json<{ data: string }>().data) });
+      plain.subscribe(subject, {
+        callback: (_, message) => void message.respond(message.json<{ data: string }>().data),
+      });
       await plain.flush();
       const client = await t.client();
-      const replies = ['{"id":7,"status":"ok"}', '[1]', 'text'].map((body) => collectReplies(client.send(subject, body)));
+      const replies = ['{"id":7,"status":"ok"}', '[1]', 'text'].map((body) =>
+        collectReplies(client.send(subject, body)),
+      );
       expect(await Promise.all(replies)).toEqual([[{ id: 7, status: 'ok' }], [[1]], ['text']]);
     });
 
@@ -145,7 +149,10 @@ contract(
       expect(handler).toHaveBeenCalledOnce();
       const plain = await connectPlainClient();
       const { streams } = (await plain.request('$JS.API.STREAM.NAMES', JSON.stringify({ subject }))).json<Streams>();
-      const info = await plain.request(`$JS.API.STREAM.INFO.${streams[0]}`, JSON.stringify({ subjects_filter: subject }));
+      const info = await plain.request(
+        `$JS.API.STREAM.INFO.${streams[0]}`,
+        JSON.stringify({ subjects_filter: subject }),
+      );
       expect(info.json()).toMatchObject({ state: { subjects: { [subject]: 2 } } });
     });
   },

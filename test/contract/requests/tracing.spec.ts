@@ -24,7 +24,9 @@ contract('tracing of requests', (t) => {
     await eventually(() => expect(traces.spans()).toHaveLength(4));
 
     const [sent, handled] = [traces.named(`send ${root}.get`), traces.named(`process ${root}.*`)];
-    expect(handled.map((span) => span.parentSpanContext?.spanId)).toEqual(sent.map((span) => span.spanContext().spanId));
+    expect(handled.map((span) => span.parentSpanContext?.spanId)).toEqual(
+      sent.map((span) => span.spanContext().spanId),
+    );
     expect(handled[0]?.spanContext().spanId).toBe(activeInHandler);
     expect([...sent, ...handled].map(({ kind, status }) => [kind, status.code])).toEqual([
       [SpanKind.CLIENT, SpanStatusCode.UNSET],

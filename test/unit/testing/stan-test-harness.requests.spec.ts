@@ -14,7 +14,7 @@ it.each(['stan', 'jetstream'] as const)('on %s, an app in the harness calls anot
     controllers: [createResponder('price.get', (id: number) => id * 100)],
   })
   class Prices {}
-  const harness = await StanTestHarness.start({ module: Orders, broker });
+  const harness = await StanTestHarness.start({ module: Orders, ...(broker === 'jetstream' && { broker }) });
   cleanUpAfterTest(() => harness.close());
   await harness.addApp({ module: Prices });
   expect(await firstValueFrom(harness.get(ClientStan).send('price.get', 7))).toBe(700);

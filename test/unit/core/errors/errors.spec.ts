@@ -9,7 +9,15 @@ import * as publish from '../../../../lib/core/errors/publish.js';
 import * as requests from '../../../../lib/core/errors/requests.js';
 import * as storesAndTools from '../../../../lib/core/errors/stores-and-tools.js';
 
-const errors = { StanError: base.StanError, ...connection, ...delivery, ...options, ...publish, ...requests, ...storesAndTools };
+const errors = {
+  StanError: base.StanError,
+  ...connection,
+  ...delivery,
+  ...options,
+  ...publish,
+  ...requests,
+  ...storesAndTools,
+};
 
 const cause = new Error('the cause');
 const servers = ['nats://app:secret@127.0.0.1:4222', 'nats://token@10.0.0.1:4222'];

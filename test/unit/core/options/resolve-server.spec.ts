@@ -30,6 +30,7 @@ describe('resolveServerOptions', () => {
       connection: resolveConnectionOptions(required, stanOptionNames),
       publish: resolvePublishOptions(),
       publishOnly: false,
+      answerRequests: false,
       subscription: {},
       drainTimeoutMs: 10_000,
       deserializer: undefined,
@@ -86,6 +87,7 @@ describe('resolveClientOptions', () => {
     expect(resolved).toEqual({
       connection: resolveConnectionOptions(required, stanOptionNames),
       publish: resolvePublishOptions(),
+      requestTimeoutMs: 10_000,
       drainTimeoutMs: 10_000,
       serializer: undefined,
     });
