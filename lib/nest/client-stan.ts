@@ -168,7 +168,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   // eslint-disable-next-line @typescript-eslint/no-explicit-any -- Nest's defaults
   override send<TResult = any, TInput = any>(
     pattern: unknown,
-    data: TInput,
+    data?: TInput,
     options?: StanSendOptions,
   ): Observable<TResult> {
     return sendRequest(this.requestSender, pattern, data, options) as Observable<TResult>;

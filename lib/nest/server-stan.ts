@@ -33,6 +33,7 @@ import type { ServerHooks } from './patches/registration.js';
 import { splitHandlers } from './requests/request-handlers.js';
 import { RequestServer } from './requests/request-server.js';
 import { AppShutdown } from './shutdown/app-shutdown.js';
+import { recordParallelDrain } from './shutdown/drain-budget.js';
 import { STAN_TRANSPORT } from './stan-event-pattern.js';
 import type { HandlerLoad } from './subscriptions/handler-subscription.js';
 import type { PauseOptions } from './subscriptions/pauses.js';
@@ -241,10 +242,11 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
 
   private async closeSession(): Promise<void> {
     if (this.requests !== undefined) await this.drain();
-    this.requests = undefined;
     if (this.opened === undefined) this._status$.next('closed');
     else await this.opened.close();
+    recordParallelDrain(this.requests?.drainedInMs ?? 0);
     this.opened = undefined;
+    this.requests = undefined;
   }
 
   /**

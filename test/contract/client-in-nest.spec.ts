@@ -12,6 +12,7 @@ import type { Contract } from '../support/contract.js';
 import { contract } from '../support/contract.js';
 import { freePort } from '../support/free-port.js';
 import { fresh } from '../support/fresh.js';
+import { startResponder } from '../support/requests.js';
 import { collectingLogger } from '../support/stan-app.js';
 import { eventually, latch } from '../support/wait.js';
 
@@ -125,9 +126,8 @@ contract('a client in a Nest app', (t) => {
     const app = await NestFactory.createApplicationContext(AppModule, { logger: false });
     const { events } = app.get(Publisher);
     expect(await firstValueFrom(events.emit(subject, { id: 1 }))).toMatchObject({ subject, attempts: 1 });
-    await expect(firstValueFrom(events.send(subject, 1))).rejects.toMatchObject({
-      code: 'STAN_MESSAGE_PATTERN_UNSUPPORTED',
-    });
+    await startResponder(t.broker, `${subject}-request`, (count: number) => count + 1);
+    expect(await firstValueFrom(events.send(`${subject}-request`, 1))).toBe(2);
     await app.close();
     await eventually(async () => expect(await t.broker.facts.clientIds()).not.toContain(options.clientId));
   });

@@ -148,7 +148,7 @@ export class JetStreamDriver implements Driver {
       },
     });
     this.streamRouter = this.publisher;
-    const transport = createJetStreamCore(() => this.connection && this.flushedConnection(), {
+    const transport = createJetStreamCore(() => (this.connection === undefined ? undefined : this.flushedConnection()), {
       isUp: host.isUp,
       inboxPrefix: this.inboxPrefix,
     });

@@ -136,7 +136,8 @@ export class RequestClient {
     const { observer } = request;
     const { err, response, isDisposed } = isNestReply(body, request.id) ? body : { response: body, isDisposed: true };
     // As in Nest, a falsy `err` is no error.
-    if (err) this.fail(request, err);
+    const hasFailed = Boolean(err);
+    if (hasFailed) this.fail(request, err);
     else if (isDisposed === true) {
       this.remove(request);
       if (response !== undefined) observer.next(response);

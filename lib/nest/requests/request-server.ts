@@ -1,6 +1,6 @@
 import { NatsContext } from '@nestjs/microservices';
 
-import { isDoneWithin } from '../../core/clock.js';
+import { isDoneWithin, systemClock } from '../../core/clock.js';
 import type { CoreHeaders, CoreMessage } from '../../core/driver/core-nats.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { DrainTimeoutError, StanClosedError } from '../../core/errors/connection.js';
@@ -20,13 +20,14 @@ import { eventIdHeader, MetadataHeaders, noStreamHeader, toHeaderMap } from './r
 /** Runs the `@MessagePattern` handlers of a server on its driver's connection, from `listen()` to `close()`. */
 export class RequestServer implements ReplyChannel {
   connectionLosses = 0;
+  /** How long the drain has taken; `undefined` until it has ended. */
+  drainedInMs: number | undefined;
   private readonly running = new Set<ReplyStream>();
   private readonly idle = new IdleSignal(() => this.running.size === 0);
   private readonly telemetry: GuardedTelemetry | undefined;
   private readonly warnedHandlers = new Set<RequestHandler>();
   private subscriptions: Promise<() => Promise<void>>[] = [];
   private draining: Promise<void> | undefined;
-  private isStopped = false;
 
   constructor(
     readonly driver: Driver,
@@ -68,6 +69,7 @@ export class RequestServer implements ReplyChannel {
 
   private async stop(): Promise<void> {
     const { drainTimeoutMs } = this.setup.options;
+    const startedAtMs = systemClock.nowMs();
     if (this.running.size > 0)
       this.log.log(`stopping: waiting up to ${drainTimeoutMs} ms for ${plural(this.running.size, 'running request')}`);
     const unsubscribed = Promise.allSettled(this.subscriptions.map(async (subscription) => (await subscription)()));
@@ -75,7 +77,7 @@ export class RequestServer implements ReplyChannel {
       drainTimeoutMs,
       unsubscribed.then(() => this.idle.wait()),
     );
-    this.isStopped = true;
+    this.drainedInMs = systemClock.nowMs() - startedAtMs;
     if (this.running.size > 0) this.log.warn(new DrainTimeoutError(drainTimeoutMs, this.running.size, 0).message);
     for (const replies of this.running) replies.reject(stoppedMessage);
   }
@@ -94,7 +96,7 @@ export class RequestServer implements ReplyChannel {
     }
     const replies = new ReplyStream(this, handler.name, message.replyTo, request.id);
     this.running.add(replies);
-    if (this.isStopped) replies.reject(stoppedMessage);
+    if (this.drainedInMs !== undefined) replies.reject(stoppedMessage);
     else void this.handle(handler, message.subject, request, replies);
   }
 

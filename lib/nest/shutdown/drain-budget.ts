@@ -16,6 +16,11 @@ export function recordServerStop(spentMs: number): void {
   lastStop = { spentMs, endedAtMs: systemClock.nowMs() };
 }
 
+/** Records a drain that ran beside that of the server which has just stopped. */
+export function recordParallelDrain(spentMs: number): void {
+  lastStop = { ...lastStop, spentMs: Math.max(lastStop.spentMs, spentMs) };
+}
+
 /** How long a client may still drain. */
 export function getRemainingDrainMs(drainTimeoutMs: number): number {
   const sinceMs = systemClock.nowMs() - lastStop.endedAtMs;

@@ -5,7 +5,7 @@ import { CONTEXT, MessagePattern, NatsContext, NatsRecordBuilder, RpcException }
 import type { RequestContext } from '@nestjs/microservices';
 import { STAN_TRANSPORT, StanEventPattern } from 'nestjs-stan';
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { concat, EMPTY, firstValueFrom, map, of, Subject, throwError } from 'rxjs';
+import { concat, EMPTY, firstValueFrom, map, NEVER, of, Subject, throwError } from 'rxjs';
 import { describe, expect, it, vi } from 'vitest';
 import { contract, upTo } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
@@ -286,6 +286,15 @@ contract(
         await expect(t.app({ controllers: [Mixed], server })).rejects.toThrow('a method that handles no events');
       });
 
+      it('is a problem if the app serves HTTP without startService()', async () => {
+        const { server: idle } = await startServiceApp(t.broker, {
+          options: { service: fresh('prices'), ...server },
+          controllers: [createResponder(fresh('price'), () => 5)],
+          start: (app) => app.listen(0, '127.0.0.1'),
+        });
+        await eventually(() => expect(idle.problems().join()).toContain('Responder.respond get no events or requests'));
+      });
+
       it('subscribes no request handler with publishOnly', async () => {
         const subject = fresh('price');
         await startResponder(t.broker, subject, () => 1, { publishOnly: true });
@@ -318,6 +327,25 @@ contract(
         await closing;
         expect(steps).toEqual(['replied', 'destroyed']);
         await expect(firstValueFrom(client.send(subject, 1))).rejects.toMatchObject({ code: 'STAN_CLOSED' });
+      });
+
+      it("leaves the app's client only the rest of drainTimeoutMs", async () => {
+        const [subject, started] = [fresh('price'), latch()];
+        const respond = () => {
+          started.open();
+          return NEVER;
+        };
+        const other = fresh('stock');
+        await startResponder(t.broker, other, () => NEVER, { drainTimeoutMs: 1 });
+        const { client, log, app } = await startServiceApp(t.broker, {
+          options: { service: fresh('prices'), answerRequests: true, drainTimeoutMs: 500 },
+          controllers: [createResponder(subject, respond)],
+        });
+        const failures = Promise.allSettled([subject, other].map((each) => firstValueFrom(client.send(each, 1))));
+        await started.wait();
+        await app.close();
+        await failures;
+        expect(log.map(({ text }) => text).join()).toContain('not drained within 300 ms: 1 request still open');
       });
 
       it('fails a request that outlasts drainTimeoutMs, on either side', async () => {
