@@ -48,6 +48,7 @@ export const slow = {
     'pause',
     'recurring-events',
     'rejected-events',
+    'requests/replies',
     'service-roles',
     'sources',
     'vendor-versions',

@@ -148,10 +148,13 @@ export class JetStreamDriver implements Driver {
       },
     });
     this.streamRouter = this.publisher;
-    const transport = createJetStreamCore(() => (this.connection === undefined ? undefined : this.flushedConnection()), {
-      isUp: host.isUp,
-      inboxPrefix: this.inboxPrefix,
-    });
+    const transport = createJetStreamCore(
+      () => (this.connection === undefined ? undefined : this.flushedConnection()),
+      {
+        isUp: host.isUp,
+        inboxPrefix: this.inboxPrefix,
+      },
+    );
     this.core = new CoreClient(transport, this.reconnector, options.connectTimeoutMs);
     this.serverErrors = new ServerErrors(this.reconnector, this.publisher, {
       servers: options.servers,
