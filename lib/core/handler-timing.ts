@@ -1,5 +1,3 @@
-import type { RunningInstance } from './failing-events.js';
-
 /**
  * The options that decide when a handler runs. Each is present only if it is set.
  * @publicApi
@@ -37,7 +35,9 @@ export function parseHandlerTiming(value: unknown): HandlerTiming {
 
 /** The schedules in the replies of running instances. */
 export function listReportedSchedules(
-  instances: readonly RunningInstance[],
+  instances: readonly {
+    readonly timings?: readonly Readonly<Record<'service' | 'subject' | 'timing', unknown>>[] | undefined;
+  }[],
 ): (CronInfo & { readonly service: string; readonly subject: string })[] {
   return instances
     .flatMap(({ timings = [] }) => timings)

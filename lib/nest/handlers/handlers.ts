@@ -25,7 +25,6 @@ import type { ContractRules } from '../../core/payload/contract-rules.js';
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
 import { contractKey } from '../event-contract.js';
 import { assertPattern, cronKey, patternText } from '../metadata/handler-metadata.js';
-import { testEnvironment } from '../module/test-environment.js';
 import type { RegisteredHandler } from './handler-registry.js';
 
 /**
@@ -35,6 +34,7 @@ import type { RegisteredHandler } from './handler-registry.js';
 export function checkHandlers(
   registered: readonly RegisteredHandler[],
   options: ResolvedServerOptions,
+  isInHarness = false,
 ): CheckedHandlers {
   const resolved = registered.map((handler, index) => ({ handler, own: toSubscribable(handler, index, options) }));
   // A durable has one subscriber, so handlers that would inherit the same one stay broadcasts.
@@ -46,7 +46,7 @@ export function checkHandlers(
   );
   assertNoConflicts(handlers);
   const transactional = selectTransactionalHandlers(handlers);
-  const store = resolveStore(options, transactional) ?? resolveCronStore(options, handlers);
+  const store = resolveStore(options, transactional) ?? resolveCronStore(options, handlers, isInHarness);
   for (const handler of transactional) assertRunsAreKept(handler, store);
   return { handlers, transactional, store };
 }
@@ -260,11 +260,12 @@ export function resolveStore(
 function resolveCronStore(
   options: ResolvedServerOptions,
   handlers: readonly SubscribableHandler[],
+  isInHarness: boolean,
 ): StanEventStore | undefined {
   const scheduled = handlers.filter(({ cron }) => cron?.isOff === false);
   if (scheduled[0] === undefined || options.connection.driver !== undefined) return undefined;
   const inHarness = (remedy: string): string =>
-    testEnvironment.getStore() === undefined ? '' : ` (pass the test harness ${remedy}, or schedules: false)`;
+    isInHarness ? ` (pass the test harness ${remedy}, or schedules: false)` : '';
   const exclusive = scheduled.find(({ cron }) => cron?.noOverlap === true);
   if (exclusive !== undefined) {
     const expected = `false on NATS Streaming, since it needs JetStream${inHarness("broker: 'jetstream'")}`;
