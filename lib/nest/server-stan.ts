@@ -171,7 +171,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
 
   private async start(): Promise<void> {
     const { eventHandlers, requestHandlers } = splitHandlers(this.registry.handlers, this.options);
-    const checked = checkHandlers(eventHandlers, this.options);
+    const checked = checkHandlers(eventHandlers, this.options, this.clock.scheduleTime !== undefined);
     this.diagnostics.beforeConnect(checked, this.transportId, requestHandlers.length > 0);
     await this.reopen();
 
