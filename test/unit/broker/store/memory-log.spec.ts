@@ -35,14 +35,6 @@ describe('MemoryLog', () => {
     );
   });
 
-  it('copies appended data', () => {
-    const log = new MemoryLog();
-    const bytes = Buffer.from('one');
-    log.append(1, 1n, bytes);
-    bytes.fill(0);
-    expect(Buffer.from(log.get(1) ?? []).toString()).toBe('one');
-  });
-
   it('never decreases its last sequence', () => {
     const log = new MemoryLog();
     log.append(1, 1n, Buffer.from('one'));

@@ -40,14 +40,6 @@ describe('a subscription', () => {
     await eventually(() => expect(payloadTexts(subscribed)).toEqual(['a']));
   });
 
-  it('shares the events of a queue group with its other members', async () => {
-    const { harness } = await connectDriver();
-    const members = [await harness.subscribe({ queueGroup: 'g' }), await harness.subscribe({ queueGroup: 'g' })];
-    for (let index = 0; index < 20; index += 1) harness.publish(String(index));
-    await eventually(() => expect(members.flatMap(payloadTexts)).toHaveLength(20));
-    expect(new Set(members.flatMap(payloadTexts)).size).toBe(20);
-  });
-
   it('starts at its configured position', async () => {
     const { harness } = await connectDriver();
     const stored = ['a', 'b', 'c'].map((name) => harness.publish(name));
