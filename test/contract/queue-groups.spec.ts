@@ -95,6 +95,18 @@ contract('queue groups', (t) => {
     await eventually(() => expect([one.data, other.data]).toEqual([upTo(10), upTo(10)]));
   });
 
+  it('[JS-CONS-6] apply maxInFlight to each member, not to the group', async () => {
+    const subject = fresh('orders');
+    const options = { queueGroup: fresh('workers'), ackMode: 'manual', maxInFlight: 2, ackWaitMs: 60_000 } as const;
+    const members = [new Recorder(), new Recorder()];
+    for (const seen of members) {
+      const listener = listenerFor(subject, options, (data, context) => seen.add(data, context));
+      await t.app({ controllers: [listener], server: { drainTimeoutMs: 100 } });
+    }
+    await emitAll(await t.client(), subject, upTo(10));
+    await eventually(() => expect(members.map(({ count }) => count)).toEqual([2, 2]));
+  });
+
   it("D32 move a leaving member's pending events to a member that stays or joins", async () => {
     const subject = fresh('orders');
     const group = { ...durableQueue(fresh('orders')), ackWaitMs: 1_000 };
