@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join, resolve } from 'node:path';
@@ -53,7 +54,12 @@ const fromPackage = (app: string) => {
   };
 };
 
-const isCi = process.env['CI'] === 'true';
+/**
+ * All projects and runs share compiled files. Vitest's cache key misses `exports` and the compiler options, so the
+ * folder's name covers them.
+ */
+const compilerInputs = JSON.stringify(pkg.exports) + readFileSync(join(import.meta.dirname, 'tsconfig.json'), 'utf8');
+const fsModuleCachePath = join(import.meta.dirname, '.cache', 'vitest', hash('sha1', compilerInputs).slice(0, 12));
 
 /** With `TEST_NEST=FOLDER` the tests use the Nest that is installed there, as `scripts/test-nest-versions.mjs` does. */
 const folderWithNest = process.env['TEST_NEST'];
@@ -168,9 +174,7 @@ export default defineConfig({
     ],
     // The suites mostly wait for ack waits and processes, so there are more workers than cores.
     maxWorkers: 4,
-    // In .ci/run, all projects and runs share compiled files. Elsewhere that is unsafe: a cached file has its imports
-    // resolved, and would miss a change to `exports` in package.json.
-    experimental: { fsModuleCache: isCi && folderWithNest === undefined },
+    experimental: { fsModuleCache: folderWithNest === undefined && appWithPackage === undefined, fsModuleCachePath },
     sequence: { sequencer: process.env['TEST_SHUFFLE'] ? ShuffledFiles : LongestFilesFirst },
     coverage: { provider: 'v8', include: ['lib/**/*.ts'], reporter: ['text-summary', 'json-summary', 'html'] },
     projects: [
